@@ -23,5 +23,5 @@
 // file named by ROWLOCK_SNOOZE_FILE. The standard error of a program that did not fail is logged.
 //
 // Each program runs in its own process group. When the task's context is cancelled, the group receives SIGTERM and, after a grace
-// period, SIGKILL. Processes that remain in the group when the program exits are killed.
+// period, SIGKILL. Processes that remain in the group when the program exits are killed, and named in the log and the task's output.
 package exec

@@ -52,7 +52,8 @@ type Config struct {
 	// KillAfter is the time between SIGTERM and SIGKILL. The default is 3 s. A stopping worker waits only 5 s beyond its grace period, so
 	// with a longer value the program may outlive the worker.
 	KillAfter time.Duration
-	// Logger receives messages about truncated output, and the standard error of programs that succeeded. If nil, nothing is logged.
+	// Logger receives messages about truncated output and killed background processes, and the standard error of programs that
+	// succeeded. If nil, nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -102,7 +103,12 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile) 
 	}
 	cmd.Stdin = bytes.NewReader(t.Payload)
 	cmd.WaitDelay = drainTime
-	err = connected(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() error { return runGroup(ctx, cmd, c.KillAfter) })
+	var killed []string
+	err = connected(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() (err error) {
+		killed, err = runGroup(ctx, cmd, c.KillAfter)
+		return err
+	})
+	c.reportKilled(t, killed)
 	wait := snooze.take(waits, t)
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
@@ -112,6 +118,20 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile) 
 			"task", t.ID, "kind", t.Kind, "kept_bytes", len(stdout.bytes), "lost_bytes", stdout.lost)
 	}
 	return c.outcome(t, err, &stdout, &stderr, wait)
+}
+
+// reportKilled names the background processes that were killed, in the worker's log and in the task's output.
+func (c Config) reportKilled(t *worker.RawTask, killed []string) {
+	if len(killed) == 0 {
+		return
+	}
+	const shown, advice = 10, "end the script with 'wait', or detach them with setsid"
+	list := strings.Join(killed[:min(len(killed), shown)], ", ")
+	if len(killed) > shown {
+		list += fmt.Sprintf(" and %d more", len(killed)-shown)
+	}
+	c.Logger.Warn("killed background processes that the program left running", "task", t.ID, "kind", t.Kind, "processes", list, "fix", advice)
+	fmt.Fprintf(t.Output(), "rowlock: killed background processes that the program left running: %s; %s\n", list, advice)
 }
 
 func (c Config) env(t *worker.RawTask) []string {

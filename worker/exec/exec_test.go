@@ -143,6 +143,17 @@ func TestLeftBehind(t *testing.T) {
 	}
 }
 
+func TestKilledProcessesAreReported(t *testing.T) {
+	for command, want := range map[string]bool{"sleep 100 & echo $!": true, "sleep 0 & echo $!; wait": false, "echo 1 | cat": false} {
+		var log bytes.Buffer
+		r := workertest.RunRaw(t, handler(t, exec.Config{Command: command, Logger: slog.New(slog.NewTextHandler(&log, nil))}), "job", nil)
+		pid := "(" + strings.TrimSpace(string(r.Outcome.Result)) + ")"
+		if r.Kind != worker.Completed || strings.Contains(log.String(), "killed background") != want || strings.Contains(log.String(), pid) != want {
+			t.Errorf("%s: %v, logged %q", command, r.Kind, &log)
+		}
+	}
+}
+
 // readPIDs reads what a program wrote; nothing while the file isn't there.
 func readPIDs(path string) []int {
 	text, err := os.ReadFile(path)

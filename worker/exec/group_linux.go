@@ -1,10 +1,14 @@
 package exec
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -12,16 +16,16 @@ import (
 )
 
 // runGroup runs a command in a process group of its own, which it leaves empty. When ctx ends, the group gets SIGTERM
-// and later SIGKILL.
+// and later SIGKILL. It returns the processes that it killed because the command exited without waiting for them.
 //
 // Invariant: the group is only signalled while its leader hasn't been reaped, so that its number is nobody else's.
-func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) error {
+func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (killed []string, err error) {
 	// The kernel kills the program when the thread that started it ends, which is when the worker itself is killed.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
-		return err
+		return nil, err
 	}
 	pid := cmd.Process.Pid
 	exited := make(chan struct{})
@@ -31,6 +35,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) error
 	}()
 	select {
 	case <-exited:
+		killed = groupMembers(pid)
 	case <-ctx.Done():
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // can't fail: the leader is there, if only as a zombie
 		timer := time.NewTimer(killAfter)
@@ -42,7 +47,32 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) error
 	}
 	_ = syscall.Kill(-pid, syscall.SIGKILL) // the program, or what it left behind
 	<-exited
-	return cmd.Wait()
+	return killed, cmd.Wait()
+}
+
+// groupMembers lists the live processes of a group other than its leader, as "name (PID)". The list is empty if /proc is not mounted.
+func groupMembers(leader int) (members []string) {
+	proc, err := os.Open("/proc")
+	if err != nil {
+		return nil
+	}
+	defer proc.Close()
+	entries, _ := proc.Readdirnames(0) // a partial list only shortens the warning
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry)
+		if err != nil || pid == leader {
+			continue
+		}
+		if group, err := syscall.Getpgid(pid); err != nil || group != leader {
+			continue
+		}
+		stat, _ := os.ReadFile("/proc/" + entry + "/stat") // "PID (name) state …", or empty if the process has exited
+		start, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+		if start >= 0 && end > start && !bytes.HasPrefix(stat[end:], []byte(") Z")) {
+			members = append(members, fmt.Sprintf("%s (%d)", stat[start+1:end], pid))
+		}
+	}
+	return members
 }
 
 // awaitExit waits for the end of a child without reaping it.

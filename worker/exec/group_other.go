@@ -9,11 +9,11 @@ import (
 )
 
 // runGroup runs a command and kills it when ctx ends. Unlike on Linux, what the program starts may outlive it.
-func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration) error {
+func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration) (killed []string, err error) {
 	if err := cmd.Start(); err != nil {
-		return err
+		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // fails if it has exited, which is what we want
 	defer stop()
-	return cmd.Wait()
+	return nil, cmd.Wait()
 }
