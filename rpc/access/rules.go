@@ -105,6 +105,13 @@ var rules = map[string]rule{
 	pb.WorkerService_DrainWorker_FullMethodName:  {Operate, named},
 	pb.WorkerService_EvictWorker_FullMethodName:  {Operate, named},
 
+	pb.StepService_WriteJournal_FullMethodName:  {Work, named},
+	pb.StepService_ReadJournal_FullMethodName:   {Work, named},
+	pb.StepService_Suspend_FullMethodName:       {Work, named},
+	pb.StepService_SignalTask_FullMethodName:    {Produce, named},
+	pb.StepService_ListSteps_FullMethodName:     {Observe, named},
+	pb.StepService_RetryFromStep_FullMethodName: {Operate, named},
+
 	pb.ClusterService_GetStatus_FullMethodName:          {Observe, membership},
 	pb.ClusterService_ListMembers_FullMethodName:        {Observe, somewhere},
 	pb.ClusterService_JoinCluster_FullMethodName:        {Administer, membership},

@@ -194,6 +194,27 @@ http:
       post: /v1/tasks/{task_id}:release
       body: "*"
 
+    # Durable steps
+    - selector: rowlock.v1.StepService.WriteJournal
+      post: /v1/journals:write
+      body: "*"
+    - selector: rowlock.v1.StepService.ReadJournal
+      get: /v1/journals/{task_id}
+    - selector: rowlock.v1.StepService.Suspend
+      post: /v1/tasks/{task_id}:suspend
+      body: "*"
+    - selector: rowlock.v1.StepService.SignalTask
+      post: /v1/tasks:signal
+      body: "*"
+      additional_bindings:
+        - post: /v1/tasks/{task_id}:signal
+          body: "*"
+    - selector: rowlock.v1.StepService.ListSteps
+      get: /v1/tasks/{task_id}/steps
+    - selector: rowlock.v1.StepService.RetryFromStep
+      post: /v1/tasks/{task_id}:rewind
+      body: "*"
+
     # Operations on many tasks
     - selector: rowlock.v1.OperationService.StartOperation
       post: /v1/operations

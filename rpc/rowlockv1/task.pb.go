@@ -148,9 +148,9 @@ type Task_State int32
 
 const (
 	Task_unspecified Task_State = 0
-	// Waiting for a future run time or a retry backoff.
+	// Waiting for a future run time, a retry backoff or the end of a sleep.
 	Task_scheduled Task_State = 1
-	// Waiting for other tasks.
+	// Waiting for other tasks or a signal.
 	Task_blocked Task_State = 2
 	// Ready to be leased.
 	Task_pending Task_State = 3
@@ -269,7 +269,7 @@ func (x Dependency_When) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dependency_When.Descriptor instead.
 func (Dependency_When) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{5, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6, 0}
 }
 
 // OnConflict is the action to take when a live task has the same ID.
@@ -322,7 +322,7 @@ func (x ImportTasksRequest_OnConflict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ImportTasksRequest_OnConflict.Descriptor instead.
 func (ImportTasksRequest_OnConflict) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39, 0}
 }
 
 // Task is a snapshot of a unit of work.
@@ -364,7 +364,8 @@ type Task struct {
 	// The most recent errors, oldest first.
 	Errors []*TaskError `protobuf:"bytes,25,rep,name=errors,proto3" json:"errors,omitempty"`
 	// For a dead letter: failed, attempts_exhausted, expired, poison or dependency_failed. For a cancelled task: cancelled, replaced,
-	// superseded (by the next tick of its schedule), dependency_failed or not_needed.
+	// superseded (by the next tick of its schedule), dependency_failed, not_needed or parent_cancelled. For a suspended task:
+	// sleeping (scheduled), waiting_for_signal or waiting_for_children (blocked).
 	Reason   string    `protobuf:"bytes,26,opt,name=reason,proto3" json:"reason,omitempty"`
 	Progress *Progress `protobuf:"bytes,27,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The finished task that this one retries.
@@ -401,6 +402,10 @@ type Task struct {
 	UniqueWindowSeconds float64 `protobuf:"fixed64,50,opt,name=unique_window_seconds,json=uniqueWindowSeconds,proto3" json:"unique_window_seconds,omitempty"`
 	// Whether the task holds its singleton key until it finishes, including between attempts.
 	Ordered bool `protobuf:"varint,51,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// The first 256 KiB of the task's journal, if it has one. If the payload is omitted, only total is set.
+	Journal *Journal `protobuf:"bytes,52,opt,name=journal,proto3" json:"journal,omitempty"`
+	// The task that spawned this one as a child.
+	SpawnedBy string `protobuf:"bytes,53,opt,name=spawned_by,json=spawnedBy,proto3" json:"spawned_by,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -774,6 +779,20 @@ func (x *Task) GetOrdered() bool {
 	return false
 }
 
+func (x *Task) GetJournal() *Journal {
+	if x != nil {
+		return x.Journal
+	}
+	return nil
+}
+
+func (x *Task) GetSpawnedBy() string {
+	if x != nil {
+		return x.SpawnedBy
+	}
+	return ""
+}
+
 func (x *Task) GetRedacted() bool {
 	if x != nil && x.Redacted != nil {
 		return *x.Redacted
@@ -1035,11 +1054,14 @@ type NewTask struct {
 	// The name by which other tasks in the graph refer to this task: 1 to 128 letters, digits, dots, underscores and hyphens, starting with a
 	// letter or digit. Required in EnqueueGraph, and not allowed elsewhere.
 	Ref string `protobuf:"bytes,26,opt,name=ref,proto3" json:"ref,omitempty"`
-	// The batch to add the task to. It must be open.
+	// The batch to add the task to. It must be open, unless added_by is set.
 	BatchId string `protobuf:"bytes,27,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// With singleton_key, run the key's tasks strictly in the order in which they became ready, ignoring priority. A task holds the key
 	// through backoff, snoozes and requeues, until it is completed, dead-lettered or cancelled. It cannot be combined with sticky_key.
-	Ordered       bool `protobuf:"varint,28,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	Ordered bool `protobuf:"varint,28,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// The lease of a running member of the batch, which may add tasks after the batch is closed. Ignored while the batch is open, without
+	// batch_id, and below feature level 5.
+	AddedBy       *BatchMember `protobuf:"bytes,29,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1270,6 +1292,66 @@ func (x *NewTask) GetOrdered() bool {
 	return false
 }
 
+func (x *NewTask) GetAddedBy() *BatchMember {
+	if x != nil {
+		return x.AddedBy
+	}
+	return nil
+}
+
+// BatchMember is the lease of a running task in a batch.
+type BatchMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Token         uint64                 `protobuf:"fixed64,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchMember) Reset() {
+	*x = BatchMember{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchMember) ProtoMessage() {}
+
+func (x *BatchMember) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchMember.ProtoReflect.Descriptor instead.
+func (*BatchMember) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BatchMember) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *BatchMember) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
 // Dependency identifies a parent task that another task waits for.
 type Dependency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1284,7 +1366,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1378,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1391,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{5}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Dependency) GetTaskId() string {
@@ -1343,7 +1425,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1355,7 +1437,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1368,7 +1450,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OpenProducerRequest) GetName() string {
@@ -1389,7 +1471,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1483,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1496,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -1451,7 +1533,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1545,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1558,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EnqueueRequest) GetTasks() []*NewTask {
@@ -1533,7 +1615,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1627,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1640,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EnqueueResponse) GetResults() []*EnqueueResult {
@@ -1589,7 +1671,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1683,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1696,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EnqueueResult) GetTaskId() string {
@@ -1653,7 +1735,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1747,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1760,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Status) GetCode() int32 {
@@ -1715,7 +1797,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1809,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1822,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetTaskRequest) GetId() string {
@@ -1780,7 +1862,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1874,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1887,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetTaskResponse) GetTask() *Task {
@@ -1856,7 +1938,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1950,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +1963,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Lag) GetEntries() uint64 {
@@ -1925,7 +2007,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2019,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2032,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListTasksRequest) GetQueue() string {
@@ -2054,7 +2136,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2148,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2161,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListTasksResponse) GetTasks() []*Task {
@@ -2126,7 +2208,7 @@ type ExplainTaskRequest struct {
 
 func (x *ExplainTaskRequest) Reset() {
 	*x = ExplainTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2220,7 @@ func (x *ExplainTaskRequest) String() string {
 func (*ExplainTaskRequest) ProtoMessage() {}
 
 func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2233,7 @@ func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskRequest.ProtoReflect.Descriptor instead.
 func (*ExplainTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExplainTaskRequest) GetId() string {
@@ -2174,7 +2256,7 @@ type ExplainTaskResponse struct {
 
 func (x *ExplainTaskResponse) Reset() {
 	*x = ExplainTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2268,7 @@ func (x *ExplainTaskResponse) String() string {
 func (*ExplainTaskResponse) ProtoMessage() {}
 
 func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2281,7 @@ func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskResponse.ProtoReflect.Descriptor instead.
 func (*ExplainTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainTaskResponse) GetTask() *Task {
@@ -2228,7 +2310,7 @@ type Reason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// cluster_suspended, delayed, retry_backoff, queue_paused, queue_limit, queue_rate, key_limit, key_rate, singleton, reserved, no_worker,
 	// no_worker_for_kind, no_capable_worker, waits_for_turn, blocked, running, finished, dead_letter, group_paused, workers_busy,
-	// operation.
+	// operation, sleeping, waiting_for_signal, waiting_for_children.
 	Code    string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// When the cause ends, if known. For waits_for_turn, it is an estimate based on the queue's recent throughput.
@@ -2241,7 +2323,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2335,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2348,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Reason) GetCode() string {
@@ -2310,7 +2392,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2404,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2417,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskResult) GetId() string {
@@ -2370,7 +2452,7 @@ type CancelTasksRequest struct {
 
 func (x *CancelTasksRequest) Reset() {
 	*x = CancelTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2464,7 @@ func (x *CancelTasksRequest) String() string {
 func (*CancelTasksRequest) ProtoMessage() {}
 
 func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2477,7 @@ func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
 func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelTasksRequest) GetIds() []string {
@@ -2423,7 +2505,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2517,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2530,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelTasksResponse) GetResults() []*TaskResult {
@@ -2476,7 +2558,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2570,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2583,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RetryTasksRequest) GetIds() []string {
@@ -2529,7 +2611,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2623,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2636,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RetryTasksResponse) GetResults() []*TaskResult {
@@ -2590,7 +2672,7 @@ type Correction struct {
 
 func (x *Correction) Reset() {
 	*x = Correction{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2684,7 @@ func (x *Correction) String() string {
 func (*Correction) ProtoMessage() {}
 
 func (x *Correction) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2697,7 @@ func (x *Correction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correction.ProtoReflect.Descriptor instead.
 func (*Correction) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Correction) GetId() string {
@@ -2671,7 +2753,7 @@ type CorrectTasksRequest struct {
 
 func (x *CorrectTasksRequest) Reset() {
 	*x = CorrectTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2765,7 @@ func (x *CorrectTasksRequest) String() string {
 func (*CorrectTasksRequest) ProtoMessage() {}
 
 func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2778,7 @@ func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksRequest.ProtoReflect.Descriptor instead.
 func (*CorrectTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CorrectTasksRequest) GetCorrections() []*Correction {
@@ -2725,7 +2807,7 @@ type CorrectTasksResponse struct {
 
 func (x *CorrectTasksResponse) Reset() {
 	*x = CorrectTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2819,7 @@ func (x *CorrectTasksResponse) String() string {
 func (*CorrectTasksResponse) ProtoMessage() {}
 
 func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2832,7 @@ func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksResponse.ProtoReflect.Descriptor instead.
 func (*CorrectTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CorrectTasksResponse) GetResults() []*TaskResult {
@@ -2778,7 +2860,7 @@ type EditTasksRequest struct {
 
 func (x *EditTasksRequest) Reset() {
 	*x = EditTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2872,7 @@ func (x *EditTasksRequest) String() string {
 func (*EditTasksRequest) ProtoMessage() {}
 
 func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2885,7 @@ func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksRequest.ProtoReflect.Descriptor instead.
 func (*EditTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EditTasksRequest) GetCorrections() []*Correction {
@@ -2832,7 +2914,7 @@ type EditTasksResponse struct {
 
 func (x *EditTasksResponse) Reset() {
 	*x = EditTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2926,7 @@ func (x *EditTasksResponse) String() string {
 func (*EditTasksResponse) ProtoMessage() {}
 
 func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2939,7 @@ func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksResponse.ProtoReflect.Descriptor instead.
 func (*EditTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EditTasksResponse) GetResults() []*TaskResult {
@@ -2888,7 +2970,7 @@ type RescheduleTaskRequest struct {
 
 func (x *RescheduleTaskRequest) Reset() {
 	*x = RescheduleTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +2982,7 @@ func (x *RescheduleTaskRequest) String() string {
 func (*RescheduleTaskRequest) ProtoMessage() {}
 
 func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +2995,7 @@ func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RescheduleTaskRequest) GetId() string {
@@ -2961,7 +3043,7 @@ type RescheduleTaskResponse struct {
 
 func (x *RescheduleTaskResponse) Reset() {
 	*x = RescheduleTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3055,7 @@ func (x *RescheduleTaskResponse) String() string {
 func (*RescheduleTaskResponse) ProtoMessage() {}
 
 func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3068,7 @@ func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RescheduleTaskResponse) GetReplayed() bool {
@@ -3008,7 +3090,7 @@ type MoveTasksRequest struct {
 
 func (x *MoveTasksRequest) Reset() {
 	*x = MoveTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3102,7 @@ func (x *MoveTasksRequest) String() string {
 func (*MoveTasksRequest) ProtoMessage() {}
 
 func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3115,7 @@ func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksRequest.ProtoReflect.Descriptor instead.
 func (*MoveTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MoveTasksRequest) GetIds() []string {
@@ -3068,7 +3150,7 @@ type MoveTasksResponse struct {
 
 func (x *MoveTasksResponse) Reset() {
 	*x = MoveTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3162,7 @@ func (x *MoveTasksResponse) String() string {
 func (*MoveTasksResponse) ProtoMessage() {}
 
 func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3175,7 @@ func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksResponse.ProtoReflect.Descriptor instead.
 func (*MoveTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MoveTasksResponse) GetResults() []*TaskResult {
@@ -3124,7 +3206,7 @@ type DeleteTasksRequest struct {
 
 func (x *DeleteTasksRequest) Reset() {
 	*x = DeleteTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3218,7 @@ func (x *DeleteTasksRequest) String() string {
 func (*DeleteTasksRequest) ProtoMessage() {}
 
 func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3231,7 @@ func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteTasksRequest) GetIds() []string {
@@ -3184,7 +3266,7 @@ type DeleteTasksResponse struct {
 
 func (x *DeleteTasksResponse) Reset() {
 	*x = DeleteTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3278,7 @@ func (x *DeleteTasksResponse) String() string {
 func (*DeleteTasksResponse) ProtoMessage() {}
 
 func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3291,7 @@ func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeleteTasksResponse) GetResults() []*TaskResult {
@@ -3240,7 +3322,7 @@ type ResetTasksRequest struct {
 
 func (x *ResetTasksRequest) Reset() {
 	*x = ResetTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3334,7 @@ func (x *ResetTasksRequest) String() string {
 func (*ResetTasksRequest) ProtoMessage() {}
 
 func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3347,7 @@ func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksRequest.ProtoReflect.Descriptor instead.
 func (*ResetTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ResetTasksRequest) GetIds() []string {
@@ -3300,7 +3382,7 @@ type ResetTasksResponse struct {
 
 func (x *ResetTasksResponse) Reset() {
 	*x = ResetTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3394,7 @@ func (x *ResetTasksResponse) String() string {
 func (*ResetTasksResponse) ProtoMessage() {}
 
 func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3407,7 @@ func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksResponse.ProtoReflect.Descriptor instead.
 func (*ResetTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ResetTasksResponse) GetResults() []*TaskResult {
@@ -3365,7 +3447,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3459,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3472,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*Task {
@@ -3447,7 +3529,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3541,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3554,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ImportTasksResponse) GetResults() []*ImportResult {
@@ -3509,7 +3591,7 @@ type ImportResult struct {
 
 func (x *ImportResult) Reset() {
 	*x = ImportResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3603,7 @@ func (x *ImportResult) String() string {
 func (*ImportResult) ProtoMessage() {}
 
 func (x *ImportResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3616,7 @@ func (x *ImportResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResult.ProtoReflect.Descriptor instead.
 func (*ImportResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ImportResult) GetId() string {
@@ -3590,7 +3672,7 @@ type ImportTasksRequest_Parent struct {
 
 func (x *ImportTasksRequest_Parent) Reset() {
 	*x = ImportTasksRequest_Parent{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[45]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3684,7 @@ func (x *ImportTasksRequest_Parent) String() string {
 func (*ImportTasksRequest_Parent) ProtoMessage() {}
 
 func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[45]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3697,7 @@ func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest_Parent.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest_Parent) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39, 0}
 }
 
 func (x *ImportTasksRequest_Parent) GetId() string {
@@ -3637,7 +3719,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x10\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xac\x11\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -3698,7 +3780,10 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"callbackOf\x12\x1a\n" +
 	"\bcallback\x18. \x01(\tR\bcallback\x122\n" +
 	"\x15unique_window_seconds\x182 \x01(\x01R\x13uniqueWindowSeconds\x12\x18\n" +
-	"\aordered\x183 \x01(\bR\aordered\x12\x1f\n" +
+	"\aordered\x183 \x01(\bR\aordered\x12-\n" +
+	"\ajournal\x184 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12\x1d\n" +
+	"\n" +
+	"spawned_by\x185 \x01(\tR\tspawnedBy\x12\x1f\n" +
 	"\bredacted\x18< \x01(\bH\x00R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3732,7 +3817,8 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x03 \x01(\x01R\n" +
 	"multiplier\x12%\n" +
-	"\x0edelays_seconds\x18\x04 \x03(\x01R\rdelaysSeconds\"\xed\t\n" +
+	"\x0edelays_seconds\x18\x04 \x03(\x01R\rdelaysSeconds\"\xa1\n" +
+	"\n" +
 	"\aNewTask\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x18\n" +
@@ -3767,14 +3853,18 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x11on_parent_failure\x18\x19 \x01(\x0e2\x19.rowlock.v1.ParentFailureR\x0fonParentFailure\x12\x10\n" +
 	"\x03ref\x18\x1a \x01(\tR\x03ref\x12\x19\n" +
 	"\bbatch_id\x18\x1b \x01(\tR\abatchId\x12\x18\n" +
-	"\aordered\x18\x1c \x01(\bR\aordered\x1a9\n" +
+	"\aordered\x18\x1c \x01(\bR\aordered\x122\n" +
+	"\badded_by\x18\x1d \x01(\v2\x17.rowlock.v1.BatchMemberR\aaddedBy\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"\xa4\x01\n" +
+	"\t_priority\"<\n" +
+	"\vBatchMember\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x06R\x05token\"\xa4\x01\n" +
 	"\n" +
 	"Dependency\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x10\n" +
@@ -4021,7 +4111,7 @@ func file_rpc_rowlockv1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(ParentFailure)(0),                 // 0: rowlock.v1.ParentFailure
 	(UniqueMode)(0),                    // 1: rowlock.v1.UniqueMode
@@ -4033,144 +4123,148 @@ var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(*Progress)(nil),                   // 7: rowlock.v1.Progress
 	(*Backoff)(nil),                    // 8: rowlock.v1.Backoff
 	(*NewTask)(nil),                    // 9: rowlock.v1.NewTask
-	(*Dependency)(nil),                 // 10: rowlock.v1.Dependency
-	(*OpenProducerRequest)(nil),        // 11: rowlock.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),       // 12: rowlock.v1.OpenProducerResponse
-	(*EnqueueRequest)(nil),             // 13: rowlock.v1.EnqueueRequest
-	(*EnqueueResponse)(nil),            // 14: rowlock.v1.EnqueueResponse
-	(*EnqueueResult)(nil),              // 15: rowlock.v1.EnqueueResult
-	(*Status)(nil),                     // 16: rowlock.v1.Status
-	(*GetTaskRequest)(nil),             // 17: rowlock.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),            // 18: rowlock.v1.GetTaskResponse
-	(*Lag)(nil),                        // 19: rowlock.v1.Lag
-	(*ListTasksRequest)(nil),           // 20: rowlock.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),          // 21: rowlock.v1.ListTasksResponse
-	(*ExplainTaskRequest)(nil),         // 22: rowlock.v1.ExplainTaskRequest
-	(*ExplainTaskResponse)(nil),        // 23: rowlock.v1.ExplainTaskResponse
-	(*Reason)(nil),                     // 24: rowlock.v1.Reason
-	(*TaskResult)(nil),                 // 25: rowlock.v1.TaskResult
-	(*CancelTasksRequest)(nil),         // 26: rowlock.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),        // 27: rowlock.v1.CancelTasksResponse
-	(*RetryTasksRequest)(nil),          // 28: rowlock.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),         // 29: rowlock.v1.RetryTasksResponse
-	(*Correction)(nil),                 // 30: rowlock.v1.Correction
-	(*CorrectTasksRequest)(nil),        // 31: rowlock.v1.CorrectTasksRequest
-	(*CorrectTasksResponse)(nil),       // 32: rowlock.v1.CorrectTasksResponse
-	(*EditTasksRequest)(nil),           // 33: rowlock.v1.EditTasksRequest
-	(*EditTasksResponse)(nil),          // 34: rowlock.v1.EditTasksResponse
-	(*RescheduleTaskRequest)(nil),      // 35: rowlock.v1.RescheduleTaskRequest
-	(*RescheduleTaskResponse)(nil),     // 36: rowlock.v1.RescheduleTaskResponse
-	(*MoveTasksRequest)(nil),           // 37: rowlock.v1.MoveTasksRequest
-	(*MoveTasksResponse)(nil),          // 38: rowlock.v1.MoveTasksResponse
-	(*DeleteTasksRequest)(nil),         // 39: rowlock.v1.DeleteTasksRequest
-	(*DeleteTasksResponse)(nil),        // 40: rowlock.v1.DeleteTasksResponse
-	(*ResetTasksRequest)(nil),          // 41: rowlock.v1.ResetTasksRequest
-	(*ResetTasksResponse)(nil),         // 42: rowlock.v1.ResetTasksResponse
-	(*ImportTasksRequest)(nil),         // 43: rowlock.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),        // 44: rowlock.v1.ImportTasksResponse
-	(*ImportResult)(nil),               // 45: rowlock.v1.ImportResult
-	nil,                                // 46: rowlock.v1.Task.LabelsEntry
-	nil,                                // 47: rowlock.v1.Task.RequireEntry
-	nil,                                // 48: rowlock.v1.NewTask.LabelsEntry
-	nil,                                // 49: rowlock.v1.NewTask.RequireEntry
-	(*ImportTasksRequest_Parent)(nil),  // 50: rowlock.v1.ImportTasksRequest.Parent
-	(*timestamppb.Timestamp)(nil),      // 51: google.protobuf.Timestamp
-	(*structpb.Value)(nil),             // 52: google.protobuf.Value
+	(*BatchMember)(nil),                // 10: rowlock.v1.BatchMember
+	(*Dependency)(nil),                 // 11: rowlock.v1.Dependency
+	(*OpenProducerRequest)(nil),        // 12: rowlock.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),       // 13: rowlock.v1.OpenProducerResponse
+	(*EnqueueRequest)(nil),             // 14: rowlock.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 15: rowlock.v1.EnqueueResponse
+	(*EnqueueResult)(nil),              // 16: rowlock.v1.EnqueueResult
+	(*Status)(nil),                     // 17: rowlock.v1.Status
+	(*GetTaskRequest)(nil),             // 18: rowlock.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),            // 19: rowlock.v1.GetTaskResponse
+	(*Lag)(nil),                        // 20: rowlock.v1.Lag
+	(*ListTasksRequest)(nil),           // 21: rowlock.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),          // 22: rowlock.v1.ListTasksResponse
+	(*ExplainTaskRequest)(nil),         // 23: rowlock.v1.ExplainTaskRequest
+	(*ExplainTaskResponse)(nil),        // 24: rowlock.v1.ExplainTaskResponse
+	(*Reason)(nil),                     // 25: rowlock.v1.Reason
+	(*TaskResult)(nil),                 // 26: rowlock.v1.TaskResult
+	(*CancelTasksRequest)(nil),         // 27: rowlock.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),        // 28: rowlock.v1.CancelTasksResponse
+	(*RetryTasksRequest)(nil),          // 29: rowlock.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),         // 30: rowlock.v1.RetryTasksResponse
+	(*Correction)(nil),                 // 31: rowlock.v1.Correction
+	(*CorrectTasksRequest)(nil),        // 32: rowlock.v1.CorrectTasksRequest
+	(*CorrectTasksResponse)(nil),       // 33: rowlock.v1.CorrectTasksResponse
+	(*EditTasksRequest)(nil),           // 34: rowlock.v1.EditTasksRequest
+	(*EditTasksResponse)(nil),          // 35: rowlock.v1.EditTasksResponse
+	(*RescheduleTaskRequest)(nil),      // 36: rowlock.v1.RescheduleTaskRequest
+	(*RescheduleTaskResponse)(nil),     // 37: rowlock.v1.RescheduleTaskResponse
+	(*MoveTasksRequest)(nil),           // 38: rowlock.v1.MoveTasksRequest
+	(*MoveTasksResponse)(nil),          // 39: rowlock.v1.MoveTasksResponse
+	(*DeleteTasksRequest)(nil),         // 40: rowlock.v1.DeleteTasksRequest
+	(*DeleteTasksResponse)(nil),        // 41: rowlock.v1.DeleteTasksResponse
+	(*ResetTasksRequest)(nil),          // 42: rowlock.v1.ResetTasksRequest
+	(*ResetTasksResponse)(nil),         // 43: rowlock.v1.ResetTasksResponse
+	(*ImportTasksRequest)(nil),         // 44: rowlock.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),        // 45: rowlock.v1.ImportTasksResponse
+	(*ImportResult)(nil),               // 46: rowlock.v1.ImportResult
+	nil,                                // 47: rowlock.v1.Task.LabelsEntry
+	nil,                                // 48: rowlock.v1.Task.RequireEntry
+	nil,                                // 49: rowlock.v1.NewTask.LabelsEntry
+	nil,                                // 50: rowlock.v1.NewTask.RequireEntry
+	(*ImportTasksRequest_Parent)(nil),  // 51: rowlock.v1.ImportTasksRequest.Parent
+	(*timestamppb.Timestamp)(nil),      // 52: google.protobuf.Timestamp
+	(*Journal)(nil),                    // 53: rowlock.v1.Journal
+	(*structpb.Value)(nil),             // 54: google.protobuf.Value
 }
 var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	2,  // 0: rowlock.v1.Task.state:type_name -> rowlock.v1.Task.State
-	46, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
-	51, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
-	51, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
-	51, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	51, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
-	51, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
-	51, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
+	47, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
+	52, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
+	52, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
+	52, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	52, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
+	52, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
+	52, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
 	6,  // 8: rowlock.v1.Task.errors:type_name -> rowlock.v1.TaskError
 	7,  // 9: rowlock.v1.Task.progress:type_name -> rowlock.v1.Progress
 	8,  // 10: rowlock.v1.Task.backoff:type_name -> rowlock.v1.Backoff
-	47, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
-	51, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
-	10, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
+	48, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
+	52, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
+	11, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
 	0,  // 14: rowlock.v1.Task.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	51, // 15: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	51, // 16: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	52, // 17: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	51, // 18: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 19: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	48, // 20: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	8,  // 21: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	49, // 22: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	10, // 23: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 24: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	3,  // 25: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	9,  // 26: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	51, // 27: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	15, // 28: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	16, // 29: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 30: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	19, // 31: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	52, // 32: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	52, // 33: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 34: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 35: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	19, // 36: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 37: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	24, // 38: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	51, // 39: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	16, // 40: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	25, // 41: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	25, // 42: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	52, // 43: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	30, // 44: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	25, // 45: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	30, // 46: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	25, // 47: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	51, // 48: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	25, // 49: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 50: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	25, // 51: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	25, // 52: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 53: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 54: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	50, // 55: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	45, // 56: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 57: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	16, // 58: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	51, // 59: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	11, // 60: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	13, // 61: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	17, // 62: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	20, // 63: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	22, // 64: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	26, // 65: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	28, // 66: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	31, // 67: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	33, // 68: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	35, // 69: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	37, // 70: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	39, // 71: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	41, // 72: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	43, // 73: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	12, // 74: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	14, // 75: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	18, // 76: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	21, // 77: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	23, // 78: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	27, // 79: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	29, // 80: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	32, // 81: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	34, // 82: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	36, // 83: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	38, // 84: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	40, // 85: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	42, // 86: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	44, // 87: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	74, // [74:88] is the sub-list for method output_type
-	60, // [60:74] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	53, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
+	52, // 16: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	52, // 17: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	54, // 18: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	52, // 19: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 20: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	49, // 21: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	8,  // 22: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	50, // 23: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	11, // 24: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 25: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	10, // 26: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	3,  // 27: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	9,  // 28: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	52, // 29: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	16, // 30: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	17, // 31: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 32: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	20, // 33: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	54, // 34: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	54, // 35: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 36: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 37: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	20, // 38: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 39: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	25, // 40: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	52, // 41: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	17, // 42: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	26, // 43: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	26, // 44: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	54, // 45: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	31, // 46: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	26, // 47: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	31, // 48: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	26, // 49: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	52, // 50: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	26, // 51: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 52: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	26, // 53: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	26, // 54: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 55: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 56: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	51, // 57: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	46, // 58: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 59: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	17, // 60: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	52, // 61: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	12, // 62: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	14, // 63: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	18, // 64: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	21, // 65: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	23, // 66: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	27, // 67: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	29, // 68: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	32, // 69: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	34, // 70: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	36, // 71: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	38, // 72: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	40, // 73: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	42, // 74: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	44, // 75: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	13, // 76: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	15, // 77: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	19, // 78: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	22, // 79: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	24, // 80: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	28, // 81: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	30, // 82: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	33, // 83: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	35, // 84: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	37, // 85: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	39, // 86: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	41, // 87: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	43, // 88: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	45, // 89: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	76, // [76:90] is the sub-list for method output_type
+	62, // [62:76] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }
@@ -4178,27 +4272,28 @@ func file_rpc_rowlockv1_task_proto_init() {
 	if File_rpc_rowlockv1_task_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[4].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[9].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[22].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[24].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[10].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[23].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[25].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[27].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[29].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[26].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[28].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[30].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[31].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[33].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[35].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[37].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[39].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[32].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[34].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[36].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[38].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[40].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_task_proto_rawDesc), len(file_rpc_rowlockv1_task_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

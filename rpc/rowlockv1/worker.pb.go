@@ -545,6 +545,7 @@ type Outcome struct {
 	//	*Outcome_Released
 	//	*Outcome_CompletedJson
 	//	*Outcome_Crashed
+	//	*Outcome_Suspended
 	Result        isOutcome_Result `protobuf_oneof:"result"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -655,6 +656,15 @@ func (x *Outcome) GetCrashed() string {
 	return ""
 }
 
+func (x *Outcome) GetSuspended() *Suspension {
+	if x != nil {
+		if x, ok := x.Result.(*Outcome_Suspended); ok {
+			return x.Suspended
+		}
+	}
+	return nil
+}
+
 type isOutcome_Result interface {
 	isOutcome_Result()
 }
@@ -689,6 +699,11 @@ type Outcome_Crashed struct {
 	Crashed string `protobuf:"bytes,8,opt,name=crashed,proto3,oneof"`
 }
 
+type Outcome_Suspended struct {
+	// Waits for entries of the task's journal, without counting the attempt. It requires feature level 5.
+	Suspended *Suspension `protobuf:"bytes,9,opt,name=suspended,proto3,oneof"`
+}
+
 func (*Outcome_Completed) isOutcome_Result() {}
 
 func (*Outcome_Failed) isOutcome_Result() {}
@@ -700,6 +715,8 @@ func (*Outcome_Released) isOutcome_Result() {}
 func (*Outcome_CompletedJson) isOutcome_Result() {}
 
 func (*Outcome_Crashed) isOutcome_Result() {}
+
+func (*Outcome_Suspended) isOutcome_Result() {}
 
 // Failure says why an attempt failed.
 type Failure struct {
@@ -1018,7 +1035,9 @@ type LeasedTask struct {
 	PayloadJson *structpb.Value `protobuf:"bytes,16,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
 	// The task may have been delivered before, and may have crashed that worker. Make sure that the server knows it has started before
 	// running it, so that a crash counts as a worker death.
-	Redelivered   bool `protobuf:"varint,17,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	Redelivered bool `protobuf:"varint,17,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	// The first 256 KiB of the task's journal, if it has one.
+	Journal       *Journal `protobuf:"bytes,18,opt,name=journal,proto3" json:"journal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1191,13 @@ func (x *LeasedTask) GetRedelivered() bool {
 	return false
 }
 
+func (x *LeasedTask) GetJournal() *Journal {
+	if x != nil {
+		return x.Journal
+	}
+	return nil
+}
+
 // Related describes the schedule, parents and batch of a task.
 type Related struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1180,7 +1206,7 @@ type Related struct {
 	NominalAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=nominal_at,json=nominalAt,proto3" json:"nominal_at,omitempty"`
 	// The outcomes of the task's dependencies, in order. Results are included up to a total of 256 KiB.
 	Parents []*ParentOutcome `protobuf:"bytes,3,rep,name=parents,proto3" json:"parents,omitempty"`
-	// The task's batch. While it is open, the handler may add tasks to it.
+	// The task's batch. The handler may add tasks to it; see NewTask.added_by.
 	BatchId string `protobuf:"bytes,4,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// The batch that enqueued the task as a callback, and which callback: on_success, on_death or on_complete.
 	CallbackOf    string `protobuf:"bytes,5,opt,name=callback_of,json=callbackOf,proto3" json:"callback_of,omitempty"`
@@ -2999,7 +3025,7 @@ var File_rpc_rowlockv1_worker_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"\x1arpc/rowlockv1/worker.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\\\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\\\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x1f\n" +
@@ -3042,7 +3068,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xb7\x02\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xef\x02\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3051,7 +3077,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x0fsnoozed_seconds\x18\x05 \x01(\x01H\x00R\x0esnoozedSeconds\x12\x1c\n" +
 	"\breleased\x18\x06 \x01(\bH\x00R\breleased\x12?\n" +
 	"\x0ecompleted_json\x18\a \x01(\v2\x16.google.protobuf.ValueH\x00R\rcompletedJson\x12\x1a\n" +
-	"\acrashed\x18\b \x01(\tH\x00R\acrashedB\b\n" +
+	"\acrashed\x18\b \x01(\tH\x00R\acrashed\x126\n" +
+	"\tsuspended\x18\t \x01(\v2\x16.rowlock.v1.SuspensionH\x00R\tsuspendedB\b\n" +
 	"\x06result\"q\n" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
@@ -3075,7 +3102,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\x9d\x05\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xcc\x05\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3096,7 +3123,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\rworker_deaths\x18\x0e \x01(\rR\fworkerDeaths\x12-\n" +
 	"\arelated\x18\x0f \x01(\v2\x13.rowlock.v1.RelatedR\arelated\x129\n" +
 	"\fpayload_json\x18\x10 \x01(\v2\x16.google.protobuf.ValueR\vpayloadJson\x12 \n" +
-	"\vredelivered\x18\x11 \x01(\bR\vredelivered\x1a9\n" +
+	"\vredelivered\x18\x11 \x01(\bR\vredelivered\x12-\n" +
+	"\ajournal\x18\x12 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x01\n" +
@@ -3309,10 +3337,12 @@ var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	nil,                           // 45: rowlock.v1.WorkerInfo.LabelsEntry
 	nil,                           // 46: rowlock.v1.LeasedTask.LabelsEntry
 	(*structpb.Value)(nil),        // 47: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
-	(Task_State)(0),               // 49: rowlock.v1.Task.State
-	(*Status)(nil),                // 50: rowlock.v1.Status
-	(*Task)(nil),                  // 51: rowlock.v1.Task
+	(*Suspension)(nil),            // 48: rowlock.v1.Suspension
+	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
+	(*Journal)(nil),               // 50: rowlock.v1.Journal
+	(Task_State)(0),               // 51: rowlock.v1.Task.State
+	(*Status)(nil),                // 52: rowlock.v1.Status
+	(*Task)(nil),                  // 53: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.WorkerInfo.queues:type_name -> rowlock.v1.QueueWeight
@@ -3326,75 +3356,77 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	4,  // 8: rowlock.v1.Beat.held:type_name -> rowlock.v1.HeldLease
 	8,  // 9: rowlock.v1.Outcome.failed:type_name -> rowlock.v1.Failure
 	47, // 10: rowlock.v1.Outcome.completed_json:type_name -> google.protobuf.Value
-	11, // 11: rowlock.v1.WorkResponse.welcome:type_name -> rowlock.v1.Welcome
-	12, // 12: rowlock.v1.WorkResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	15, // 13: rowlock.v1.WorkResponse.refused:type_name -> rowlock.v1.Refusal
-	16, // 14: rowlock.v1.WorkResponse.revoked:type_name -> rowlock.v1.Revocation
-	17, // 15: rowlock.v1.WorkResponse.beat:type_name -> rowlock.v1.BeatAck
-	10, // 16: rowlock.v1.WorkResponse.stopping:type_name -> rowlock.v1.StopRequest
-	48, // 17: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
-	46, // 18: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
-	13, // 19: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
-	47, // 20: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
-	48, // 21: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
-	14, // 22: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
-	49, // 23: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
-	47, // 24: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
-	50, // 25: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
-	1,  // 26: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
-	7,  // 27: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
-	15, // 28: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
-	12, // 29: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	12, // 30: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	4,  // 31: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
-	6,  // 32: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
-	16, // 33: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
-	10, // 34: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
-	47, // 35: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
-	8,  // 36: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
-	49, // 37: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
-	38, // 38: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
-	1,  // 39: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
-	48, // 40: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
-	48, // 41: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
-	48, // 42: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
-	38, // 43: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	51, // 44: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	38, // 45: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	38, // 46: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 47: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	18, // 48: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	20, // 49: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	22, // 50: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	24, // 51: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	26, // 52: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	28, // 53: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	30, // 54: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	32, // 55: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	34, // 56: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	36, // 57: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	39, // 58: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	41, // 59: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	43, // 60: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	9,  // 61: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	19, // 62: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	21, // 63: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	23, // 64: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	25, // 65: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	27, // 66: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	29, // 67: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	31, // 68: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	33, // 69: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	35, // 70: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	37, // 71: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	40, // 72: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	42, // 73: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	44, // 74: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	61, // [61:75] is the sub-list for method output_type
-	47, // [47:61] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	48, // 11: rowlock.v1.Outcome.suspended:type_name -> rowlock.v1.Suspension
+	11, // 12: rowlock.v1.WorkResponse.welcome:type_name -> rowlock.v1.Welcome
+	12, // 13: rowlock.v1.WorkResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	15, // 14: rowlock.v1.WorkResponse.refused:type_name -> rowlock.v1.Refusal
+	16, // 15: rowlock.v1.WorkResponse.revoked:type_name -> rowlock.v1.Revocation
+	17, // 16: rowlock.v1.WorkResponse.beat:type_name -> rowlock.v1.BeatAck
+	10, // 17: rowlock.v1.WorkResponse.stopping:type_name -> rowlock.v1.StopRequest
+	49, // 18: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
+	46, // 19: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
+	13, // 20: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
+	47, // 21: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
+	50, // 22: rowlock.v1.LeasedTask.journal:type_name -> rowlock.v1.Journal
+	49, // 23: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
+	14, // 24: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
+	51, // 25: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
+	47, // 26: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
+	52, // 27: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
+	1,  // 28: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
+	7,  // 29: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
+	15, // 30: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
+	12, // 31: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	12, // 32: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	4,  // 33: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
+	6,  // 34: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
+	16, // 35: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
+	10, // 36: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
+	47, // 37: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
+	8,  // 38: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
+	51, // 39: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
+	38, // 40: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
+	1,  // 41: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
+	49, // 42: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
+	49, // 43: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
+	49, // 44: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
+	38, // 45: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	53, // 46: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	38, // 47: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	38, // 48: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 49: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	18, // 50: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	20, // 51: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	22, // 52: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	24, // 53: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	26, // 54: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	28, // 55: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	30, // 56: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	32, // 57: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	34, // 58: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	36, // 59: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	39, // 60: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	41, // 61: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	43, // 62: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	9,  // 63: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	19, // 64: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	21, // 65: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	23, // 66: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	25, // 67: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	27, // 68: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	29, // 69: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	31, // 70: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	33, // 71: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	35, // 72: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	37, // 73: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	40, // 74: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	42, // 75: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	44, // 76: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	63, // [63:77] is the sub-list for method output_type
+	49, // [49:63] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }
@@ -3402,6 +3434,7 @@ func file_rpc_rowlockv1_worker_proto_init() {
 	if File_rpc_rowlockv1_worker_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_worker_proto_msgTypes[2].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[7].OneofWrappers = []any{
@@ -3411,6 +3444,7 @@ func file_rpc_rowlockv1_worker_proto_init() {
 		(*Outcome_Released)(nil),
 		(*Outcome_CompletedJson)(nil),
 		(*Outcome_Crashed)(nil),
+		(*Outcome_Suspended)(nil),
 	}
 	file_rpc_rowlockv1_worker_proto_msgTypes[19].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[23].OneofWrappers = []any{}
