@@ -114,10 +114,11 @@ func firstBad(b []byte) int {
 }
 
 // Lines calls fn with each line of a text that isn't empty, without space around it. A LineError says which one isn't text, or has
-// more than longest bytes. fn's error ends it.
+// more than longest bytes. fn's error ends it. A line ends with LF, CRLF or CR.
 func Lines(r io.Reader, longest int, fn func(number int, line []byte) error) error {
 	scanner := bufio.NewScanner(NewReader(r))
 	scanner.Buffer(make([]byte, min(64<<10, longest)), longest)
+	scanner.Split(scanLine)
 	number := 0
 	for scanner.Scan() {
 		number++
@@ -136,4 +137,18 @@ func Lines(r io.Reader, longest int, fn func(number int, line []byte) error) err
 		return &LineError{Line: number + 1, Err: fmt.Errorf("the line is longer than %d bytes", longest)}
 	}
 	return scanner.Err()
+}
+
+// scanLine is bufio.ScanLines for all three line ends.
+func scanLine(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	end := bytes.IndexAny(data, "\r\n")
+	switch {
+	case end < 0:
+		return bufio.ScanLines(data, atEOF)
+	case bytes.HasPrefix(data[end:], []byte("\r\n")):
+		return end + 2, data[:end], nil
+	case data[end] == '\r' && end == len(data)-1 && !atEOF:
+		return 0, nil, nil // an LF may follow
+	}
+	return end + 1, data[:end], nil
 }

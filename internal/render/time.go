@@ -41,6 +41,8 @@ func age(t *time.Time, now time.Time) string {
 func Span(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
+	case d == math.MaxInt64: // the difference of two times has overflowed
+		return "over 292 years"
 	case d < time.Second:
 		return fmt.Sprintf("%dms", d.Milliseconds())
 	case d < time.Minute:

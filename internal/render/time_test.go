@@ -15,3 +15,10 @@ func TestSeconds(t *testing.T) {
 		}
 	}
 }
+
+func TestClockBeyondTheRangeOfDuration(t *testing.T) {
+	now := time.Date(2026, 1, 31, 8, 0, 0, 0, time.UTC)
+	if got := Clock(new(now.AddDate(2000, 0, 0)), now); got != "4026-01-31T08:00:00Z (in over 292 years)" {
+		t.Error(got)
+	}
+}

@@ -86,7 +86,7 @@ func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, 
 		}
 	}
 	var err error
-	if t.new.RunAt, err = RunTime(t.at, t.delay); err != nil {
+	if t.new.RunAt, err = p.RunTime(t.at, t.delay); err != nil {
 		return nil, err
 	}
 	if t.new.UniqueMode, err = taskfile.UniqueMode(t.uniqueMode); err != nil {

@@ -22,12 +22,16 @@ func TimeFlag(flag, value string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(t), nil
 }
 
-// RunTime reads --at and checks --delay.
-func RunTime(at string, delay time.Duration) (*timestamppb.Timestamp, error) {
+// RunTime reads --at and checks --delay. Both may be at most 100 years ahead.
+func (p *Program) RunTime(at string, delay time.Duration) (*timestamppb.Timestamp, error) {
 	if delay < 0 {
 		return nil, Usagef("--delay %s: want 0s or more", delay)
 	}
-	return TimeFlag("at", at)
+	t, err := TimeFlag("at", at)
+	if t != nil && t.AsTime().Sub(p.Now()) > maxDays {
+		return nil, Usagef("--at %q is more than 100 years from now: check the year", at)
+	}
+	return t, err
 }
 
 // longPast is how far back a time lies that somebody may have meant for another: clocks differ, and scripts take a while.

@@ -271,7 +271,7 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 			return cli.Usagef("nothing to change: pass --delay, --at or --priority")
 		}
 		request := &rowlockv1.RescheduleTaskRequest{Id: id, RequestId: cli.NewRequestID()}
-		if request.RunAt, err = cli.RunTime(*at, *delay); err != nil {
+		if request.RunAt, err = p.RunTime(*at, *delay); err != nil {
 			return err
 		}
 		if flags.Changed("delay") {
