@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/auditlog"
@@ -102,7 +103,8 @@ func (s *Server) whenReady(ctx context.Context) error {
 }
 
 func (s *Server) localClient() client.Config {
-	return s.credentials.config(client.Config{Addrs: []string{s.APIAddr()}, Logger: s.config.Logger})
+	direct := []grpc.DialOption{grpc.WithNoProxy()} // HTTPS_PROXY is for external services
+	return s.credentials.config(client.Config{Addrs: []string{s.APIAddr()}, Logger: s.config.Logger, DialOptions: direct})
 }
 
 // retire starts a graceful shutdown. The member still serves but reports that it is not ready, transfers leadership, and gives load

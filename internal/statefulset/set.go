@@ -2,8 +2,6 @@ package statefulset
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 const (
@@ -74,14 +74,6 @@ func (s *Set) ask(ctx context.Context) (*scale, error) {
 	if err != nil {
 		return nil, err
 	}
-	authority, err := os.ReadFile(filepath.Join(s.account, "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(authority) {
-		return nil, fmt.Errorf("%s has no certificate", filepath.Join(s.account, "ca.crt"))
-	}
 	// Without a resourceVersion the answer is never one of before.
 	url := s.server + "/apis/apps/v1/namespaces/" + s.Namespace + "/statefulsets/" + s.Name
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -90,7 +82,7 @@ func (s *Set) ask(ctx context.Context) (*scale, error) {
 	}
 	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	request.Header.Set("Accept", "application/json")
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true}
+	transport := outbound.NewTransport(outbound.Config{CA: filepath.Join(s.account, "ca.crt"), Direct: true}) // an in-cluster address
 	answer, err := transport.RoundTrip(request)
 	if err != nil {
 		return nil, s.silent(err)

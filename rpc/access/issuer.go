@@ -3,10 +3,9 @@ package access
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/outbound"
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
@@ -65,6 +65,8 @@ func (i *IssuerConfig) Check() error {
 type Issuer struct {
 	IssuerConfig
 
+	outage *outbound.Outage // nil: failures are not logged
+
 	known atomic.Pointer[discovery]
 
 	discovering sync.Mutex // held during discovery; guards failedAt and failure
@@ -73,6 +75,11 @@ type Issuer struct {
 
 	mu   sync.Mutex        // guards seen
 	seen map[Hash]identity // verified tokens
+}
+
+// LogTo logs failed requests to the issuer. Call it before the first token is verified.
+func (i *Issuer) LogTo(logger *slog.Logger) {
+	i.outage = &outbound.Outage{Logger: logger, Service: "OIDC issuer " + i.URL}
 }
 
 // discovery is the issuer's discovery document and its key set.
@@ -205,6 +212,9 @@ func (k *observedKeys) VerifySignature(ctx context.Context, token string) ([]byt
 
 // unavailable tells a client to retry: its token may well be valid.
 func (i *Issuer) unavailable(err error) error {
+	if !errors.Is(err, context.Canceled) {
+		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err))
+	}
 	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
 }
 
@@ -270,16 +280,9 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // send makes one request with the current content of the CA file.
 func (i *Issuer) send(r *http.Request) (*http.Response, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if i.CA != "" {
-		text, err := os.ReadFile(i.CA)
-		if err != nil {
-			return nil, err
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no PEM certificate", i.CA)
-		}
+	response, err := outbound.NewTransport(outbound.Config{CA: i.CA}).RoundTrip(r)
+	if err == nil && response.StatusCode == http.StatusOK && i.known.Load() != nil {
+		i.outage.Record(time.Now(), nil) // successful discovery alone does not end an outage: the keys are needed too
 	}
-	return (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true, Proxy: http.ProxyFromEnvironment}).RoundTrip(r)
+	return response, err
 }

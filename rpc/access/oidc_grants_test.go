@@ -2,6 +2,7 @@ package access_test
 
 import (
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -224,5 +225,15 @@ func TestKeysOnAnotherHost(t *testing.T) {
 func TestUnreachableIssuerIsUnavailable(t *testing.T) {
 	p := oidctest.Start(t, "", "")
 	p.GoAway(true)
-	startOIDC(t, issuerOf(p)).expect(memberOf(p, "worker"), "Unavailable")
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	issuer := issuerOf(p)
+	issuer.LogTo(slog.New(slog.NewTextHandler(log, nil)))
+	startOIDC(t, issuer).expect(memberOf(p, "worker"), "Unavailable")
+	if text, err := os.ReadFile(log.Name()); !strings.Contains(string(text), p.URL) {
+		t.Errorf("the outage is not in the log: %q, %v", text, err)
+	}
 }

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 const (
@@ -75,16 +75,15 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 // newClient makes the client that calls webhooks. Whoever sets one is an admin, but must not get more out of a server than that it sends
 // messages: it follows no redirect, and shows nobody what is answered.
 func newClient() *http.Client {
-	dialer := &net.Dialer{Timeout: sendTime, Control: func(_, address string, _ syscall.RawConn) error {
-		to, err := netip.ParseAddrPort(address)
-		if err != nil || !mayCall(to.Addr()) {
+	check := func(to netip.Addr) error {
+		if !mayCall(to) {
 			return errors.New("the host resolves to a cloud metadata address or a non-unicast address")
 		}
 		return nil
-	}}
+	}
 	return &http.Client{
 		Timeout:       sendTime,
-		Transport:     &http.Transport{DialContext: dialer.DialContext, TLSHandshakeTimeout: sendTime, DisableKeepAlives: true},
+		Transport:     outbound.NewTransport(outbound.Config{CheckAddress: check}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }

@@ -96,7 +96,9 @@ func callAt(ctx context.Context, security *cert.Security, addr string, fn func(*
 			return err
 		}
 		var c *grpc.ClientConn
-		if c, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(credentials), grpc.WithDisableServiceConfig()); err != nil {
+		// Members connect to each other directly; HTTPS_PROXY is for external services.
+		if c, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(credentials), grpc.WithDisableServiceConfig(),
+			grpc.WithNoProxy()); err != nil {
 			return err
 		}
 		err = fn(c)

@@ -65,8 +65,8 @@ type Info struct {
 // Open returns the bucket of an address: the path of a directory, `file:///dir`, or
 // `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, of which all but the bucket may be left out. Credentials
 // for S3 are those of the environment (AWS_ACCESS_KEY_ID and so on), of the file ~/.aws/credentials, or of the machine's
-// role. Nothing is read or written yet.
-func Open(_ context.Context, address string) (Bucket, error) {
+// role. AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply. Nothing is read or written yet.
+func Open(ctx context.Context, address string) (Bucket, error) {
 	if !strings.Contains(address, "://") {
 		if address == "" {
 			return nil, fmt.Errorf("%w: it is empty: specify a directory or s3://bucket/prefix", ErrAddress)
@@ -84,7 +84,7 @@ func Open(_ context.Context, address string) (Bucket, error) {
 		}
 		return newDirectory(u.Path)
 	case "s3":
-		return newS3(u)
+		return newS3(ctx, u)
 	default:
 		return nil, fmt.Errorf("%w %s: %q is neither file nor s3", ErrAddress, address, u.Scheme)
 	}

@@ -1,11 +1,13 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -13,6 +15,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 const (
@@ -20,6 +24,10 @@ const (
 	// maxRetries of one request, which the library makes with pauses of up to a second: some three seconds. What takes longer is
 	// absence's matter.
 	maxRetries = 6
+	// stallTimeout aborts a request that makes no progress.
+	stallTimeout = time.Minute
+	// outageGrace keeps failures that the library's retries resolve out of the log.
+	outageGrace = 10 * time.Second
 )
 
 // s3 keeps objects in a bucket, under a prefix.
@@ -32,9 +40,15 @@ type s3 struct {
 	away   absence
 }
 
-func newS3(u *url.URL) (*s3, error) { return newS3Over(u, nil) }
+// newS3 logs outages to the logger of ctx.
+func newS3(ctx context.Context, u *url.URL) (*s3, error) {
+	return newS3Over(u, outbound.NewTransport(outbound.Config{
+		StallTimeout: stallTimeout, KeepAlive: true, CA: os.Getenv("AWS_CA_BUNDLE"), SystemCAs: true,
+		Outage: &outbound.Outage{Logger: outbound.Logger(ctx), Service: "s3://" + u.Host, Grace: outageGrace},
+	}))
+}
 
-// newS3Over has all requests go through a transport; nil: the library's own.
+// newS3Over sends all requests through a transport.
 func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w %s: %s", ErrAddress, u.Redacted(), fmt.Sprintf(format, args...))
@@ -62,15 +76,15 @@ func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 		}
 		prefix += "/"
 	}
-	endpoint := q.Get("endpoint")
-	if endpoint == "" {
-		endpoint = awsEndpoint
+	endpoint, secure, err := chooseEndpoint(q)
+	if err != nil {
+		return nil, bad("%v", err)
 	}
 	client, err := minio.New(endpoint, &minio.Options{
 		Creds: credentials.NewChainCredentials([]credentials.Provider{
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
 		}),
-		Secure: insecure != "true", Region: q.Get("region"), MaxRetries: maxRetries, Transport: transport,
+		Secure: secure, Region: q.Get("region"), MaxRetries: maxRetries, Transport: transport,
 	})
 	if err != nil {
 		return nil, bad("%v", err)
@@ -83,6 +97,29 @@ func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 		client: client, bucket: u.Host, prefix: prefix, text: "s3://" + path.Join(u.Host, prefix), part: partSize,
 		away: absence{least: time.Minute, most: 15 * time.Minute, pause: time.Second},
 	}, nil
+}
+
+// chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that order, and whether it uses TLS.
+func chooseEndpoint(q url.Values) (host string, secure bool, err error) {
+	secure = q.Get("insecure") != "true"
+	if host := q.Get("endpoint"); host != "" || strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
+		return cmp.Or(host, awsEndpoint), secure, nil
+	}
+	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		value := strings.TrimSpace(os.Getenv(name))
+		if value == "" {
+			continue
+		}
+		u, err := url.Parse(value)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+			return "", false, fmt.Errorf("%s: want a URL without a path or credentials, such as https://minio.example.com:9000", name)
+		}
+		if u.Scheme == "http" && q.Get("insecure") == "false" {
+			return "", false, fmt.Errorf("insecure=false, but %s is a plain HTTP URL", name)
+		}
+		return u.Host, u.Scheme == "https", nil
+	}
+	return awsEndpoint, secure, nil
 }
 
 func (s *s3) String() string { return s.text }

@@ -17,14 +17,15 @@ var arrows = map[string][]string{
 	"cert":      {"input"},
 	"rowlockv1": {},
 	"input":     {},
-	"store":     {"task"},
+	"outbound":  {},
+	"store":     {"task", "outbound"},
 	"raftfsm":   {"store", "task", "cert"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input"},
 	"worker":    {"client", "rowlockv1", "input"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // it runs servers as the end-to-end tests do
 	"deploy":    {},
@@ -46,6 +47,9 @@ var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.
 func room(rel string) string {
 	if rel == "rpc/rowlockv1" || rel == "internal/taskoption" { // derived from the API, and shared by the server and the SDK
 		return "rowlockv1"
+	}
+	if rel == "internal/outbound" { // a leaf that store and rpc share
+		return "outbound"
 	}
 	top, _, _ := strings.Cut(rel, "/")
 	return top

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
@@ -66,6 +67,55 @@ func TestOutbox(t *testing.T) {
 	})
 	if q, err := c.Queues().Get(limited(t), "mail"); err != nil || q.Pending != rows {
 		t.Errorf("%d tasks of %d rows, %v", q.Pending, rows, err)
+	}
+}
+
+// TestOutboxStalls: a relay keeps its rows while it waits for the cluster, loses them when it freezes, and does not hang on the database.
+func TestOutboxStalls(t *testing.T) {
+	db := postgres.Start(t)
+	db.Run(outbox.Default.Schema())
+	n := serve(t, t.TempDir(), nil)
+	relay := func() *process.Process {
+		args := []string{"outbox", "--dsn", db.DSN(), "--poll", "50ms", "--db-timeout", "1s"}
+		p, err := process.Start(binary, process.Options{Args: args, Env: []string{"ROWLOCK_ADDR=" + n.API}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { kill(t, p) })
+		return p
+	}
+	signal := func(p *process.Process, s syscall.Signal) {
+		if err := p.Signal(s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await := func(what, query string) {
+		t.Helper()
+		eventually(t, what, func(context.Context) (bool, error) { return db.Query(query) == "t", nil })
+	}
+	signal(n.Process, syscall.SIGSTOP)
+	db.Run(`INSERT INTO rowlock_outbox (task) SELECT '{"queue": "mail"}' FROM generate_series(1, 200)`)
+	frozen := relay()
+	await("the locks are renewed", `SELECT count(*) > 0 FROM pg_stat_activity
+		WHERE application_name = 'rowlock outbox' AND now() - xact_start > interval '1.3s'`)
+	signal(frozen, syscall.SIGSTOP)
+	signal(n.Process, syscall.SIGCONT)
+	relay()
+	await("the other relay takes over", "SELECT count(*) = 0 FROM rowlock_outbox")
+	if q, err := connect(t, n).Queues().Get(limited(t), "mail"); err != nil || q.Pending != 200 {
+		t.Errorf("%d tasks of 200 rows, %v", q.Pending, err)
+	}
+
+	db.Run(`CREATE TABLE slow (LIKE rowlock_outbox INCLUDING ALL);
+		CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
+		CREATE TRIGGER hang BEFORE UPDATE ON slow EXECUTE FUNCTION hang()`)
+	for _, args := range [][]string{
+		{"outbox", "--table", "slow", "--once", "--db-timeout", "1s"},
+		{"import", "postgres", "--query", "SELECT pg_sleep(600)", "--db-timeout", "100ms"},
+	} {
+		if code, _, stderr := rowlock(t, n, append(args, "--dsn", db.DSN())...); code == 0 || !strings.Contains(stderr, "(--db-timeout)") {
+			t.Errorf("%s: exit code %d, %s", args[0], code, stderr)
+		}
 	}
 }
 

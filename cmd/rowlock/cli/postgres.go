@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 // PostgresConfig parses --dsn. name is the default application_name of the connection.
@@ -16,14 +20,22 @@ func PostgresConfig(dsn, name string) (*pgconn.Config, error) {
 		config.RuntimeParams["application_name"] = name
 	}
 	config.RuntimeParams["client_encoding"] = "UTF8" // whatever the database's own is
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, outbound.ConnectTimeout)
 	return config, nil
 }
 
-// ConnectPostgres opens a connection. A failure has the exit code ExitUnavailable.
+// ConnectPostgres opens a connection, and retries network errors. A failure has the exit code ExitUnavailable.
 func ConnectPostgres(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
-	db, err := pgconn.ConnectConfig(ctx, config)
+	db, err := outbound.Connect(ctx, "PostgreSQL", func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, config) })
 	if err != nil {
 		return nil, Exitf(ExitUnavailable, "cannot connect to the database: %s", err)
 	}
 	return db, nil
+}
+
+// ClosePostgres closes a connection, even if ctx is cancelled or the database does not respond.
+func ClosePostgres(ctx context.Context, db *pgconn.PgConn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_ = db.Close(ctx) // the socket is closed either way
 }

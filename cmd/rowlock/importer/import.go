@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -50,6 +51,7 @@ PGDATABASE and the other psql environment variables.`,
 	flags := cmd.Flags()
 	flags.StringVar(&from.dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
 	flags.StringVar(&from.query, "query", "", "SELECT statement that returns the tasks, or @file")
+	flags.DurationVar(&from.timeout, "db-timeout", 10*time.Minute, "maximum time to wait for the next row; 0 is no limit")
 	flags.StringVar(&queue, "queue", "", "queue for rows that do not specify one")
 	flags.BoolVar(&dryRun, "dry-run", false, "validate the rows without enqueueing them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {

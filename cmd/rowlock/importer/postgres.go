@@ -10,17 +10,20 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 // postgres is a query of a database.
 type postgres struct {
 	dsn, query string
+	timeout    time.Duration // for the next row; 0 is unlimited
 }
 
 // keptKeys is how long a row's key is remembered after its task has ended, so that a repeat finds it.
@@ -30,6 +33,9 @@ const keptKeys = 30 * 24 * 3600
 var queryEnd = regexp.MustCompile(`;\s*(--[^\n]*\s*)*$`)
 
 func (s *postgres) check() error {
+	if s.timeout < 0 {
+		return cli.Usagef("--db-timeout %s: want 0s or more", s.timeout)
+	}
 	if path, ok := strings.CutPrefix(s.query, "@"); ok {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -56,8 +62,12 @@ func (s *postgres) tasks(ctx context.Context, queue string) (*taskfile.File, err
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = db.Close(context.WithoutCancel(ctx)) }()
+	defer cli.ClosePostgres(ctx, db)
 	file, err := spool(func(w io.Writer) error { return s.copy(ctx, db, w) }, queue)
+	var stall *outbound.StallError
+	if errors.As(err, &stall) {
+		return nil, cli.Exitf(cli.ExitUnavailable, "the database sent no row for %s (--db-timeout); nothing was enqueued", stall.After)
+	}
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) {
 		return nil, cli.Exitf(cli.ExitRefused, "the database rejected the query: %s%s", refusal.Message, position(refusal, s.query))
@@ -83,12 +93,15 @@ func position(e *pgconn.PgError, query string) string {
 
 // copy writes each row as a line.
 func (s *postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) error {
+	ctx, watchdog := outbound.Watch(ctx, s.timeout)
+	defer watchdog.Close()
 	if err := db.Exec(ctx, "BEGIN READ ONLY").Close(); err != nil {
-		return err
+		return watchdog.Explain(err)
 	}
 	rows := db.ExecParams(ctx, before+s.query+after, nil, nil, nil, nil)
 	var problem error
 	for number := 1; rows.NextRow(); number++ {
+		watchdog.Reset()
 		line, err := row(rows.Values()[0])
 		if err != nil {
 			problem = fmt.Errorf("row %d: %w", number, err)
@@ -102,7 +115,7 @@ func (s *postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) err
 		return problem // the connection is closed, and the query ends with it
 	}
 	_, err := rows.Close()
-	return err
+	return watchdog.Explain(err)
 }
 
 // row is a row as a line of a file of tasks: a column that is null says nothing, and the key is kept for repeats.

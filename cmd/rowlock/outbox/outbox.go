@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -32,7 +33,7 @@ const (
 	// outboxFirstRetry is when a refused row is sent again. Each further pause is twice as long, up to outboxLastRetry.
 	outboxFirstRetry = "10 seconds"
 	outboxLastRetry  = "1 hour"
-	// outboxSweep is how often to look for rows that another of these commands left behind.
+	// outboxSweep is the longest interval between searches for rows that another relay left behind.
 	outboxSweep = time.Minute
 )
 
@@ -44,7 +45,8 @@ func Command(p *cli.Program) *cobra.Command {
 		Long: `Relay tasks from a PostgreSQL outbox table.
 
 Applications insert tasks in the same transaction as their own data. The relay enqueues each row exactly once
-and deletes it. Several relays can share a table. The schema is:
+and deletes it. Several relays can share a table; if one stalls for --db-timeout, the others take over its
+rows. The schema is:
 
   ` + strings.ReplaceAll(library.Default.Schema(), "\n", "\n  ") + `
 
@@ -71,10 +73,14 @@ whether the task exists.`,
 	flags.StringVar(&o.dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
 	flags.StringVar((*string)(&o.table), "table", string(library.Default), "outbox table name")
 	flags.DurationVar(&o.pause, "poll", time.Second, "polling interval")
+	flags.DurationVar(&o.timeout, "db-timeout", 30*time.Second, "timeout of a database statement, and of the row locks of a stalled relay")
 	flags.BoolVar(&once, "once", false, "exit when the table is empty")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.pause <= 0 {
 			return cli.Usagef("--poll %s: want more than 0", o.pause)
+		}
+		if o.timeout < time.Second || o.timeout > 24*time.Hour {
+			return cli.Usagef("--db-timeout %s: want 1s to 24h", o.timeout)
 		}
 		var err error
 		if o.config, err = cli.PostgresConfig(o.dsn, "rowlock outbox"); err != nil {
@@ -117,16 +123,18 @@ type Drained struct {
 
 // outbox is a table that is emptied into queues.
 type outbox struct {
-	dsn    string
-	table  library.Table
-	pause  time.Duration
-	config *pgconn.Config
-	log    *slog.Logger
-	tasks  rowlockv1.TaskServiceClient
-	db     *pgconn.PgConn // nil: not connected
-	swept  time.Time      // when no row was left whose sending had been cut off
-	due    string         // until when the refused rows that are sent again were to come, in SQL
-	again  bool           // the last rows were some of these
+	dsn     string
+	table   library.Table
+	pause   time.Duration
+	timeout time.Duration             // --db-timeout
+	renewed atomic.Pointer[time.Time] // when the last successful statement was sent
+	config  *pgconn.Config
+	log     *slog.Logger
+	tasks   rowlockv1.TaskServiceClient
+	db      *pgconn.PgConn // nil: not connected
+	swept   time.Time      // when no row was left whose sending had been cut off
+	due     string         // until when the refused rows that are sent again were to come, in SQL
+	again   bool           // the last rows were some of these
 }
 
 // run empties the table until ctx ends.
@@ -165,7 +173,7 @@ func (o *outbox) dueNow(ctx context.Context) (err error) {
 	if o.db, err = cli.ConnectPostgres(ctx, o.config); err != nil {
 		return err
 	}
-	now := o.db.ExecParams(ctx, "SELECT extract(epoch FROM now())", nil, nil, nil, nil).Read()
+	now := o.query(ctx, "SELECT extract(epoch FROM now())")
 	if now.Err != nil {
 		return now.Err
 	}
@@ -175,7 +183,7 @@ func (o *outbox) dueNow(ctx context.Context) (err error) {
 
 func (o *outbox) hangUp(ctx context.Context) {
 	if o.db != nil {
-		_ = o.db.Close(context.WithoutCancel(ctx))
+		cli.ClosePostgres(ctx, o.db)
 		o.db = nil
 	}
 }
@@ -197,18 +205,31 @@ func (o *outbox) drain(ctx context.Context) (done Drained, err error) {
 	if err != nil || len(outboxRows) == 0 {
 		return done, err
 	}
-	group, calls := errgroup.WithContext(ctx)
-	group.SetLimit(outboxCalls)
-	for i := range outboxRows {
-		if l := &outboxRows[i]; l.refusal == "" {
-			group.Go(func() error { return l.send(calls, o.tasks) })
-		}
+	var trouble error
+	if err = o.whileLocked(ctx, func(ctx context.Context) { trouble = o.send(ctx, outboxRows) }); err != nil {
+		return done, err
 	}
-	trouble := group.Wait()
 	if done, err = o.settle(ctx, outboxRows); err != nil {
 		return Drained{}, err
 	}
 	return done, trouble
+}
+
+// send enqueues the rows concurrently, and stops at an error that affects all of them.
+func (o *outbox) send(ctx context.Context, outboxRows []outboxRow) error {
+	group, calls := errgroup.WithContext(ctx)
+	group.SetLimit(outboxCalls)
+	for i := range outboxRows {
+		if l := &outboxRows[i]; l.refusal == "" {
+			group.Go(func() error {
+				if err := o.checkLocks(); err != nil {
+					return err
+				}
+				return l.send(calls, o.tasks)
+			})
+		}
+	}
+	return group.Wait()
 }
 
 // settle deletes the rows that are tasks by now, writes the errors of those that were refused, and ends the transaction. The others stay
@@ -229,7 +250,7 @@ func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drain
 		if err != nil {
 			return done, err
 		}
-		if err := o.db.ExecParams(ctx, o.putBack(), [][]byte{list}, nil, nil, nil).Read().Err; err != nil {
+		if err := o.query(ctx, o.putBack(), list).Err; err != nil {
 			return done, err
 		}
 		o.log.Warn("rejected rows remain in the table with their errors", "rows", len(refused), "first", refused[0].Error)
@@ -238,7 +259,7 @@ func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drain
 	if len(enqueued) > 0 {
 		end = "DELETE FROM " + o.table.Quoted() + " WHERE id = ANY ('{" + strings.Join(enqueued, ",") + "}'); COMMIT"
 	}
-	return Drained{Enqueued: len(enqueued), Refused: len(refused)}, o.db.Exec(ctx, end).Close()
+	return Drained{Enqueued: len(enqueued), Refused: len(refused)}, o.exec(ctx, end)
 }
 
 // putBack is the statement that writes errors into rows, and when they are sent again. A row whose fate is known gets another ID: to the
@@ -258,7 +279,7 @@ func (o *outbox) putBack() string {
 func (o *outbox) next(ctx context.Context) ([]outboxRow, error) {
 	for {
 		which := "error IS NULL AND sent_at IS NOT NULL"
-		sweep := time.Since(o.swept) > outboxSweep
+		sweep := time.Since(o.swept) > min(outboxSweep, o.timeout)
 		var fresh map[string]bool
 		if !sweep {
 			var marked []string
@@ -268,14 +289,14 @@ func (o *outbox) next(ctx context.Context) ([]outboxRow, error) {
 			}
 			which = "id = ANY ('{" + strings.Join(marked, ",") + "}')"
 		}
-		if err := o.db.Exec(ctx, "BEGIN").Close(); err != nil {
+		if err := o.begin(ctx); err != nil {
 			return nil, err
 		}
 		outboxRows, err := o.take(ctx, which, fresh)
 		if err != nil || len(outboxRows) > 0 {
 			return outboxRows, err
 		}
-		if err := o.db.Exec(ctx, "ROLLBACK").Close(); err != nil {
+		if err := o.exec(ctx, "ROLLBACK"); err != nil {
 			return nil, err
 		}
 		if sweep {
@@ -301,8 +322,8 @@ func (o *outbox) mark(ctx context.Context) (ids []string, fresh map[string]bool,
 }
 
 func (o *outbox) markSome(ctx context.Context, which string) (ids []string, fresh map[string]bool, err error) {
-	result := o.db.ExecParams(ctx, "UPDATE "+o.table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE "+
-		o.chosen(which)+" RETURNING id, sent_at = now()", nil, nil, nil, nil).Read()
+	result := o.query(ctx, "UPDATE "+o.table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE "+
+		o.chosen(which)+" RETURNING id, sent_at = now()")
 	fresh = map[string]bool{}
 	for _, row := range result.Rows {
 		ids = append(ids, string(row[0]))
@@ -313,8 +334,8 @@ func (o *outbox) markSome(ctx context.Context, which string) (ids []string, fres
 
 // take locks rows that no other command has, in a transaction that isn't over yet.
 func (o *outbox) take(ctx context.Context, which string, fresh map[string]bool) (outboxRows []outboxRow, err error) {
-	result := o.db.ExecParams(ctx, "SELECT id, task, extract(epoch FROM sent_at)::bigint, sent_at < now() - interval '"+outboxDoubt+"' FROM "+
-		o.table.Quoted()+" WHERE "+which+" ORDER BY position LIMIT "+fmt.Sprint(outboxBatch)+" FOR UPDATE SKIP LOCKED", nil, nil, nil, nil).Read()
+	result := o.query(ctx, "SELECT id, task, extract(epoch FROM sent_at)::bigint, sent_at < now() - interval '"+outboxDoubt+"' FROM "+
+		o.table.Quoted()+" WHERE "+which+" ORDER BY position LIMIT "+fmt.Sprint(outboxBatch)+" FOR UPDATE SKIP LOCKED")
 	for _, row := range result.Rows {
 		l := outboxRow{id: string(row[0]), task: string(row[1])}
 		if !fresh[l.id] {

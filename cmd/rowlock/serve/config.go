@@ -34,6 +34,9 @@ func (s *serveFlags) config(
 	if err != nil {
 		return nil, err
 	}
+	for _, issuer := range issuers {
+		issuer.LogTo(logger)
+	}
 	archive, schedule, err := s.destinations(ctx, p.Version, logger)
 	if err != nil {
 		return nil, err

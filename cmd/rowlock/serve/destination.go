@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/internal/outbound"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/bucket"
@@ -24,10 +25,10 @@ type destination struct {
 	bucket bucket.Bucket
 }
 
-// probe refuses a destination that nobody could write to, before the server listens.
+// probe checks the destination before the server listens.
 //
-// What may pass, such as a network that is down, refuses only a server that has no state yet, whose flags are new: a member of a cluster must
-// come back while its archive can't be reached. Its log is kept meanwhile.
+// Only a server without state, whose flags are new, refuses to start. An existing member starts whatever the error is, because a failure
+// of the backups must not take the cluster down. It retains its log meanwhile.
 func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Logger) error {
 	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -37,21 +38,22 @@ func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Log
 		return nil
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, bucket.ErrRefused), errors.Is(err, bucket.ErrMissing), errors.Is(err, bucket.ErrAddress):
-		return fmt.Errorf("--%s: %w", d.flag, err)
-	}
-	if bounded.Err() != nil {
+	case bounded.Err() != nil:
 		err = fmt.Errorf("%s did not respond within %s (%w)", d.bucket, probeTimeout, err)
 	}
 	if _, known := os.Stat(store.Dir(dataDir).State()); known == nil {
 		logger.Warn("cannot write to the destination; retrying", "flag", "--"+d.flag, "error", err)
 		return nil
 	}
+	if errors.Is(err, bucket.ErrRefused) || errors.Is(err, bucket.ErrMissing) || errors.Is(err, bucket.ErrAddress) {
+		return fmt.Errorf("--%s: %w", d.flag, err)
+	}
 	return cli.Exitf(cli.ExitUnavailable, "--%s: %s: check the address, and that this host can reach it", d.flag, err)
 }
 
 // destinations are where the server archives its log and where it backs its cluster up, both of which are looked at; nil: it doesn't.
 func (s *serveFlags) destinations(ctx context.Context, version string, logger *slog.Logger) (*raftfsm.ArchiveConfig, *backup.Schedule, error) {
+	ctx = outbound.WithLogger(ctx, logger)
 	log, err := s.archive.Config(ctx, version)
 	if err != nil {
 		return nil, nil, err

@@ -24,7 +24,7 @@ type probed struct {
 func (p probed) Probe(context.Context) error { return p.err }
 func (p probed) String() string              { return "s3://backups" }
 
-// TestProbe: what somebody must mend refuses any server, what may pass only one that is new.
+// TestProbe: a bad destination stops a new server, but never an existing member.
 func TestProbe(t *testing.T) {
 	fresh, member := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(member, "state.db"), nil, 0o600); err != nil {
@@ -39,8 +39,9 @@ func TestProbe(t *testing.T) {
 		{fresh, nil, cli.ExitDone},
 		{member, nil, cli.ExitDone},
 		{fresh, fmt.Errorf("%w: no", bucket.ErrRefused), cli.ExitRefused},
-		{member, fmt.Errorf("%w: no", bucket.ErrRefused), cli.ExitRefused},
-		{member, fmt.Errorf("%w: no", bucket.ErrMissing), cli.ExitNotFound},
+		{member, fmt.Errorf("%w: no", bucket.ErrRefused), cli.ExitDone},
+		{fresh, fmt.Errorf("%w: no", bucket.ErrMissing), cli.ExitNotFound},
+		{member, fmt.Errorf("%w: no", bucket.ErrMissing), cli.ExitDone},
 		{fresh, down, cli.ExitUnavailable},
 		{member, down, cli.ExitDone},
 	} {

@@ -1,10 +1,12 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"net/url"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -21,20 +23,55 @@ import (
 // flushTime is how long a worker that ends tries to send the last spans.
 const flushTime = 5 * time.Second
 
-// traced makes spans of what a handler does and sends them to a collector, until stop is called. Without an endpoint the handler stays as it is.
-func traced(ctx context.Context, endpoint, version string, handler worker.HandlerFunc, logger *slog.Logger) (h worker.HandlerFunc, stop func(), err error) {
-	if endpoint == "" {
-		return handler, func() {}, nil
+// tracesURL returns the URL that receives spans, or "" if tracing is off. The flag takes precedence over OpenTelemetry's variables.
+func tracesURL(flag string, getenv func(string) string, logger *slog.Logger) (string, error) {
+	if flag != "" {
+		u, ok := httpURL(flag)
+		if !ok {
+			return "", cli.Usagef("--otlp-endpoint %q: want a URL such as http://collector:4318", flag)
+		}
+		return u.JoinPath("v1", "traces").String(), nil
 	}
-	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return nil, nil, cli.Usagef("--otlp-endpoint %q: want a URL such as http://collector:4318", endpoint)
+	env := func(name string) string { return strings.TrimSpace(getenv(name)) }
+	exact := env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")
+	endpoint := cmp.Or(exact, env("OTEL_EXPORTER_OTLP_ENDPOINT"))
+	exporters := strings.ToLower(cmp.Or(env("OTEL_TRACES_EXPORTER"), "otlp"))
+	if endpoint == "" || strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") || !strings.Contains(exporters, "otlp") {
+		return "", nil
 	}
-	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(u.JoinPath("v1", "traces").String())) // as with OTEL_EXPORTER_OTLP_ENDPOINT
+	// A platform may set these variables for every process, so a value that cannot be used must not stop the worker.
+	u, ok := httpURL(endpoint)
+	if !ok || strings.EqualFold(cmp.Or(env("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), env("OTEL_EXPORTER_OTLP_PROTOCOL")), "grpc") {
+		logger.Warn("tracing is off: the OTEL_EXPORTER_OTLP variables do not specify an OTLP/HTTP endpoint",
+			"fix", "set --otlp-endpoint to a URL such as http://collector:4318")
+		return "", nil
+	}
+	if exact != "" {
+		u.Path = cmp.Or(u.Path, "/")
+		return u.String(), nil
+	}
+	return u.JoinPath("v1", "traces").String(), nil
+}
+
+func httpURL(text string) (*url.URL, bool) {
+	u, err := url.Parse(text)
+	return u, err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+}
+
+// traced exports a span for each attempt until stop is called. Without an endpoint, it returns the handler unchanged. The exporter reads
+// the other OTEL_EXPORTER_OTLP variables and the proxy variables, and has its own timeout and retries.
+func traced(ctx context.Context, p *cli.Program, flag string, handler worker.HandlerFunc, logger *slog.Logger) (
+	h worker.HandlerFunc, stop func(), err error,
+) {
+	endpoint, err := tracesURL(flag, p.Getenv, logger)
+	if err != nil || endpoint == "" {
+		return handler, func() {}, err
+	}
+	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(endpoint))
 	if err != nil {
-		return nil, nil, fmt.Errorf("--otlp-endpoint: %w", err)
+		return nil, nil, fmt.Errorf("traces: %w", err)
 	}
-	of, err := resource.New(ctx, resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", version)),
+	of, err := resource.New(ctx, resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", p.Version)),
 		resource.WithHost(), resource.WithTelemetrySDK(), resource.WithFromEnv()) // what the environment says comes over the rest
 	if err != nil {
 		return nil, nil, fmt.Errorf("traces: %w", err)

@@ -80,7 +80,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 	cmd.Flags().IntVar(&flags.maxTasks, "max-tasks", 0, "exit after running this many tasks (default: never)")
 	metricsAddr := cmd.Flags().String("metrics-addr", "", "listen address for worker metrics, such as 127.0.0.1:7303 (default: disabled)")
 	endpoint := cmd.Flags().String("otlp-endpoint", "",
-		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: disabled)")
+		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: OTEL_EXPORTER_OTLP_ENDPOINT)")
 	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "metrics-addr", "otlp-endpoint")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		logger, err := log.Logger()
@@ -112,7 +112,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		if err != nil {
 			return err
 		}
-		handler, flush, err := traced(cmd.Context(), *endpoint, p.Version, handler, logger)
+		handler, flush, err := traced(cmd.Context(), p, *endpoint, handler, logger)
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 // State is where a task is in asynq.
@@ -64,12 +66,22 @@ func Dial(ctx context.Context, url string) (*Redis, error) {
 	return &Redis{url, conn, map[string]redis.Conn{}}, nil
 }
 
+// commandTimeout limits each Redis command. Commands are not retried: repeating the import resumes it.
+const commandTimeout = time.Minute
+
 func dial(ctx context.Context, url string) (redis.Conn, error) {
-	options := []redis.DialOption{redis.DialConnectTimeout(10 * time.Second), redis.DialClientName("rowlock-import")}
+	options := []redis.DialOption{
+		redis.DialConnectTimeout(outbound.ConnectTimeout), redis.DialReadTimeout(commandTimeout), redis.DialWriteTimeout(commandTimeout),
+		redis.DialClientName("rowlock-import"),
+	}
 	if password := os.Getenv("REDISCLI_AUTH"); password != "" {
 		options = append(options, redis.DialPassword(password))
 	}
-	return redis.DialURLContext(ctx, url, options...)
+	return outbound.Connect(ctx, "Redis", func() (redis.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, outbound.ConnectTimeout) // includes the handshake
+		defer cancel()
+		return redis.DialURLContext(ctx, url, options...)
+	})
 }
 
 // Close ends the connections.

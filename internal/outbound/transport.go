@@ -1,0 +1,178 @@
+package outbound
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/net/http/httpproxy"
+)
+
+// Config configures a Transport.
+type Config struct {
+	// StallTimeout aborts a request that makes no progress for this long, at any point up to the end of the response body. If it is 0, the
+	// caller must set a deadline.
+	StallTimeout time.Duration
+	// CA is a PEM file with the CAs to trust. It is read for each HTTPS request, so it can be rotated. Empty: the system's CAs.
+	CA string
+	// SystemCAs trusts the system's CAs in addition to CA.
+	SystemCAs bool
+	// Direct ignores HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+	Direct bool
+	// KeepAlive reuses connections.
+	KeepAlive bool
+	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply to the proxy's own address.
+	CheckAddress func(netip.Addr) error
+	// Outage records network errors and server errors (5xx). It is optional.
+	Outage *Outage
+}
+
+// Transport is an http.RoundTripper for one service. It does not decompress responses.
+type Transport struct {
+	config Config
+	proxy  func(*url.URL) (*url.URL, error)
+	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
+
+	mu   sync.Mutex // guards the rest
+	base *http.Transport
+	ca   []byte // the content of Config.CA that base trusts
+}
+
+// NewTransport returns a transport that uses the current values of the proxy variables.
+func NewTransport(config Config) *Transport {
+	t := &Transport{config: config, proxy: httpproxy.FromEnvironment().ProxyFunc(), lookup: net.DefaultResolver.LookupNetIP}
+	if config.Direct {
+		t.proxy = new(httpproxy.Config).ProxyFunc()
+	}
+	t.base = t.newBase(nil)
+	return t
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	start := time.Now()
+	ctx, watchdog := Watch(r.Context(), t.config.StallTimeout)
+	record := func(err error) {
+		if !errors.Is(r.Context().Err(), context.Canceled) {
+			t.config.Outage.Record(start, err)
+		}
+	}
+	response, err := t.send(r.WithContext(ctx), watchdog)
+	if err != nil {
+		err = watchdog.Explain(err)
+		watchdog.Close()
+		record(err)
+		return nil, err
+	}
+	watchdog.Pause()
+	if response.StatusCode >= http.StatusInternalServerError {
+		record(errors.New(response.Status))
+	} else {
+		record(nil)
+	}
+	response.Body = &responseBody{ReadCloser: response.Body, watchdog: watchdog, outage: t.config.Outage}
+	return response, nil
+}
+
+// send may modify r, which is a shallow copy of the caller's request.
+func (t *Transport) send(r *http.Request, watchdog *Watchdog) (*http.Response, error) {
+	base, err := t.baseFor(r.URL)
+	if err != nil {
+		if r.Body != nil {
+			r.Body.Close()
+		}
+		return nil, err
+	}
+	if r.Body != nil && r.Body != http.NoBody {
+		r.Body = &requestBody{ReadCloser: r.Body, watchdog: watchdog}
+	}
+	return base.RoundTrip(t.markDirect(r))
+}
+
+// baseFor returns a transport that trusts the current content of the CA file.
+func (t *Transport) baseFor(u *url.URL) (*http.Transport, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.config.CA == "" || u.Scheme != "https" {
+		return t.base, nil
+	}
+	ca, err := os.ReadFile(t.config.CA)
+	if err != nil {
+		return nil, fmt.Errorf("read the CA file: %w", err)
+	}
+	if t.ca != nil && bytes.Equal(ca, t.ca) {
+		return t.base, nil
+	}
+	roots := x509.NewCertPool()
+	if t.config.SystemCAs {
+		if system, err := x509.SystemCertPool(); err == nil {
+			roots = system
+		}
+	}
+	if !roots.AppendCertsFromPEM(ca) {
+		return nil, fmt.Errorf("%s has no PEM certificate", t.config.CA)
+	}
+	t.base.CloseIdleConnections()
+	t.base, t.ca = t.newBase(roots), ca
+	return t.base, nil
+}
+
+func (t *Transport) newBase(roots *x509.CertPool) *http.Transport {
+	return &http.Transport{
+		Proxy:               t.chooseProxy,
+		DialContext:         (&net.Dialer{Timeout: ConnectTimeout, ControlContext: t.checkDial}).DialContext,
+		TLSClientConfig:     &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		TLSHandshakeTimeout: ConnectTimeout,
+		DisableKeepAlives:   !t.config.KeepAlive,
+		DisableCompression:  true,
+		MaxIdleConnsPerHost: 16,
+		IdleConnTimeout:     time.Minute,
+	}
+}
+
+// requestBody counts each read as progress: net/http reads more only when it has sent the previous bytes.
+type requestBody struct {
+	io.ReadCloser
+	watchdog *Watchdog
+}
+
+func (b *requestBody) Read(p []byte) (int, error) {
+	b.watchdog.Reset()
+	return b.ReadCloser.Read(p)
+}
+
+// responseBody runs the watchdog only during a read, so a slow consumer is not mistaken for a stalled service.
+type responseBody struct {
+	io.ReadCloser
+	watchdog *Watchdog
+	outage   *Outage
+}
+
+func (b *responseBody) Read(p []byte) (int, error) {
+	start := time.Now()
+	b.watchdog.Reset()
+	n, err := b.ReadCloser.Read(p)
+	b.watchdog.Pause()
+	var stall *StallError
+	if !errors.Is(err, io.EOF) && errors.As(b.watchdog.Explain(err), &stall) {
+		b.outage.Record(start, stall)
+		return n, stall
+	}
+	return n, err
+}
+
+func (b *responseBody) Close() error {
+	defer b.watchdog.Close()
+	return b.ReadCloser.Close()
+}
