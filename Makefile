@@ -125,7 +125,7 @@ tidy: ## Run go mod tidy in every module
 	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done
 
 .PHONY: generate
-generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the dashboard's types and the reference pages
+generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the dashboard's list of task options and the reference pages
 	PATH="$(TOOLS):$$PATH" $(TOOLS)/buf generate
 	go test ./cmd/rowlock -run '^Test(Configuration|Metrics)Page$$' -update
 	go test ./web -run '^TestTypesFile$$' -update
@@ -134,7 +134,7 @@ generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-
 
 .PHONY: web
 web: web/node_modules ## Rebuild the dashboard (web/dist); needs Node.js 20.19 or later
-	cd web && npx tsc -p . && npx vite build --logLevel warn
+	cd web && npm run --silent build
 
 # Installs the locked versions without running their install scripts.
 web/node_modules: web/package-lock.json
@@ -150,8 +150,11 @@ oidc-test: test/oidc/node_modules ## Test single sign-on against npm's oidc-prov
 	go test -count=1 -tags oidc ./test/oidc
 
 .PHONY: web-test
-web-test: web/node_modules ## Test the dashboard in Chromium (as root, it is installed if it is missing)
+web-test: web/node_modules ## Lint and test the dashboard, in Chromium behind nginx (as root, they are installed if they are missing)
 	@command -v chromium >/dev/null || [ "$$(id -u)" != 0 ] || { apt-get update -qq && apt-get install -qq -y --no-install-recommends chromium >/dev/null; }
+	@PATH="$$PATH:/usr/sbin" command -v nginx >/dev/null || [ "$$(id -u)" != 0 ] || \
+	  { apt-get update -qq && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends nginx >/dev/null; }
+	cd web && npm run --silent types && npm run --silent lint && npm test --silent
 	cd test/web && go test -count=1 ./...
 
 .PHONY: moving-test

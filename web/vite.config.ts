@@ -1,4 +1,4 @@
-import { defineConfig } from "vite";
+import { defineConfig } from "vitest/config";
 
 // The page is served at / and its files below /dashboard/, under whatever prefix a proxy has: all addresses are relative.
 export default defineConfig({
@@ -13,6 +13,7 @@ export default defineConfig({
     sourcemap: false,
     reportCompressedSize: false,
   },
+  test: { environment: "happy-dom", pool: "threads", testTimeout: 60_000 },
   server: {
     proxy: { "/v1": "http://127.0.0.1:7302" },
   },

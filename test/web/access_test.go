@@ -22,7 +22,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access/oidctest"
 )
 
-// gate stands before a server as a proxy does: under a prefix, and sometimes without an answer to some or all calls.
+// gate stands in front of nginx and drops the requests that a test selects.
 type gate struct {
 	server  *httptest.Server
 	refused atomic.Pointer[func(*http.Request) bool]
@@ -30,7 +30,7 @@ type gate struct {
 
 func (g *gate) before(t *testing.T, addr string) (address string) {
 	t.Helper()
-	proxy := http.StripPrefix("/jobs", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr}))
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startNginx(t, addr)})
 	g.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if refused := g.refused.Load(); refused != nil && (*refused)(r) {
 			panic(http.ErrAbortHandler)
@@ -41,7 +41,7 @@ func (g *gate) before(t *testing.T, addr string) (address string) {
 		g.server.CloseClientConnections() // the page's stream goes on for ever
 		g.server.Close()
 	})
-	return g.server.URL + "/jobs/"
+	return g.server.URL + prefix
 }
 
 // refuse cuts calls off from now on, also those that are open; nil: none.
@@ -90,7 +90,7 @@ func secured(t *testing.T) (address, root string) {
 	server, err := clienttest.Start(binary, "--bootstrap-token-file", file)
 	must(t, err)
 	t.Cleanup(func() { must(t, server.Stop()) })
-	return new(gate).before(t, server.HTTPAddr), strings.TrimSpace(string(text))
+	return proxy(t, server.HTTPAddr), strings.TrimSpace(string(text))
 }
 
 // TestScopedViewer checks that a team sees its charts and tasks without choosing a queue, and that a viewer sees no payload.
@@ -156,7 +156,7 @@ func TestSignIn(t *testing.T) {
 		t.Errorf("something is kept beyond the tab: %s", stored)
 	}
 	call(t, http.MethodDelete, address+"v1/tokens/reader", root, "", "")
-	b.see(t, "isn't valid any more")
+	b.see(t, "has expired or was revoked")
 	b.fill(t, "Token", operator+kb.Enter)
 	b.see(t, "New schedule")
 	b.quiet(t, "status of 401", "status of 403")
@@ -240,10 +240,10 @@ func TestLostConnection(t *testing.T) {
 	b.see(t, "No tasks yet")
 	b.quiet(t)
 	g.refuse(func(*http.Request) bool { return true })
-	b.see(t, "The server doesn't answer")
+	b.see(t, "Cannot reach the server")
 	b.see(t, "No tasks yet")
-	g.refuse(func(r *http.Request) bool { return !isStream(r) }) // which is an answer as well
-	b.gone(t, "The server doesn't answer")
+	g.refuse(func(r *http.Request) bool { return !isStream(r) }) // the stream alone is enough
+	b.gone(t, "Cannot reach the server")
 	g.refuse(nil)
 	b.quiet(t, "ERR_EMPTY_RESPONSE", "ERR_CONNECTION", "ERR_INCOMPLETE", "status of 502")
 }

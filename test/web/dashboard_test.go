@@ -3,9 +3,6 @@ package web
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -14,47 +11,15 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-var binary string // of this tree
-
-func TestMain(m *testing.M) {
-	os.Exit(run(m))
-}
-
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "rowlock-web-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "rowlock")
-	build := exec.Command("go", "build", "-o", binary, "./cmd/rowlock")
-	build.Dir = filepath.Join("..", "..")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build rowlock: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
-}
-
-func serve(t *testing.T) *clienttest.Server {
-	t.Helper()
-	server, err := clienttest.Start(binary)
-	must(t, err)
-	t.Cleanup(func() { must(t, server.Stop()) })
-	return server
-}
 
 // TestDashboard opens every page and does on it what people do there.
 func TestDashboard(t *testing.T) {
 	b := open(t)
 	server := serve(t)
 	ctx := context.Background()
-	b.do(t, chromedp.Navigate("http://"+server.HTTPAddr+"/"))
+	b.do(t, chromedp.Navigate(proxy(t, server.HTTPAddr)))
 	b.see(t, "No tasks yet")
 	b.quiet(t)
 	d := fill(ctx, t, server.Addr)
@@ -85,13 +50,7 @@ func TestDashboard(t *testing.T) {
 			t.Run(p.name, func(t *testing.T) {
 				b.visit(t, "#/"+p.place)
 				b.see(t, p.shows)
-				for _, l := range looks {
-					b.as(t, l)
-					b.fits(t, l)
-					b.accessible(t)
-					b.picture(t, p.name+"-"+l.name)
-				}
-				b.as(t, looks[0])
+				b.inspect(t, p.name)
 				b.until(t, "no stored HTML", "!document.querySelector('img, #app script, #app b b, #app i i')")
 				b.quiet(t, "status of 404", "status of 400")
 			})

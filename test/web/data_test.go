@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"testing"
 	"time"
 
@@ -15,8 +16,13 @@ import (
 // hostile is what nobody should be able to make a page run, wherever users may store text.
 const hostile = `<img src=x onerror=alert(1)><script>alert(2)</script>`
 
-// patience is how long a test waits for what must come, on however busy a machine.
-const patience = time.Minute
+// patience is how long a test waits for what must come, on however busy a machine. ROWLOCK_TEST_PATIENCE overrides it.
+var patience = func() time.Duration {
+	if d, err := time.ParseDuration(os.Getenv("ROWLOCK_TEST_PATIENCE")); err == nil {
+		return d
+	}
+	return time.Minute
+}()
 
 // hour is one that is long over, or far away, so that nothing fires by itself while the tests run.
 var hour = (time.Now().UTC().Hour() + 12) % 24

@@ -1,26 +1,17 @@
 // Who is signed in, and what it may do. The server decides; here it only keeps away what would be refused.
 
-import { Failure, get, post, request, session } from "./api";
+import { get, post } from "./api";
+import { Failure, send } from "./http";
+import type { WhoAmIResponse } from "./schema";
+import { session } from "./session";
 
 export type Right = "produce" | "operate";
 
-interface Grant {
-  role: string;
-  queues: string[]; // patterns; empty: all
-}
-
-export interface WhoAmI {
-  name: string;
-  token_id: string;
-  grants: Grant[];
-  access_control: boolean;
-}
-
 const rights: Record<string, Right[]> = { producer: ["produce"], operator: ["produce", "operate"], admin: ["produce", "operate"] };
 
-let known: WhoAmI | undefined; // not known: whatever the server lets pass
+let known: WhoAmIResponse | undefined; // not known: whatever the server lets pass
 
-export function know(who: WhoAmI | undefined) {
+export function know(who: WhoAmIResponse | undefined) {
   known = who;
   if (who) session.cookie = !session.token && who.access_control && who.token_id !== "";
 }
@@ -28,7 +19,9 @@ export function know(who: WhoAmI | undefined) {
 /** Whether something may be done to a queue; to any, if none is named. */
 export function may(right: Right, queue?: string): boolean {
   if (!known?.access_control || known.grants.length === 0) return true;
-  return known.grants.some((g) => rights[g.role]?.includes(right) && (!queue || g.queues.length === 0 || g.queues.some((pattern) => matches(pattern, queue))));
+  return known.grants.some(
+    (g) => rights[g.role]?.includes(right) && (!queue || g.queues.length === 0 || g.queues.some((pattern) => matches(pattern, queue))),
+  );
 }
 
 /** A queue to which something may be done. */
@@ -53,7 +46,7 @@ const page = () => location.origin + location.pathname;
 /** The issuers by which people can sign in, the one of last time first. */
 export async function issuers(): Promise<string[]> {
   try {
-    const all = (await get<{ issuers: string[] }>("sign-in")).issuers;
+    const all = (await get("sign-in", {})).issuers ?? [];
     const last = localStorage.getItem(issuerKey);
     return last && all.includes(last) ? [last, ...all.filter((i) => i !== last)] : all;
   } catch (e) {
@@ -64,7 +57,7 @@ export async function issuers(): Promise<string[]> {
 
 /** Leaves for an issuer. A silent attempt shows nothing there: it succeeds for who is still signed in. */
 export async function beginSignIn(issuer: string, silent: boolean) {
-  const { address } = await post<{ address: string }>("sign-in", { address: page(), issuer, silent });
+  const { address = "" } = await post("sign-in", { address: page(), issuer, silent });
   sessionStorage.setItem(placeKey, location.hash);
   sessionStorage.setItem(triedKey, String(Date.now()));
   localStorage.setItem(issuerKey, issuer);
@@ -73,8 +66,8 @@ export async function beginSignIn(issuer: string, silent: boolean) {
 
 /** Whether a session that has ended may be renewed without a question: once a minute, or a browser would go to and fro. */
 export function mayRecover(): boolean {
-  const ended = session.ended;
-  session.ended = false;
+  const ended = session.expired;
+  session.expired = false;
   return ended && Date.now() - Number(sessionStorage.getItem(triedKey)) > 60_000;
 }
 
@@ -91,7 +84,7 @@ export async function finishSignIn(): Promise<boolean> {
   if (!code && /_required$/.test(error)) return true; // of a silent attempt
   if (!code) throw new Failure(`The sign-in failed: ${answer.get("error_description") ?? error}`, 0, error);
   await post("session", { address: page(), code, state });
-  session.set("", "");
+  session.signIn("");
   return true;
 }
 
@@ -99,6 +92,6 @@ export async function finishSignIn(): Promise<boolean> {
 export const signedIn = () => Boolean(session.token || session.cookie);
 
 export async function signOut() {
-  if (!session.token) await request("DELETE", "v1/session", { address: page() });
+  if (!session.token) await send({ method: "DELETE", url: "v1/session", body: { address: page() } });
   session.signOut("You are signed out.");
 }

@@ -3,6 +3,8 @@
 import {
   Boxes,
   CalendarClock,
+  Compass,
+  Cpu,
   Inbox,
   KeyRound,
   Layers,
@@ -13,22 +15,14 @@ import {
   Search,
   Server,
   SquareStack,
-  TriangleAlert,
   Workflow,
-  Wrench,
   X,
-  Compass,
-  Cpu,
-  type IconNode,
 } from "lucide";
-import type { FunctionComponent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { know, signedIn, signOut, type WhoAmI } from "./access";
-import { session } from "./api";
+import { know, signedIn, signOut } from "./access";
+import { Banners, useStatus } from "./banners";
 import { useCounted } from "./counted";
-import { count, dateTime, num } from "./format";
-import { connection, useGet } from "./live";
-import { openPalette } from "./palette";
+import { count, num } from "./format";
 import { Access, administers } from "./pages/access";
 import { Batches } from "./pages/batches";
 import { Cluster } from "./pages/cluster";
@@ -38,23 +32,24 @@ import { Overview } from "./pages/overview";
 import { Queues } from "./pages/queues";
 import { Schedules } from "./pages/schedules";
 import { SignIn } from "./pages/sign-in";
-import { Tasks } from "./pages/tasks";
 import { TaskPage } from "./pages/task";
+import { Tasks } from "./pages/tasks";
 import { Workers } from "./pages/workers";
 import { Workflows } from "./pages/workflows";
-import { href, useRoute, type Route } from "./route";
-import type { ClusterStatus, Selection } from "./types";
+import { openPalette } from "./palette";
+import type { Place } from "./place";
+import { useGet } from "./query";
+import { href, type Route, useRoute } from "./route";
+import type { Selection, WhoAmIResponse } from "./schema";
+import { session } from "./session";
+import { useStore } from "./store";
+import { localZone, utc } from "./time";
 import { Button, Empty } from "./ui/basics";
-import { Dialogs, note, Notes } from "./ui/dialog";
+import { Dialogs } from "./ui/dialog";
 import { Icon } from "./ui/icon";
-
-export interface Place {
-  path: string;
-  name: string;
-  icon: IconNode;
-  page: FunctionComponent<{ route: Route }>;
-  open?: (who: WhoAmI | undefined) => boolean; // who isn't let in doesn't see that there is such a page
-}
+import { Mark } from "./ui/mark";
+import { Notes, note } from "./ui/notes";
+import "./app.css";
 
 const places: Place[] = [
   { path: "", name: "Overview", icon: LayoutDashboard, page: Overview },
@@ -72,26 +67,15 @@ const places: Place[] = [
 
 export function App() {
   const route = useRoute();
-  const signedOut = useSignedOut();
-  if (signedOut) return <SignIn why={signedOut} />;
-  return <Frame route={route} />;
-}
-
-function useSignedOut(): string {
-  const [why, set] = useState(session.refused);
-  useEffect(() => {
-    const changed = () => set(session.refused);
-    session.listeners.add(changed);
-    changed(); // the page of the sign-in began before this
-    return () => void session.listeners.delete(changed);
-  }, []);
-  return why;
+  const prompt = useStore(session.prompt);
+  useStore(utc);
+  return prompt ? <SignIn why={prompt} /> : <Frame route={route} />;
 }
 
 function Frame({ route }: { route: Route }) {
   const [open, setOpen] = useState(false);
   const here = route.path[0] ?? "";
-  const who = useGet<WhoAmI>("whoami", {}, 60_000);
+  const who = useGet("whoami", {}, { every: 60_000 });
   know(who.data);
   const seen = places.filter((p) => !p.open || p.open(who.data));
   const place = seen.find((p) => p.path === here);
@@ -121,9 +105,9 @@ function Frame({ route }: { route: Route }) {
   const Shown = here === "tasks" && route.path[1] ? TaskPage : place?.page;
   return (
     <div class={`frame ${open ? "open" : ""}`}>
-      <a class="skip" href="#main" onClick={(e) => (e.preventDefault(), document.getElementById("main")?.focus())}>
-        Skip to the content
-      </a>
+      <button type="button" class="skip" onClick={() => document.getElementById("main")?.focus()}>
+        Skip to content
+      </button>
       <aside>
         <div class="brand">
           <a href={href("")} aria-label="Rowlock, overview">
@@ -147,6 +131,7 @@ function Frame({ route }: { route: Route }) {
               </a>
             ))}
           </nav>
+          <ZoneSwitch />
           <Foot who={who.data} />
         </div>
       </aside>
@@ -166,16 +151,6 @@ function Frame({ route }: { route: Route }) {
   );
 }
 
-export function Mark() {
-  return (
-    <svg class="mark" viewBox="0 0 32 32" width="22" height="22" aria-hidden="true">
-      <rect width="32" height="32" rx="8" />
-      <path d="M10 9v5.5a6 6 0 0 0 12 0V9M16 20.5V25" />
-      <circle cx="16" cy="12.5" r="2.4" />
-    </svg>
-  );
-}
-
 const dead: Selection = { states: ["dead_letter"] };
 
 function DeadCount() {
@@ -184,40 +159,32 @@ function DeadCount() {
   return n ? <em title={`${count(n)} dead letters`}>{n > 999 ? "999+" : n}</em> : null;
 }
 
-function Foot({ who }: { who: WhoAmI | undefined }) {
-  const { data } = useGet<ClusterStatus>("status", {}, 10_000);
+function Foot({ who }: { who: WhoAmIResponse | undefined }) {
+  const { data } = useStatus();
   return (
     <div class="foot">
-      <span title={data && `This page comes from the member ${data.node_id}`}>{data ? `${who?.access_control && who.name ? who.name : data.node_id} · ${data.version}` : "\u00a0"}</span>
-      {signedIn() && <Button small look="quiet" icon={LogOut} aria-label="Sign out" title="Sign out" onClick={() => signOut().catch((e: Error) => note(e.message, true))} />}
+      <span title={data && `This page comes from the member ${data.node_id}`}>
+        {data ? `${who?.access_control && who.name ? who.name : data.node_id} · ${data.version}` : "\u00a0"}
+      </span>
+      {signedIn() && (
+        <Button
+          small
+          look="quiet"
+          icon={LogOut}
+          aria-label="Sign out"
+          title="Sign out"
+          onClick={() => signOut().catch((e: Error) => note(e.message, true))}
+        />
+      )}
     </div>
   );
 }
 
-/** What concerns every page: a lost connection, a cluster that is suspended or has a problem. */
-function Banners() {
-  const [lost, setLost] = useState(connection.lost);
-  useEffect(() => {
-    const changed = () => setLost(connection.lost);
-    connection.listeners.add(changed);
-    return () => void connection.listeners.delete(changed);
-  }, []);
-  const { data } = useGet<ClusterStatus>("status", {}, 10_000);
-  const told: string[] = [];
-  if (lost) told.push("The server doesn't answer. What you see is from before; this page goes on when it is back.");
-  else if (data) {
-    if (!data.leader_id) told.push("The cluster has no leader: nothing is accepted until a majority of its members is back.");
-    if (data.suspended_since) told.push(`Suspended since ${dateTime(data.suspended_since)}: ${data.suspended_why || "no tasks are handed out"}. Run: rowlock cluster resume`);
-    if (data.degraded) told.push(`${data.node_id}: ${data.degraded}`);
-  }
+function ZoneSwitch() {
   return (
-    <div role="status">
-      {told.map((text) => (
-        <div class="banner" key={text}>
-          <Icon of={lost ? Wrench : TriangleAlert} />
-          {text}
-        </div>
-      ))}
-    </div>
+    <label class="zone" title={`Show times in UTC instead of ${localZone}`}>
+      <input type="checkbox" checked={utc.value} onChange={(e) => utc.set(e.currentTarget.checked)} />
+      Times in UTC
+    </label>
   );
 }

@@ -1,17 +1,14 @@
 // The dialog that makes the tasks of a schedule's past period, be it again: first it shows for which times.
 
-import { useMemo, useState } from "preact/hooks";
-import { get, part, post, requestID } from "./api";
-import { count, dayTime, plural } from "./format";
-import { useLive } from "./live";
+import { useState } from "preact/hooks";
+import { get, post } from "./api";
+import { count, plural } from "./format";
+import { usePoll } from "./query";
+import { dayTime } from "./time";
 import { Problem, Tag } from "./ui/basics";
-import { Form, note, show } from "./ui/dialog";
+import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
-
-interface Made {
-  nominal_at: string;
-  error?: { message: string };
-}
+import { note } from "./ui/notes";
 
 interface Preview {
   at: string[];
@@ -25,41 +22,50 @@ const most = { ticks: 2000, history: 1000 };
 const typed = (at: Date) => new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 const moment = (text: string) => {
   const at = new Date(text);
-  return isNaN(at.getTime()) ? "" : at.toISOString();
+  return Number.isNaN(at.getTime()) ? "" : at.toISOString();
 };
 
 /** Without a period it offers the last day. */
-export const backfill = (schedule: string, first?: string, last = first) => show((close) => <Backfill schedule={schedule} period={first && last ? [first, last] : undefined} close={close} />);
+export const backfill = (schedule: string, first?: string, last = first) =>
+  show((close) => <Backfill schedule={schedule} period={first && last ? [first, last] : undefined} close={close} />);
 
-async function preview(path: string, from: string, to: string, signal: AbortSignal): Promise<Preview> {
+async function preview(name: string, from: string, to: string, signal: AbortSignal): Promise<Preview> {
   const [found, history] = await Promise.all([
-    post<{ results: Made[] }>(path + ":backfill", { from, to, max_ticks: most.ticks, dry_run: true }, signal),
-    get<{ ticks: { nominal_at?: string; outcome: string }[] }>(path + "/history", { limit: most.history }, signal),
+    post("schedules/{name}:backfill", { name, from, to, max_ticks: most.ticks, dry_run: true }, signal),
+    get("schedules/{name}/history", { name, limit: most.history }, signal),
   ]);
-  return { at: found.results.map((r) => r.nominal_at), fired: new Set(history.ticks.flatMap((t) => (t.outcome === "fired" && t.nominal_at ? [t.nominal_at] : []))) };
+  return {
+    at: found.results.flatMap((r) => r.nominal_at ?? []),
+    fired: new Set(history.ticks.flatMap((t) => (t.outcome === "fired" && t.nominal_at ? [t.nominal_at] : []))),
+  };
 }
 
 function Backfill({ schedule, period, close }: { schedule: string; period: [first: string, last: string] | undefined; close: () => void }) {
   const [opened] = useState(() => new Date());
   const [first, setFirst] = useState(() => typed(period ? new Date(period[0]) : new Date(opened.getTime() - 86_400_000)));
   const [last, setLast] = useState(() => typed(period ? new Date(period[1]) : opened));
-  const path = "schedules/" + part(schedule);
+  const name = schedule;
   const from = moment(first);
   const until = moment(last);
   // The minute that was typed belongs to the period, as far as it has passed.
   const to = until && new Date(Math.min(new Date(until).getTime() + 59_999, opened.getTime())).toISOString();
-  const request = useMemo(requestID, [from, to]); // another period is another call
-  const found = useLive<Preview>(from && to ? from + to : null, (signal) => preview(path, from, to, signal), 600_000);
+  const found = usePoll(from && to ? ["backfill", name, from, to] : null, (signal) => preview(name, from, to, signal), { every: 600_000 });
   const ticks = found.data?.at ?? [];
   const again = ticks.filter((t) => found.data?.fired.has(t)).length;
-  const run = async () => {
-    const { results } = await post<{ results: Made[] }>(path + ":backfill", { from, to, max_ticks: most.ticks, request_id: request });
+  const run = async (request: string) => {
+    const { results } = await post("schedules/{name}:backfill", { name, from, to, max_ticks: most.ticks, request_id: request });
     const failed = results.filter((r) => r.error);
     if (failed.length < results.length) note(`Enqueued ${plural(results.length - failed.length, "run")}`);
     if (failed[0]) note(`${plural(failed.length, "run")} couldn't be enqueued: ${failed[0].error?.message}`, true);
   };
   return (
-    <Form title={`Backfill ${schedule}`} action={ticks.length ? `Enqueue ${plural(ticks.length, "run")}` : "Enqueue"} blocked={ticks.length === 0} close={close} run={run}>
+    <Form
+      title={`Backfill ${schedule}`}
+      action={ticks.length ? `Enqueue ${plural(ticks.length, "run")}` : "Enqueue"}
+      blocked={ticks.length === 0}
+      close={close}
+      run={run}
+    >
       <div class="columns">
         <Field label="From">
           <input type="datetime-local" required max={typed(opened)} value={first} onInput={(e) => setFirst(e.currentTarget.value)} />
@@ -69,9 +75,23 @@ function Backfill({ schedule, period, close }: { schedule: string; period: [firs
         </Field>
       </div>
       <div class="preview" aria-live="polite">
-        {found.error ? <Problem error={found.error} /> : found.loading ? <p class="faint">Looking…</p> : ticks.length === 0 ? <p>The schedule has no time in this period.</p> : <Ticks of={ticks} fired={found.data?.fired} />}
+        {found.error ? (
+          <Problem error={found.error} />
+        ) : found.loading ? (
+          <p class="faint">Looking…</p>
+        ) : ticks.length === 0 ? (
+          <p>The schedule has no time in this period.</p>
+        ) : (
+          <Ticks of={ticks} fired={found.data?.fired} />
+        )}
       </div>
-      {again > 0 && <p>{again === ticks.length ? "This period has run before, and will run again." : `${count(again)} of the ${count(ticks.length)} ran before, and will run again.`}</p>}
+      {again > 0 && (
+        <p>
+          {again === ticks.length
+            ? "This period has run before, and will run again."
+            : `${count(again)} of the ${count(ticks.length)} ran before, and will run again.`}
+        </p>
+      )}
       {ticks.length > 1 && <p class="faint">They are enqueued at once, even if the schedule otherwise lets only one run.</p>}
     </Form>
   );

@@ -1,11 +1,10 @@
 import { Layers } from "lucide";
-import { useGet } from "./live";
-import type { Queue } from "./types";
+import { useGet } from "./query";
 import { Empty, Pending } from "./ui/basics";
 
 /** Shown when the leader runs an earlier version, which requires a scoped token to name a queue. */
 export function ChooseQueue({ to }: { to: (queue: string) => string }) {
-  const { data, error } = useGet<{ queues: Queue[] }>("queues", { limit: 1000 }, 10_000);
+  const { data, error } = useGet("queues", { limit: 1000 }, { every: 10_000 });
   if (!data) return <Pending error={error} rows={3} />;
   return (
     <Empty icon={Layers} title="Choose a queue">

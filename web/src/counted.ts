@@ -3,8 +3,8 @@
 import { useRef, useState } from "preact/hooks";
 import { post } from "./api";
 import { num } from "./format";
-import { useLive, type Live } from "./live";
-import type { Operation, Selection, Task } from "./types";
+import { type Loaded, useLiveCount, usePoll } from "./query";
+import type { Operation, Selection, Task } from "./schema";
 
 export interface Counted {
   matched: string;
@@ -16,7 +16,11 @@ const moment = 0.05; // seconds
 const longer = 1;
 
 /** Counts as long as there is a selection. What is known doesn't get less because the next count has less time. */
-export function useCounted(action: Operation["action"], selection: Selection | null, every: number): Live<Counted> & { counting: boolean } {
+export function useCounted(
+  action: Operation["action"],
+  selection: Selection | null,
+  every: number,
+): Loaded<Counted> & { counting: boolean } {
   const key = selection && JSON.stringify([action, selection]);
   const known = useRef<{ key: string | null; all?: Counted; part?: Counted }>({ key });
   if (known.current.key !== key) known.current = { key };
@@ -25,12 +29,13 @@ export function useCounted(action: Operation["action"], selection: Selection | n
     if (c?.complete) known.current.all = c;
     else if (c && num(c.matched) >= num(known.current.part?.matched)) known.current.part = c;
   };
-  const ask = (within: number, signal: AbortSignal) => post<Counted>("operations:count", { action, selection, ...(within && { within_seconds: within }) }, signal);
+  const ask = (within: number, signal: AbortSignal) =>
+    post("operations:count", { action, selection: selection ?? {}, ...(within && { within_seconds: within }) }, signal);
 
-  const first = useLive<Counted>(key, (signal) => ask(moment, signal), every);
+  const first = useLiveCount(selection && { action, selection, within_seconds: moment }, { every });
   const partly = first.data !== undefined && !first.data.complete;
-  const rest = useLive<Counted>(
-    partly ? key : null,
+  const rest = usePoll<Counted>(
+    partly ? ["count", key] : null,
     async (signal) => {
       const more = await ask(longer, signal);
       if (more.complete || signal.aborted) return more;
@@ -38,7 +43,7 @@ export function useCounted(action: Operation["action"], selection: Selection | n
       redraw((n) => n + 1);
       return ask(0, signal);
     },
-    every,
+    { every },
   );
   note(rest.data);
   note(first.data);

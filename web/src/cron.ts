@@ -22,7 +22,7 @@ export function inWords(expression: string): string {
 
 function one(line: string): string {
   if (line.startsWith("@every "))
-    return "Every " + [...line.matchAll(/(\d+)([hms])/g)].flatMap(([, n, unit]) => (n === "0" ? [] : [`${n} ${unit === "m" ? "min" : unit}`])).join(" ");
+    return `Every ${[...line.matchAll(/(\d+)([hms])/g)].flatMap(([, n, unit]) => (n === "0" ? [] : [`${n} ${unit === "m" ? "min" : unit}`])).join(" ")}`;
   const known = names[line.toLowerCase()];
   if (known) return known;
   try {

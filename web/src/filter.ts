@@ -2,7 +2,7 @@
 
 import { quote } from "./format";
 import { href, type Route } from "./route";
-import type { Selection, TaskState } from "./types";
+import type { Selection, TaskState } from "./schema";
 
 export interface Filter {
   state: TaskState | ""; // empty: all that haven't finished
@@ -26,7 +26,8 @@ export function readFilter({ query }: Route): Filter {
   };
 }
 
-export const showTasks = (f: Partial<Filter>) => href("tasks", { state: f.state, queue: f.queue, kind: f.kind, worker: f.worker, where: f.where });
+export const showTasks = (f: Partial<Filter>) =>
+  href("tasks", { state: f.state, queue: f.queue, kind: f.kind, worker: f.worker, where: f.where });
 
 /** Whether it is more than a queue and a state, which are counted already. */
 export const isNarrow = (f: Filter) => Boolean(f.kind || f.worker || f.where.length);

@@ -1,4 +1,4 @@
-// How values are written for people, in the browser's language and time zone.
+// Formatting of numbers, durations and stored bytes. For times, see time.ts.
 
 /** A 64-bit number of the API. */
 export const num = (value: string | number | undefined): number => Number(value ?? 0);
@@ -10,7 +10,7 @@ export const count = (value: string | number | undefined) => plain.format(num(va
 /** For tiles and axes: 12.3K instead of 12,345. */
 export const compact = (value: number) => (value < 10_000 ? plain.format(Math.round(value * 10) / 10) : short.format(value));
 
-export const plural = (n: string | number, one: string, many = one + "s") => `${count(n)} ${num(n) === 1 ? one : many}`;
+export const plural = (n: string | number, one: string, many = `${one}s`) => `${count(n)} ${num(n) === 1 ? one : many}`;
 
 export function bytes(value: string | number | undefined): string {
   let n = num(value);
@@ -49,39 +49,6 @@ export function brief(seconds: number): string {
   return `${Math.floor(seconds / size)} ${unit}`;
 }
 
-export const unix = (at: string | undefined) => (at ? Date.parse(at) / 1000 : 0);
-
-const full = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
-const clock = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
-const day = new Intl.DateTimeFormat(undefined, { weekday: "short", day: "numeric", month: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
-
-export const dateTime = (at: string) => full.format(new Date(at));
-export const hour = (seconds: number) => clock.format(new Date(seconds * 1000));
-export const dayTime = (at: string) => day.format(new Date(at));
-
-/** The same in another time zone, with seconds where there are some. A zone that this browser doesn't know is shown as UTC. */
-export function dayTimeIn(zone: string, at: string): string {
-  const when = new Date(at);
-  const form = { weekday: "short", day: "numeric", month: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23", timeZone: zone } as const;
-  try {
-    return when.toLocaleString(undefined, when.getUTCSeconds() ? { ...form, second: "2-digit" } : form);
-  } catch {
-    return dayTimeIn("UTC", at) + " UTC";
-  }
-}
-
-const second = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" } as Intl.DateTimeFormatOptions);
-/** To the second, with the day where it is another. */
-export const moment = (at: string, now: number) => (Math.abs(unix(at) - now) < 43200 ? second.format(new Date(at)) : dateTime(at));
-
-/** Before or after now: 5 min ago, in 2 h. */
-export function relative(at: string, now: number): string {
-  const ahead = unix(at) - now;
-  if (Math.abs(ahead) < 1) return "now";
-  if (Math.abs(ahead) < 60) return ahead > 0 ? `in ${Math.round(ahead)} s` : `${Math.floor(-ahead)} s ago`;
-  return ahead > 0 ? `in ${brief(ahead)}` : `${brief(-ahead)} ago`;
-}
-
 /** What the bytes of a payload or a result say: text, if they are some. */
 export function decode(base64: string): string | null {
   const raw = Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
@@ -92,6 +59,7 @@ export function decode(base64: string): string | null {
   }
 }
 
+// biome-ignore-start lint/suspicious/noControlCharactersInRegex: they are what is removed
 /** What a program wrote for a terminal, without what only that understands. */
 export function plainText(text: string): string {
   return text
@@ -99,6 +67,7 @@ export function plainText(text: string): string {
     .replace(/\r\n?/g, "\n")
     .replace(/[\x00-\x08\x0b-\x1f\x7f-\x9f]/g, "");
 }
+// biome-ignore-end lint/suspicious/noControlCharactersInRegex: see above
 
 export function encode(text: string): string {
   let raw = "";
@@ -118,7 +87,9 @@ export function isJSON(text: string): boolean {
 /** What is to be said of a payload that somebody types; "": nothing. */
 export function aboutPayload(text: string): string {
   if (!text || isJSON(text)) return "";
-  return /^\s*[[{]/.test(text) ? "This begins like JSON, but isn't: names and texts stand in double quotes, and no comma is the last." : "This is no JSON. The worker gets it as it is.";
+  return /^\s*[[{]/.test(text)
+    ? "This begins like JSON, but isn't: names and texts stand in double quotes, and no comma is the last."
+    : "This is no JSON. The worker gets it as it is.";
 }
 
 /** Indents JSON and changes nothing else: JSON.parse would round long numbers. */
@@ -126,7 +97,7 @@ export function indent(text: string): string {
   if (!isJSON(text)) return text;
   let out = "";
   let depth = 0;
-  const line = () => "\n" + "  ".repeat(depth);
+  const line = () => `\n${"  ".repeat(depth)}`;
   for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {
     if (token === "{" || token === "[") {
       depth++;

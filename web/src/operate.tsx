@@ -1,11 +1,11 @@
 // The dialog before a change of many tasks: what it covers, and how carefully it goes.
 
 import { useState } from "preact/hooks";
-import { post, requestID } from "./api";
+import { post } from "./api";
 import { useCounted } from "./counted";
 import { count, plural } from "./format";
 import { go, href } from "./route";
-import type { Operation, Selection } from "./types";
+import type { Operation, Selection } from "./schema";
 import { Problem, State } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
@@ -24,11 +24,10 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
   const [rate, setRate] = useState("");
   const [careful, setCareful] = useState(true);
   const counted = useCounted(action, selection, 60_000);
-  const [request] = useState(requestID);
   const n = counted.data;
   const canary = action === "retry" && careful && Number(n?.matched ?? 0) > 1;
-  const run = async () => {
-    const { operation } = await post<{ operation: Operation }>("operations", {
+  const run = async (request: string) => {
+    const { operation } = await post("operations", {
       action,
       selection,
       name: "dashboard",
@@ -51,7 +50,9 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
       {counted.error && !n && <Problem error={counted.error} />}
       <div class="preview" aria-live="polite">
         {((!n && !counted.error) || (n?.matched === "0" && counted.counting)) && <p class="faint">Counting…</p>}
-        {n && n.matched === "0" && !counted.counting && <p>{n.complete ? "No task matches any more." : "No task that matches was found in time."}</p>}
+        {n && n.matched === "0" && !counted.counting && (
+          <p>{n.complete ? "No task matches any more." : "No task that matches was found in time."}</p>
+        )}
         {n && n.matched !== "0" && (
           <>
             <p>

@@ -1,18 +1,13 @@
 // What a task's attempts wrote, live while they run.
 
 import { useEffect, useRef } from "preact/hooks";
-import { get, part } from "./api";
-import { dateTime, plainText, plural } from "./format";
-import { useLive } from "./live";
-import type { OutputChunk, Task } from "./types";
+import { get } from "./api";
+import { plainText, plural } from "./format";
+import { usePoll } from "./query";
+import type { OutputChunk, Task } from "./schema";
+import { dateTime } from "./time";
 import { CopyButton, encrypted, Panel } from "./ui/basics";
-
-interface Answer {
-  chunks: OutputChunk[];
-  position: string;
-  more: boolean;
-  missing_members: string[];
-}
+import "./output.css";
 
 /** What is there of one attempt, or of one of its leases. */
 interface Attempt {
@@ -36,17 +31,20 @@ const most = 512 << 10;
 
 /** Reads what is new since before. The server tells when the end is another; what lies between is asked for once. */
 async function read(id: string, before: Written, signal: AbortSignal): Promise<Written> {
-  const address = `tasks/${part(id)}/output`;
-  const end = await get<Answer>(address, { last: true, limit_bytes: 1 }, signal);
   const first = before.id !== id || !before.position;
-  if (before.id === id && before.position === end.position) return before;
   const query = first ? { last: true, limit_bytes: 256 << 10 } : { after: before.position };
-  const answer = await get<Answer>(address, query);
+  const answer = await get("tasks/{id}/output", { id, ...query }, signal);
   const chunks = first ? answer.chunks : [...before.chunks, ...answer.chunks];
   let size = chunks.reduce((sum, c) => sum + c.data.length, 0);
   let skip = 0;
   for (; size > most && skip < chunks.length - 1; skip++) size -= chunks[skip]?.data.length ?? 0;
-  const now = { id, position: answer.position, chunks: chunks.slice(skip), cut: skip > 0 || (first ? answer.more : before.cut), missing: answer.missing_members };
+  const now = {
+    id,
+    position: answer.position,
+    chunks: chunks.slice(skip),
+    cut: skip > 0 || (first ? answer.more : before.cut),
+    missing: answer.missing_members,
+  };
   return answer.more && !first ? read(id, now, signal) : now;
 }
 
@@ -54,17 +52,29 @@ function attempts(chunks: OutputChunk[]): Attempt[] {
   const out: (Attempt & { decoder: TextDecoder })[] = [];
   for (const c of chunks) {
     let last = out.at(-1);
-    if (last?.key !== c.token) out.push((last = { key: c.token, attempt: c.attempt, at: c.at, text: "", locked: false, decoder: new TextDecoder() }));
-    if (Number(c.dropped_bytes)) last.text += `${last.text === "" || last.text.endsWith("\n") ? "" : "\n"}[${plural(Number(c.dropped_bytes), "byte")} dropped here]\n`;
+    if (last?.key !== c.token) {
+      last = { key: c.token, attempt: c.attempt, at: c.at, text: "", locked: false, decoder: new TextDecoder() };
+      out.push(last);
+    }
+    if (Number(c.dropped_bytes))
+      last.text += `${last.text === "" || last.text.endsWith("\n") ? "" : "\n"}[${plural(Number(c.dropped_bytes), "byte")} dropped here]\n`;
     if (c.data.startsWith(encrypted)) last.locked = true;
-    else last.text += last.decoder.decode(Uint8Array.from(atob(c.data), (x) => x.charCodeAt(0)), { stream: true });
+    else
+      last.text += last.decoder.decode(
+        Uint8Array.from(atob(c.data), (x) => x.charCodeAt(0)),
+        { stream: true },
+      );
   }
   return out.map(({ decoder: _, ...a }) => ({ ...a, text: plainText(a.text) }));
 }
 
 export function Output({ task: t }: { task: Task }) {
   const known = useRef<Written>({ id: "", position: "", chunks: [], cut: false, missing: [] });
-  const { data } = useLive<Written>(t.attempt ? t.id : null, async (signal) => (known.current = await read(t.id, known.current, signal)), t.state === "running" ? 1000 : 10_000);
+  const { data } = usePoll(
+    t.attempt ? ["output", t.id] : null,
+    async (signal) => (known.current = await read(t.id, known.current, signal)),
+    { every: t.state === "running" ? 1000 : 10_000 },
+  );
   const end = useRef<HTMLPreElement>(null);
   const followed = useRef(true);
   useEffect(() => {
@@ -88,6 +98,7 @@ export function Output({ task: t }: { task: Task }) {
           {a.text && (
             <div class="stored">
               <pre
+                role="log"
                 tabIndex={0}
                 aria-label={`Output of attempt ${a.attempt}`}
                 ref={i === all.length - 1 ? end : null}

@@ -1,7 +1,7 @@
 // What keeps a queue's tasks from starting, whichever they are.
 
 import { num } from "./format";
-import type { Queue } from "./types";
+import type { Queue } from "./schema";
 import { Tag } from "./ui/basics";
 
 /** Why a queue's pending tasks wait, as far as that can be seen from the queue. */

@@ -1,7 +1,7 @@
 // The page's place is behind the # of its address: no server needs to know the pages, whatever stands before it.
 
 import { useEffect, useState } from "preact/hooks";
-import { search, type Query } from "./api";
+import { type Query, search } from "./api";
 
 export interface Route {
   path: string[];
@@ -22,7 +22,7 @@ function safely(text: string): string {
 }
 
 export const href = (path: string[] | string, query: Query = {}) =>
-  "#/" + (typeof path === "string" ? path : path.map(encodeURIComponent).join("/")) + search(query);
+  `#/${typeof path === "string" ? path : path.map(encodeURIComponent).join("/")}${search(query)}`;
 
 export function go(to: string, replace = false) {
   if (!replace) {

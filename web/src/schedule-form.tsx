@@ -1,16 +1,18 @@
 // The form of a schedule: a new one, or one that is there. The server reads it while it is typed, and says when it would fire.
 
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { anyQueue } from "./access";
-import { get, part, put, requestID } from "./api";
+import { get, put } from "./api";
 import { inWords } from "./cron";
-import { aboutPayload, dayTimeIn, decode, encode, indent } from "./format";
-import { useGet, useLive } from "./live";
+import { aboutPayload, decode, encode, indent } from "./format";
+import { useGet, usePoll } from "./query";
 import { go, href } from "./route";
-import type { Queue, Schedule } from "./types";
+import type { Schedule } from "./schema";
+import { dayTime } from "./time";
 import { When } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { about, Field } from "./ui/field";
+import "./schedule-form.css";
 
 export const newSchedule = () => show((close) => <ScheduleForm close={close} />);
 export const editSchedule = (schedule: Schedule) => show((close) => <ScheduleForm of={schedule} close={close} />);
@@ -57,7 +59,12 @@ function changed(s: Schedule, from: Typed, to: Typed): Schedule {
   const is = <T,>(key: keyof Typed, value: T, old: T): T => (to[key] === from[key] ? old : value);
   return {
     ...s,
-    spec: { ...s.spec, expression: is("expression", to.expression.trim(), s.spec.expression), time_zone: is("zone", to.zone.trim(), s.spec.time_zone), jitter_seconds: is("jitter", Number(to.jitter), s.spec.jitter_seconds) },
+    spec: {
+      ...s.spec,
+      expression: is("expression", to.expression.trim(), s.spec.expression),
+      time_zone: is("zone", to.zone.trim(), s.spec.time_zone),
+      jitter_seconds: is("jitter", Number(to.jitter), s.spec.jitter_seconds),
+    },
     ...(s.task && {
       task: {
         ...s.task,
@@ -69,7 +76,11 @@ function changed(s: Schedule, from: Typed, to: Typed): Schedule {
       },
     }),
     overlap: is("overlap", to.overlap, s.overlap),
-    misfire: { ...s.misfire, policy: is("misfire", to.misfire, s.misfire?.policy), catch_up_ticks: to.misfire === "catch_up" ? is("catchUp", Number(to.catchUp), s.misfire?.catch_up_ticks ?? 0) : 0 },
+    misfire: {
+      ...s.misfire,
+      policy: is("misfire", to.misfire, s.misfire?.policy),
+      catch_up_ticks: to.misfire === "catch_up" ? is("catchUp", Number(to.catchUp), s.misfire?.catch_up_ticks ?? 0) : 0,
+    },
     max_runs: is("runs", Number(to.runs), s.max_runs),
   };
 }
@@ -86,11 +97,10 @@ function useSettled<T>(value: T): T {
 
 const nameRule = "[A-Za-z0-9][A-Za-z0-9._\\-]*";
 const isName = (text: string) => new RegExp(`^${nameRule}$`).test(text);
-const path = (name: string) => "schedules/" + part(name);
 
 /** Why a new schedule can't have a name: the API would put it in the other one's place. */
 async function taken(name: string, signal?: AbortSignal): Promise<string> {
-  const { schedules } = await get<{ schedules: Schedule[] }>("schedules", { prefix: name, limit: 1 }, signal);
+  const { schedules } = await get("schedules", { prefix: name, limit: 1 }, signal);
   return schedules[0]?.name === name ? `name ${JSON.stringify(name)} is taken: choose another one, or edit that schedule` : "";
 }
 
@@ -101,18 +111,20 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   const [first] = useState(() => typed(of ?? blank));
   const [form, set] = useState(first);
   const [name, setName] = useState(of?.name ?? "");
-  const queues = useGet<{ queues: Queue[] }>("queues", { limit: 1000 }, 60_000);
+  const queues = useGet("queues", { limit: 1000 }, { every: 60_000 });
   const isTask = !of || of.task !== undefined;
-  const request = useMemo(requestID, [form, name]); // another schedule is another call
   const read = useReading(changed(of ?? blank, first, form), of ? "" : name);
-  const run = async () => {
+  const run = async (request: string) => {
     const refused = of ? "" : await taken(name);
     if (refused) throw new Error(refused);
-    const now = of ? (await get<{ schedule: Schedule }>(path(name))).schedule : blank; // somebody may have changed it meanwhile
-    await put(path(name), { schedule: changed(now, first, form), request_id: request });
+    const now = of ? (await get("schedules/{name}", { name })).schedule : blank; // somebody may have changed it meanwhile
+    await put("schedules/{name}", { name, schedule: changed(now, first, form), request_id: request });
     if (!of) go(href(["schedules", name]));
   };
-  const bind = (key: keyof Typed) => ({ value: form[key], onInput: ({ currentTarget: { value } }: { currentTarget: { value: string } }) => set((now) => ({ ...now, [key]: value })) });
+  const bind = (key: keyof Typed) => ({
+    value: form[key],
+    onInput: ({ currentTarget: { value } }: { currentTarget: { value: string } }) => set((now) => ({ ...now, [key]: value })),
+  });
   const choice = (key: keyof Typed, names: Record<string, string>) => (
     <select {...bind(key)}>
       {Object.entries(names).map(([value, name]) => (
@@ -124,15 +136,44 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   );
   const binary = Boolean(of?.task?.payload) && !first.payload;
   return (
-    <Form title={of ? `Edit ${of.name}` : "New schedule"} action={of ? "Save" : "Create"} close={close} run={run} done={of ? "Saved" : `${name} is scheduled`} refused={read.refused}>
+    <Form
+      title={of ? `Edit ${of.name}` : "New schedule"}
+      action={of ? "Save" : "Create"}
+      close={close}
+      run={run}
+      done={of ? "Saved" : `${name} is scheduled`}
+      refused={read.refused}
+    >
       {!of && (
         <Field label="Name" name="name">
-          <input required autofocus maxLength={128} pattern={nameRule} title="Letters, digits, dots, underscores and hyphens" autocomplete="off" placeholder="nightly-report" value={name} onInput={(e) => setName(e.currentTarget.value)} />
+          <input
+            required
+            autofocus
+            maxLength={128}
+            pattern={nameRule}
+            title="Letters, digits, dots, underscores and hyphens"
+            autocomplete="off"
+            placeholder="nightly-report"
+            value={name}
+            onInput={(e) => setName(e.currentTarget.value)}
+          />
         </Field>
       )}
       <div class="columns">
         <Field label="Cron expression" name="spec.expression" hint="Minute, hour, day, month, weekday">
-          {first.expression.includes("\n") ? <textarea required rows={first.expression.split("\n").length} spellcheck={false} {...bind("expression")} /> : <input required class="code" list="cron-examples" autocomplete="off" spellcheck={false} placeholder="30 9 * * mon-fri" {...bind("expression")} />}
+          {first.expression.includes("\n") ? (
+            <textarea required rows={first.expression.split("\n").length} spellcheck={false} {...bind("expression")} />
+          ) : (
+            <input
+              required
+              class="code"
+              list="cron-examples"
+              autocomplete="off"
+              spellcheck={false}
+              placeholder="30 9 * * mon-fri"
+              {...bind("expression")}
+            />
+          )}
         </Field>
         <Field label="Time zone" name="spec.time_zone">
           <input list="time-zones" autocomplete="off" spellcheck={false} placeholder="UTC" {...bind("zone")} />
@@ -149,7 +190,15 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
               <input maxLength={128} autocomplete="off" spellcheck={false} {...bind("kind")} />
             </Field>
           </div>
-          <Field label="Payload" name="task.payload" hint={binary && !form.payload ? "It is no text. Left empty, it stays as it is." : aboutPayload(form.payload) || "{{nominal_time}} becomes the time at which it fires"}>
+          <Field
+            label="Payload"
+            name="task.payload"
+            hint={
+              binary && !form.payload
+                ? "It is no text. Left empty, it stays as it is."
+                : aboutPayload(form.payload) || "{{nominal_time}} becomes the time at which it fires"
+            }
+          >
             <textarea rows={4} spellcheck={false} {...bind("payload")} />
           </Field>
         </>
@@ -224,19 +273,24 @@ function useReading(s: Schedule, newName: string): Reading {
   const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("operate") } } : s;
   const draft = s.spec.expression && JSON.stringify({ name, schedule });
   const settled = useSettled(draft);
-  const { data, error } = useLive<Omit<Reading, "fresh">>(
-    settled || null,
+  const { data, error } = usePoll<Omit<Reading, "fresh">>(
+    settled ? ["schedule preview", settled] : null,
     async (signal) => {
       const { name, schedule } = JSON.parse(settled) as { name: string; schedule: Schedule };
-      const read = await put<{ schedule: Schedule }>(path(schedule.name || name || "new"), { schedule, dry_run: true }, signal);
+      const read = await put("schedules/{name}", { name: schedule.name || name || "new", schedule, dry_run: true }, signal);
       return { times: read.schedule.next_times, zone: read.schedule.spec.time_zone || "UTC", refused: name && (await taken(name, signal)) };
     },
-    600_000,
+    { every: 600_000 },
   );
   const last = useRef({ times: [] as string[], zone: "UTC" });
   if (data) last.current = data;
   const same = draft === settled;
-  return { times: last.current.times, zone: last.current.zone, refused: (same && (error?.message ?? data?.refused)) || "", fresh: same && Boolean(data || error) };
+  return {
+    times: last.current.times,
+    zone: last.current.zone,
+    refused: (same && (error?.message ?? data?.refused)) || "",
+    fresh: same && Boolean(data || error),
+  };
 }
 
 function Times({ of: expression, read }: { of: string; read: Reading }) {
@@ -260,7 +314,7 @@ function Times({ of: expression, read }: { of: string; read: Reading }) {
           <ol class="times">
             {read.times.slice(0, 3).map((t) => (
               <li key={t}>
-                <span>{dayTimeIn(read.zone, t)}</span> <When at={t} />
+                <span>{dayTime(t, read.zone)}</span> <When at={t} />
               </li>
             ))}
           </ol>

@@ -1,155 +1,131 @@
-// The tab's one stream of live answers, POST v1/live: what the calls answer by which the page was made, whenever that changes.
+// The tab's live stream, POST /v1/live: the server sends the response to each followed request whenever it changes.
 
-import { Failure, reach, refusal, session, slow } from "./api";
+import { type ApiRequest, Failure, failureOf, onSlowRequest, open, toFailure } from "./http";
+import { session } from "./session";
 
-/** A call that changes nothing. */
-interface Call {
-  path: string; // below v1/
-  body?: unknown;
+export interface Subscriber {
+  /** The requests to follow, by key. */
+  requests(): Map<string, ApiRequest>;
+  /** Receives a response, or the Failure of the request. */
+  receive(key: string, result: unknown): void;
+  /** Called when the server confirms that these responses are still current. */
+  confirm(keys: string[]): void;
+  /** Called when the stream no longer delivers these requests, which must be polled. */
+  lose(keys: string[]): void;
 }
 
-interface Followed {
-  call: Call;
-  users: number;
-  answer?: { status: number; text: string; token: string }; // none: the server has to be asked
-}
+const maxRequests = 50;
+const silenceLimit = 12_000; // the server sends a heartbeat every 5 s
+const gatherDelay = 50; // lets a new page register all its requests
+const restDelay = 60_000;
 
-const most = 50; // calls of a stream
-const silence = 15_000; // the server says something every 5 s
-const gathering = 50; // until it is known what a new page needs
-const rest = 60_000; // for a proxy that lets no stream through, or a browser without a connection to spare
+export class LiveStream {
+  private current: { abort: AbortController; keys: string[] } | undefined;
+  private readonly delivered = new Set<string>();
+  private timer: ReturnType<typeof setTimeout> | undefined;
+  private failures = 0;
+  private notBefore = 0;
 
-const followed = new Map<string, Followed>();
-const listeners = new Set<(key: string) => void>();
-let open: { abort: AbortController; keys: string[] } | undefined;
-let timer = 0;
-let due = 0; // when it fires
-let failures = 0;
-let restUntil = 0;
-
-/** By which a call can be followed; undefined: it is asked for once, as what continues a list or an output, or a count that may take long. */
-export function keyOf(method: string, address: string, body: unknown): string | undefined {
-  if (!address.startsWith("v1/") || /[?&](cursor|after)=/.test(address)) return undefined;
-  const call: Call = { path: address.slice(3) };
-  if (method === "POST" && call.path === "operations:count" && isQuick(body)) call.body = body;
-  else if (method !== "GET") return undefined;
-  return JSON.stringify(call);
-}
-
-const isQuick = (count: unknown) => Number((count as { within_seconds?: number }).within_seconds) < 0.1;
-
-/** What the stream said last; undefined: nothing. A refusal is thrown. */
-export function latest(key: string): string | undefined {
-  const answer = followed.get(key)?.answer;
-  if (answer && answer.status !== 200) throw refusal(answer.status, answer.text, answer.token);
-  return answer?.text;
-}
-
-/** Follows a call until the returned function is called. */
-export function follow(key: string): () => void {
-  const entry = followed.get(key) ?? { call: JSON.parse(key) as Call, users: 0 };
-  if (entry.users++ === 0) {
-    followed.set(key, entry);
-    renew(gathering);
+  constructor(private readonly subscriber: Subscriber) {
+    // A browser has six connections for all its tabs, so hidden tabs and slow requests release the stream's.
+    document.addEventListener("visibilitychange", () => this.update());
+    onSlowRequest.add(() => this.current && this.suspend(restDelay));
   }
-  return () => {
-    if (--entry.users > 0) return;
-    followed.delete(key);
-    renew(1000); // most likely for a page that follows others
-  };
-}
 
-/** Calls fn when there is another answer, or none any more. */
-export function listen(fn: (key: string) => void): () => void {
-  listeners.add(fn);
-  return () => void listeners.delete(fn);
-}
+  delivers(key: string): boolean {
+    return this.delivered.has(key);
+  }
 
-function tell(key: string) {
-  for (const fn of listeners) fn(key);
-}
+  /** Opens a new stream soon if the set of requests has changed. */
+  update() {
+    this.timer ??= setTimeout(
+      () => {
+        this.timer = undefined;
+        if (Date.now() < this.notBefore) this.update();
+        else void this.connect();
+      },
+      Math.max(gatherDelay, this.notBefore - Date.now()),
+    );
+  }
 
-/** Looks whether another stream is needed, after a pause or sooner. */
-function renew(pause: number) {
-  const at = Math.max(Date.now() + pause, restUntil);
-  if (timer && due <= at) return;
-  clearTimeout(timer);
-  due = at;
-  timer = setTimeout(() => {
-    timer = 0;
-    if (Date.now() < restUntil) renew(0);
-    else void run();
-  }, at - Date.now());
-}
+  /** Replaces the stream, so that no response from before now is delivered. */
+  restart() {
+    this.close();
+    this.update();
+  }
 
-/** Ends the stream, and begins another: nothing is known from before now. */
-export function begin() {
-  forget();
-  renew(gathering);
-}
+  private close(): string[] {
+    this.current?.abort.abort();
+    this.current = undefined;
+    const lost = [...this.delivered];
+    this.delivered.clear();
+    return lost;
+  }
 
-function forget() {
-  open?.abort.abort();
-  open = undefined;
-  for (const entry of followed.values()) delete entry.answer;
-}
+  private suspend(delay: number) {
+    this.notBefore = Date.now() + delay;
+    this.subscriber.lose(this.close());
+    this.update();
+  }
 
-/** What was told so far isn't any more: whoever needs it asks. */
-function lose() {
-  const before = open?.keys ?? [];
-  forget();
-  before.forEach(tell);
-}
+  private async connect() {
+    const requests = [...this.subscriber.requests()].slice(0, maxRequests);
+    if (document.hidden || requests.length === 0) return this.subscriber.lose(this.close());
+    const keys = requests.map(([key]) => key);
+    if (this.current?.keys.length === keys.length && this.current.keys.every((key) => keys.includes(key))) return;
+    this.current?.abort.abort();
+    this.subscriber.lose([...this.delivered].filter((key) => !keys.includes(key) && this.delivered.delete(key)));
+    const stream = { abort: new AbortController(), keys };
+    this.current = stream;
 
-async function run() {
-  const keys = [...followed.keys()].slice(0, most);
-  if (document.hidden || session.refused || keys.length === 0) return lose();
-  if (open && keys.length === open.keys.length && keys.every((key) => open?.keys.includes(key))) return;
-  open?.abort.abort();
-  const own = { abort: new AbortController(), keys };
-  open = own;
-  let pause = 0;
-  let watchdog = setTimeout(() => {
-    pause = 5 * rest; // a proxy keeps everything back
-    own.abort.abort();
-  }, silence);
-  try {
-    const answer = await reach("POST", "v1/live", { calls: keys.map((key) => followed.get(key)?.call) }, own.abort.signal);
-    if (!answer.ok) throw refusal(answer.status, await answer.text(), answer.token);
-    if (!answer.body || !answer.headers.get("Content-Type")?.startsWith("text/event-stream")) throw new Failure("This is no stream.", 501, "");
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let text = ""; ; ) {
-      const { done, value } = await reader.read();
-      if (done) break;
-      clearTimeout(watchdog);
-      watchdog = setTimeout(() => own.abort.abort(), silence);
-      const events = (text + value).split("\n\n");
-      text = events.pop() ?? "";
-      for (const event of events) {
-        const [, call, status, said] = /^event: answer\ndata: \{"call":(\d+),"status":(\d+),"answer":(.*)\}$/s.exec(event) ?? [];
-        const key = keys[Number(call)] ?? "";
-        const entry = followed.get(key);
-        if (open !== own || said === undefined || !entry) continue;
-        failures = 0;
-        entry.answer = { status: Number(status), text: said, token: answer.token };
-        tell(key);
+    const token = session.token;
+    let delay = 0;
+    let watchdog = setTimeout(() => {
+      delay = restDelay; // probably a proxy that buffers responses
+      stream.abort.abort();
+    }, silenceLimit);
+    try {
+      const calls = requests.map(([, { url, body }]) => ({ path: url.slice("v1/".length), body }));
+      for await (const events of readEvents({ method: "POST", url: "v1/live", body: { calls } }, stream.abort.signal)) {
+        if (this.current !== stream) break;
+        clearTimeout(watchdog);
+        watchdog = setTimeout(() => stream.abort.abort(), silenceLimit);
+        for (const { call, status, answer } of events) {
+          const key = keys[call];
+          if (key === undefined) continue;
+          this.failures = 0;
+          this.delivered.add(key);
+          this.subscriber.receive(key, status === 200 ? answer : failureOf(status, answer, token));
+        }
+        this.subscriber.confirm([...this.delivered]);
       }
+    } catch (e) {
+      if (e instanceof Failure && !e.transient && e.status !== 401) delay = restDelay; // for example, an earlier server version
+    } finally {
+      clearTimeout(watchdog);
     }
-  } catch (e) {
-    if (e instanceof Failure && !e.passing) pause = 5 * rest; // an earlier version, say
-  } finally {
-    clearTimeout(watchdog);
+    if (this.current === stream) this.suspend(Math.max(delay, Math.min(500 * 2 ** this.failures++, 10_000) * (0.5 + Math.random())));
   }
-  if (open !== own) return; // another one has taken its place
-  lose();
-  renew(Math.max(pause, Math.min(500 * 2 ** failures++, 10_000) * (0.5 + Math.random())));
 }
 
-document.addEventListener("visibilitychange", () => renew(document.hidden ? 0 : gathering)); // a browser has six connections for all its tabs
-addEventListener("online", () => renew(0));
-slow.add(() => {
-  if (!open) return;
-  restUntil = Date.now() + rest;
-  lose();
-  renew(rest);
-});
+interface LiveEvent {
+  call: number;
+  status: number;
+  answer: unknown;
+}
+
+/** Yields the complete events of each chunk. A heartbeat yields an empty list. */
+async function* readEvents(request: ApiRequest, signal: AbortSignal): AsyncGenerator<LiveEvent[]> {
+  const token = session.token;
+  const response = await open(request, signal);
+  if (!response.body || !response.ok || !response.headers.get("Content-Type")?.startsWith("text/event-stream"))
+    throw failureOf(response.status, await response.json().catch(toFailure), token);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  const prefix = "event: answer\ndata: ";
+  let rest = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const events = (rest + chunk.value).split("\n\n");
+    rest = events.pop() ?? "";
+    yield events.filter((event) => event.startsWith(prefix)).map((event) => JSON.parse(event.slice(prefix.length)));
+  }
+}

@@ -1,11 +1,12 @@
 // The form of a task: a new one, one like another, or another one again with corrections.
 
 import { useState } from "preact/hooks";
-import { post, requestID } from "./api";
+import { post } from "./api";
 import { finished } from "./filter";
 import { aboutPayload, decode, encode, indent } from "./format";
 import { go, href } from "./route";
-import { type Task, type TaskResult, taskOptions } from "./types";
+import type { Task } from "./schema";
+import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
 
@@ -31,16 +32,15 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
   const [timeout, setTimeout] = useState(task?.timeout_seconds ? String(task.timeout_seconds) : "");
   const [delay, setDelay] = useState("");
   const [uniqueKey, setUniqueKey] = useState(task?.unique_key ?? "");
-  const [request] = useState(requestID);
   const [title, action] = titles[use];
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   // What wasn't touched goes back byte for byte: without the indentation, and binary payloads too.
   const bytes = task && payload === shown ? task.payload : encode(payload);
 
-  const run = async () => {
+  const run = async (request: string) => {
     if (use === "correct" && task) {
       const correction = { id: task.id, payload: bytes, queue, priority: Number(priority), timeout_seconds: Number(timeout) || 0 };
-      const { results } = await post<{ results: TaskResult[] }>("tasks:correct", { corrections: [correction], request_id: request });
+      const { results } = await post("tasks:correct", { corrections: [correction], request_id: request });
       open(results[0]?.error, results[0]?.new_id);
       return;
     }
@@ -55,7 +55,7 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
       unique_key: uniqueKey,
       ...(!uniqueKey && { unique_window_seconds: 0 }),
     };
-    const { results } = await post<{ results: { task_id: string; error?: { message: string } }[] }>("tasks", { tasks: [made], request_id: request });
+    const { results } = await post("tasks", { tasks: [made], request_id: request });
     open(results[0]?.error, results[0]?.task_id);
   };
   const open = (error: { message: string } | undefined, id: string | undefined) => {
@@ -64,10 +64,24 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
   };
 
   return (
-    <Form title={title} action={action} close={close} run={run} done={use !== "correct" ? "Enqueued" : stays ? "It runs again" : "A new task takes its place"}>
+    <Form
+      title={title}
+      action={action}
+      close={close}
+      run={run}
+      done={use !== "correct" ? "Enqueued" : stays ? "It runs again" : "A new task takes its place"}
+    >
       <div class="columns">
         <Field label="Queue">
-          <input required maxLength={128} pattern="[A-Za-z0-9][A-Za-z0-9._\-]*" title="Letters, digits, dots, underscores and hyphens" autocomplete="off" value={queue} onInput={(e) => setQueue(e.currentTarget.value)} />
+          <input
+            required
+            maxLength={128}
+            pattern="[A-Za-z0-9][A-Za-z0-9._\-]*"
+            title="Letters, digits, dots, underscores and hyphens"
+            autocomplete="off"
+            value={queue}
+            onInput={(e) => setQueue(e.currentTarget.value)}
+          />
         </Field>
         {use === "correct" ? (
           <Field label="Kind">
@@ -79,7 +93,10 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
           </Field>
         )}
       </div>
-      <Field label="Payload" hint={stored === null && !payload ? "It is no text. Left empty, it stays as it is." : aboutPayload(payload) || undefined}>
+      <Field
+        label="Payload"
+        hint={stored === null && !payload ? "It is no text. Left empty, it stays as it is." : aboutPayload(payload) || undefined}
+      >
         <textarea rows={10} spellcheck={false} value={payload} onInput={(e) => setPayload(e.currentTarget.value)} />
       </Field>
       <div class="columns">

@@ -1,13 +1,14 @@
 // A task as a row of a table.
 
 import type { ComponentChildren } from "preact";
-import { get } from "./api";
 import { finished, showTasks } from "./filter";
-import { duration, plural, unix, word } from "./format";
-import { useLive, useNow } from "./live";
+import { duration, plural, word } from "./format";
+import { useGet } from "./query";
 import { go, href } from "./route";
-import type { Task } from "./types";
+import type { Task } from "./schema";
+import { unix, useNow } from "./time";
 import { Panel, Pending, State, When } from "./ui/basics";
+import "./task-rows.css";
 
 interface RowProps {
   task: Task;
@@ -29,7 +30,7 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
     <tr {...rest} onClick={open}>
       {children}
       <td class="what">
-        <a id={"row-" + t.id} href={to} onFocus={focused}>
+        <a id={`row-${t.id}`} href={to} onFocus={focused}>
           {t.kind || t.id}
         </a>
         {t.kind && <small>{t.id}</small>}
@@ -85,16 +86,14 @@ const few = 10;
 
 /** A queue's newest tasks: those that haven't finished, then those that have. */
 export function Newest({ queue }: { queue: string }) {
-  const { data, error } = useLive<Task[]>(
-    "newest " + queue,
-    async (signal) => {
-      const query = { queue, newest_first: true, omit_payload: true, limit: few };
-      const lists = [get<{ tasks: Task[] }>("tasks", query, signal), get<{ tasks: Task[] }>("tasks", { ...query, states: ["completed", "cancelled"] }, signal)] as const;
-      const [live, over] = await Promise.all(lists);
-      return [...live.tasks.slice(0, Math.max(few / 2, few - over.tasks.length)), ...over.tasks].slice(0, few);
-    },
-    3000,
-  );
+  const query = { queue, newest_first: true, omit_payload: true, limit: few };
+  const live = useGet("tasks", query, { every: 3000 });
+  const over = useGet("tasks", { ...query, states: ["completed", "cancelled"] }, { every: 3000 });
+  const error = live.error ?? over.error;
+  const data =
+    live.data &&
+    over.data &&
+    [...live.data.tasks.slice(0, Math.max(few / 2, few - over.data.tasks.length)), ...over.data.tasks].slice(0, few);
   return (
     <Panel title="Newest tasks" flush actions={<a href={showTasks({ queue })}>All unfinished</a>}>
       {!data ? (

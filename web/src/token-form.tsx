@@ -2,14 +2,13 @@
 
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
-import type { WhoAmI } from "./access";
-import { part, post, put } from "./api";
+import { post, put } from "./api";
+import type { Grant } from "./schema";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
-
-export type Grant = WhoAmI["grants"][number];
+import "./token-form.css";
 
 interface Named {
   name: string;
@@ -38,8 +37,10 @@ const overlaps: [seconds: number, name: string][] = [
 function useSecret(name: string, close: () => void) {
   const secret = useRef("");
   return {
-    keep: (answer: { secret: string }) => void (secret.current = answer.secret),
-    close: () => (secret.current ? show(() => <Once name={name} secret={secret.current} close={close} />, true) : close()),
+    keep: (answer: { secret: string }) => {
+      secret.current = answer.secret;
+    },
+    close: () => (secret.current ? show((done) => <Once name={name} secret={secret.current} close={done} />, true) : close()),
   };
 }
 
@@ -76,22 +77,47 @@ function Create({ close }: { close: () => void }) {
   const [rate, setRate] = useState("");
   const made = useSecret(name, close);
   const run = async () =>
-    made.keep(await post("tokens", { name: name.trim(), description, grants: grants.map(granted), ttl_seconds: life, max_rate: Number(rate) || 0 }));
+    made.keep(
+      await post("tokens", { name: name.trim(), description, grants: grants.map(granted), ttl_seconds: life, max_rate: Number(rate) || 0 }),
+    );
   return (
     <Form title="New token" action="Create" close={made.close} run={run}>
       <div class="columns">
         <Field label="Name">
-          <input required maxLength={64} pattern="[A-Za-z0-9][A-Za-z0-9._\-]*" title="Letters, digits, dots, underscores and hyphens" autocomplete="off" placeholder="billing" value={name} onInput={(e) => setName(e.currentTarget.value)} />
+          <input
+            required
+            maxLength={64}
+            pattern="[A-Za-z0-9][A-Za-z0-9._\-]*"
+            title="Letters, digits, dots, underscores and hyphens"
+            autocomplete="off"
+            placeholder="billing"
+            value={name}
+            onInput={(e) => setName(e.currentTarget.value)}
+          />
         </Field>
         <Field label="For">
-          <input maxLength={256} autocomplete="off" placeholder="The invoices of the shop" value={description} onInput={(e) => setDescription(e.currentTarget.value)} />
+          <input
+            maxLength={256}
+            autocomplete="off"
+            placeholder="The invoices of the shop"
+            value={description}
+            onInput={(e) => setDescription(e.currentTarget.value)}
+          />
         </Field>
       </div>
       <Grants of={grants} change={setGrants} />
       <div class="columns">
         <Choice label="Ends after" of={lives} at={life} choose={setLife} />
         <Field label="Calls a second, at most">
-          <input type="number" min="0" max="1000000" step="any" placeholder="Any number" value={rate} onInput={(e) => setRate(e.currentTarget.value)} />
+          <input
+            type="number"
+            min="0"
+            max="1000000"
+            step="any"
+            placeholder="Any number"
+            value={rate}
+            onInput={(e) => setRate(e.currentTarget.value)}
+          />
         </Field>
       </div>
     </Form>
@@ -101,7 +127,7 @@ function Create({ close }: { close: () => void }) {
 function Rotate({ of: t, close }: { of: Named; close: () => void }) {
   const [overlap, setOverlap] = useState(day);
   const made = useSecret(t.name, close);
-  const run = async () => made.keep(await post(`tokens/${part(t.name)}:rotate`, { overlap_seconds: overlap }));
+  const run = async () => made.keep(await post("tokens/{name}:rotate", { name: t.name, overlap_seconds: overlap }));
   return (
     <Form title={`Rotate ${t.name}`} action="Rotate" close={made.close} run={run}>
       <p>A new token takes the place of the old one. It may do the same, and lives as long.</p>
@@ -111,9 +137,17 @@ function Rotate({ of: t, close }: { of: Named; close: () => void }) {
 }
 
 function Change({ of: t, close }: { of: Named; close: () => void }) {
-  const [grants, setGrants] = useState<Typed[]>(t.grants.map((g) => ({ role: g.role, queues: g.queues.includes("*") ? "" : g.queues.join(", ") })));
+  const [grants, setGrants] = useState<Typed[]>(
+    t.grants.map((g) => ({ role: g.role, queues: g.queues.includes("*") ? "" : g.queues.join(", ") })),
+  );
   return (
-    <Form title={`What ${t.name} may do`} action="Save" close={close} run={() => put(`tokens/${part(t.name)}/grants`, { grants: grants.map(granted) })} done="It holds from now on">
+    <Form
+      title={`What ${t.name} may do`}
+      action="Save"
+      close={close}
+      run={() => put("tokens/{name}/grants", { name: t.name, grants: grants.map(granted) })}
+      done="It holds from now on"
+    >
       <Grants of={grants} change={setGrants} />
     </Form>
   );
@@ -148,8 +182,16 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
               <option key={name}>{name}</option>
             ))}
           </select>
-          <input aria-label={`Queues of the ${g.role}`} autocomplete="off" placeholder="On all queues; or billing.*, mail" value={g.queues} onInput={(e) => set(i, { queues: e.currentTarget.value })} />
-          {of.length > 1 && <Button look="quiet" icon={X} aria-label={`Remove ${g.role}`} onClick={() => change(of.filter((_, at) => at !== i))} />}
+          <input
+            aria-label={`Queues of the ${g.role}`}
+            autocomplete="off"
+            placeholder="On all queues; or billing.*, mail"
+            value={g.queues}
+            onInput={(e) => set(i, { queues: e.currentTarget.value })}
+          />
+          {of.length > 1 && (
+            <Button look="quiet" icon={X} aria-label={`Remove ${g.role}`} onClick={() => change(of.filter((_, at) => at !== i))} />
+          )}
           <small>{roles.find(([name]) => name === g.role)?.[1]}</small>
         </div>
       ))}
@@ -162,7 +204,17 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
   );
 }
 
-function Choice({ label, of, at, choose }: { label: string; of: [seconds: number, name: string][]; at: number; choose: (seconds: number) => void }) {
+function Choice({
+  label,
+  of,
+  at,
+  choose,
+}: {
+  label: string;
+  of: [seconds: number, name: string][];
+  at: number;
+  choose: (seconds: number) => void;
+}) {
   return (
     <Field label={label}>
       <select value={at} onChange={(e) => choose(Number(e.currentTarget.value))}>

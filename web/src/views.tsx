@@ -2,20 +2,22 @@
 
 import { Bookmark, Pencil, Trash2 } from "lucide";
 import { useEffect, useState } from "preact/hooks";
-import { showTasks, type Filter } from "./filter";
+import { type Filter, showTasks } from "./filter";
 import { word } from "./format";
 import { href } from "./route";
 import { Button, CopyButton } from "./ui/basics";
-import { ask, Form, note, show } from "./ui/dialog";
+import { ask, Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
 import { Icon } from "./ui/icon";
+import { note } from "./ui/notes";
+import "./views.css";
 
 export interface View {
   name: string;
   to: string; // the address of the tasks page with the filter
 }
 
-const key = "rowlock.views:" + location.pathname; // several clusters may be behind one host
+const key = `rowlock.views:${location.pathname}`; // several clusters may be behind one host
 const tasks = href("tasks");
 
 const isView = (v: View | null) => typeof v?.name === "string" && typeof v.to === "string" && v.to.startsWith(tasks);
@@ -31,7 +33,9 @@ function read(): View[] {
 
 let views = read();
 const listeners = new Set<() => void>();
-const changed = () => listeners.forEach((tell) => tell());
+const changed = () => {
+  for (const listener of listeners) listener();
+};
 addEventListener("storage", (e) => {
   if (e.key !== key && e.key !== null) return;
   views = read(); // another tab has changed them
@@ -82,12 +86,31 @@ export function Views({ filter }: { filter: Filter }) {
       {current ? (
         <>
           <CopyButton text={location.href} what="link" />
-          <Button small look="quiet" icon={Pencil} aria-label={`Rename ${current.name}`} title="Rename" onClick={() => show((close) => <Name view={current} close={close} />)} />
-          <Button small look="quiet" icon={Trash2} aria-label={`Delete the view ${current.name}`} title="Delete the view" onClick={() => remove(current)} />
+          <Button
+            small
+            look="quiet"
+            icon={Pencil}
+            aria-label={`Rename ${current.name}`}
+            title="Rename"
+            onClick={() => show((close) => <Name view={current} close={close} />)}
+          />
+          <Button
+            small
+            look="quiet"
+            icon={Trash2}
+            aria-label={`Delete the view ${current.name}`}
+            title="Delete the view"
+            onClick={() => remove(current)}
+          />
         </>
       ) : (
         here !== tasks && (
-          <Button small look="quiet" icon={Bookmark} onClick={() => show((close) => <Name view={{ name: "", to: here }} suggested={describe(filter)} close={close} />)}>
+          <Button
+            small
+            look="quiet"
+            icon={Bookmark}
+            onClick={() => show((close) => <Name view={{ name: "", to: here }} suggested={describe(filter)} close={close} />)}
+          >
             Save view
           </Button>
         )
@@ -97,7 +120,14 @@ export function Views({ filter }: { filter: Filter }) {
 }
 
 const remove = (view: View) =>
-  ask({ title: `Delete the view ${view.name}?`, text: "The tasks stay as they are.", action: "Delete", danger: true, run: async () => keep(views.filter((v) => v.name !== view.name)), done: `${view.name} is deleted` });
+  ask({
+    title: `Delete the view ${view.name}?`,
+    text: "The tasks stay as they are.",
+    action: "Delete",
+    danger: true,
+    run: async () => keep(views.filter((v) => v.name !== view.name)),
+    done: `${view.name} is deleted`,
+  });
 
 const describe = (f: Filter) => [f.state && word(f.state), f.kind, f.queue, f.worker, ...f.where].filter(Boolean).join(", ").slice(0, 60);
 
@@ -108,7 +138,10 @@ function Name({ view, suggested = view.name, close }: { view: View; suggested?: 
   const run = async () => keep([...views.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
   return (
     <Form title={view.name ? `Rename ${view.name}` : "Save this view"} action="Save" blocked={!text} close={close} run={run}>
-      <Field label="Name" hint={other ? "It takes the place of the view of this name." : "It is kept in this browser. Its address works for everybody."}>
+      <Field
+        label="Name"
+        hint={other ? "It takes the place of the view of this name." : "It is kept in this browser. Its address works for everybody."}
+      >
         <input required maxLength={60} autocomplete="off" autofocus value={name} onInput={(e) => setName(e.currentTarget.value)} />
       </Field>
     </Form>

@@ -1,40 +1,24 @@
 // Who may do what: the tokens. Beside them the audit log, which has a file of its own.
 
 import { KeyRound, Pencil, Plus, RotateCw, Trash2 } from "lucide";
-import type { WhoAmI } from "../access";
-import { del, part } from "../api";
-import { count, plural, unix } from "../format";
-import { useGet, useNow } from "../live";
+import { del } from "../api";
+import { count, plural } from "../format";
+import { useGet } from "../query";
 import { go, href, type Route } from "../route";
-import { changeGrants, newToken, rotateToken, type Grant } from "../token-form";
+import type { Grant, Token, TokenSecret, WhoAmIResponse } from "../schema";
+import { unix, useNow } from "../time";
+import { changeGrants, newToken, rotateToken } from "../token-form";
 import { Button, Empty, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { Tabs } from "../ui/tabs";
 import { Audit } from "./audit";
-
-export interface Token {
-  name: string;
-  description: string;
-  grants: Grant[];
-  secrets: Secret[];
-  created_at?: string;
-  created_by: string;
-  max_rate: number;
-  subject: string;
-  group: string;
-  expires_at?: string; // of the grants of a subject or group
-}
-
-interface Secret {
-  id: string;
-  created_at?: string;
-  expires_at?: string;
-  last_used_at?: string;
-}
+import "./access.css";
 
 /** Whether somebody may see this page at all. */
-export const administers = (who: WhoAmI | undefined) =>
-  !who?.access_control || who.grants.length === 0 || who.grants.some((g) => g.role === "admin" && (g.queues.length === 0 || g.queues.includes("*")));
+export const administers = (who: WhoAmIResponse | undefined) =>
+  !who?.access_control ||
+  who.grants.length === 0 ||
+  who.grants.some((g) => g.role === "admin" && (g.queues.length === 0 || g.queues.includes("*")));
 
 const tabs = [
   { id: "", name: "Tokens" },
@@ -63,15 +47,16 @@ export function Access({ route }: { route: Route }) {
 }
 
 function Tokens() {
-  const { data, error } = useGet<{ tokens: Token[]; next_cursor: string }>("tokens", { limit: 1000 }, 5000);
-  const who = useGet<WhoAmI>("whoami", {}, 60_000).data;
+  const { data, error } = useGet("tokens", { limit: 1000 });
+  const who = useGet("whoami", {}, { every: 60_000 }).data;
   if (!data) return <Pending error={error} />;
   return (
     <>
       {who && !who.access_control && (
         <div class="why">
           <div>
-            This cluster lets everybody in who reaches it. To have it ask for tokens, start its members with <code>--bootstrap-token-file</code>.
+            This cluster lets everybody in who reaches it. To have it ask for tokens, start its members with{" "}
+            <code>--bootstrap-token-file</code>.
           </div>
         </div>
       )}
@@ -132,7 +117,9 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
       </td>
       <td class="n">
         {t.secrets.map((s) => (
-          <div key={s.id} data-is="Used">{s.last_used_at ? <When at={s.last_used_at} /> : <span class="faint">Never</span>}</div>
+          <div key={s.id} data-is="Used">
+            {s.last_used_at ? <When at={s.last_used_at} /> : <span class="faint">Never</span>}
+          </div>
         ))}
       </td>
       <td class="n">
@@ -142,8 +129,16 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
         ))}
       </td>
       <td class="n">
-        <Button small icon={Pencil} aria-label={`Change what ${t.name} may do`} title="Change what it may do" onClick={() => changeGrants(t)} />{" "}
-        {!t.subject && !t.group && <Button small icon={RotateCw} aria-label={`Rotate ${t.name}`} title="Rotate" onClick={() => rotateToken(t)} />}{" "}
+        <Button
+          small
+          icon={Pencil}
+          aria-label={`Change what ${t.name} may do`}
+          title="Change what it may do"
+          onClick={() => changeGrants(t)}
+        />{" "}
+        {!t.subject && !t.group && (
+          <Button small icon={RotateCw} aria-label={`Rotate ${t.name}`} title="Rotate" onClick={() => rotateToken(t)} />
+        )}{" "}
         <Button small icon={Trash2} aria-label={`Revoke ${t.name}`} title="Revoke" onClick={() => revoke(t, own)} />
       </td>
     </tr>
@@ -154,9 +149,14 @@ const queuesOf = (g: Grant) => (g.queues.length === 0 || g.queues.includes("*") 
 
 const week = 7 * 86400;
 
-function End({ of: s }: { of: Pick<Secret, "expires_at"> }) {
+function End({ of: s }: { of: Pick<TokenSecret, "expires_at"> }) {
   const now = useNow();
-  if (!s.expires_at) return <div class="faint" data-is="Ends">Never</div>;
+  if (!s.expires_at)
+    return (
+      <div class="faint" data-is="Ends">
+        Never
+      </div>
+    );
   const left = unix(s.expires_at) - now;
   return (
     <div data-is="Ends">
@@ -179,11 +179,12 @@ const revoke = (t: Token, own: boolean) =>
     text: (
       <>
         {own ? "This is the token that you are signed in with: you will be signed out. " : ""}
-        {t.secrets.length > 1 ? "Its tokens end" : "It ends"} at once, on all members, with the connections of whoever uses {t.secrets.length > 1 ? "them" : "it"}.
+        {t.secrets.length > 1 ? "Its tokens end" : "It ends"} at once, on all members, with the connections of whoever uses{" "}
+        {t.secrets.length > 1 ? "them" : "it"}.
       </>
     ),
     action: "Revoke",
     danger: true,
-    run: () => del("tokens/" + part(t.name)),
+    run: () => del("tokens/{name}", { name: t.name }),
     done: `${t.name} is revoked`,
   });

@@ -2,28 +2,16 @@
 
 import { ScrollText } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, type Failure } from "../api";
+import { get } from "../api";
 import { count, num } from "../format";
-import { useLive } from "../live";
+import type { Failure } from "../http";
+import { usePoll } from "../query";
 import { go, href, type Route } from "../route";
+import type { AuditRecord, ListAuditResponse } from "../schema";
 import { Button, Empty, Panel, Pending, Problem, Tag, When } from "../ui/basics";
+import "./audit.css";
 
-interface AuditRecord {
-  sequence: string;
-  at?: string;
-  who: string;
-  from: string;
-  action: string;
-  target: string;
-  reason: string;
-  error: string;
-  changed: number;
-}
-
-interface AuditPage {
-  records: AuditRecord[];
-  next: string; // 0: there are no more
-}
+type AuditPage = Pick<ListAuditResponse, "records" | "next">;
 
 const spans: [id: string, name: string, seconds: number][] = [
   ["", "Any time", 0],
@@ -45,7 +33,7 @@ const read = ({ query }: Route): Sought => ({
 const page = (s: Sought, before: string, signal?: AbortSignal) => {
   const seconds = spans.find(([id]) => id === s.since)?.[2];
   const since = seconds ? new Date(Date.now() - seconds * 1000).toISOString() : "";
-  return get<AuditPage>("audit", { ...s, since, before, limit: 100 }, signal);
+  return get("audit", { ...s, since, before, limit: 100 }, signal);
 };
 
 export function Audit({ route }: { route: Route }) {
@@ -81,12 +69,22 @@ function Search({ label, value, search }: { label: string; value: string; search
     const timer = setTimeout(() => latest.current(text), 250);
     return () => clearTimeout(timer);
   }, [text, value]);
-  return <input type="search" aria-label={label} placeholder={label} autocomplete="off" spellcheck={false} value={text} onInput={(e) => setText(e.currentTarget.value)} />;
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      autocomplete="off"
+      spellcheck={false}
+      value={text}
+      onInput={(e) => setText(e.currentTarget.value)}
+    />
+  );
 }
 
 function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought>) => void }) {
   const [older, setOlder] = useState<AuditPage | null>(null); // once there is a second page, the list stands still
-  const first = useLive<AuditPage>(older ? null : "audit", (signal) => page(sought, "", signal), 5000);
+  const first = usePoll(older ? null : ["audit", sought], (signal) => page(sought, "", signal));
   const [more, setMore] = useState<{ busy: boolean; error?: Failure }>({ busy: false });
   const list = older ?? first.data;
   if (!list) return <Pending error={first.error} rows={10} />;
@@ -128,7 +126,12 @@ function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought
                     <When at={r.at} />
                   </td>
                   <td>
-                    <button type="button" class="link" title={`Only what ${r.who || "nobody by name"} did`} onClick={() => look({ who: r.who })}>
+                    <button
+                      type="button"
+                      class="link"
+                      title={`Only what ${r.who || "nobody by name"} did`}
+                      onClick={() => look({ who: r.who })}
+                    >
                       {r.who || "–"}
                     </button>{" "}
                     <span class="faint">{r.from}</span>
@@ -162,7 +165,13 @@ function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought
 
 const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
-const pages: Record<string, string> = { task: "tasks", workflow: "workflows", batch: "batches", operation: "operations", schedule: "schedules" };
+const pages: Record<string, string> = {
+  task: "tasks",
+  workflow: "workflows",
+  batch: "batches",
+  operation: "operations",
+  schedule: "schedules",
+};
 
 /** What was changed, with links to what has a page. Such as: schedule nightly, reports. */
 function Target({ of: r }: { of: AuditRecord }) {

@@ -1,43 +1,14 @@
 import { Ban, Boxes, Lock, SearchX } from "lucide";
-import { part, post, requestID } from "../api";
+import { post } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, num, quote, word } from "../format";
-import { useGet } from "../live";
+import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { Status, TaskState } from "../types";
+import type { Batch, BatchCallback, TaskState } from "../schema";
+import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, Tag, When } from "../ui/basics";
-import { act, ask } from "../ui/dialog";
+import { ask } from "../ui/dialog";
 import { Share } from "../ui/share";
-
-interface Callback {
-  queue: string;
-  kind: string;
-  state: string;
-  task_id: string;
-  error?: Status;
-}
-
-interface Batch {
-  id: string;
-  name: string;
-  state: "open" | "closed" | "ended";
-  total: string;
-  waiting: string;
-  running: string;
-  completed: string;
-  cancelled: string;
-  deleted: string;
-  dead_letter: string;
-  created_at?: string;
-  closed_at?: string;
-  ended_at?: string;
-  cancel_requested: boolean;
-  on_success?: Callback;
-  on_death?: Callback;
-  on_complete?: Callback;
-  expires_at?: string;
-  idle_timeout_seconds: number;
-}
 
 const counts = (b: Batch) => ({
   waiting: num(b.waiting),
@@ -54,7 +25,7 @@ export function Batches({ route }: { route: Route }) {
 }
 
 function All() {
-  const { data, error } = useGet<{ batches: Batch[]; next_cursor: string }>("batches", { limit: 1000 }, 5000);
+  const { data, error } = useGet("batches", { limit: 1000 });
   return (
     <Page title="Batches">
       {!data ? (
@@ -95,7 +66,11 @@ function All() {
               </tbody>
             </table>
           </div>
-          {data.next_cursor && <p class="none">The first {count(data.batches.length)} that were created. The command line lists them all: rowlock batch list.</p>}
+          {data.next_cursor && (
+            <p class="none">
+              The first {count(data.batches.length)} that were created. The command line lists them all: rowlock batch list.
+            </p>
+          )}
         </Panel>
       )}
     </Page>
@@ -103,9 +78,8 @@ function All() {
 }
 
 function One({ id }: { id: string }) {
-  const path = "batches/" + part(id);
-  const { data, error } = useGet<{ batch: Batch }>(path, {}, 2000);
-  if (error && !error.passing && !data)
+  const { data, error } = useGet("batches/{id}", { id }, { every: 2000 });
+  if (error && !error.transient && !data)
     return (
       <Empty icon={SearchX} title="This batch isn't there">
         <p>It is kept for a day after it has ended.</p>
@@ -115,7 +89,6 @@ function One({ id }: { id: string }) {
   if (!data) return <Pending error={error} />;
   const b = data.batch;
   const show = (state: TaskState) => showTasks({ state, where: [`batch_id == ${quote(b.id)}`] });
-  const call = (what: string) => post(`${path}:${what}`, { request_id: requestID() });
   return (
     <Page
       above={<a href={href("batches")}>Batches</a>}
@@ -128,14 +101,28 @@ function One({ id }: { id: string }) {
         b.state !== "ended" && (
           <>
             {b.state === "open" && (
-              <Button needs="produce" icon={Lock} onClick={() => act(() => call("close"), "It takes no more tasks")}>
+              <ActionButton
+                needs="produce"
+                icon={Lock}
+                run={(request_id) => post("batches/{id}:close", { id, request_id })}
+                done="Batch closed"
+              >
                 Close
-              </Button>
+              </ActionButton>
             )}
             <Button
               needs="operate"
               icon={Ban}
-              onClick={() => ask({ title: "Cancel this batch?", text: "It is closed, and its tasks that wait or run are cancelled. Dead letters stay.", action: "Cancel the batch", danger: true, run: () => call("cancel"), done: "Its tasks are being cancelled" })}
+              onClick={() =>
+                ask({
+                  title: "Cancel this batch?",
+                  text: "It is closed, and its tasks that wait or run are cancelled. Dead letters stay.",
+                  action: "Cancel the batch",
+                  danger: true,
+                  run: (request_id) => post("batches/{id}:cancel", { id, request_id }),
+                  done: "Its tasks are being cancelled",
+                })
+              }
             >
               Cancel
             </Button>
@@ -182,11 +169,12 @@ function One({ id }: { id: string }) {
   );
 }
 
-function Then({ name, of }: { name: string; of: Callback | undefined }) {
+function Then({ name, of }: { name: string; of: BatchCallback | undefined }) {
   if (!of) return null;
   return (
     <Fact name={name}>
-      {of.task_id ? <a href={href(["tasks", of.task_id])}>{of.kind || of.queue}</a> : of.kind || of.queue} <Tag tone={of.error ? "bad" : ""}>{word(of.state)}</Tag>
+      {of.task_id ? <a href={href(["tasks", of.task_id])}>{of.kind || of.queue}</a> : of.kind || of.queue}{" "}
+      <Tag tone={of.error ? "bad" : ""}>{word(of.state)}</Tag>
       {of.error && <div class="faint">{of.error.message}</div>}
     </Fact>
   );

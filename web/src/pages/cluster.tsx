@@ -1,32 +1,29 @@
 import { Crown } from "lucide";
-import { bytes, count, dateTime, duration, num, unix } from "../format";
-import { metrics } from "../api";
-import { useGet, useLive, useNow } from "../live";
-import type { ClusterStatus, Member } from "../types";
+import { bytes, count, duration, num } from "../format";
+import { sendForText } from "../http";
+import { useGet, usePoll } from "../query";
+import type { GetStatusResponse, MemberState } from "../schema";
+import { dateTime, unix, useNow } from "../time";
 import { Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { Icon } from "../ui/icon";
-
-interface MemberState {
-  member: Member;
-  reachable: boolean;
-  problem: string;
-  healthy: boolean;
-  api_address: string;
-  version: string;
-  applied_index: string;
-  last_contact_seconds: number;
-  silent_seconds: number;
-  condition?: { degraded: string; unfit: string; full: boolean; follows: boolean; behind_seconds: number; disk_free_bytes: string; disk_size_bytes: string; disk_reserve_bytes: string };
-}
+import "./cluster.css";
 
 export function Cluster() {
-  const status = useGet<ClusterStatus>("status", {}, 3000);
-  const members = useGet<{ members: MemberState[] }>("members", {}, 3000);
+  const status = useGet("status", {}, { every: 3000 });
+  const members = useGet("members", {}, { every: 3000 });
   const s = status.data;
   return (
     <Page title="Cluster">
-      {!members.data ? <Pending error={members.error} rows={3} /> : <div class="members">{members.data.members.map((m) => <MemberCard key={m.member.server_id} of={m} commit={num(s?.commit_index)} />)}</div>}
+      {!members.data ? (
+        <Pending error={members.error} rows={3} />
+      ) : (
+        <div class="members">
+          {members.data.members.map((m) => (
+            <MemberCard key={m.member.server_id} of={m} commit={num(s?.commit_index)} />
+          ))}
+        </div>
+      )}
       <div class="columns panels">
         <Panel title="State">
           {!s ? (
@@ -74,11 +71,14 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
         <Fact name="Address">{m.api_address || m.member.address}</Fact>
         <Fact name="Version">{m.version}</Fact>
         <Fact name="Silent for">{m.silent_seconds > 0 && duration(m.silent_seconds)}</Fact>
-        <Fact name="Behind">{m.reachable && (c && c.behind_seconds > 1 ? duration(c.behind_seconds) : behind > 1000 ? `${count(behind)} entries` : "Nothing")}</Fact>
+        <Fact name="Behind">
+          {m.reachable && (c && c.behind_seconds > 1 ? duration(c.behind_seconds) : behind > 1000 ? `${count(behind)} entries` : "Nothing")}
+        </Fact>
         <Fact name="Disk">
           {size > 0 && (
             <>
-              <meter min={0} max={size} low={size * 0.8} high={size * 0.9} optimum={0} value={size - free} aria-label="Used" /> <span title={`of ${bytes(size)}`}>{bytes(free)} free</span>
+              <meter min={0} max={size} low={size * 0.8} high={size * 0.9} optimum={0} value={size - free} aria-label="Used" />{" "}
+              <span title={`of ${bytes(size)}`}>{bytes(free)} free</span>
             </>
           )}
         </Fact>
@@ -89,18 +89,20 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
 
 /** What the member that answers knows of the backups: as metrics, in seconds since 1970. */
 async function readBackups(signal: AbortSignal): Promise<Record<string, number>> {
-  const text = await metrics(signal);
-  return Object.fromEntries(Array.from(text.matchAll(/^rowlock_backup_(\w+)_timestamp_seconds (\S+)$/gm), ([, name, value]) => [name, Number(value)]));
+  const text = await sendForText({ method: "GET", url: "metrics" }, signal);
+  return Object.fromEntries(
+    Array.from(text.matchAll(/^rowlock_backup_(\w+)_timestamp_seconds (\S+)$/gm), ([, name, value]) => [name, Number(value)]),
+  );
 }
 
-function Backups({ archive: a }: { archive: ClusterStatus["archive"] }) {
+function Backups({ archive: a }: { archive: GetStatusResponse["archive"] }) {
   const now = useNow();
-  const { data, error } = useLive("backups", readBackups, 60_000);
+  const { data, error } = usePoll(["backups"], readBackups, { every: 60_000 });
   const time = (name: string) => {
     const at = data?.[name];
     return at === undefined ? undefined : at > 0 ? <When at={new Date(at * 1000).toISOString()} /> : <Tag tone="bad">None</Tag>;
   };
-  const none = data !== undefined && data["last_success"] === undefined;
+  const none = data !== undefined && data.last_success === undefined;
   return (
     <>
       <Facts>

@@ -2,22 +2,16 @@ import { PartyPopper, RotateCcw, Trash2 } from "lucide";
 import { ChooseQueue } from "../choose-queue";
 import { showTasks } from "../filter";
 import { count, died, plural, quote } from "../format";
-import { useGet } from "../live";
 import { operate } from "../operate";
+import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { DeadLetterGroup, Selection } from "../types";
+import type { DeadLetterGroup, Selection } from "../schema";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
-
-interface Groups {
-  groups: DeadLetterGroup[];
-  groups_total: string;
-  tasks_total: string;
-  complete: boolean;
-}
+import "./dead-letters.css";
 
 export function DeadLetters({ route }: { route: Route }) {
   const queue = route.query.get("queue") ?? "";
-  const { data, error } = useGet<Groups>("dead-letter-groups", { queue, limit: 200 }, 5000);
+  const { data, error } = useGet("dead-letter-groups", { queue, limit: 200 });
   const all: Selection = { queue, states: ["dead_letter"] };
   const named = queue ? `all dead letters of ${queue}` : "all dead letters";
   return (
@@ -28,10 +22,20 @@ export function DeadLetters({ route }: { route: Route }) {
         data &&
         data.groups.length > 0 && (
           <>
-            <Button needs="operate" queue={queue || "*"} icon={RotateCcw} onClick={() => operate({ action: "retry", selection: all, what: named })}>
+            <Button
+              needs="operate"
+              queue={queue || "*"}
+              icon={RotateCcw}
+              onClick={() => operate({ action: "retry", selection: all, what: named })}
+            >
               Retry all
             </Button>
-            <Button needs="operate" queue={queue || "*"} icon={Trash2} onClick={() => operate({ action: "delete", selection: all, what: named })}>
+            <Button
+              needs="operate"
+              queue={queue || "*"}
+              icon={Trash2}
+              onClick={() => operate({ action: "delete", selection: all, what: named })}
+            >
               Delete all
             </Button>
           </>
@@ -69,7 +73,7 @@ export function DeadLetters({ route }: { route: Route }) {
 
 /** The most frequent causes, in a queue or in all. */
 export function WhatFails({ queue = "" }: { queue?: string }) {
-  const { data, error } = useGet<Groups>("dead-letter-groups", { queue, limit: 3 }, 5000);
+  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 });
   if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
   return (
     <Panel title="What fails" flush actions={<a href={href("dead-letters", { queue })}>All causes</a>}>
@@ -81,7 +85,7 @@ export function WhatFails({ queue = "" }: { queue?: string }) {
 const Causes = ({ of: groups }: { of: DeadLetterGroup[] }) => (
   <ul class="causes">
     {groups.map((g) => (
-      <Cause key={g.queue + "\n" + g.kind + "\n" + g.fingerprint} of={g} />
+      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} />
     ))}
   </ul>
 );
@@ -117,9 +121,16 @@ function Cause({ of: g }: { of: DeadLetterGroup }) {
         <Button needs="operate" queue={g.queue} small icon={RotateCcw} onClick={() => operate({ action: "retry", selection, what })}>
           Retry
         </Button>
-        <Button needs="operate" queue={g.queue} small icon={Trash2} aria-label="Delete" title="Delete" onClick={() => operate({ action: "delete", selection, what })} />
+        <Button
+          needs="operate"
+          queue={g.queue}
+          small
+          icon={Trash2}
+          aria-label="Delete"
+          title="Delete"
+          onClick={() => operate({ action: "delete", selection, what })}
+        />
       </div>
     </li>
   );
 }
-

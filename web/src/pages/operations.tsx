@@ -1,10 +1,11 @@
 import { OctagonX, SearchX, SquareStack } from "lucide";
-import { part, post, requestID } from "../api";
+import { post } from "../api";
 import { showTasks } from "../filter";
-import { count, duration, num, plural, unix, word } from "../format";
-import { useGet } from "../live";
+import { count, duration, num, plural, word } from "../format";
+import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { Operation } from "../types";
+import type { Operation } from "../schema";
+import { unix } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 
@@ -23,18 +24,22 @@ function scope({ selection: s }: Operation): string {
 
 function Progress({ of: o }: { of: Operation }) {
   const max = Math.max(num(o.expected), num(o.matched), 1);
-  return <progress max={max} value={over(o) && o.state === "done" ? max : num(o.matched)} aria-label={`${count(o.matched)} of ${count(max)}`} />;
+  return (
+    <progress max={max} value={over(o) && o.state === "done" ? max : num(o.matched)} aria-label={`${count(o.matched)} of ${count(max)}`} />
+  );
 }
 
 function All() {
-  const { data, error } = useGet<{ operations: Operation[] }>("operations", { limit: 200 }, 3000);
+  const { data, error } = useGet("operations", { limit: 200 }, { every: 3000 });
   return (
     <Page title="Operations">
       {!data ? (
         <Pending error={error} />
       ) : data.operations.length === 0 ? (
         <Empty icon={SquareStack} title="No operations">
-          <p>Whenever many tasks are retried, cancelled or deleted at once, the cluster does it step by step, and shows it here for a week.</p>
+          <p>
+            Whenever many tasks are retried, cancelled or deleted at once, the cluster does it step by step, and shows it here for a week.
+          </p>
         </Empty>
       ) : (
         <Panel flush>
@@ -77,9 +82,8 @@ function All() {
 }
 
 function One({ id }: { id: string }) {
-  const path = "operations/" + part(id);
-  const { data, error } = useGet<{ operation: Operation }>(path, {}, 1000);
-  if (error && !error.passing && !data)
+  const { data, error } = useGet("operations/{id}", { id }, { every: 1000 });
+  if (error && !error.transient && !data)
     return (
       <Empty icon={SearchX} title="This operation isn't there">
         <p>Operations are kept for a week after they have ended.</p>
@@ -94,7 +98,7 @@ function One({ id }: { id: string }) {
       text: `The ${plural(o.changed, "task")} that it has changed stay changed; the others stay as they are.`,
       action: "Abort",
       danger: true,
-      run: () => post(path + ":abort", { request_id: requestID() }),
+      run: (request_id) => post("operations/{id}:abort", { id, request_id }),
       done: "Aborted",
     });
   return (
@@ -139,7 +143,16 @@ function One({ id }: { id: string }) {
             <Fact name="Pace">{o.rate > 0 ? `${count(o.rate)} a second at most` : "As fast as possible"}</Fact>
             <Fact name="Started by">{o.name}</Fact>
             <Fact name="Matches now">
-              <a href={showTasks({ queue: o.selection.queue ?? "", kind: o.selection.kind ?? "", state: o.selection.states?.[0] ?? "", where: o.selection.where ? [o.selection.where] : [] })}>Show the tasks</a>
+              <a
+                href={showTasks({
+                  queue: o.selection.queue ?? "",
+                  kind: o.selection.kind ?? "",
+                  state: o.selection.states?.[0] ?? "",
+                  where: o.selection.where ? [o.selection.where] : [],
+                })}
+              >
+                Show the tasks
+              </a>
             </Fact>
           </Facts>
         </Panel>

@@ -1,13 +1,14 @@
 import { Layers } from "lucide";
 import type { ComponentChildren } from "preact";
 import { Charts } from "../activity";
-import { Command } from "../ui/command";
-import { brief, compact, count, duration, num, unix } from "../format";
-import { useGet, useNow } from "../live";
+import { brief, compact, count, duration, num } from "../format";
+import { useGet } from "../query";
 import { QueueMarks } from "../queue-marks";
 import { go, href, type Route } from "../route";
-import type { Activity, Queue } from "../types";
+import type { GetActivityResponse, Queue } from "../schema";
+import { unix, useNow } from "../time";
 import { Empty, Page, Panel, Pending, Problem } from "../ui/basics";
+import { Command } from "../ui/command";
 import { Tabs } from "../ui/tabs";
 import { WhatFails } from "./dead-letters";
 
@@ -15,23 +16,19 @@ const spans = [
   { id: "1h", name: "1 h", seconds: 3600 },
   { id: "6h", name: "6 h", seconds: 6 * 3600 },
   { id: "24h", name: "24 h", seconds: 24 * 3600 },
-];
+] as const;
 
 export function Overview({ route }: { route: Route }) {
-  const span = spans.find((s) => s.id === route.query.get("span")) ?? spans[0]!;
-  const activity = useGet<Activity>("activity", { seconds: span.seconds }, span.seconds > 3600 ? 60_000 : 10_000);
-  const queues = useGet<{ queues: Queue[] }>("queues", { limit: 1000 }, 3000);
+  const span = spans.find((s) => s.id === route.query.get("span")) ?? spans[0];
+  const activity = useGet("activity", { seconds: span.seconds }, { every: span.seconds > 3600 ? 60_000 : 10_000 });
+  const queues = useGet("queues", { limit: 1000 }, { every: 3000 });
   return (
     <Page
       title="Overview"
-      actions={<Tabs label="Time span" of={spans} at={span.id} choose={(id) => go(href("", { span: id === "1h" ? "" : id }), true)} />}
+      actions={<Tabs label="Time span" of={[...spans]} at={span.id} choose={(id) => go(href("", { span: id === "1h" ? "" : id }), true)} />}
     >
       <Tiles activity={activity.data} queues={queues.data?.queues} />
-      {!activity.error || activity.data ? (
-        <Charts activity={activity.data} span={span.seconds} />
-      ) : (
-        <Problem error={activity.error} />
-      )}
+      {!activity.error || activity.data ? <Charts activity={activity.data} span={span.seconds} /> : <Problem error={activity.error} />}
       <Panel title="Queues" flush actions={<a href={href("queues")}>All queues</a>}>
         {queues.data ? <Busiest queues={queues.data.queues} /> : <Pending error={queues.error} rows={4} />}
       </Panel>
@@ -40,7 +37,19 @@ export function Overview({ route }: { route: Route }) {
   );
 }
 
-function Tile({ name, value, to, tone = "", children }: { name: string; value: string; to: string; tone?: string; children?: ComponentChildren }) {
+function Tile({
+  name,
+  value,
+  to,
+  tone = "",
+  children,
+}: {
+  name: string;
+  value: string;
+  to: string;
+  tone?: string;
+  children?: ComponentChildren;
+}) {
   return (
     <a class={`tile ${tone}`} href={to}>
       <span>{name}</span>
@@ -53,17 +62,24 @@ function Tile({ name, value, to, tone = "", children }: { name: string; value: s
 const sum = (values: number[]) => values.reduce((a, b) => a + b, 0);
 
 /** How many steps make a minute. */
-const minute = (a: Activity) => Math.max(1, Math.round(60 / a.step_seconds));
+const minute = (a: GetActivityResponse) => Math.max(1, Math.round(60 / a.step_seconds));
 
 /** What the last steps say of how things go now: tasks per second. */
-function pace(a: Activity, list: number[]): number {
+function pace(a: GetActivityResponse, list: number[]): number {
   const last = list.slice(-minute(a));
   return last.length ? sum(last) / (last.length * a.step_seconds) : 0;
 }
 
-function Tiles({ activity: a, queues }: { activity: Activity | undefined; queues: Queue[] | undefined }) {
+function Tiles({ activity: a, queues }: { activity: GetActivityResponse | undefined; queues: Queue[] | undefined }) {
   const now = useNow();
-  if (!queues) return <div class="tiles waiting">{[0, 1, 2, 3, 4].map((i) => <div class="tile" key={i} />)}</div>;
+  if (!queues)
+    return (
+      <div class="tiles waiting">
+        {[0, 1, 2, 3, 4].map((i) => (
+          <div class="tile" key={i} />
+        ))}
+      </div>
+    );
   const all = (field: "pending" | "running" | "dead_letter") => sum(queues.map((q) => num(q[field])));
   const pending = all("pending");
   const dead = all("dead_letter");
@@ -80,7 +96,9 @@ function Tiles({ activity: a, queues }: { activity: Activity | undefined; queues
         {perMinute(came)} enqueued
       </Tile>
       <Tile name="Waiting" value={count(pending)} to={href("tasks", { state: "pending" })}>
-        {pending === 0 ? "Nothing waits for a worker" : `Oldest ${brief(Math.max(0, Math.floor(now - oldest)))}${a ? ` · ${drain(a)}` : ""}`}
+        {pending === 0
+          ? "Nothing waits for a worker"
+          : `Oldest ${brief(Math.max(0, Math.floor(now - oldest)))}${a ? ` · ${drain(a)}` : ""}`}
       </Tile>
       <Tile name="Running" value={count(all("running"))} to={href("tasks", { state: "running" })}>
         {a && ended > 0 && `Median ${duration(median(a))}`}
@@ -95,9 +113,10 @@ function Tiles({ activity: a, queues }: { activity: Activity | undefined; queues
   );
 }
 
-const perMinute = (perSecond: number) => (perSecond >= 100 ? `${compact(Math.round(perSecond))}/s` : `${compact(Math.round(perSecond * 60))}/min`);
+const perMinute = (perSecond: number) =>
+  perSecond >= 100 ? `${compact(Math.round(perSecond))}/s` : `${compact(Math.round(perSecond * 60))}/min`;
 
-function median(a: Activity): number {
+function median(a: GetActivityResponse): number {
   for (let i = a.ended.length - 1; i >= 0; i--) if (a.ended[i]) return a.ran_median_seconds[i] ?? 0;
   return 0;
 }
@@ -106,7 +125,7 @@ function median(a: Activity): number {
  * When the backlog is gone, if things go on as in the last minute. Its length tells that, and not what is enqueued and completed: tasks also
  * fail, or wait for their time.
  */
-function drain(a: Activity): string {
+function drain(a: GetActivityResponse): string {
   if (pace(a, a.started) === 0) return "nothing is taken";
   const last = a.pending.slice(-minute(a) - 1);
   const [before = 0, now = 0] = [last[0], last.at(-1)];

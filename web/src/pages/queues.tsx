@@ -1,18 +1,20 @@
 import { Eraser, Layers, Pause, Play, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { QueueCharts } from "../activity";
-import { del, part, post, put, requestID } from "../api";
+import { del, post, put } from "../api";
 import { showTasks } from "../filter";
-import { brief, bytes, count, duration, num, plural, unix } from "../format";
-import { useGet, useNow } from "../live";
+import { brief, bytes, count, duration, num, plural } from "../format";
+import { useGet } from "../query";
 import { QueueMarks } from "../queue-marks";
 import { go, href, type Route } from "../route";
+import type { Queue, QueueSettings, Rate } from "../schema";
 import { newTask } from "../task-form";
 import { Newest } from "../task-rows";
-import type { Queue, Rate, Settings } from "../types";
+import { unix, useNow } from "../time";
+import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending } from "../ui/basics";
 import { Command } from "../ui/command";
-import { act, ask, Form, show } from "../ui/dialog";
+import { ask, Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { WhatFails } from "./dead-letters";
 
@@ -24,10 +26,24 @@ export function Queues({ route }: { route: Route }) {
 function All() {
   const now = useNow();
   const [find, setFind] = useState("");
-  const { data, error } = useGet<{ queues: Queue[]; next_cursor: string }>("queues", { limit: 1000 }, 3000);
+  const { data, error } = useGet("queues", { limit: 1000 }, { every: 3000 });
   const shown = (data?.queues ?? []).filter((q) => q.name.toLowerCase().includes(find.toLowerCase()));
   return (
-    <Page title="Queues" actions={(data?.queues.length ?? 0) > 8 && <input class="find-in" type="search" aria-label="Find a queue" placeholder="Find a queue" value={find} onInput={(e) => setFind(e.currentTarget.value)} />}>
+    <Page
+      title="Queues"
+      actions={
+        (data?.queues.length ?? 0) > 8 && (
+          <input
+            class="find-in"
+            type="search"
+            aria-label="Find a queue"
+            placeholder="Find a queue"
+            value={find}
+            onInput={(e) => setFind(e.currentTarget.value)}
+          />
+        )
+      }
+    >
       {!data ? (
         <Pending error={error} />
       ) : data.queues.length === 0 ? (
@@ -69,7 +85,9 @@ function All() {
                       {q.settings.max_running > 0 && <span class="faint"> / {count(q.settings.max_running)}</span>}
                     </td>
                     <td class="n">{count(q.scheduled)}</td>
-                    <td class="n">{num(q.dead_letter) ? <a href={href("dead-letters", { queue: q.name })}>{count(q.dead_letter)}</a> : "0"}</td>
+                    <td class="n">
+                      {num(q.dead_letter) ? <a href={href("dead-letters", { queue: q.name })}>{count(q.dead_letter)}</a> : "0"}
+                    </td>
                     <td class="n">{count(q.completed_total)}</td>
                     <td class="n">{q.workers}</td>
                     <td class="n">
@@ -81,33 +99,42 @@ function All() {
             </table>
             {shown.length === 0 && <p class="none">No queue has “{find}” in its name.</p>}
           </div>
-          {data.next_cursor && <p class="none">The first {count(data.queues.length)} by name. Find others with Ctrl K, or by their address.</p>}
+          {data.next_cursor && (
+            <p class="none">The first {count(data.queues.length)} by name. Find others with Ctrl K, or by their address.</p>
+          )}
         </Panel>
       )}
     </Page>
   );
 }
 
-function PauseButton({ of: q, small = false }: { of: Queue; small?: boolean }) {
-  const call = (what: string) => post(`queues/${part(q.name)}:${what}`, { request_id: requestID() });
-  const held = q.paused || q.draining;
-  return held ? (
-    <Button needs="operate" queue={q.name} small={small} icon={Play} aria-label={small ? `Resume ${q.name}` : undefined} title={small ? "Resume" : undefined} onClick={() => act(() => call("resume"), `${q.name} goes on`)}>
-      {!small && "Resume"}
-    </Button>
-  ) : (
-    <Button needs="operate" queue={q.name} small={small} icon={Pause} aria-label={small ? `Pause ${q.name}` : undefined} title={small ? "Pause" : undefined} onClick={() => act(() => call("pause"), `${q.name} is paused: tasks are accepted and wait`)}>
-      {!small && "Pause"}
-    </Button>
+function PauseButton({ of: { name, paused, draining }, small = false }: { of: Queue; small?: boolean }) {
+  const held = paused || draining;
+  const label = held ? "Resume" : "Pause";
+  return (
+    <ActionButton
+      key={label}
+      needs="operate"
+      queue={name}
+      small={small}
+      icon={held ? Play : Pause}
+      aria-label={small ? `${label} ${name}` : undefined}
+      title={small ? label : undefined}
+      run={(request_id) => post(held ? "queues/{name}:resume" : "queues/{name}:pause", { name, request_id })}
+      done={held ? `Resumed ${name}` : `Paused ${name}. It still accepts tasks.`}
+    >
+      {!small && label}
+    </ActionButton>
   );
 }
 
-const rateText = (r: Rate | undefined) => r && r.tasks > 0 && `${count(r.tasks)} in ${duration(r.per_seconds || 1)}${r.burst > r.tasks ? `, ${count(r.burst)} at once` : ""}`;
+const rateText = (r: Rate | undefined) =>
+  r && r.tasks > 0 && `${count(r.tasks)} in ${duration(r.per_seconds || 1)}${r.burst > r.tasks ? `, ${count(r.burst)} at once` : ""}`;
 
 function One({ name }: { name: string }) {
   const now = useNow();
-  const { data, error } = useGet<{ queue: Queue }>("queues/" + part(name), {}, 2000);
-  if (error && !error.passing && !data)
+  const { data, error } = useGet("queues/{name}", { name }, { every: 2000 });
+  if (error && !error.transient && !data)
     return (
       <Empty icon={SearchX} title={`There is no queue ${name}`}>
         <p>A queue comes into being with its first task or setting.</p>
@@ -130,7 +157,7 @@ function One({ name }: { name: string }) {
       text: `${plural(num(q.pending) + num(q.scheduled) + num(q.blocked), "task")} are gone for good. Those that run go on; dead letters stay.`,
       action: "Delete them",
       danger: true,
-      run: () => post(`queues/${part(q.name)}:purge`, { request_id: requestID() }),
+      run: (request_id) => post("queues/{name}:purge", { name, request_id }),
       done: "The waiting tasks are being deleted",
     });
   const remove = () =>
@@ -139,8 +166,8 @@ function One({ name }: { name: string }) {
       text: "Its settings and its finished tasks are gone for good. The next task of its name makes a new one.",
       action: "Delete the queue",
       danger: true,
-      run: async () => {
-        await del("queues/" + part(q.name));
+      run: async (request_id) => {
+        await del("queues/{name}", { name, request_id });
         go(href("queues"));
       },
       done: `${q.name} is deleted`,
@@ -157,23 +184,47 @@ function One({ name }: { name: string }) {
       actions={
         <>
           <PauseButton of={q} />
-          <Button needs="operate" queue={q.name} icon={SlidersHorizontal} onClick={() => show((close) => <Limits queue={q} close={close} />)}>
+          <Button
+            needs="operate"
+            queue={q.name}
+            icon={SlidersHorizontal}
+            onClick={() => show((close) => <Limits queue={q} close={close} />)}
+          >
             Settings
           </Button>
           <Button needs="produce" queue={q.name} icon={Plus} onClick={() => newTask(q.name)}>
             New task
           </Button>
-          {num(q.pending) + num(q.scheduled) + num(q.blocked) > 0 && <Button needs="operate" queue={q.name} icon={Eraser} aria-label="Delete what waits" title="Delete what waits" onClick={purge} />}
-          {unfinished === 0 && <Button needs="operate" queue={q.name} icon={Trash2} aria-label="Delete the queue" title="Delete the queue" onClick={remove} />}
+          {num(q.pending) + num(q.scheduled) + num(q.blocked) > 0 && (
+            <Button needs="operate" queue={q.name} icon={Eraser} aria-label="Delete what waits" title="Delete what waits" onClick={purge} />
+          )}
+          {unfinished === 0 && (
+            <Button needs="operate" queue={q.name} icon={Trash2} aria-label="Delete the queue" title="Delete the queue" onClick={remove} />
+          )}
         </>
       }
     >
       <div class="tiles">
-        {tile("Waiting", q.pending, showTasks({ queue: name, state: "pending" }), q.oldest_pending_at && `Oldest ${brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at))))}`)}
+        {tile(
+          "Waiting",
+          q.pending,
+          showTasks({ queue: name, state: "pending" }),
+          q.oldest_pending_at && `Oldest ${brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at))))}`,
+        )}
         {tile("Running", q.running, showTasks({ queue: name, state: "running" }), plural(q.workers, "worker"))}
-        {tile("Scheduled", q.scheduled, showTasks({ queue: name, state: "scheduled" }), num(q.blocked) ? `${count(q.blocked)} wait for others` : undefined)}
+        {tile(
+          "Scheduled",
+          q.scheduled,
+          showTasks({ queue: name, state: "scheduled" }),
+          num(q.blocked) ? `${count(q.blocked)} wait for others` : undefined,
+        )}
         {tile("Dead letters", q.dead_letter, href("dead-letters", { queue: name }), undefined, num(q.dead_letter) ? "bad" : "")}
-        {tile("Completed", q.completed_total, showTasks({ queue: name, state: "completed" }), `${count(q.failed_attempts_total)} failed attempts`)}
+        {tile(
+          "Completed",
+          q.completed_total,
+          showTasks({ queue: name, state: "completed" }),
+          `${count(q.failed_attempts_total)} failed attempts`,
+        )}
       </div>
       <QueueCharts queue={name} />
       <div class="split">
@@ -191,7 +242,9 @@ function One({ name }: { name: string }) {
             <Fact name="Timeout">{s.timeout_seconds ? duration(s.timeout_seconds) : "None"}</Fact>
             <Fact name="Tasks expire">{s.ttl_seconds > 0 && `after ${duration(s.ttl_seconds)}`}</Fact>
             <Fact name="Full with">{num(s.max_tasks) > 0 && plural(s.max_tasks, "task")}</Fact>
-            <Fact name="Dead letters go to">{s.dead_letter_queue && <a href={href(["queues", s.dead_letter_queue])}>{s.dead_letter_queue}</a>}</Fact>
+            <Fact name="Dead letters go to">
+              {s.dead_letter_queue && <a href={href(["queues", s.dead_letter_queue])}>{s.dead_letter_queue}</a>}
+            </Fact>
             <Fact name="Finished tasks">
               kept for {duration(s.retention_seconds || 86400)}: {count(q.history_tasks)}, {bytes(q.history_bytes)}
             </Fact>
@@ -216,11 +269,17 @@ function Limits({ queue: q, close }: { queue: Queue; close: () => void }) {
   });
   const number = (key: keyof typeof form, label: string, hint: string, step = "1") => (
     <Field label={label} hint={hint}>
-      <input type="number" min="0" step={step} value={form[key]} onInput={({ currentTarget: { value } }) => set((now) => ({ ...now, [key]: value }))} />
+      <input
+        type="number"
+        min="0"
+        step={step}
+        value={form[key]}
+        onInput={({ currentTarget: { value } }) => set((now) => ({ ...now, [key]: value }))}
+      />
     </Field>
   );
-  const run = () => {
-    const settings: Partial<Settings> = {
+  const run = (request_id: string) => {
+    const settings: Partial<QueueSettings> = {
       max_running: Number(form.max_running),
       max_attempts: Number(form.max_attempts),
       timeout_seconds: Number(form.timeout_seconds),
@@ -229,7 +288,7 @@ function Limits({ queue: q, close }: { queue: Queue; close: () => void }) {
     const fields = Object.keys(settings);
     const tasks = Number(form.tasks);
     if (tasks) settings.rate = { tasks, per_seconds: Number(form.per) || 1, burst: s.rate?.tasks === tasks ? s.rate.burst : 0 };
-    return put("queues/" + part(q.name), { settings, fields: [...fields, "rate"], request_id: requestID() });
+    return put("queues/{name}", { name: q.name, settings, fields: [...fields, "rate"], request_id });
   };
   return (
     <Form title={`Settings of ${q.name}`} action="Save" close={close} run={run} done="Saved">

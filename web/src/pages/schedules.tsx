@@ -1,30 +1,19 @@
 import { CalendarClock, History, Pause, Pencil, Play, Plus, SearchX, Trash2, Zap } from "lucide";
 import { may } from "../access";
-import { del, get, part, post, requestID } from "../api";
+import { del, get, post } from "../api";
 import { backfill } from "../backfill";
 import { inWords } from "../cron";
 import { showTasks } from "../filter";
-import { dateTime, dayTimeIn, duration, plural, quote, word } from "../format";
-import { useGet, useLive } from "../live";
+import { duration, plural, quote, word } from "../format";
+import { useGet, usePoll } from "../query";
 import { go, href, type Route } from "../route";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule-form";
-import type { Schedule, Task } from "../types";
+import type { Schedule, ScheduleTick, Task } from "../schema";
+import { dateTime, dayTime } from "../time";
+import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, Stored, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
-import { act, ask } from "../ui/dialog";
-
-interface Tick {
-  nominal_at?: string;
-  outcome: string;
-  origin: string;
-  task_id: string;
-  workflow_id: string;
-  batch_id: string;
-  late_seconds: number;
-  message: string;
-  missed_ticks: number;
-  last_nominal_at?: string;
-}
+import { ask } from "../ui/dialog";
 
 export function Schedules({ route }: { route: Route }) {
   const name = route.path[1];
@@ -67,8 +56,12 @@ function Marks({ of: s }: { of: Schedule }) {
 }
 
 function All() {
-  const { data, error } = useGet<{ schedules: Schedule[]; next_cursor: string }>("schedules", { limit: 1000 }, 5000);
-  const dead = useGet<{ tasks: Task[] }>("tasks", { states: ["dead_letter"], where: 'schedule != ""', newest_first: true, omit_payload: true, limit: 200 }, 10_000);
+  const { data, error } = useGet("schedules", { limit: 1000 });
+  const dead = useGet(
+    "tasks",
+    { states: ["dead_letter"], where: 'schedule != ""', newest_first: true, omit_payload: true, limit: 200 },
+    { every: 10_000 },
+  );
   const failing = new Set(dead.data?.tasks.map((t) => t.schedule));
   return (
     <Page
@@ -120,7 +113,9 @@ function All() {
                     <td class="prose">
                       <What of={s} />
                     </td>
-                    <td class="n" data-is="Next">{s.paused ? "–" : <When at={s.next_at} />}</td>
+                    <td class="n" data-is="Next">
+                      {s.paused ? "–" : <When at={s.next_at} />}
+                    </td>
                     <td class="n spare">{s.live_tasks}</td>
                     <td class="n">
                       <PauseButton of={s} small />
@@ -137,23 +132,31 @@ function All() {
   );
 }
 
-function PauseButton({ of: s, small = false }: { of: Schedule; small?: boolean }) {
-  const held = s.paused || s.ended !== "";
-  const what = held ? "Resume" : "Pause";
-  const call = () => post(`schedules/${part(s.name)}:${what.toLowerCase()}`, { request_id: requestID() });
+function PauseButton({ of: { name, paused, ended, task }, small = false }: { of: Schedule; small?: boolean }) {
+  const held = paused || ended !== "";
+  const label = held ? "Resume" : "Pause";
   return (
-    <Button needs="operate" queue={s.task?.queue} small={small} icon={held ? Play : Pause} aria-label={small ? `${what} ${s.name}` : undefined} title={small ? what : undefined} onClick={() => act(call, held ? `${s.name} goes on` : `${s.name} is paused`)}>
-      {!small && what}
-    </Button>
+    <ActionButton
+      key={label}
+      needs="operate"
+      queue={task?.queue}
+      small={small}
+      icon={held ? Play : Pause}
+      aria-label={small ? `${label} ${name}` : undefined}
+      title={small ? label : undefined}
+      run={(request_id) => post(held ? "schedules/{name}:resume" : "schedules/{name}:pause", { name, request_id })}
+      done={`${held ? "Resumed" : "Paused"} ${name}`}
+    >
+      {!small && label}
+    </ActionButton>
   );
 }
 
 function One({ name }: { name: string }) {
-  const path = "schedules/" + part(name);
-  const { data, error } = useGet<{ schedule: Schedule }>(path, {}, 5000);
-  const history = useGet<{ ticks: Tick[] }>(path + "/history", { limit: 100 }, 5000);
-  const tasks = useLive<Map<string, Task>>("of " + name, (signal) => madeTasks(name, data?.schedule.task?.queue, signal), 5000);
-  if (error && !error.passing && !data)
+  const { data, error } = useGet("schedules/{name}", { name });
+  const history = useGet("schedules/{name}/history", { name, limit: 100 });
+  const tasks = usePoll(["schedule tasks", name], (signal) => madeTasks(name, data?.schedule.task?.queue, signal));
+  if (error && !error.transient && !data)
     return (
       <Empty icon={SearchX} title={`There is no schedule ${name}`}>
         <a href={href("schedules")}>All schedules</a>
@@ -161,12 +164,12 @@ function One({ name }: { name: string }) {
     );
   if (!data) return <Pending error={error} />;
   const s = data.schedule;
-  const trigger = async () => {
-    const to = made(await post<{ task_id: string }>(path + ":trigger", { request_id: requestID() }));
+  const trigger = async (request_id: string) => {
+    const to = made(await post("schedules/{name}:trigger", { name, request_id }));
     if (to) go(href(to));
   };
-  const remove = async () => {
-    await del(path);
+  const remove = async (request_id: string) => {
+    await del("schedules/{name}", { name, request_id });
     go(href("schedules"));
   };
   return (
@@ -179,9 +182,9 @@ function One({ name }: { name: string }) {
       }
       actions={
         <>
-          <Button needs="operate" queue={s.task?.queue} icon={Zap} onClick={() => act(trigger, "Triggered")}>
+          <ActionButton needs="operate" queue={s.task?.queue} icon={Zap} run={trigger} done="Triggered">
             Trigger now
-          </Button>
+          </ActionButton>
           <Button needs="operate" queue={s.task?.queue} icon={History} onClick={() => backfill(s.name)}>
             Backfill
           </Button>
@@ -195,7 +198,16 @@ function One({ name }: { name: string }) {
             icon={Trash2}
             aria-label="Delete"
             title="Delete"
-            onClick={() => ask({ title: `Delete the schedule ${s.name}?`, text: "Its history goes too. Tasks that it has made go on.", action: "Delete", danger: true, run: remove, done: `${s.name} is deleted` })}
+            onClick={() =>
+              ask({
+                title: `Delete the schedule ${s.name}?`,
+                text: "Its history goes too. Tasks that it has made go on.",
+                action: "Delete",
+                danger: true,
+                run: remove,
+                done: `${s.name} is deleted`,
+              })
+            }
           />
         </>
       }
@@ -206,7 +218,13 @@ function One({ name }: { name: string }) {
       </p>
       <div class="split">
         <Panel title="History" flush>
-          {!history.data ? <Pending error={history.error} rows={4} /> : history.data.ticks.length === 0 ? <p class="none">It hasn't fired yet.</p> : <Ledger ticks={history.data.ticks} schedule={s} tasks={tasks.data} />}
+          {!history.data ? (
+            <Pending error={history.error} rows={4} />
+          ) : history.data.ticks.length === 0 ? (
+            <p class="none">It hasn't fired yet.</p>
+          ) : (
+            <Ledger ticks={history.data.ticks} schedule={s} tasks={tasks.data} />
+          )}
         </Panel>
         <div>
           <Panel title="Next">
@@ -216,7 +234,7 @@ function One({ name }: { name: string }) {
               <ol class="times">
                 {s.next_times.map((t) => (
                   <li key={t}>
-                    <span>{dayTimeIn(zoneOf(s), t)}</span> <When at={t} />
+                    <span>{dayTime(t, zoneOf(s))}</span> <When at={t} />
                   </li>
                 ))}
               </ol>
@@ -237,7 +255,11 @@ function One({ name }: { name: string }) {
               <Fact name="Runs">{s.max_runs > 0 && `${s.runs} of ${s.max_runs}`}</Fact>
               <Fact name="Unfinished">
                 {s.live_tasks > 0 &&
-                  [...links("tasks", s.live_task_ids), ...links("workflows", s.live_workflow_ids), ...links("batches", s.live_batch_ids)].slice(0, 10)}
+                  [
+                    ...links("tasks", s.live_task_ids),
+                    ...links("workflows", s.live_workflow_ids),
+                    ...links("batches", s.live_batch_ids),
+                  ].slice(0, 10)}
               </Fact>
             </Facts>
             {s.task?.payload && <Stored base64={s.task.payload} what="Payload" />}
@@ -251,7 +273,7 @@ function One({ name }: { name: string }) {
 /** The tasks that a schedule has made, by ID, as far as they are still known. */
 async function madeTasks(schedule: string, queue: string | undefined, signal: AbortSignal): Promise<Map<string, Task>> {
   const query = { where: madeBy(schedule), newest_first: true, omit_payload: true, limit: 100 };
-  const lists = [get<{ tasks: Task[] }>("tasks", query, signal), get<{ tasks: Task[] }>("tasks", { ...query, queue, states: ["completed", "cancelled"] }, signal)];
+  const lists = [get("tasks", query, signal), get("tasks", { ...query, queue, states: ["completed", "cancelled"] }, signal)];
   return new Map((await Promise.all(lists)).flatMap((l) => l.tasks.map((t) => [t.id, t])));
 }
 
@@ -262,14 +284,14 @@ const links = (page: string, ids: string[] = []) =>
     </div>
   ));
 
-function Made({ of }: { of: Tick }) {
+function Made({ of }: { of: ScheduleTick }) {
   const to = made(of);
   return to && <a href={href(to)}>{to[1]}</a>;
 }
 
 const tones: Record<string, "good" | "warn" | "bad" | ""> = { fired: "good", skipped: "warn", missed: "bad", queued: "" };
 
-function Ledger({ ticks, schedule: s, tasks }: { ticks: Tick[]; schedule: Schedule; tasks: Map<string, Task> | undefined }) {
+function Ledger({ ticks, schedule: s, tasks }: { ticks: ScheduleTick[]; schedule: Schedule; tasks: Map<string, Task> | undefined }) {
   return (
     <div class="scroll">
       <table class="stacked">
@@ -286,7 +308,7 @@ function Ledger({ ticks, schedule: s, tasks }: { ticks: Tick[]; schedule: Schedu
             const fired = t.outcome === "fired"; // else its task is an earlier one, which was in the way
             return (
               <tr key={i}>
-                <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTimeIn(zoneOf(s), t.nominal_at)}</span>}</td>
+                <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
                 <td class="prose">
                   <Tag tone={tones[t.outcome] ?? ""}>{word(t.outcome)}</Tag> {t.origin !== "tick" && <span class="faint">{t.origin}</span>}
                   {t.message && (
@@ -297,7 +319,7 @@ function Ledger({ ticks, schedule: s, tasks }: { ticks: Tick[]; schedule: Schedu
                   {t.missed_ticks > 1 && <div class="faint">{plural(t.missed_ticks, "time")} in a row</div>}
                   {fired && t.late_seconds >= 1 && <span class="faint"> {duration(t.late_seconds)} late</span>}
                 </td>
-                <td>{fired && tasks?.has(t.task_id) && <State of={tasks.get(t.task_id)!.state} />}</td>
+                <td>{fired && tasks?.has(t.task_id) && <State of={tasks.get(t.task_id)?.state ?? ""} />}</td>
                 <td>
                   {fired && <Made of={t} />}
                   {t.nominal_at && (t.outcome === "missed" || t.outcome === "skipped") && may("operate", s.task?.queue) && (

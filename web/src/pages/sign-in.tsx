@@ -1,9 +1,12 @@
 import { useEffect, useState } from "preact/hooks";
-import { Mark } from "../app";
-import { Failure, get, session } from "../api";
 import { beginSignIn, finishSignIn, issuers, mayRecover } from "../access";
+import { get } from "../api";
+import { Failure } from "../http";
+import { session } from "../session";
 import { Button } from "../ui/basics";
 import { Field } from "../ui/field";
+import { Mark } from "../ui/mark";
+import "./sign-in.css";
 
 const tell = (e: unknown) => (e instanceof Error ? e.message : String(e));
 
@@ -34,7 +37,7 @@ export function SignIn({ why }: { why: string }) {
     const before = session.token;
     session.token = token.trim();
     try {
-      await get("status");
+      await get("status", {});
       session.signIn(token.trim());
     } catch (e) {
       session.token = before;
@@ -69,7 +72,15 @@ export function SignIn({ why }: { why: string }) {
         ))}
         {by.length > 0 && <p class="faint">Or with a token:</p>}
         <Field label="Token" hint="It is kept until you close this tab.">
-          <input type="password" autocomplete="off" spellcheck={false} required autofocus={by.length === 0} value={token} onInput={(e) => set(e.currentTarget.value)} />
+          <input
+            type="password"
+            autocomplete="off"
+            spellcheck={false}
+            required
+            autofocus={by.length === 0}
+            value={token}
+            onInput={(e) => set(e.currentTarget.value)}
+          />
         </Field>
         <Button type="submit" look={by.length > 0 ? "quiet" : "main"} disabled={busy || !token.trim()}>
           Sign in

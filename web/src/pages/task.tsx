@@ -1,16 +1,21 @@
 import { Ban, CircleQuestionMark, CopyPlus, Pencil, Play, RotateCcw, SearchX, Trash2, Undo2 } from "lucide";
 import type { ComponentChildren } from "preact";
-import { Failure, get, part, post, requestID } from "../api";
+import { get, post } from "../api";
 import { finished, showTasks } from "../filter";
-import { dateTime, died, duration, moment, plural, quote, relative, unix, word } from "../format";
-import { useLive, useNow } from "../live";
+import { died, duration, plural, quote, word } from "../format";
+import { Failure } from "../http";
 import { Output } from "../output";
+import { useGet, usePoll } from "../query";
 import { go, href, type Route } from "../route";
+import type { Reason, Task } from "../schema";
 import { correctTask, taskLike } from "../task-form";
-import type { Reason, Task, TaskResult } from "../types";
+import { dateTime, moment, relative, unix, useNow } from "../time";
+import { ActionButton } from "../ui/action";
 import { Button, CopyButton, Empty, Fact, Facts, Page, Panel, Pending, State, Stored, Tag, When } from "../ui/basics";
-import { act, ask } from "../ui/dialog";
+import { ask } from "../ui/dialog";
 import { Icon } from "../ui/icon";
+import "./task.css";
+import "../timeline.css";
 
 interface Known {
   task: Task;
@@ -19,27 +24,30 @@ interface Known {
   parents: { task_id: string; task: Task | undefined }[]; // without a task: it isn't known any more
 }
 
-async function read(id: string, signal: AbortSignal): Promise<Known> {
-  const { task } = await get<{ task: Task }>("tasks/" + part(id), {}, signal);
-  const waits = !finished(task.state) && task.state !== "running" && task.state !== "dead_letter";
-  const parents = task.dependencies.length ? task.dependencies : task.depends_on.map((task_id) => ({ task_id }));
-  const [reasons, workflow, known] = await Promise.all([
-    waits ? get<{ reasons: Reason[] }>(`tasks/${part(id)}:explain`, {}, signal).then((a) => a.reasons) : [],
-    task.workflow_id ? get<{ workflow: { name: string } }>("workflows/" + part(task.workflow_id), {}, signal).then((a) => a.workflow.name, gone) : "",
-    Promise.all(parents.slice(0, 20).map((p) => get<{ task: Task }>("tasks/" + part(p.task_id), { omit_payload: true }, signal).then((a) => a.task, gone))),
-  ]);
-  return { task, reasons, workflow: workflow ?? "", parents: parents.map((p, i) => ({ task_id: p.task_id, task: known[i] })) };
+/** Loads a task and its context. Related objects may be deleted before the task, so their errors are ignored. */
+function useTask(id: string): { data: Known | undefined; error: Failure | undefined } {
+  const { data, error } = useGet("tasks/{id}", { id }, { every: 2000 });
+  const task = data?.task;
+  const waits = task && !finished(task.state) && task.state !== "running" && task.state !== "dead_letter";
+  const reasons = useGet("tasks/{id}:explain", waits ? { id } : null, { every: 2000 }).data?.reasons ?? [];
+  const workflow = useGet("workflows/{id}", task?.workflow_id ? { id: task.workflow_id } : null).data?.workflow.name ?? "";
+  const ids = task?.dependencies.length ? task.dependencies.map((d) => d.task_id ?? "") : (task?.depends_on ?? []);
+  const loadParent = (id: string, signal: AbortSignal) =>
+    get("tasks/{id}", { id, omit_payload: true }, signal).then((r) => r.task, ignoreRejection);
+  const known = usePoll(ids.length ? ["parents", ids] : null, (signal) =>
+    Promise.all(ids.slice(0, 20).map((id) => loadParent(id, signal))),
+  ).data;
+  return { data: task && { task, reasons, workflow, parents: ids.map((task_id, i) => ({ task_id, task: known?.[i] })) }, error };
 }
 
-/** What a task belongs to may be forgotten before the task. */
-function gone(error: unknown): undefined {
-  if (!(error instanceof Failure) || error.passing) throw error;
+function ignoreRejection(error: unknown): undefined {
+  if (!(error instanceof Failure) || error.transient) throw error;
 }
 
 export function TaskPage({ route }: { route: Route }) {
   const id = route.path[1] ?? "";
-  const { data, error } = useLive<Known>(id, (signal) => read(id, signal), 2000);
-  if (error && !error.passing && (error.status === 404 || !data))
+  const { data, error } = useTask(id);
+  if (error && !error.transient && (error.status === 404 || !data))
     return (
       <Empty icon={SearchX} title={error.status === 404 ? "This task isn't there" : "This is no task's ID"}>
         <p>{error.status === 404 ? "It was deleted, or finished so long ago that it isn't kept any more." : error.message}</p>
@@ -95,8 +103,8 @@ export function TaskPage({ route }: { route: Route }) {
 }
 
 function Actions({ task: t }: { task: Task }) {
-  const call = async (what: string, follow = false) => {
-    const { results } = await post<{ results: TaskResult[] }>("tasks:" + what, { ids: [t.id], request_id: requestID() });
+  const call = async (action: "retry" | "reset" | "cancel" | "delete", request_id: string, follow = false) => {
+    const { results } = await post(`tasks:${action}`, { ids: [t.id], request_id });
     const result = results[0];
     if (result?.error) throw new Error(result.error.message);
     if (follow && result?.new_id) go(href(["tasks", result.new_id]));
@@ -106,14 +114,21 @@ function Actions({ task: t }: { task: Task }) {
   return (
     <>
       {t.state === "scheduled" && (
-        <Button needs="operate" queue={t.queue} icon={Play} look="main" onClick={() => act(() => call("retry"), "It runs now")}>
+        <ActionButton needs="operate" queue={t.queue} icon={Play} look="main" run={(id) => call("retry", id)} done="It runs now">
           Run now
-        </Button>
+        </ActionButton>
       )}
       {(t.state === "dead_letter" || over) && (
-        <Button needs="operate" queue={t.queue} icon={RotateCcw} look="main" onClick={() => act(() => call("retry", true), over ? "A new task was enqueued" : "It runs again")}>
+        <ActionButton
+          needs="operate"
+          queue={t.queue}
+          icon={RotateCcw}
+          look="main"
+          run={(id) => call("retry", id, true)}
+          done={over ? "A new task was enqueued" : "It runs again"}
+        >
           {over ? "Run again" : "Retry"}
-        </Button>
+        </ActionButton>
       )}
       {t.state !== "running" && !inFlow && (
         <Button needs="operate" queue={t.queue} icon={Pencil} onClick={() => correctTask(t)}>
@@ -128,7 +143,15 @@ function Actions({ task: t }: { task: Task }) {
           needs="operate"
           queue={t.queue}
           icon={Undo2}
-          onClick={() => ask({ title: "Take it from its worker?", text: "It goes back to its queue and runs again. This doesn't count as an attempt.", action: "Take it back", run: () => call("reset"), done: "It is back in its queue" })}
+          onClick={() =>
+            ask({
+              title: "Take it from its worker?",
+              text: "It goes back to its queue and runs again. This doesn't count as an attempt.",
+              action: "Take it back",
+              run: (id) => call("reset", id),
+              done: "It is back in its queue",
+            })
+          }
         >
           Take back
         </Button>
@@ -141,10 +164,13 @@ function Actions({ task: t }: { task: Task }) {
           onClick={() =>
             ask({
               title: "Cancel this task?",
-              text: t.state === "running" ? `The worker ${t.worker_id} is told to stop.` : "It won't run any more. Tasks that wait for it to complete won't either.",
+              text:
+                t.state === "running"
+                  ? `The worker ${t.worker_id} is told to stop.`
+                  : "It won't run any more. Tasks that wait for it to complete won't either.",
               action: "Cancel the task",
               danger: true,
-              run: () => call("cancel"),
+              run: (id) => call("cancel", id),
               done: "Cancelled",
             })
           }
@@ -165,8 +191,8 @@ function Actions({ task: t }: { task: Task }) {
               text: "It is gone for good, with its payload and errors.",
               action: "Delete",
               danger: true,
-              run: async () => {
-                await call("delete");
+              run: async (id) => {
+                await call("delete", id);
                 go(href("tasks"));
               },
               done: "Deleted",
@@ -205,24 +231,57 @@ interface Step {
 }
 
 function steps(t: Task, now: number): Step[] {
-  const out: Step[] = [{ at: t.enqueued_at, tone: "", title: t.schedule ? <>Enqueued by the schedule {t.schedule}</> : t.retry_of ? <>Enqueued to run another task again</> : "Enqueued" }];
+  const out: Step[] = [
+    {
+      at: t.enqueued_at,
+      tone: "",
+      title: t.schedule ? <>Enqueued by the schedule {t.schedule}</> : t.retry_of ? <>Enqueued to run another task again</> : "Enqueued",
+    },
+  ];
   const shown = t.errors.length;
-  if (t.retry_count > shown) out.push({ at: undefined, tone: "faint", title: `${plural(t.retry_count - shown, "failed attempt")} before these` });
+  if (t.retry_count > shown)
+    out.push({ at: undefined, tone: "faint", title: `${plural(t.retry_count - shown, "failed attempt")} before these` });
   for (const e of t.errors)
-    out.push({ after: `${duration(Math.max(0, unix(e.at) - unix(out.at(-1)?.at ?? e.at)))} later`, at: e.at, tone: "is-dead_letter", title: `${attempt(e.attempt)} ${causes[e.cause] ?? "failed"}${e.worker_id ? ` on ${e.worker_id}` : ""}`, text: e.message });
+    out.push({
+      after: `${duration(Math.max(0, unix(e.at) - unix(out.at(-1)?.at ?? e.at)))} later`,
+      at: e.at,
+      tone: "is-dead_letter",
+      title: `${attempt(e.attempt)} ${causes[e.cause] ?? "failed"}${e.worker_id ? ` on ${e.worker_id}` : ""}`,
+      text: e.message,
+    });
   const last = t.errors.at(-1);
   const later = t.started_at && (!last || unix(t.started_at) > unix(last.at));
   if (later) {
-    const waited = !last && t.enqueued_at ? unix(t.started_at) - Math.max(unix(t.enqueued_at), unix(t.run_at) < unix(t.started_at) ? unix(t.run_at) : 0) : 0;
+    const waited =
+      !last && t.enqueued_at
+        ? unix(t.started_at) - Math.max(unix(t.enqueued_at), unix(t.run_at) < unix(t.started_at) ? unix(t.run_at) : 0)
+        : 0;
     const progress = t.state === "running" && t.progress?.at ? `${t.progress.percent} % ${t.progress.message}` : undefined;
-    out.push({ at: t.started_at, tone: "is-running", title: `${attempt(t.attempt)} started${t.worker_id ? ` on ${t.worker_id}` : ""}`, text: progress, ...(waited > 0.001 && { after: `waited ${duration(waited)}` }) });
+    out.push({
+      at: t.started_at,
+      tone: "is-running",
+      title: `${attempt(t.attempt)} started${t.worker_id ? ` on ${t.worker_id}` : ""}`,
+      text: progress,
+      ...(waited > 0.001 && { after: `waited ${duration(waited)}` }),
+    });
   }
   const ran = later && t.finished_at ? `ran for ${duration(unix(t.finished_at) - unix(t.started_at))}` : "";
   if (t.state === "completed" || t.state === "cancelled" || t.state === "dead_letter")
-    out.push({ at: t.finished_at, tone: "is-" + t.state, title: t.state === "dead_letter" ? `Became a dead letter: ${died(t.reason).toLowerCase()}` : word(t.state), ...(ran && { after: ran }) });
-  else if (t.state === "running") out.push({ at: undefined, tone: "is-running now", title: `Running for ${duration(Math.max(0, Math.floor(now - unix(t.started_at))))}` });
+    out.push({
+      at: t.finished_at,
+      tone: `is-${t.state}`,
+      title: t.state === "dead_letter" ? `Became a dead letter: ${died(t.reason).toLowerCase()}` : word(t.state),
+      ...(ran && { after: ran }),
+    });
+  else if (t.state === "running")
+    out.push({
+      at: undefined,
+      tone: "is-running now",
+      title: `Running for ${duration(Math.max(0, Math.floor(now - unix(t.started_at))))}`,
+    });
   else if (t.state === "scheduled") out.push({ at: t.run_at, tone: "is-scheduled now", title: t.attempt ? "Runs again" : "Runs" });
-  else out.push({ at: undefined, tone: `is-${t.state} now`, title: t.state === "blocked" ? "Waits for other tasks" : "Waits for a worker" });
+  else
+    out.push({ at: undefined, tone: `is-${t.state} now`, title: t.state === "blocked" ? "Waits for other tasks" : "Waits for a worker" });
   return out;
 }
 

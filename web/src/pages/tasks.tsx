@@ -2,24 +2,28 @@ import { Ban, ListChecks, Plus, RotateCcw, Trash2, X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { may } from "../access";
-import { get, post, requestID, type Failure, type Query } from "../api";
-import { useCounted } from "../counted";
+import { get, type Params, post } from "../api";
 import { ChooseQueue } from "../choose-queue";
-import { finished, isNarrow, listQuery, readFilter, selection, showTasks, states, type Filter } from "../filter";
+import { useCounted } from "../counted";
+import { type Filter, finished, isNarrow, listQuery, readFilter, selection, showTasks, states } from "../filter";
 import { count, num, plural, word } from "../format";
-import { refresh, useLive } from "../live";
+import type { Failure } from "../http";
 import { operate } from "../operate";
+import { type Loaded, useGet, usePoll } from "../query";
 import { holds } from "../queue-marks";
 import { go, href, type Route } from "../route";
+import type { Queue, Task } from "../schema";
 import { newTask } from "../task-form";
 import { TaskRow } from "../task-rows";
-import type { Queue, Task, TaskResult } from "../types";
 import { Button, Empty, Page, Pending, Problem } from "../ui/basics";
-import { ask, note } from "../ui/dialog";
+import { ask } from "../ui/dialog";
 import { FilterBar } from "../ui/filter-bar";
+import { note } from "../ui/notes";
 import { Tabs } from "../ui/tabs";
+import { isTyping } from "../ui/typing";
 import { useVirtual } from "../ui/virtual";
 import { Views } from "../views";
+import "./tasks.css";
 
 interface TaskList {
   tasks: Task[];
@@ -58,14 +62,10 @@ export function Tasks({ route }: { route: Route }) {
 /** How many tasks there are by state, and their queues. A queue's numbers are known; for a narrower filter the shown state is counted. */
 function useCounts(f: Filter): { counts: Record<string, ComponentChildren>; queues: Queue[] } {
   const narrow = isNarrow(f);
-  const queues = useLive<Queue[]>(
-    narrow && finished(f.state) ? null : "queues/" + f.queue,
-    async (signal) => {
-      if (f.queue) return [(await get<{ queue: Queue }>("queues/" + f.queue, {}, signal)).queue];
-      return (await get<{ queues: Queue[] }>("queues", { limit: 1000 }, signal)).queues;
-    },
-    3000,
-  );
+  const wanted = !(narrow && finished(f.state));
+  const one = useGet("queues/{name}", wanted && f.queue ? { name: f.queue } : null, { every: 3000 }).data;
+  const every = useGet("queues", wanted && !f.queue ? { limit: 1000 } : null, { every: 3000 }).data;
+  const queues = { data: one ? [one.queue] : every?.queues };
   const action = finished(f.state) ? "delete" : "cancel";
   const counted = useCounted(action, narrow || finished(f.state) ? selection(f) : null, 5000);
   const last = useRef<Record<string, ComponentChildren>>({}); // what is shown until the new counts are there, so that nothing jumps
@@ -81,7 +81,8 @@ function useCounts(f: Filter): { counts: Record<string, ComponentChildren>; queu
     }
     out[""] = count(sum);
   }
-  if (counted.data) out[f.state] = counted.data.complete ? count(counted.data.matched) : <AtLeast n={counted.data.matched} counting={counted.counting} />;
+  if (counted.data)
+    out[f.state] = counted.data.complete ? count(counted.data.matched) : <AtLeast n={counted.data.matched} counting={counted.counting} />;
   last.current = out;
   return { counts: out, queues: all };
 }
@@ -93,15 +94,21 @@ const AtLeast = ({ n, counting }: { n: string; counting: boolean }) => (
   </span>
 );
 
-/** A page that finds little ends early, as where few of many tasks match: the next ones are read at once, up to a second or so of them. */
-async function firstPage(query: Query, signal: AbortSignal): Promise<TaskList> {
-  const list = await get<TaskList>("tasks", query, signal);
-  for (let pages = 1; list.next_cursor && list.tasks.length < 25 && pages < 50; pages++) {
-    const next = await get<TaskList>("tasks", { ...query, cursor: list.next_cursor }, signal);
-    list.tasks.push(...next.tasks);
-    list.next_cursor = next.next_cursor;
-  }
-  return list;
+/** A page ends early if few of many tasks match. The following pages are then polled, up to about a second of them. */
+function useFirstPage(query: Params<"get", "tasks"> | null): Loaded<TaskList> {
+  const first = useGet("tasks", query, { every: 2000 });
+  const short = first.data?.next_cursor && first.data.tasks.length < 25;
+  const load = async (signal: AbortSignal) => {
+    const list = await get("tasks", { ...query }, signal);
+    for (let pages = 1; list.next_cursor && list.tasks.length < 25 && pages < 50; pages++) {
+      const next = await get("tasks", { ...query, cursor: list.next_cursor }, signal);
+      list.tasks.push(...next.tasks);
+      list.next_cursor = next.next_cursor;
+    }
+    return list;
+  };
+  const longer = usePoll(short ? ["tasks", query] : null, load, { every: 2000 });
+  return short ? longer : first;
 }
 
 const narrowScreen = matchMedia("(max-width: 760px)");
@@ -109,7 +116,7 @@ const narrowScreen = matchMedia("(max-width: 760px)");
 function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
   const query = { ...listQuery(filter), newest_first: true, omit_payload: true, limit: 100 };
   const [older, setOlder] = useState<TaskList | null>(null); // once there is a second page, the list stands still
-  const first = useLive<TaskList>(older ? null : "tasks", (signal) => firstPage(query, signal), 2000);
+  const first = useFirstPage(older ? null : query);
   const [selected, select] = useState<ReadonlySet<string>>(new Set());
   const at = useRef(-1); // the row that the keys are about
   const list = older ?? first.data;
@@ -128,7 +135,7 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
     if (!list?.next_cursor || more.busy) return;
     setMore({ busy: true });
     try {
-      const next = await get<TaskList>("tasks", { ...query, cursor: list.next_cursor });
+      const next = await get("tasks", { ...query, cursor: list.next_cursor });
       setOlder({ tasks: [...list.tasks, ...next.tasks], next_cursor: next.next_cursor });
       setMore({ busy: false });
     } catch (e) {
@@ -137,7 +144,13 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
   };
   // A page may be short, and still have a next one.
   useEffect(() => {
-    if (list?.next_cursor && !more.error && (last ? last.index >= rows.length - 15 : rows.length === 0) && (scrollY > 0 || rows.length < 20)) void load();
+    if (
+      list?.next_cursor &&
+      !more.error &&
+      (last ? last.index >= rows.length - 15 : rows.length === 0) &&
+      (scrollY > 0 || rows.length < 20)
+    )
+      void load();
   });
 
   const toggle = (id: string) => {
@@ -153,8 +166,8 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
         const next = Math.min(Math.max(at.current + step, 0), rows.length - 1);
         at.current = next;
         virtual.scrollToIndex(next);
-        requestAnimationFrame(() => document.getElementById("row-" + rows[next]?.id)?.focus());
-      } else if (e.key === "x" && rows[at.current]) toggle(rows[at.current]!.id);
+        requestAnimationFrame(() => document.getElementById(`row-${rows[next]?.id}`)?.focus());
+      } else if (e.key === "x" && rows[at.current]) toggle(rows[at.current]?.id ?? "");
       else if (e.key === "Escape" && selected.size) select(new Set());
       else return;
       e.preventDefault();
@@ -163,7 +176,8 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
     return () => removeEventListener("keydown", pressed);
   });
 
-  if (first.error?.status === 403 && !filter.queue && filter.where.length === 0) return <ChooseQueue to={(queue) => showTasks({ ...filter, queue })} />;
+  if (first.error?.status === 403 && !filter.queue && filter.where.length === 0)
+    return <ChooseQueue to={(queue) => showTasks({ ...filter, queue })} />;
   if (!list) return <Pending error={first.error} rows={12} />;
   if (rows.length === 0 && !list.next_cursor)
     return (
@@ -182,13 +196,18 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
   const allShown = rows.length > 0 && rows.every((t) => selected.has(t.id));
   return (
     <>
-      {first.error && !older && !first.error.passing && <Problem error={first.error} />}
+      {first.error && !older && !first.error.transient && <Problem error={first.error} />}
       <div class="list">
         <table class="tasks" aria-rowcount={list.next_cursor ? -1 : rows.length}>
           <thead>
             <tr>
               <th class="box">
-                <input type="checkbox" aria-label="Select all that are shown" checked={allShown} onChange={() => select(new Set(allShown ? [] : rows.map((t) => t.id)))} />
+                <input
+                  type="checkbox"
+                  aria-label="Select all that are shown"
+                  checked={allShown}
+                  onChange={() => select(new Set(allShown ? [] : rows.map((t) => t.id)))}
+                />
               </th>
               <th class="what">Task</th>
               <th class="where">Queue</th>
@@ -203,7 +222,14 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
               const t = rows[item.index];
               return (
                 t && (
-                  <TaskRow key={t.id} task={t} held={held.get(t.queue)} class={selected.has(t.id) ? "selected" : ""} aria-rowindex={item.index + 1} focused={() => (at.current = item.index)}>
+                  <TaskRow
+                    key={t.id}
+                    task={t}
+                    held={held.get(t.queue)}
+                    class={selected.has(t.id) ? "selected" : ""}
+                    aria-rowindex={item.index + 1}
+                    focused={() => (at.current = item.index)}
+                  >
                     <td class="box">
                       <input type="checkbox" aria-label={`Select ${t.id}`} checked={selected.has(t.id)} onChange={() => toggle(t.id)} />
                     </td>
@@ -234,7 +260,14 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
           </Button>
         )}
       </div>
-      {selected.size > 0 && <Bulk filter={filter} tasks={rows.filter((t) => selected.has(t.id))} clear={() => select(new Set())} changed={() => setOlder(null)} />}
+      {selected.size > 0 && (
+        <Bulk
+          filter={filter}
+          tasks={rows.filter((t) => selected.has(t.id))}
+          clear={() => select(new Set())}
+          changed={() => setOlder(null)}
+        />
+      )}
     </>
   );
 }
@@ -242,30 +275,24 @@ function List({ filter, held }: { filter: Filter; held: Map<string, string> }) {
 /** Stands for the rows that aren't drawn. */
 const Gap = ({ height }: { height: number }) =>
   height > 0 ? (
+    // biome-ignore lint/a11y/noAriaHiddenOnFocusable: a row is not focusable
     <tr class="gap" aria-hidden="true">
       <td style={{ height: `${height}px` }} />
     </tr>
   ) : null;
 
-export const isTyping = (target: EventTarget | null) =>
-  (target instanceof HTMLInputElement && !["checkbox", "radio"].includes(target.type)) ||
-  target instanceof HTMLTextAreaElement ||
-  target instanceof HTMLSelectElement ||
-  document.querySelector("dialog[open]") !== null;
-
 function Bulk({ filter, tasks, clear, changed }: { filter: Filter; tasks: Task[]; clear: () => void; changed: () => void }) {
   const ids = tasks.map((t) => t.id);
   const some = plural(ids.length, "task");
-  const apply = async (call: string) => {
+  const apply = async (call: "retry" | "cancel" | "delete", request: string) => {
     let bad: string[] = [];
     for (let i = 0; i < ids.length; i += 1000) {
-      const { results } = await post<{ results: TaskResult[] }>("tasks:" + call, { ids: ids.slice(i, i + 1000), request_id: requestID() });
+      const { results } = await post(`tasks:${call}`, { ids: ids.slice(i, i + 1000), request_id: `${request}-${i}` });
       bad = bad.concat(results.flatMap((r) => (r.error ? [r.error.message] : [])));
     }
     clear();
     changed();
     if (bad.length) note(`${plural(bad.length, "task")} stayed as before: ${bad[0]}`, true);
-    refresh();
   };
   const all = (action: "retry" | "cancel" | "delete") => operate({ action, selection: selection(filter), what: "all that match" });
   const canRetry = tasks.some((t) => t.state === "dead_letter" || t.state === "scheduled" || finished(t.state));
@@ -274,16 +301,57 @@ function Bulk({ filter, tasks, clear, changed }: { filter: Filter; tasks: Task[]
     <div class="bulk" role="toolbar" aria-label="Selected tasks">
       <b>{some}</b>
       {canRetry && (
-        <Button needs="operate" small icon={RotateCcw} onClick={() => ask({ title: `Retry ${some}?`, text: "They run at once, with all their attempts.", action: "Retry", run: () => apply("retry"), done: `Retried ${some}` })}>
+        <Button
+          needs="operate"
+          small
+          icon={RotateCcw}
+          onClick={() =>
+            ask({
+              title: `Retry ${some}?`,
+              text: "They run at once, with all their attempts.",
+              action: "Retry",
+              run: (id) => apply("retry", id),
+              done: `Retried ${some}`,
+            })
+          }
+        >
           Retry
         </Button>
       )}
       {canCancel && (
-        <Button needs="produce" small icon={Ban} onClick={() => ask({ title: `Cancel ${some}?`, text: "Workers that run them are told to stop.", action: "Cancel them", danger: true, run: () => apply("cancel"), done: `Cancelled ${some}` })}>
+        <Button
+          needs="produce"
+          small
+          icon={Ban}
+          onClick={() =>
+            ask({
+              title: `Cancel ${some}?`,
+              text: "Workers that run them are told to stop.",
+              action: "Cancel them",
+              danger: true,
+              run: (id) => apply("cancel", id),
+              done: `Cancelled ${some}`,
+            })
+          }
+        >
           Cancel
         </Button>
       )}
-      <Button needs="operate" small icon={Trash2} onClick={() => ask({ title: `Delete ${some}?`, text: "They are gone for good, with their payloads.", action: "Delete", danger: true, run: () => apply("delete"), done: `Deleted ${some}` })}>
+      <Button
+        needs="operate"
+        small
+        icon={Trash2}
+        onClick={() =>
+          ask({
+            title: `Delete ${some}?`,
+            text: "They are gone for good, with their payloads.",
+            action: "Delete",
+            danger: true,
+            run: (id) => apply("delete", id),
+            done: `Deleted ${some}`,
+          })
+        }
+      >
         Delete
       </Button>
       <span class="rule" />
@@ -298,7 +366,9 @@ function Bulk({ filter, tasks, clear, changed }: { filter: Filter; tasks: Task[]
           }}
         >
           <option value="">All that match…</option>
-          {!finished(filter.state) && (!filter.state || ["dead_letter", "scheduled"].includes(filter.state)) && <option value="retry">Retry all</option>}
+          {!finished(filter.state) && (!filter.state || ["dead_letter", "scheduled"].includes(filter.state)) && (
+            <option value="retry">Retry all</option>
+          )}
           {!finished(filter.state) && <option value="cancel">Cancel all</option>}
           {filter.state !== "running" && <option value="delete">Delete all</option>}
         </select>

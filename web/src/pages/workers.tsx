@@ -1,22 +1,13 @@
 import { Cpu, LogOut, PlugZap, SearchX } from "lucide";
-import { part, post } from "../api";
-import { count, duration, unix } from "../format";
-import { useGet, useNow } from "../live";
+import { post } from "../api";
+import { count, duration } from "../format";
+import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { Task } from "../types";
+import type { Worker } from "../schema";
+import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
-
-interface Worker {
-  session_id: string;
-  info?: { worker_id: string; queues: { queue: string; weight: number; max_running: number }[]; kinds: string[]; pool: string; labels: Record<string, string> };
-  running: number;
-  opened_at?: string;
-  heartbeat_at?: string;
-  draining: boolean;
-  silent_since?: string;
-}
 
 export function Workers({ route }: { route: Route }) {
   const id = route.path[1];
@@ -34,7 +25,7 @@ function Marks({ of: w }: { of: Worker }) {
 const queuesOf = (w: Worker) => w.info?.queues.map((q) => q.queue).join(", ") ?? "";
 
 function All() {
-  const { data, error } = useGet<{ workers: Worker[] }>("workers", {}, 3000);
+  const { data, error } = useGet("workers", {}, { every: 3000 });
   return (
     <Page title="Workers">
       {!data ? (
@@ -84,9 +75,8 @@ function All() {
 
 function One({ id }: { id: string }) {
   const now = useNow();
-  const path = "workers/" + part(id);
-  const { data, error } = useGet<{ worker: Worker; tasks: Task[] }>(path, {}, 2000);
-  if (error && !error.passing)
+  const { data, error } = useGet("workers/{worker}", { worker: id }, { every: 2000 });
+  if (error && !error.transient)
     return (
       <Empty icon={SearchX} title="This worker has gone">
         <p>Workers that come back have a new session.</p>
@@ -110,7 +100,15 @@ function One({ id }: { id: string }) {
             <Button
               needs="operate"
               icon={LogOut}
-              onClick={() => ask({ title: `Drain ${name}?`, text: "It takes no more tasks, finishes what it runs, and leaves.", action: "Drain", run: () => post(path + ":drain"), done: `${name} takes no more tasks` })}
+              onClick={() =>
+                ask({
+                  title: `Drain ${name}?`,
+                  text: "It takes no more tasks, finishes what it runs, and leaves.",
+                  action: "Drain",
+                  run: () => post("workers/{worker}:drain", { worker: id }),
+                  done: `${name} takes no more tasks`,
+                })
+              }
             >
               Drain
             </Button>
@@ -124,7 +122,7 @@ function One({ id }: { id: string }) {
                 text: "For a worker that is known to be dead. Its tasks go back to their queues at once; if it still lives, they may run twice.",
                 action: "Evict",
                 danger: true,
-                run: () => post(path + ":evict"),
+                run: () => post("workers/{worker}:evict", { worker: id }),
                 done: `${name} is evicted`,
               })
             }
@@ -184,7 +182,11 @@ function One({ id }: { id: string }) {
             </Fact>
             <Fact name="Kinds">{w.info?.kinds.join(", ")}</Fact>
             <Fact name="Pool">{w.info?.pool}</Fact>
-            <Fact name="Labels">{Object.entries(w.info?.labels ?? {}).map(([k, v]) => <Tag key={k}>{`${k}=${v}`}</Tag>)}</Fact>
+            <Fact name="Labels">
+              {Object.entries(w.info?.labels ?? {}).map(([k, v]) => (
+                <Tag key={k}>{`${k}=${v}`}</Tag>
+              ))}
+            </Fact>
             <Fact name="Session">{w.session_id}</Fact>
             <Fact name="Connected">
               <When at={w.opened_at} />

@@ -1,31 +1,17 @@
 import { layout as arrange, graphlib } from "@dagrejs/dagre";
 import { Ban, RotateCcw, SearchX, Workflow as WorkflowIcon } from "lucide";
 import { useMemo, useState } from "preact/hooks";
-import { get, part, post, requestID } from "../api";
-import { duration, plural, quote, unix, word } from "../format";
-import { useGet, useNow } from "../live";
+import { get, post } from "../api";
+import { duration, plural, quote, word } from "../format";
 import { operate } from "../operate";
+import { useGet } from "../query";
 import { href, type Route } from "../route";
-import type { Selection, Task } from "../types";
+import type { ListWorkflowsResponse, Selection, Task } from "../schema";
+import { unix, useNow } from "../time";
 import { Button, Empty, Page, Panel, Pending, State, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { Share } from "../ui/share";
-
-interface Workflow {
-  id: string;
-  name: string;
-  state: string;
-  tasks: number;
-  counts?: Record<"waiting" | "running" | "completed" | "cancelled" | "dead_letter" | "deleted", number>;
-  created_at?: string;
-  ended_at?: string;
-  cancelling: boolean;
-}
-
-interface Page {
-  workflows: Workflow[];
-  next_cursor: string;
-}
+import "./workflows.css";
 
 export function Workflows({ route }: { route: Route }) {
   const id = route.path[1];
@@ -33,11 +19,11 @@ export function Workflows({ route }: { route: Route }) {
 }
 
 function All() {
-  const { data, error } = useGet<Page>("workflows", { limit: 100 }, 5000);
-  const [older, setOlder] = useState<Page | null>(null);
+  const { data, error } = useGet("workflows", { limit: 100 });
+  const [older, setOlder] = useState<Pick<ListWorkflowsResponse, "workflows" | "next_cursor"> | null>(null);
   const rest = older ? older.next_cursor : data?.next_cursor;
   const more = async () => {
-    const next = await get<Page>("workflows", { limit: 100, cursor: rest });
+    const next = await get("workflows", { limit: 100, cursor: rest });
     setOlder({ workflows: [...(older?.workflows ?? []), ...next.workflows], next_cursor: next.next_cursor });
   };
   const first = data?.workflows ?? [];
@@ -99,9 +85,8 @@ function All() {
 }
 
 function One({ id }: { id: string }) {
-  const path = "workflows/" + part(id);
-  const { data, error } = useGet<{ workflow: Workflow; tasks: Task[] }>(path, { with_tasks: true }, 2000);
-  if (error && !error.passing && !data)
+  const { data, error } = useGet("workflows/{id}", { id, with_tasks: true }, { every: 2000 });
+  if (error && !error.transient && !data)
     return (
       <Empty icon={SearchX} title="This workflow isn't there">
         <p>It is kept for a day after the last of its tasks has ended.</p>
@@ -117,7 +102,7 @@ function One({ id }: { id: string }) {
       text: "All of its tasks that haven't ended are cancelled. Dead letters stay.",
       action: "Cancel the workflow",
       danger: true,
-      run: () => post(path + ":cancel", { request_id: requestID() }),
+      run: (request_id) => post("workflows/{id}:cancel", { id, request_id }),
       done: "Its tasks are being cancelled",
     });
   return (
@@ -131,7 +116,11 @@ function One({ id }: { id: string }) {
       actions={
         <>
           {Boolean(w.counts?.dead_letter) && (
-            <Button needs="operate" icon={RotateCcw} onClick={() => operate({ action: "retry", selection: failed, what: `what failed in ${w.name || "this workflow"}` })}>
+            <Button
+              needs="operate"
+              icon={RotateCcw}
+              onClick={() => operate({ action: "retry", selection: failed, what: `what failed in ${w.name || "this workflow"}` })}
+            >
               Retry
             </Button>
           )}
@@ -166,7 +155,7 @@ const size = { width: 176, height: 48 };
 
 /** Places the tasks by what waits for what; anew only when that changes, not with their states. */
 function usePlaces(tasks: Task[]) {
-  const shape = tasks.map((t) => t.id + ":" + parents(t).map((p) => p.task_id)).join();
+  const shape = tasks.map((t) => `${t.id}:${parents(t).map((p) => p.task_id)}`).join();
   return useMemo(() => {
     const graph = new graphlib.Graph();
     graph.setGraph({ rankdir: "LR", nodesep: 14, ranksep: 44, marginx: 20, marginy: 20 });
@@ -185,7 +174,12 @@ function usePlaces(tasks: Task[]) {
         const [from, to] = [graph.node(e.v) as Point, graph.node(e.w) as Point];
         // From side to side; what lies between only matters where the edge goes round other tasks.
         const around = points.length > 3 ? points.slice(1, -1) : [];
-        return { from: e.v, to: e.w, when, points: [{ x: from.x + size.width / 2, y: from.y }, ...around, { x: to.x - size.width / 2, y: to.y }] };
+        return {
+          from: e.v,
+          to: e.w,
+          when,
+          points: [{ x: from.x + size.width / 2, y: from.y }, ...around, { x: to.x - size.width / 2, y: to.y }],
+        };
       }),
     };
   }, [shape]);
@@ -199,8 +193,13 @@ function Graph({ tasks }: { tasks: Task[] }) {
   return (
     <div class="graph" tabIndex={0} role="group" aria-label="The tasks and what they wait for">
       <svg width={width} height={height} viewBox={`0 0 ${width} ${height}`}>
+        <title>Steps</title>
         {edges.map((e) => (
-          <path key={e.from + e.to} class={`edge ${e.when === "failure" ? "on-failure" : byID.get(e.from)?.state === "completed" ? "passed" : ""}`} d={curve(e.points)}>
+          <path
+            key={e.from + e.to}
+            class={`edge ${e.when === "failure" ? "on-failure" : byID.get(e.from)?.state === "completed" ? "passed" : ""}`}
+            d={curve(e.points)}
+          >
             {e.when === "failure" && <title>Runs if the one before fails</title>}
           </path>
         ))}
@@ -230,7 +229,7 @@ function Graph({ tasks }: { tasks: Task[] }) {
   );
 }
 
-const cut = (text: string, to: number) => (text.length > to ? text.slice(0, to - 1) + "…" : text);
+const cut = (text: string, to: number) => (text.length > to ? `${text.slice(0, to - 1)}…` : text);
 
 /** From the first point to the last, level at both ends. */
 function curve(points: Point[]): string {
@@ -267,9 +266,14 @@ function Waterfall({ tasks }: { tasks: Task[] }) {
               <a href={href(["tasks", t.id])}>{t.ref || t.kind || t.id}</a>
               <div class="lane">
                 {t.errors.map((e) => (
-                  <i key={e.at} class="is-failed" title={`Attempt ${e.attempt}: ${e.message}`} style={{ left: percent(unix(e.at) - from) }} />
+                  <i
+                    key={e.at}
+                    class="is-failed"
+                    title={`Attempt ${e.attempt}: ${e.message}`}
+                    style={{ left: percent(unix(e.at) - from) }}
+                  />
                 ))}
-                {start > 0 && <i class={"is-" + t.state} style={{ left: percent(start - from), width: percent(ran) }} />}
+                {start > 0 && <i class={`is-${t.state}`} style={{ left: percent(start - from), width: percent(ran) }} />}
               </div>
               <span>{start ? duration(ran) : word(t.state)}</span>
             </li>

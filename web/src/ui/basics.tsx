@@ -1,15 +1,26 @@
 // The small parts that all pages are made of.
 
-import { Check, Copy, TriangleAlert, type IconNode } from "lucide";
+import { Check, Copy, type IconNode, TriangleAlert } from "lucide";
 import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { may, type Right } from "../access";
-import type { Failure } from "../api";
-import { dateTime, decode, indent, relative, word } from "../format";
-import { useNow } from "../live";
+import { decode, indent, word } from "../format";
+import type { Failure } from "../http";
+import { dateTime, relative, useNow } from "../time";
 import { Icon } from "./icon";
+import "./basics.css";
 
-export function Page({ title, above, actions, children }: { title: ComponentChildren; above?: ComponentChildren; actions?: ComponentChildren; children: ComponentChildren }) {
+export function Page({
+  title,
+  above,
+  actions,
+  children,
+}: {
+  title: ComponentChildren;
+  above?: ComponentChildren;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}) {
   return (
     <>
       <header class="head">
@@ -24,7 +35,7 @@ export function Page({ title, above, actions, children }: { title: ComponentChil
   );
 }
 
-type ButtonProps = Omit<ButtonHTMLAttributes, "icon"> & {
+export type ButtonProps = Omit<ButtonHTMLAttributes, "icon"> & {
   icon?: IconNode;
   look?: "main" | "danger" | "quiet";
   small?: boolean;
@@ -66,7 +77,17 @@ export function When({ at }: { at: string | undefined }) {
   );
 }
 
-export function Panel({ title, actions, children, flush }: { title?: ComponentChildren; actions?: ComponentChildren; children: ComponentChildren; flush?: boolean }) {
+export function Panel({
+  title,
+  actions,
+  children,
+  flush,
+}: {
+  title?: ComponentChildren;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+  flush?: boolean;
+}) {
   return (
     <section class={`panel ${flush ? "flush" : ""}`}>
       {title && (
@@ -97,7 +118,7 @@ export function Problem({ error }: { error: Failure }) {
       <Icon of={TriangleAlert} />
       <div>
         <strong>{error.message}</strong>
-        {error.passing && <div class="faint">Trying again automatically.</div>}
+        {error.transient && <div class="faint">Trying again automatically.</div>}
       </div>
     </div>
   );
@@ -123,7 +144,16 @@ export function CopyButton({ text, what }: { text: string; what: string }) {
     const timer = setTimeout(() => set(false), 1500);
     return () => clearTimeout(timer);
   }, [done]);
-  return <Button small look="quiet" icon={done ? Check : Copy} aria-label={done ? "Copied" : `Copy ${what}`} title={`Copy ${what}`} onClick={async () => set(await copy(text))} />;
+  return (
+    <Button
+      small
+      look="quiet"
+      icon={done ? Check : Copy}
+      aria-label={done ? "Copied" : `Copy ${what}`}
+      title={`Copy ${what}`}
+      onClick={async () => set(await copy(text))}
+    />
+  );
 }
 
 /** Without TLS browsers have no clipboard but this old way. */
@@ -161,7 +191,7 @@ export function Stored({ base64, what }: { base64: string; what: string }) {
     );
   return (
     <div class="stored">
-      <pre tabIndex={0} aria-label={what}>
+      <pre role="group" tabIndex={0} aria-label={what}>
         {indent(text)}
       </pre>
       <CopyButton text={text} what={what.toLowerCase()} />
@@ -175,7 +205,14 @@ export function Facts({ children }: { children: ComponentChildren }) {
 
 /** A line of Facts; nothing where there is no value. */
 export function Fact({ name, children }: { name: string; children?: ComponentChildren }) {
-  if (children === undefined || children === null || children === "" || children === false || (Array.isArray(children) && children.length === 0)) return null;
+  if (
+    children === undefined ||
+    children === null ||
+    children === "" ||
+    children === false ||
+    (Array.isArray(children) && children.length === 0)
+  )
+    return null;
   return (
     <div>
       <dt>{name}</dt>

@@ -1,7 +1,9 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
-import { duration, hour } from "../format";
+import { duration } from "../format";
+import { hour } from "../time";
+import "./chart.css";
 
 export interface Line {
   name: string;
@@ -120,7 +122,7 @@ export function Chart({ title, at, lines, format, step, span, whole }: Props) {
         <h2>{title}</h2>
         <ul>
           {lines.map((l) => (
-            <li key={l.name} class={"key" + l.color}>
+            <li key={l.name} class={`key${l.color}`}>
               <i />
               {l.name} <b>{shown(l)}</b>
             </li>

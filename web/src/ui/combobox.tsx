@@ -2,6 +2,7 @@ import type { IconNode } from "lucide";
 import type { RefObject } from "preact";
 import { useId, useState } from "preact/hooks";
 import { Icon } from "./icon";
+import "./combobox.css";
 
 export interface Option {
   icon: IconNode;
@@ -71,7 +72,7 @@ export function Combobox({ label, placeholder, options, always = false, input, l
         onBlur={() => setOpen(always)}
         onKeyDown={pressed}
       />
-      <ul role="listbox" id={id} aria-label={label} hidden={list.length === 0}>
+      <ul id={id} role="listbox" aria-label={label} hidden={list.length === 0}>
         {list.map((o, i) => (
           <li
             key={i}

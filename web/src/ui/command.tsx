@@ -1,4 +1,5 @@
 import { CopyButton } from "./basics";
+import "./command.css";
 
 /** A command for a terminal, to copy. */
 export function Command({ text }: { text: string }) {

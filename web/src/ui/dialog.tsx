@@ -1,32 +1,31 @@
-// Dialogs and short notes. The browser's own <dialog> keeps the focus inside and closes on Escape.
+// Modal dialogs. The browser's <dialog> element traps the focus and closes on Escape.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Failure } from "../api";
-import { refresh } from "../live";
+import { useMutation } from "../mutation";
+import { Store, useStore } from "../store";
 import { Button } from "./basics";
 import { about, Refused } from "./field";
+import { note } from "./notes";
+import "./dialog.css";
 
 type Content = (close: () => void) => ComponentChildren;
 
-interface Shown {
-  content: Content;
-  firm: boolean;
-}
+const current = new Store<{ id: number; content: Content; firm: boolean } | null>(null);
+let nextID = 0;
 
-let put: (next: Shown | null) => void = () => {};
-
-/** Shows a dialog until its content closes it, or the user does. A firm one isn't closed by a click beside it, nor by Escape. */
-export const show = (content: Content, firm = false) => put({ content, firm });
+/** Shows a dialog until its content or the user closes it. Only its content can close a firm dialog. */
+export const show = (content: Content, firm = false) => current.set({ id: nextID++, content, firm });
 
 export function Dialogs() {
-  const [shown, set] = useState<Shown | null>(null);
+  const shown = useStore(current);
   const box = useRef<HTMLDialogElement>(null);
-  put = set;
+  const edited = useRef(false);
   useLayoutEffect(() => {
     if (!shown) return;
     const before = document.activeElement;
     const dialog = box.current;
+    edited.current = false;
     dialog?.showModal();
     return () => {
       dialog?.close();
@@ -34,21 +33,32 @@ export function Dialogs() {
     };
   }, [shown]);
   useEffect(() => {
-    const left = () => set((now) => (now?.firm ? now : null)); // another page: it was about this one
-    addEventListener("hashchange", left);
-    return () => removeEventListener("hashchange", left);
+    const navigated = () => current.value?.firm || current.set(null); // a dialog belongs to its page
+    addEventListener("hashchange", navigated);
+    return () => {
+      removeEventListener("hashchange", navigated);
+      current.set(null);
+    };
   }, []);
   if (!shown) return null;
-  const close = () => set(null);
+  const close = () => {
+    if (current.value === shown) current.set(null);
+  };
   return (
     <dialog
       ref={box}
       aria-labelledby="dialog-title"
       onCancel={(e) => shown.firm && e.preventDefault()}
-      onClose={() => !box.current?.open && close()} // the event comes late: the next dialog may be open by then
-      onMouseDown={(e) => e.target === box.current && !shown.firm && close()}
+      onClose={() => !box.current?.open && close()} // the event is late: the next dialog may be open by then
+      onInput={(e) => {
+        edited.current ||= e.target instanceof Element && e.target.closest("form") !== null;
+      }}
+      // A stray click on the backdrop must not discard input, and the second click of a double click is not meant for it.
+      onMouseDown={(e) => e.target === box.current && e.detail < 2 && !shown.firm && !edited.current && close()}
     >
-      <div class="sheet">{shown.content(close)}</div>
+      <div class="sheet" key={shown.id}>
+        {shown.content(close)}
+      </div>
     </dialog>
   );
 }
@@ -58,57 +68,48 @@ interface Question {
   text?: ComponentChildren;
   action: string;
   danger?: boolean;
-  run: () => Promise<unknown>;
-  done: string;
+  run: (requestID: string) => Promise<unknown>;
+  done?: string;
 }
 
-/** Asks before something happens that can't be undone, or that concerns many. */
-export function ask(q: Question) {
+/** Asks for confirmation of a change that cannot be undone or affects many tasks. */
+export function ask({ text, ...question }: Question) {
   show((close) => (
-    <Form title={q.title} action={q.action} danger={q.danger ?? false} close={close} done={q.done} run={q.run}>
-      {q.text && <p>{q.text}</p>}
+    <Form {...question} close={close}>
+      {text && <p>{text}</p>}
     </Form>
   ));
 }
 
-interface FormProps {
-  title: string;
-  action: string;
-  danger?: boolean;
+interface FormProps extends Omit<Question, "text"> {
   blocked?: boolean;
   close: () => void;
-  run: () => Promise<unknown>;
-  done?: string;
-  refused?: string; // what the server says of what is typed, before it is sent
+  /** A validation error that is known before the form is submitted. */
+  refused?: string;
   children?: ComponentChildren;
 }
 
-/** The form of a dialog. It stays open, with what the server says beside the field that is wrong, until the call has succeeded. */
+/** The form of a dialog. It stays open until the request succeeds, and shows an error next to the field that it names. */
 export function Form({ title, action, danger, blocked, close, run, done, refused = "", children }: FormProps) {
-  const [busy, setBusy] = useState(false);
-  const [error, setError] = useState("");
+  const mutation = useMutation(run, {
+    onSuccess() {
+      close();
+      if (done) note(done);
+    },
+  });
+  const error = mutation.error?.message ?? "";
   const [fields] = useState(() => new Set<string>());
   const box = useRef<HTMLFormElement>(null);
   const placed = [...fields].some((f) => about(error, f) !== undefined);
   useLayoutEffect(() => {
     if (placed) box.current?.querySelector<HTMLElement>("[aria-invalid]")?.focus();
   }, [placed]);
-  const submit = async (e: Event) => {
+  const submit = (e: Event) => {
     e.preventDefault();
-    setBusy(true);
-    setError("");
-    try {
-      await run();
-      close();
-      if (done) note(done);
-      refresh();
-    } catch (e) {
-      setError(e instanceof Error ? e.message : String(e));
-      setBusy(false);
-    }
+    mutation.mutate();
   };
   return (
-    <form ref={box} onSubmit={submit} onInput={() => setError("")}>
+    <form ref={box} onSubmit={submit} onInput={mutation.reset}>
       <h2 id="dialog-title">{title}</h2>
       <Refused.Provider value={{ text: error || refused, fields }}>{children}</Refused.Provider>
       {error && !placed && (
@@ -118,44 +119,16 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
       )}
       <footer>
         <Button onClick={close}>Cancel</Button>
-        <Button type="submit" look={danger ? "danger" : "main"} disabled={busy || blocked} autofocus={danger !== true}>
+        <Button
+          type="submit"
+          look={danger ? "danger" : "main"}
+          disabled={mutation.pending || blocked}
+          autofocus={danger !== true}
+          onClick={(e) => e.detail > 1 && e.preventDefault()} // a double click that opened the dialog does not confirm it
+        >
           {action}
         </Button>
       </footer>
     </form>
   );
-}
-
-let tell: (text: string, bad: boolean) => void = () => {};
-
-export const note = (text: string, bad = false) => tell(text, bad);
-
-export function Notes() {
-  const [notes, set] = useState<{ id: number; text: string; bad: boolean }[]>([]);
-  const next = useRef(0);
-  tell = (text, bad) => {
-    const id = next.current++;
-    set((all) => [...all.slice(-2), { id, text, bad }]);
-    setTimeout(() => set((all) => all.filter((n) => n.id !== id)), bad ? 10_000 : 4000);
-  };
-  return (
-    <div class="notes" role="status" aria-live="polite">
-      {notes.map((n) => (
-        <div key={n.id} class={n.bad ? "bad" : ""}>
-          {n.text}
-        </div>
-      ))}
-    </div>
-  );
-}
-
-/** Does something at once, says how it went, and has the page read again. */
-export async function act(run: () => Promise<unknown>, done: string) {
-  try {
-    await run();
-    note(done);
-  } catch (e) {
-    note(e instanceof Failure ? e.message : String(e), true);
-  }
-  refresh();
 }

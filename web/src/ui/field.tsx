@@ -1,7 +1,8 @@
 // A labelled field of a form, and what the API says is wrong with it.
 
-import { createContext, type ComponentChildren } from "preact";
+import { type ComponentChildren, createContext } from "preact";
 import { useContext, useLayoutEffect, useRef } from "preact/hooks";
+import "./field.css";
 
 /** What the API refuses. Its message begins with the field's name: spec.time_zone "Berln" is unknown. */
 export interface Refusal {
@@ -12,7 +13,8 @@ export interface Refusal {
 export const Refused = createContext<Refusal>({ text: "", fields: new Set() });
 
 /** What a message says about a field, after its name; undefined: it is about something else. */
-export const about = (message: string, field: string) => (message.startsWith(field) && !/^[\w.]/.test(message.slice(field.length)) ? message.slice(field.length) : undefined);
+export const about = (message: string, field: string) =>
+  message.startsWith(field) && !/^[\w.]/.test(message.slice(field.length)) ? message.slice(field.length) : undefined;
 
 interface Props {
   label: string;
@@ -31,6 +33,7 @@ export function Field({ label, name, hint, children }: Props) {
     else box.current?.control?.removeAttribute("aria-invalid");
   }, [wrong]);
   return (
+    // biome-ignore lint/a11y/noLabelWithoutControl: the control is one of the children
     <label class="field" ref={box}>
       <span>{label}</span>
       {children}

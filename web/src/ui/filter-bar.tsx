@@ -2,13 +2,13 @@ import { Code, Cpu, Hash, Layers, ListFilter, Tag as TagIcon, TriangleAlert, X }
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Filter } from "../filter";
 import { quote } from "../format";
-import { useGet } from "../live";
-import { isTyping } from "../pages/tasks";
+import { useGet } from "../query";
 import { go, href } from "../route";
 import { taskID } from "../task-id";
-import type { Queue } from "../types";
 import { Combobox, type Option } from "./combobox";
 import { Icon } from "./icon";
+import { isTyping } from "./typing";
+import "./filter-bar.css";
 
 const examples = ['age > duration("1h")', 'error.contains("timeout")', "retry_count > 3"];
 
@@ -16,8 +16,8 @@ const examples = ['age > duration("1h")', 'error.contains("timeout")', "retry_co
 export function FilterBar({ filter: f, change }: { filter: Filter; change: (next: Partial<Filter>) => void }) {
   const input = useRef<HTMLInputElement>(null);
   const [used, use] = useState(false);
-  const queues = useGet<{ queues: Queue[] }>(used ? "queues" : null, { limit: 1000 }, 30_000).data?.queues ?? [];
-  const workers = useGet<{ workers: { info: { worker_id: string } }[] }>(used ? "workers" : null, {}, 30_000).data?.workers ?? [];
+  const queues = useGet("queues", used ? { limit: 1000 } : null, { every: 30_000 }).data?.queues ?? [];
+  const workers = useGet("workers", used ? {} : null, { every: 30_000 }).data?.workers ?? [];
   useEffect(() => {
     const pressed = (e: KeyboardEvent) => {
       if (e.key !== "/" || e.ctrlKey || e.metaKey || isTyping(e.target)) return;
@@ -38,10 +38,16 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
     if (!text) return [...out, ...examples.map((e) => ({ icon: Code, label: "Only where", value: e, run: () => add(e) }))];
     const id = taskID(text);
     if (id) out.unshift({ icon: Hash, label: "Open task", value: id, run: () => go(href(["tasks", id])) });
-    for (const name of new Set(workers.map((w) => w.info.worker_id)))
+    for (const name of new Set(workers.flatMap((w) => w.info?.worker_id ?? [])))
       if (has(name) && out.length < 7) out.push({ icon: Cpu, label: "Worker", value: name, run: () => change({ worker: name }) });
     const label = /^([\w.-]+)=(.*)$/.exec(text);
-    if (label) out.push({ icon: TagIcon, label: "Label", value: text, run: () => add(`labels[${quote(label[1] ?? "")}] == ${quote(label[2] ?? "")}`) });
+    if (label)
+      out.push({
+        icon: TagIcon,
+        label: "Label",
+        value: text,
+        run: () => add(`labels[${quote(label[1] ?? "")}] == ${quote(label[2] ?? "")}`),
+      });
     const expression = { icon: Code, label: "Only where", value: text, run: () => add(text) };
     if (/[=<>!&|(]/.test(text)) return [expression, ...out];
     return [
@@ -62,6 +68,7 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
     input.current?.focus();
   };
   return (
+    // biome-ignore lint/a11y/useKeyWithClickEvents: the click only focuses the input, which the keyboard reaches itself
     <div class="filter" role="search" onClick={(e) => e.target === e.currentTarget && input.current?.focus()}>
       <Icon of={ListFilter} />
       {chips.map(([name, value, without]) => (
@@ -79,7 +86,7 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
         input={input}
         options={options}
         opened={() => use(true)}
-        leave={() => chips.length && change(chips.at(-1)![2])}
+        leave={() => chips.length && change(chips.at(-1)?.[2] ?? {})}
       />
       <kbd title="Press / to filter">/</kbd>
     </div>

@@ -1,5 +1,6 @@
 import type { IconNode } from "lucide";
 import { h } from "preact";
+import "./icon.css";
 
 export function Icon({ of, size = 16 }: { of: IconNode; size?: number }) {
   return (

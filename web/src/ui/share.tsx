@@ -1,4 +1,5 @@
 import { count, word } from "../format";
+import "./share.css";
 
 const order = ["completed", "running", "waiting", "dead_letter", "cancelled", "deleted"];
 
@@ -10,11 +11,11 @@ export function Share({ counts, total }: { counts: Record<string, number>; total
     <div class="share" title={text}>
       <div aria-hidden="true">
         {parts.map((p) => (
-          <i key={p.state} class={"is-" + p.state} style={{ flexGrow: p.n }} />
+          <i key={p.state} class={`is-${p.state}`} style={{ flexGrow: p.n }} />
         ))}
       </div>
       <span>
-        {count(counts["completed"] ?? 0)} / {count(total)}
+        {count(counts.completed ?? 0)} / {count(total)}
         <span class="hidden"> completed: {text}</span>
       </span>
     </div>

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
+import "./tabs.css";
 
 export interface Tab {
   id: string;
@@ -13,7 +14,8 @@ export function Tabs({ label, of, at, choose }: { label: string; of: Tab[]; at: 
   useEffect(() => {
     const frame = box.current?.parentElement; // where there is little room, it scrolls
     const chosen = box.current?.querySelector<HTMLElement>("label:has(:checked)");
-    if (frame && chosen && frame.scrollWidth > frame.clientWidth) frame.scrollLeft = chosen.offsetLeft + chosen.offsetWidth / 2 - frame.clientWidth / 2;
+    if (frame && chosen && frame.scrollWidth > frame.clientWidth)
+      frame.scrollLeft = chosen.offsetLeft + chosen.offsetWidth / 2 - frame.clientWidth / 2;
   }, [at]);
   return (
     <div ref={box} class="tabs" role="radiogroup" aria-label={label}>

@@ -1,0 +1,75 @@
+// Conditions that affect every page: stale data and problems of the cluster.
+
+import { TriangleAlert, Unplug } from "lucide";
+import type { ComponentChildren } from "preact";
+import { duration } from "./format";
+import { type Outage, outage, useGet } from "./query";
+import { href } from "./route";
+import { useStore } from "./store";
+import { dateTime, moment, useNow } from "./time";
+import { Icon } from "./ui/icon";
+import "./banners.css";
+
+/** The status of the member that serves the page. It is cheap, so its short timeout detects a server that hangs. */
+export const useStatus = () => useGet("status", {}, { every: 5000, timeout: 8000 });
+
+export function Banners() {
+  const current = useStore(outage);
+  const status = useStatus().data;
+  const members = useGet("members", {}, { every: 10_000 }).data?.members ?? [];
+  const down = members.filter((m) => !m.reachable).map((m) => m.member);
+  const voters = members.filter((m) => m.member.role !== "standby");
+  return (
+    <div class="banners" role="status">
+      {current && <OutageBanner {...current} />}
+      {status && !current?.failure.unreachable && (
+        <>
+          {!status.leader_id && (
+            <Banner bad>The cluster has no leader. It accepts no changes until a quorum of voters is available.</Banner>
+          )}
+          {down.length > 0 && (
+            <Banner>
+              {down.map((m) => `${m.role === "standby" ? "Standby" : "Voter"} ${m.id} is unreachable. `)}
+              {voters.filter((m) => m.reachable).length} of {voters.length} voters are available.{" "}
+              <a href={href("cluster")}>View the cluster</a>
+            </Banner>
+          )}
+          {status.suspended_since && (
+            <Banner>
+              Suspended since {dateTime(status.suspended_since)}: {status.suspended_why || "no tasks are leased"}. Run{" "}
+              <code>rowlock cluster resume</code>.
+            </Banner>
+          )}
+          {status.degraded && (
+            <Banner>
+              {status.node_id}: {status.degraded}
+            </Banner>
+          )}
+        </>
+      )}
+    </div>
+  );
+}
+
+function OutageBanner({ failure, dataAt }: Outage) {
+  const now = useNow();
+  return (
+    <div class="banner bad outage">
+      <Icon of={Unplug} />
+      <div>
+        <strong>{failure.unreachable ? failure.message : `Cannot refresh this page: ${failure.message}.`}</strong> The data is from{" "}
+        {moment(dataAt, now)}
+        <span aria-live="off">, {duration(Math.max(1, Math.round(now - dataAt)))} ago</span>. Retrying.
+      </div>
+    </div>
+  );
+}
+
+function Banner({ bad = false, children }: { bad?: boolean; children: ComponentChildren }) {
+  return (
+    <div class={`banner ${bad ? "bad" : ""}`}>
+      <Icon of={TriangleAlert} />
+      <div>{children}</div>
+    </div>
+  );
+}

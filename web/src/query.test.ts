@@ -1,0 +1,83 @@
+import { beforeEach, expect, test, vi } from "vitest";
+import { outage, useGet } from "./query";
+import { renderHook, stubFetch } from "./testing";
+
+vi.useFakeTimers();
+beforeEach(async () => void (await pass(120))); // ends the previous stream and its backoff
+
+const pass = (seconds: number) => vi.advanceTimersByTimeAsync(seconds * 1000);
+const queue = (pending: number) => ({ queue: { pending: String(pending) } });
+
+/** A server whose stream sends only what the test pushes. */
+function fakeServer(respond: (signal: AbortSignal) => Response | Promise<Response>) {
+  const server = { polls: 0, write: (_text: string) => {}, respond };
+  stubFetch((url, { signal }) => {
+    if (url !== "v1/live") {
+      server.polls++;
+      return server.respond(signal as AbortSignal);
+    }
+    const body = new ReadableStream({
+      start(controller) {
+        server.write = (text) => controller.enqueue(new TextEncoder().encode(text));
+        signal?.addEventListener("abort", () => controller.error(signal.reason));
+      },
+    });
+    return new Response(body, { headers: { "Content-Type": "text/event-stream" } });
+  });
+  return server;
+}
+
+const event = (answer: unknown, status = 200) => `event: answer\ndata: ${JSON.stringify({ call: 0, status, answer })}\n\n`;
+const hang = (signal: AbortSignal) => new Promise<Response>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+
+test("streamed responses appear at once, even after a slow request, and replace polling", async () => {
+  const server = fakeServer(() => new Promise((resolve) => setTimeout(() => resolve(Response.json(queue(1))), 4000)));
+  const hook = renderHook(() => useGet("queues/{name}", { name: "slow" }, { every: 1000 }));
+  await pass(4.1);
+  expect(hook.current.data).toEqual(queue(1));
+  for (const pending of [2, 3, 4, 5]) {
+    server.write(event(queue(pending)));
+    await pass(0.1);
+    expect(hook.current.data).toEqual(queue(pending));
+    await pass(4);
+  }
+  expect(server.polls).toBe(1);
+});
+
+test("a slow request does not overwrite a newer streamed response", async () => {
+  const server = fakeServer(() => new Promise((resolve) => setTimeout(() => resolve(Response.json(queue(1))), 2000)));
+  const hook = renderHook(() => useGet("queues/{name}", { name: "race" }));
+  await pass(1);
+  server.write(event(queue(2)));
+  await pass(3);
+  expect(hook.current.data).toEqual(queue(2));
+});
+
+test("a server that hangs is an outage, dated from its last heartbeat", async () => {
+  const server = fakeServer(() => Response.json(queue(1)));
+  const hook = renderHook(() => useGet("queues/{name}", { name: "hung" }, { timeout: 8000 }));
+  await pass(1);
+  server.write(event(queue(1)));
+  await pass(5);
+  server.write(":\n\n");
+  const heartbeat = Date.now() / 1000;
+  await pass(0);
+  server.respond = hang;
+  await pass(21);
+  expect(outage.value).toMatchObject({ failure: { unreachable: true }, dataAt: heartbeat });
+  expect(hook.current.data).toEqual(queue(1));
+  server.respond = () => Response.json(queue(2));
+  await pass(11);
+  expect(outage.value).toBeUndefined();
+  expect(hook.current.data).toEqual(queue(2));
+});
+
+test("data is dropped when the server rejects the request", async () => {
+  const server = fakeServer(() => Response.json(queue(1)));
+  const hook = renderHook(() => useGet("queues/{name}", { name: "deleted" }));
+  await pass(15);
+  server.respond = () => Response.json({ code: 5, message: "no such queue" }, { status: 404 });
+  await pass(6);
+  expect(hook.current).toMatchObject({ data: undefined, error: { status: 404 } });
+  expect(outage.value).toBeUndefined();
+});

@@ -1,0 +1,153 @@
+// Server data, cached by TanStack Query. The live stream updates it; requests that the stream does not deliver are polled.
+
+import { hashKey, type Query, QueryClient, useQuery } from "@tanstack/preact-query";
+import { useRef } from "preact/hooks";
+import { type ApiRoute, buildRequest, type Params, type Result } from "./api";
+import { type ApiRequest, Failure, send, toFailure } from "./http";
+import { session } from "./session";
+import { Store } from "./store";
+import { LiveStream } from "./stream";
+
+// Polling is the retry policy. The server may be reachable while the browser considers itself offline.
+const client = new QueryClient({ defaultOptions: { queries: { retry: false, networkMode: "always", refetchOnReconnect: true } } });
+client.mount();
+const cache = client.getQueryCache();
+
+/** When the stream last confirmed a query's data, and how long its last request took, in milliseconds. */
+const confirmedAt = new WeakMap<Query, number>();
+const latency = new WeakMap<Query, number>();
+
+const stream = new LiveStream({
+  requests: () => new Map(cache.findAll({ queryKey: ["live"], type: "active" }).map((q) => [q.queryHash, q.queryKey[1] as ApiRequest])),
+  receive(key, result) {
+    const query = cache.get(key);
+    void query?.cancel({ revert: true }); // a request in flight may return older data
+    if (result instanceof Failure) query?.setState({ status: "error", error: result, errorUpdatedAt: Date.now() });
+    else query?.setData(result, { manual: true });
+  },
+  confirm(keys) {
+    for (const query of keys.map((key) => cache.get(key))) if (query?.state.status === "success") confirmedAt.set(query, Date.now());
+  },
+  lose(keys) {
+    if (!document.hidden) void client.refetchQueries({ type: "active", predicate: (q) => keys.includes(q.queryHash) });
+  },
+});
+
+/** Why the page's data cannot be refreshed. */
+export interface Outage {
+  failure: Failure;
+  /** When the oldest affected data was last known to be current, in seconds since 1970. */
+  dataAt: number;
+}
+
+export const outage = new Store<Outage | undefined>(undefined);
+
+function findOutage(): Outage | undefined {
+  const failing = cache.findAll({ type: "active" }).flatMap((query) => {
+    const { error, data, dataUpdatedAt } = query.state;
+    if (!(error instanceof Failure) || !error.transient || data === undefined) return [];
+    return [{ failure: error, dataAt: Math.max(dataUpdatedAt, confirmedAt.get(query) ?? 0) / 1000 }];
+  });
+  const worst = failing.find((f) => f.failure.unreachable) ?? failing[0];
+  return worst && { failure: worst.failure, dataAt: Math.min(...failing.map((f) => f.dataAt)) };
+}
+
+cache.subscribe(({ type }) => {
+  if (type === "observerResultsUpdated") return;
+  if (type !== "updated") stream.update();
+  if (type === "observerOptionsUpdated") return; // happens on every render
+  const found = findOutage();
+  if (found?.failure.message !== outage.value?.failure.message || found?.dataAt !== outage.value?.dataAt) outage.set(found);
+});
+
+// One user's data must not be shown to the next.
+session.prompt.subscribe(() => {
+  client.clear();
+  stream.restart();
+});
+
+/** Reloads everything on the page, after a change. */
+export function refresh(): Promise<void> {
+  stream.restart();
+  return client.invalidateQueries();
+}
+
+export interface Loaded<T> {
+  /** The latest data. It is kept during an outage, which the frame reports, and dropped if the server rejects the request. */
+  data: T | undefined;
+  error: Failure | undefined;
+  /** Whether there is neither data nor an error yet. */
+  loading: boolean;
+}
+
+export interface LoadOptions {
+  /** The polling interval in milliseconds. */
+  every?: number;
+  /** Stops updates once there is data. */
+  paused?: boolean;
+  /** How long unused data stays cached, in milliseconds. */
+  keep?: number;
+}
+
+function useCached<T>(queryKey: unknown[] | null, load: (signal: AbortSignal) => Promise<T>, options: LoadOptions): Loaded<T> {
+  const { every = 5000, paused = false, keep = 0 } = options;
+  const hash = queryKey && hashKey(queryKey);
+  const result = useQuery<T, Failure>(
+    {
+      queryKey: queryKey ?? [],
+      enabled: (query) => queryKey !== null && (!paused || query.state.data === undefined),
+      gcTime: keep,
+      async queryFn({ signal }) {
+        const start = performance.now();
+        const data = await load(signal).catch((e) => Promise.reject(toFailure(e)));
+        const query = cache.get(hash ?? "");
+        if (query) latency.set(query, performance.now() - start);
+        return data;
+      },
+      refetchInterval({ queryHash, state }) {
+        if (stream.delivers(queryHash)) return false;
+        if (state.error) return state.error.transient ? 2000 : 30_000;
+        const query = cache.get(queryHash);
+        return Math.max(every, Math.min(5 * ((query && latency.get(query)) ?? 0), 10_000)); // expensive requests are made less often
+      },
+    },
+    client,
+  );
+  // TanStack Query clears the error of a query without data during each retry, which would make the page flicker.
+  const last = useRef<{ hash: string | null; error?: Failure }>({ hash });
+  if (last.current.hash !== hash || !result.isPending) last.current = { hash, error: result.error ?? undefined };
+  const { error } = last.current;
+  const data = error && !error.transient ? undefined : result.data;
+  return { data, error, loading: queryKey !== null && data === undefined && !error };
+}
+
+/** Follows a request through the live stream. */
+function useRequest<T>(request: ApiRequest | null, { timeout = 30_000, ...options }: RequestOptions): Loaded<T> {
+  const load = (signal: AbortSignal) => {
+    const limited = new AbortController();
+    const timer = setTimeout(() => limited.abort(new DOMException("", "TimeoutError")), timeout);
+    signal.addEventListener("abort", () => limited.abort());
+    return send(request as ApiRequest, limited.signal).finally(() => clearTimeout(timer)) as Promise<T>;
+  };
+  return useCached(request && ["live", request], load, options);
+}
+
+interface RequestOptions extends LoadOptions {
+  /** How long a request may take, in milliseconds. */
+  timeout?: number;
+}
+
+/** Follows a GET route. With null parameters nothing is loaded. */
+export function useGet<R extends ApiRoute<"get">>(route: R, params: Params<"get", R> | null, options: RequestOptions = {}) {
+  return useRequest<Result<"get", R>>(params === null ? null : buildRequest("get", route, params), { keep: 60_000, ...options });
+}
+
+/** Follows a count of tasks. The server repeats it every second, so within_seconds must be small. */
+export function useLiveCount(params: Params<"post", "operations:count"> | null, options: RequestOptions = {}) {
+  return useRequest<Result<"post", "operations:count">>(params && buildRequest("post", "operations:count", params), options);
+}
+
+/** Polls a function that makes its own requests. The key identifies the data across the whole page; with null nothing is loaded. */
+export function usePoll<T>(key: unknown[] | null, load: (signal: AbortSignal) => Promise<T>, options: LoadOptions = {}): Loaded<T> {
+  return useCached(key && ["poll", ...key], load, options);
+}

@@ -1,0 +1,36 @@
+// The credentials of this tab. A typed token is kept in sessionStorage; single sign-on uses a cookie that scripts cannot read.
+
+import { Store } from "./store";
+
+const tokenKey = "rowlock.token";
+
+export const session = {
+  token: sessionStorage.getItem(tokenKey) ?? "",
+  /** The message of the sign-in page. It is empty while no sign-in is required. */
+  prompt: new Store(/[?&]state=/.test(location.search) ? "Signing in…" : ""),
+  /** Whether a cookie authenticates this tab. */
+  cookie: false,
+  /** Whether the cookie's session has just expired. */
+  expired: false,
+
+  signIn(token: string) {
+    if (token) sessionStorage.setItem(tokenKey, token);
+    this.token = token;
+    this.prompt.set("");
+  },
+
+  signOut(prompt = "Sign in to continue.") {
+    sessionStorage.removeItem(tokenKey);
+    this.cookie = false;
+    this.token = "";
+    this.prompt.set(prompt);
+  },
+
+  /** Handles a 401 response to a request that was sent with the given token. */
+  rejected(token: string) {
+    if (token !== this.token) return;
+    this.expired ||= this.cookie;
+    if (token) this.signOut("The token has expired or was revoked.");
+    else if (!this.prompt.value) this.signOut(this.expired ? "Your session has expired." : "This server requires a token.");
+  },
+};

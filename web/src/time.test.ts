@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { seeded } from "./testing";
+import { dateTime, fromInput, moment, toInput, unix, utc } from "./time";
+
+test("an input's value round-trips in every zone", () => {
+  const random = seeded(1);
+  const zones = ["UTC", "America/Los_Angeles", "Asia/Kathmandu", "Australia/Lord_Howe", "Europe/Berlin", "Pacific/Kiritimati"];
+  for (let i = 0; i < 600; i++) {
+    const zone = zones[i % zones.length];
+    const at = 1.7e9 - 20 + 60 * random(2e6);
+    const value = toInput(at, zone);
+    expect([unix(fromInput(value, zone)), unix(fromInput(value, zone, "later"))]).toContain(at);
+  }
+});
+
+test("times around a clock change", () => {
+  expect(fromInput("2026-10-25T02:30", "Europe/Berlin")).toBe("2026-10-25T00:30:00.000Z");
+  expect(fromInput("2026-10-25T02:30", "Europe/Berlin", "later")).toBe("2026-10-25T01:30:00.000Z");
+  expect(fromInput("2026-03-29T02:30", "Europe/Berlin")).toBe("2026-03-29T01:30:00.000Z");
+});
+
+test.each(["", "2026-13-01T00:00", "0002-01-01T00:00", "yesterday"])("%j is invalid", (value) => expect(fromInput(value)).toBe(""));
+
+test("times use a 24-hour clock and name their zone", () => {
+  utc.set(true);
+  const at = "2026-12-22T13:05:09Z";
+  expect(dateTime(at)).toMatch(/13:05:09 UTC$/);
+  expect(moment(at, unix(at) + 60)).toBe("13:05:09 UTC");
+  expect(moment(at, unix(at) + 11 * 3600)).toContain("22");
+});
