@@ -264,6 +264,8 @@ func (c *coding) answer(ctx context.Context, reply any) {
 		c.tasks(ctx, r.GetTask())
 	case *rowlockv1.ListTasksResponse:
 		c.tasks(ctx, r.GetTasks()...)
+	case *rowlockv1.SearchTasksResponse:
+		c.tasks(ctx, r.GetTasks()...)
 	case *rowlockv1.ExplainTaskResponse:
 		c.tasks(ctx, r.GetTask())
 	case *rowlockv1.WaitTaskResponse:

@@ -162,6 +162,8 @@ type OperationCount struct {
 	Examples []*TaskInfo `json:"examples"` // up to five
 	// Complete reports whether all tasks were visited. If false, the count timed out after 30 s or at the context's deadline.
 	Complete bool `json:"complete"`
+	// States counts the matching tasks by state. It is empty if the server is too old to report it.
+	States map[State]uint64 `json:"states,omitempty"`
 }
 
 // Count counts the tasks that an operation would change now, without changing them.
@@ -171,6 +173,10 @@ func (o Operations) Count(ctx context.Context, a Action, s Selection) (*Operatio
 		return nil, err
 	}
 	n := &OperationCount{Matched: resp.GetMatched(), Visited: resp.GetVisited(), Failed: resp.GetFailed(), Complete: resp.GetComplete()}
+	n.States = make(map[State]uint64, len(resp.GetStates()))
+	for _, c := range resp.GetStates() {
+		n.States[stateOf(c.GetState())] = c.GetTasks()
+	}
 	n.Examples = make([]*TaskInfo, 0, len(resp.GetExamples()))
 	for _, t := range resp.GetExamples() {
 		n.Examples = append(n.Examples, taskOf(t))

@@ -100,7 +100,7 @@ func (f *fate) tell(err error) error {
 // reads reports whether calls of a method change nothing.
 func reads(method string) bool {
 	verb := method[strings.LastIndexByte(method, '/')+1:]
-	for _, v := range []string{"Get", "List", "Count", "Explain", "Wait", "Watch", "Read", "Describe", "Check", "Judge"} {
+	for _, v := range []string{"Get", "List", "Search", "Count", "Explain", "Wait", "Watch", "Read", "Describe", "Check", "Judge"} {
 		if strings.HasPrefix(verb, v) {
 			return true
 		}

@@ -165,7 +165,7 @@ func TestRefusedForSure(t *testing.T) {
 
 // Each call of the API is known to change something or not: an unknown outcome of a read is nobody's business, that of a change is.
 func TestEachCallIsKnown(t *testing.T) {
-	read := strings.Fields(`GetTask ListTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
+	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput`)
 	f := startForgetful(t)

@@ -99,6 +99,7 @@ func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 			Fingerprint: key.print.String(), Queue: key.queue, Kind: key.kind, Tasks: x.tasks,
 			FirstAt: message.Timestamp(x.first), LastAt: message.Timestamp(x.last),
 			ExampleId: x.example.String(), ExampleError: string(x.text), ExampleReason: x.reason.String(),
+			ExampleSummary: message.ErrorSummary(string(x.text)),
 		})
 	}
 	slices.SortFunc(out, func(a, b *pb.DeadLetterGroup) int {

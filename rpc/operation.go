@@ -78,33 +78,6 @@ func (s *operationService) queueThere(ctx context.Context, name string) error {
 	})
 }
 
-func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
-	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
-	if err != nil {
-		return nil, err
-	}
-	until := searchUntil(ctx)
-	if req.GetWithinSeconds() != 0 {
-		within, err := message.Microseconds("", "within_seconds", req.GetWithinSeconds())
-		if err != nil {
-			return nil, err
-		}
-		if asked := time.Now().Add(time.Duration(within) * time.Microsecond); asked.Before(until) {
-			until = asked
-		}
-	}
-	out := &pb.CountOperationResponse{}
-	counted := newSearch(s.node, sel.scan(), sel.filter, s.now())
-	out.Matched, out.Complete, err = counted.count(ctx, until, countExamples, func(t *task.Task) {
-		out.Examples = append(out.Examples, message.ViewTask(t, true))
-	})
-	if err != nil {
-		return nil, err
-	}
-	out.Visited, out.Failed = counted.visited, counted.failed
-	return out, nil
-}
-
 func noOperation(id task.ID) error {
 	return fault.NotFound("no operation %s: it never existed or is no longer kept", id)
 }

@@ -162,6 +162,11 @@ type page struct {
 	passed int       // finished tasks that were seen to be others, without being read
 	from   uint64    // the log's index as of which a filtered page began: what it shows may be of later moments
 	until  time.Time // when a page that is read in pieces ends; zero: it isn't
+
+	// The remaining fields are set for a search.
+	yield                        time.Time // when the page ends; replaces maxScan
+	preview                      int       // maximum bytes of each payload; 0: no limit
+	finishedSince, finishedUntil task.Time // the part of the history to read; 0: no bound
 }
 
 // late reports whether the call has no more time than its answer needs.
@@ -169,10 +174,22 @@ func (p *page) late() bool { return !p.until.IsZero() && time.Now().After(p.unti
 
 // full reports whether nothing more should be added.
 func (p *page) full() bool {
-	return len(p.tasks) >= p.limit || p.bytes > message.MaxReply || p.seen >= maxScan || p.late()
+	return len(p.tasks) >= p.limit || p.bytes > message.MaxReply || p.scannedEnough() || p.late()
+}
+
+func (p *page) scannedEnough() bool {
+	if p.yield.IsZero() {
+		return p.seen >= maxScan
+	}
+	return time.Now().After(p.yield)
 }
 
 func (p *page) add(t *task.Task) {
+	if p.preview > 0 {
+		short := *t
+		short.Payload, short.Result = t.Payload[:min(len(t.Payload), p.preview)], nil
+		t = &short
+	}
 	p.tasks = append(p.tasks, message.ViewTask(t, p.omit))
 	p.bytes += message.ReplySize(t, p.omit)
 }
@@ -309,6 +326,9 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	defer cancel()
 	full, begin := false, time.Now()
 	goOn := func() bool {
+		if !p.yield.IsZero() {
+			return !full && !s.scan.End && (!s.began || !p.full())
+		}
 		took := time.Since(begin)
 		return !full && !s.scan.End && (!s.began || (s.visited < maxScan && took < slowPage || took < pageTime) && !p.late())
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 	"strconv"
+	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -41,6 +42,13 @@ type past struct {
 	first  uint64 // of the sequences
 	before uint64 // what follows has smaller sequences
 	tasks  []task.Task
+	batch  int // size of the last read
+}
+
+// nextBatch doubles the size of each read, because every read decodes a whole chunk of the history.
+func (h *past) nextBatch() int {
+	h.batch = min(max(2*h.batch, 64), 256)
+	return h.batch
 }
 
 // pasts is a heap of histories; the one with the newest task is on top.
@@ -63,6 +71,10 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 	if err != nil {
 		return err
 	}
+	if after == nil && p.finishedUntil != 0 {
+		after = &place{at: p.finishedUntil}
+	}
+	begin := time.Now()
 	var all []*past
 	if err := n.Read(ctx, stale, func(v *raftfsm.View) error {
 		p.from, p.now = v.Index(), max(p.now, v.Now())
@@ -90,12 +102,19 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		}
 	}
 	heap.Init(&open)
+	// With many queues, opening their histories can use up the time of a search page. Scan for at least as long.
+	if least := time.Now().Add(time.Since(begin)); !p.yield.IsZero() && least.After(p.yield) {
+		p.yield = least
+	}
 	within, cancel := context.WithDeadline(ctx, p.until)
 	defer cancel()
 	judge := p.filter.At(p.now, within.Err)
 	for last := after; len(open) > 0; {
 		h := open[0]
 		t := h.tasks[0]
+		if t.FinishedAt < p.finishedSince {
+			return nil
+		}
 		if p.matches(&t) {
 			yes, err := judge.Match(&t)
 			if err != nil && within.Err() != nil { // the next page begins with it
@@ -113,7 +132,7 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		at := placeOf(&t)
 		last = &at
 		if h.tasks = h.tasks[1:]; len(h.tasks) == 0 {
-			if err := p.more(ctx, n, h, 64); err != nil {
+			if err := p.more(ctx, n, h, h.nextBatch()); err != nil {
 				return err
 			}
 		}
@@ -176,6 +195,9 @@ func (p *page) more(ctx context.Context, n node.Reader, h *past, some int) error
 
 // pass goes on to the next task that the page is about, as far as the history is on disk. It reports whether the next ones are to be read.
 func (p *page) pass(v *raftfsm.View, h *past) (wanted bool, err error) {
+	if p.kind == "" && slices.Contains(p.states, task.Completed) && slices.Contains(p.states, task.Cancelled) {
+		return true, nil
+	}
 	if recent := v.RecentFinished(h.queue, h.first, 1); len(recent) > 0 && recent[0].HistorySequence < h.before {
 		return true, nil
 	}

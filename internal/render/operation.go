@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // Operations shows bulk operations to people.
@@ -90,7 +91,7 @@ func Groups(now time.Time) func(*Table, []client.DeadLetterGroup) {
 	return func(t *Table, page []client.DeadLetterGroup) {
 		t.Head("fingerprint", "tasks", "queue", "kind", "first", "last", "example", "error")
 		for _, g := range page {
-			text := g.ExampleError
+			text := filter.ErrorSummary(g.ExampleError)
 			if text == "" {
 				text = g.ExampleReason
 			}

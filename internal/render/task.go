@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/taskoption"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // Task is a task as programs see it.
@@ -159,6 +160,23 @@ func Tasks(now time.Time) func(*Table, []Task) {
 	}
 }
 
+// Matches renders the results of a search, with the start of each payload.
+func Matches(now time.Time) func(*Table, []Task) {
+	return func(t *Table, page []Task) {
+		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
+		for _, task := range page {
+			payload := []rune(string(task.Payload[:min(len(task.Payload), payloadShown)]))
+			if len(payload) > matchPayloadShown {
+				payload = append(payload[:matchPayloadShown-1], '…')
+			}
+			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(string(payload)), task.what(now))
+		}
+	}
+}
+
+// matchPayloadShown is the number of characters of a payload in a search result.
+const matchPayloadShown = 40
+
 // what says the most useful thing of a task in a few words.
 func (t Task) what(now time.Time) string {
 	switch {
@@ -171,11 +189,11 @@ func (t Task) what(now time.Time) string {
 	case t.State == rowlockv1.Task_blocked.String():
 		return "waits for " + strings.Join(t.DependsOn, ", ")
 	case t.State == rowlockv1.Task_dead_letter.String() && len(t.Errors) > 0:
-		return t.Reason + ": " + t.Errors[len(t.Errors)-1].Message
+		return t.Reason + ": " + filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
 	case t.Reason != "":
 		return t.Reason
 	case len(t.Errors) > 0:
-		return "failed: " + t.Errors[len(t.Errors)-1].Message
+		return "failed: " + filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
 	}
 	return ""
 }

@@ -39,6 +39,7 @@ var rules = map[string]rule{
 	pb.TaskService_Enqueue_FullMethodName:        {Produce, named},
 	pb.TaskService_GetTask_FullMethodName:        {Observe, named},
 	pb.TaskService_ListTasks_FullMethodName:      {Observe, listed},
+	pb.TaskService_SearchTasks_FullMethodName:    {Observe, listed},
 	pb.TaskService_ExplainTask_FullMethodName:    {Observe, named},
 	pb.TaskService_CancelTasks_FullMethodName:    {Produce, named},
 	pb.TaskService_RescheduleTask_FullMethodName: {Produce, named},

@@ -30,6 +30,7 @@ func TestLists(t *testing.T) {
 		{"ListTasks", "tasks", `,"newest_first":true`, 10}, {"ListTasks", "tasks", `,"where":"payload.p != ''"`, 10},
 		{"ListTasks", "tasks", `,"states":["running"]`, 2}, {"ListTasks", "tasks", `,"states":["completed"]`, 2},
 		{"ListTasks", "tasks", `,"states":["completed"], "newest_first":true`, 2},
+		{"SearchTasks", "tasks", `,"states":["running","completed"]`, 4},
 		{"ListTasks", "tasks", `,"states":["completed"], "where":"attempt > 0"`, 2},
 	} {
 		got := 0
@@ -83,7 +84,7 @@ func TestViewer(t *testing.T) {
 	viewers := []string{c.grant("all", "viewer:*"), c.grant("mixed", "viewer:mail.*", "reader:billing.*")}
 	requests := []string{
 		`ListTasks {}`, `ListTasks {"states":["completed"]}`, `ListDeadLetterGroups {}`, `ListOperations {}`,
-		`CountOperation {"action":"retry"}`, `GetWorker {"worker":"mail.out"}`,
+		`CountOperation {"action":"retry"}`, `GetWorker {"worker":"mail.out"}`, `SearchTasks {"text":"mail.out"}`,
 	}
 	for _, id := range mail["task"] {
 		requests = append(requests, `GetTask {"id":"`+id+`"}`, `WaitTask {"wait_seconds":0.001, "id":"`+id+`"}`)
@@ -118,6 +119,21 @@ func TestViewer(t *testing.T) {
 	}
 	if out := c.do(viewers[1], "ListTasks", `{"queue":"billing.in", "where":"error != ''"}`); !strings.Contains(string(out), "readable") {
 		t.Errorf("a viewer grant took away from a reader grant: %s", out)
+	}
+	for _, token := range append(viewers, reader) { // a search matches only the contents that the caller may read
+		where := fmt.Sprintf("search(%q)", contentMarker)
+		for name, found := range map[string]bool{
+			"search": c.do(token, "SearchTasks", `{"text":%q}`, contentMarker).at("tasks", 0, "id") != "",
+			"list":   c.do(token, "ListTasks", `{"where":%q}`, "[1].all(x, "+where+")").at("tasks", 0, "id") != "",
+			"count":  c.do(token, "CountOperation", `{"action":"delete", "selection":{"where":%q}}`, where).at("examples", 0, "id") != "",
+		} {
+			if found != (token == reader) {
+				t.Errorf("%s: found: %t, as a reader: %t", name, found, token == reader)
+			}
+		}
+	}
+	if c.do(viewers[1], "SearchTasks", `{"text":"readable"}`).at("tasks", 0, "queue") != "billing.in" {
+		t.Error("a viewer grant hid the contents of another queue from a search")
 	}
 	redacted := c.do(viewers[0], "GetSchedule", `{"name":"mail.out"}`)
 	c.expect(codes.InvalidArgument, c.root, "PutSchedule", `{"name":"mail.out", %s`, redacted[1:])

@@ -19,6 +19,8 @@ http:
       get: /v1/tasks/{id}
     - selector: rowlock.v1.TaskService.ListTasks
       get: /v1/tasks
+    - selector: rowlock.v1.TaskService.SearchTasks
+      get: /v1/tasks:search
     - selector: rowlock.v1.TaskService.ExplainTask
       get: /v1/tasks/{id}:explain
     - selector: rowlock.v1.TaskService.CancelTasks

@@ -115,9 +115,18 @@ func viewErrors(list []task.AttemptError) []*pb.TaskError {
 	for i, e := range list {
 		out[i] = &pb.TaskError{
 			At: Timestamp(e.At), Attempt: uint32(e.Attempt), Cause: e.Cause.String(), Message: e.Message, WorkerId: e.Worker,
+			Summary: ErrorSummary(e.Message),
 		}
 	}
 	return out
+}
+
+// ErrorSummary returns the summary of an error message, or nil if the message is its own summary.
+func ErrorSummary(message string) *string {
+	if summary := filter.ErrorSummary(message); summary != message {
+		return &summary
+	}
+	return nil
 }
 
 // ViewBackoff shows a backoff; nil: the queue's counts.
@@ -141,7 +150,7 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 		n += len(t.Payload) + len(t.Result)
 	}
 	for i := range t.Errors {
-		n += 64 + len(t.Errors[i].Message)
+		n += 64 + len(t.Errors[i].Message) + min(len(t.Errors[i].Message), 300) // with its summary
 	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)

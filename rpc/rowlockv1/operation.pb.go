@@ -705,6 +705,9 @@ type CountOperationRequest struct {
 	Selection *Selection             `protobuf:"bytes,2,opt,name=selection,proto3" json:"selection,omitempty"`
 	// Return a partial count after about this long. 0 means 30 s, or the time until the request's deadline.
 	WithinSeconds float64 `protobuf:"fixed64,3,opt,name=within_seconds,json=withinSeconds,proto3" json:"within_seconds,omitempty"`
+	// For a retry that names no states, leave out delayed tasks that have never failed, as the CLI and the dashboard do. Pass the selection
+	// in the response to StartOperation.
+	FailedOnly    bool `protobuf:"varint,4,opt,name=failed_only,json=failedOnly,proto3" json:"failed_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -760,16 +763,27 @@ func (x *CountOperationRequest) GetWithinSeconds() float64 {
 	return 0
 }
 
+func (x *CountOperationRequest) GetFailedOnly() bool {
+	if x != nil {
+		return x.FailedOnly
+	}
+	return false
+}
+
 type CountOperationResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Matched uint64                 `protobuf:"varint,1,opt,name=matched,proto3" json:"matched,omitempty"`
 	Visited uint64                 `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
 	// Tasks for which the filter could not be evaluated.
 	Failed uint64 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Up to five matching tasks.
+	// Up to five matching tasks, including one in each state that matches.
 	Examples []*Task `protobuf:"bytes,4,rep,name=examples,proto3" json:"examples,omitempty"`
 	// Whether all tasks were visited. If false, the count timed out and more tasks may match.
-	Complete      bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The matching tasks by state. States without a match are omitted.
+	States []*StateCount `protobuf:"bytes,6,rep,name=states,proto3" json:"states,omitempty"`
+	// Set for failed_only: the selection that was counted.
+	Selection     *Selection `protobuf:"bytes,7,opt,name=selection,proto3" json:"selection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -839,6 +853,73 @@ func (x *CountOperationResponse) GetComplete() bool {
 	return false
 }
 
+func (x *CountOperationResponse) GetStates() []*StateCount {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *CountOperationResponse) GetSelection() *Selection {
+	if x != nil {
+		return x.Selection
+	}
+	return nil
+}
+
+// StateCount is the number of tasks in a state.
+type StateCount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         Task_State             `protobuf:"varint,1,opt,name=state,proto3,enum=rowlock.v1.Task_State" json:"state,omitempty"`
+	Tasks         uint64                 `protobuf:"varint,2,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateCount) Reset() {
+	*x = StateCount{}
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateCount) ProtoMessage() {}
+
+func (x *StateCount) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateCount.ProtoReflect.Descriptor instead.
+func (*StateCount) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StateCount) GetState() Task_State {
+	if x != nil {
+		return x.State
+	}
+	return Task_unspecified
+}
+
+func (x *StateCount) GetTasks() uint64 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
 type GetOperationRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -848,7 +929,7 @@ type GetOperationRequest struct {
 
 func (x *GetOperationRequest) Reset() {
 	*x = GetOperationRequest{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +941,7 @@ func (x *GetOperationRequest) String() string {
 func (*GetOperationRequest) ProtoMessage() {}
 
 func (x *GetOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +954,7 @@ func (x *GetOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOperationRequest.ProtoReflect.Descriptor instead.
 func (*GetOperationRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetOperationRequest) GetId() string {
@@ -892,7 +973,7 @@ type GetOperationResponse struct {
 
 func (x *GetOperationResponse) Reset() {
 	*x = GetOperationResponse{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +985,7 @@ func (x *GetOperationResponse) String() string {
 func (*GetOperationResponse) ProtoMessage() {}
 
 func (x *GetOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +998,7 @@ func (x *GetOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOperationResponse.ProtoReflect.Descriptor instead.
 func (*GetOperationResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetOperationResponse) GetOperation() *Operation {
@@ -941,7 +1022,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1034,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1047,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListOperationsRequest) GetLimit() uint32 {
@@ -1001,7 +1082,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1094,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1107,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -1053,7 +1134,7 @@ type AbortOperationRequest struct {
 
 func (x *AbortOperationRequest) Reset() {
 	*x = AbortOperationRequest{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1146,7 @@ func (x *AbortOperationRequest) String() string {
 func (*AbortOperationRequest) ProtoMessage() {}
 
 func (x *AbortOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1159,7 @@ func (x *AbortOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortOperationRequest.ProtoReflect.Descriptor instead.
 func (*AbortOperationRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AbortOperationRequest) GetId() string {
@@ -1106,7 +1187,7 @@ type AbortOperationResponse struct {
 
 func (x *AbortOperationResponse) Reset() {
 	*x = AbortOperationResponse{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1199,7 @@ func (x *AbortOperationResponse) String() string {
 func (*AbortOperationResponse) ProtoMessage() {}
 
 func (x *AbortOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1212,7 @@ func (x *AbortOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortOperationResponse.ProtoReflect.Descriptor instead.
 func (*AbortOperationResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AbortOperationResponse) GetOperation() *Operation {
@@ -1162,7 +1243,7 @@ type ListDeadLetterGroupsRequest struct {
 
 func (x *ListDeadLetterGroupsRequest) Reset() {
 	*x = ListDeadLetterGroupsRequest{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1255,7 @@ func (x *ListDeadLetterGroupsRequest) String() string {
 func (*ListDeadLetterGroupsRequest) ProtoMessage() {}
 
 func (x *ListDeadLetterGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1268,7 @@ func (x *ListDeadLetterGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLetterGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLetterGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListDeadLetterGroupsRequest) GetQueue() string {
@@ -1233,7 +1314,7 @@ type ListDeadLetterGroupsResponse struct {
 
 func (x *ListDeadLetterGroupsResponse) Reset() {
 	*x = ListDeadLetterGroupsResponse{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1326,7 @@ func (x *ListDeadLetterGroupsResponse) String() string {
 func (*ListDeadLetterGroupsResponse) ProtoMessage() {}
 
 func (x *ListDeadLetterGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1339,7 @@ func (x *ListDeadLetterGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLetterGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLetterGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDeadLetterGroupsResponse) GetGroups() []*DeadLetterGroup {
@@ -1305,13 +1386,15 @@ type DeadLetterGroup struct {
 	ExampleError string `protobuf:"bytes,8,opt,name=example_error,json=exampleError,proto3" json:"example_error,omitempty"`
 	// Why it was dead-lettered: failed, attempts_exhausted, expired, poison or dependency_failed.
 	ExampleReason string `protobuf:"bytes,9,opt,name=example_reason,json=exampleReason,proto3" json:"example_reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The line of example_error that names the cause. Unset if the message is one short line.
+	ExampleSummary *string `protobuf:"bytes,10,opt,name=example_summary,json=exampleSummary,proto3,oneof" json:"example_summary,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeadLetterGroup) Reset() {
 	*x = DeadLetterGroup{}
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1406,7 @@ func (x *DeadLetterGroup) String() string {
 func (*DeadLetterGroup) ProtoMessage() {}
 
 func (x *DeadLetterGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1419,7 @@ func (x *DeadLetterGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterGroup.ProtoReflect.Descriptor instead.
 func (*DeadLetterGroup) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeadLetterGroup) GetFingerprint() string {
@@ -1398,6 +1481,13 @@ func (x *DeadLetterGroup) GetExampleError() string {
 func (x *DeadLetterGroup) GetExampleReason() string {
 	if x != nil {
 		return x.ExampleReason
+	}
+	return ""
+}
+
+func (x *DeadLetterGroup) GetExampleSummary() string {
+	if x != nil && x.ExampleSummary != nil {
+		return *x.ExampleSummary
 	}
 	return ""
 }
@@ -1472,17 +1562,25 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\x16StartOperationResponse\x123\n" +
 	"\toperation\x18\x01 \x01(\v2\x15.rowlock.v1.OperationR\toperation\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"\xa9\x01\n" +
+	"\t_replayed\"\xca\x01\n" +
 	"\x15CountOperationRequest\x124\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1c.rowlock.v1.Operation.ActionR\x06action\x123\n" +
 	"\tselection\x18\x02 \x01(\v2\x15.rowlock.v1.SelectionR\tselection\x12%\n" +
-	"\x0ewithin_seconds\x18\x03 \x01(\x01R\rwithinSeconds\"\xae\x01\n" +
+	"\x0ewithin_seconds\x18\x03 \x01(\x01R\rwithinSeconds\x12\x1f\n" +
+	"\vfailed_only\x18\x04 \x01(\bR\n" +
+	"failedOnly\"\x93\x02\n" +
 	"\x16CountOperationResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\x04R\amatched\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x04R\avisited\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12,\n" +
 	"\bexamples\x18\x04 \x03(\v2\x10.rowlock.v1.TaskR\bexamples\x12\x1a\n" +
-	"\bcomplete\x18\x05 \x01(\bR\bcomplete\"%\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12.\n" +
+	"\x06states\x18\x06 \x03(\v2\x16.rowlock.v1.StateCountR\x06states\x123\n" +
+	"\tselection\x18\a \x01(\v2\x15.rowlock.v1.SelectionR\tselection\"P\n" +
+	"\n" +
+	"StateCount\x12,\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12\x14\n" +
+	"\x05tasks\x18\x02 \x01(\x04R\x05tasks\"%\n" +
 	"\x13GetOperationRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"K\n" +
 	"\x14GetOperationResponse\x123\n" +
@@ -1517,7 +1615,7 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\fgroups_total\x18\x02 \x01(\x04R\vgroupsTotal\x12\x1f\n" +
 	"\vtasks_total\x18\x03 \x01(\x04R\n" +
 	"tasksTotal\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xca\x02\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x8c\x03\n" +
 	"\x0fDeadLetterGroup\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1528,7 +1626,10 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\n" +
 	"example_id\x18\a \x01(\tR\texampleId\x12#\n" +
 	"\rexample_error\x18\b \x01(\tR\fexampleError\x12%\n" +
-	"\x0eexample_reason\x18\t \x01(\tR\rexampleReason2\xb4\x04\n" +
+	"\x0eexample_reason\x18\t \x01(\tR\rexampleReason\x12,\n" +
+	"\x0fexample_summary\x18\n" +
+	" \x01(\tH\x00R\x0eexampleSummary\x88\x01\x01B\x12\n" +
+	"\x10_example_summary2\xb4\x04\n" +
 	"\x10OperationService\x12W\n" +
 	"\x0eStartOperation\x12!.rowlock.v1.StartOperationRequest\x1a\".rowlock.v1.StartOperationResponse\x12W\n" +
 	"\x0eCountOperation\x12!.rowlock.v1.CountOperationRequest\x1a\".rowlock.v1.CountOperationResponse\x12Q\n" +
@@ -1550,7 +1651,7 @@ func file_rpc_rowlockv1_operation_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_operation_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(Operation_Action)(0),                // 0: rowlock.v1.Operation.Action
 	(Operation_State)(0),                 // 1: rowlock.v1.Operation.State
@@ -1562,62 +1663,66 @@ var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(*StartOperationResponse)(nil),       // 7: rowlock.v1.StartOperationResponse
 	(*CountOperationRequest)(nil),        // 8: rowlock.v1.CountOperationRequest
 	(*CountOperationResponse)(nil),       // 9: rowlock.v1.CountOperationResponse
-	(*GetOperationRequest)(nil),          // 10: rowlock.v1.GetOperationRequest
-	(*GetOperationResponse)(nil),         // 11: rowlock.v1.GetOperationResponse
-	(*ListOperationsRequest)(nil),        // 12: rowlock.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),       // 13: rowlock.v1.ListOperationsResponse
-	(*AbortOperationRequest)(nil),        // 14: rowlock.v1.AbortOperationRequest
-	(*AbortOperationResponse)(nil),       // 15: rowlock.v1.AbortOperationResponse
-	(*ListDeadLetterGroupsRequest)(nil),  // 16: rowlock.v1.ListDeadLetterGroupsRequest
-	(*ListDeadLetterGroupsResponse)(nil), // 17: rowlock.v1.ListDeadLetterGroupsResponse
-	(*DeadLetterGroup)(nil),              // 18: rowlock.v1.DeadLetterGroup
-	(Task_State)(0),                      // 19: rowlock.v1.Task.State
-	(*timestamppb.Timestamp)(nil),        // 20: google.protobuf.Timestamp
-	(*Status)(nil),                       // 21: rowlock.v1.Status
-	(*Task)(nil),                         // 22: rowlock.v1.Task
+	(*StateCount)(nil),                   // 10: rowlock.v1.StateCount
+	(*GetOperationRequest)(nil),          // 11: rowlock.v1.GetOperationRequest
+	(*GetOperationResponse)(nil),         // 12: rowlock.v1.GetOperationResponse
+	(*ListOperationsRequest)(nil),        // 13: rowlock.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),       // 14: rowlock.v1.ListOperationsResponse
+	(*AbortOperationRequest)(nil),        // 15: rowlock.v1.AbortOperationRequest
+	(*AbortOperationResponse)(nil),       // 16: rowlock.v1.AbortOperationResponse
+	(*ListDeadLetterGroupsRequest)(nil),  // 17: rowlock.v1.ListDeadLetterGroupsRequest
+	(*ListDeadLetterGroupsResponse)(nil), // 18: rowlock.v1.ListDeadLetterGroupsResponse
+	(*DeadLetterGroup)(nil),              // 19: rowlock.v1.DeadLetterGroup
+	(Task_State)(0),                      // 20: rowlock.v1.Task.State
+	(*timestamppb.Timestamp)(nil),        // 21: google.protobuf.Timestamp
+	(*Status)(nil),                       // 22: rowlock.v1.Status
+	(*Task)(nil),                         // 23: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_operation_proto_depIdxs = []int32{
-	19, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
+	20, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
 	0,  // 1: rowlock.v1.Operation.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 2: rowlock.v1.Operation.selection:type_name -> rowlock.v1.Selection
 	4,  // 3: rowlock.v1.Operation.canary:type_name -> rowlock.v1.Canary
 	1,  // 4: rowlock.v1.Operation.state:type_name -> rowlock.v1.Operation.State
 	5,  // 5: rowlock.v1.Operation.errors:type_name -> rowlock.v1.OperationError
-	20, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
-	20, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
-	20, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
-	20, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
-	21, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
+	21, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
+	21, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
+	21, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
+	21, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
+	22, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
 	0,  // 11: rowlock.v1.StartOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 12: rowlock.v1.StartOperationRequest.selection:type_name -> rowlock.v1.Selection
 	4,  // 13: rowlock.v1.StartOperationRequest.canary:type_name -> rowlock.v1.Canary
 	3,  // 14: rowlock.v1.StartOperationResponse.operation:type_name -> rowlock.v1.Operation
 	0,  // 15: rowlock.v1.CountOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 16: rowlock.v1.CountOperationRequest.selection:type_name -> rowlock.v1.Selection
-	22, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
-	3,  // 18: rowlock.v1.GetOperationResponse.operation:type_name -> rowlock.v1.Operation
-	3,  // 19: rowlock.v1.ListOperationsResponse.operations:type_name -> rowlock.v1.Operation
-	3,  // 20: rowlock.v1.AbortOperationResponse.operation:type_name -> rowlock.v1.Operation
-	18, // 21: rowlock.v1.ListDeadLetterGroupsResponse.groups:type_name -> rowlock.v1.DeadLetterGroup
-	20, // 22: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
-	20, // 23: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
-	6,  // 24: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
-	8,  // 25: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
-	10, // 26: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
-	12, // 27: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
-	14, // 28: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
-	16, // 29: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
-	7,  // 30: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
-	9,  // 31: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
-	11, // 32: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
-	13, // 33: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
-	15, // 34: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
-	17, // 35: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
-	30, // [30:36] is the sub-list for method output_type
-	24, // [24:30] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	23, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
+	10, // 18: rowlock.v1.CountOperationResponse.states:type_name -> rowlock.v1.StateCount
+	2,  // 19: rowlock.v1.CountOperationResponse.selection:type_name -> rowlock.v1.Selection
+	20, // 20: rowlock.v1.StateCount.state:type_name -> rowlock.v1.Task.State
+	3,  // 21: rowlock.v1.GetOperationResponse.operation:type_name -> rowlock.v1.Operation
+	3,  // 22: rowlock.v1.ListOperationsResponse.operations:type_name -> rowlock.v1.Operation
+	3,  // 23: rowlock.v1.AbortOperationResponse.operation:type_name -> rowlock.v1.Operation
+	19, // 24: rowlock.v1.ListDeadLetterGroupsResponse.groups:type_name -> rowlock.v1.DeadLetterGroup
+	21, // 25: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
+	21, // 26: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
+	6,  // 27: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
+	8,  // 28: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
+	11, // 29: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
+	13, // 30: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
+	15, // 31: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
+	17, // 32: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
+	7,  // 33: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
+	9,  // 34: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
+	12, // 35: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
+	14, // 36: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
+	16, // 37: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
+	18, // 38: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
+	33, // [33:39] is the sub-list for method output_type
+	27, // [27:33] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_operation_proto_init() }
@@ -1628,14 +1733,15 @@ func file_rpc_rowlockv1_operation_proto_init() {
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_operation_proto_msgTypes[2].OneofWrappers = []any{}
 	file_rpc_rowlockv1_operation_proto_msgTypes[5].OneofWrappers = []any{}
-	file_rpc_rowlockv1_operation_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_operation_proto_msgTypes[14].OneofWrappers = []any{}
+	file_rpc_rowlockv1_operation_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_operation_proto_rawDesc), len(file_rpc_rowlockv1_operation_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

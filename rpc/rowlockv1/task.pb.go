@@ -322,7 +322,7 @@ func (x ImportTasksRequest_OnConflict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ImportTasksRequest_OnConflict.Descriptor instead.
 func (ImportTasksRequest_OnConflict) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41, 0}
 }
 
 // Task is a snapshot of a unit of work.
@@ -806,9 +806,11 @@ type TaskError struct {
 	At      *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
 	Attempt uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// failed, permanent, timeout or worker_lost.
-	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	WorkerId      string `protobuf:"bytes,5,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	Cause    string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	Message  string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	WorkerId string `protobuf:"bytes,5,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	// The line of the message that names the cause, such as the last line of a Python traceback. Unset if the message is one short line.
+	Summary       *string `protobuf:"bytes,6,opt,name=summary,proto3,oneof" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -874,6 +876,13 @@ func (x *TaskError) GetMessage() string {
 func (x *TaskError) GetWorkerId() string {
 	if x != nil {
 		return x.WorkerId
+	}
+	return ""
+}
+
+func (x *TaskError) GetSummary() string {
+	if x != nil && x.Summary != nil {
+		return *x.Summary
 	}
 	return ""
 }
@@ -2199,6 +2208,229 @@ func (x *ListTasksResponse) GetVisited() uint64 {
 	return 0
 }
 
+type SearchTasksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Words that must all occur in the payload, errors, labels, keys, kind or queue, in any case. Double quotes enclose a phrase, and
+	// key=value matches a label or a payload field. It is equivalent to search("…") in a filter. Encrypted payloads, and payloads and errors
+	// that the caller may not read, are not searched.
+	Text  string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Kind  string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Any combination of states. Empty means all states.
+	States []Task_State `protobuf:"varint,4,rep,packed,name=states,proto3,enum=rowlock.v1.Task_State" json:"states,omitempty"`
+	// Return only tasks that last changed at or after this time; see changed_at in filters.
+	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	// Return only tasks that last changed before this time.
+	Until *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
+	// A boolean CEL filter. Together with text, it may have up to 4 KiB.
+	Where string `protobuf:"bytes,7,opt,name=where,proto3" json:"where,omitempty"`
+	// 1 to 1,000. The default is 100.
+	Limit uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The next_cursor of the previous page.
+	Cursor      string `protobuf:"bytes,9,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Stale       bool   `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`
+	OmitPayload bool   `protobuf:"varint,11,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	// If not 0, truncate each payload to this length and omit the result.
+	PayloadPreviewBytes uint32 `protobuf:"varint,12,opt,name=payload_preview_bytes,json=payloadPreviewBytes,proto3" json:"payload_preview_bytes,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *SearchTasksRequest) Reset() {
+	*x = SearchTasksRequest{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchTasksRequest) ProtoMessage() {}
+
+func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
+func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SearchTasksRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetStates() []Task_State {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+func (x *SearchTasksRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *SearchTasksRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *SearchTasksRequest) GetWhere() string {
+	if x != nil {
+		return x.Where
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *SearchTasksRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *SearchTasksRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *SearchTasksRequest) GetOmitPayload() bool {
+	if x != nil {
+		return x.OmitPayload
+	}
+	return false
+}
+
+func (x *SearchTasksRequest) GetPayloadPreviewBytes() uint32 {
+	if x != nil {
+		return x.PayloadPreviewBytes
+	}
+	return 0
+}
+
+type SearchTasksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A task that changes state during the search can be missed or returned twice.
+	Tasks []*Task `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// Empty on the last page.
+	NextCursor string `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	// Set for a stale read.
+	Lag *Lag `protobuf:"bytes,3,opt,name=lag,proto3" json:"lag,omitempty"`
+	// The number of tasks scanned for this page.
+	Visited uint64 `protobuf:"varint,4,opt,name=visited,proto3" json:"visited,omitempty"`
+	// The approximate number of tasks that all pages scan together. A search with a time range can end earlier.
+	Total         uint64 `protobuf:"varint,5,opt,name=total,proto3" json:"total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchTasksResponse) Reset() {
+	*x = SearchTasksResponse{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchTasksResponse) ProtoMessage() {}
+
+func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
+func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SearchTasksResponse) GetTasks() []*Task {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *SearchTasksResponse) GetNextCursor() string {
+	if x != nil {
+		return x.NextCursor
+	}
+	return ""
+}
+
+func (x *SearchTasksResponse) GetLag() *Lag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *SearchTasksResponse) GetVisited() uint64 {
+	if x != nil {
+		return x.Visited
+	}
+	return 0
+}
+
+func (x *SearchTasksResponse) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 type ExplainTaskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2208,7 +2440,7 @@ type ExplainTaskRequest struct {
 
 func (x *ExplainTaskRequest) Reset() {
 	*x = ExplainTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2452,7 @@ func (x *ExplainTaskRequest) String() string {
 func (*ExplainTaskRequest) ProtoMessage() {}
 
 func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2465,7 @@ func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskRequest.ProtoReflect.Descriptor instead.
 func (*ExplainTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainTaskRequest) GetId() string {
@@ -2256,7 +2488,7 @@ type ExplainTaskResponse struct {
 
 func (x *ExplainTaskResponse) Reset() {
 	*x = ExplainTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2500,7 @@ func (x *ExplainTaskResponse) String() string {
 func (*ExplainTaskResponse) ProtoMessage() {}
 
 func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2513,7 @@ func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskResponse.ProtoReflect.Descriptor instead.
 func (*ExplainTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExplainTaskResponse) GetTask() *Task {
@@ -2323,7 +2555,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2567,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2580,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Reason) GetCode() string {
@@ -2392,7 +2624,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2404,7 +2636,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2417,7 +2649,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskResult) GetId() string {
@@ -2452,7 +2684,7 @@ type CancelTasksRequest struct {
 
 func (x *CancelTasksRequest) Reset() {
 	*x = CancelTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2696,7 @@ func (x *CancelTasksRequest) String() string {
 func (*CancelTasksRequest) ProtoMessage() {}
 
 func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2709,7 @@ func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
 func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelTasksRequest) GetIds() []string {
@@ -2505,7 +2737,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2749,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2762,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelTasksResponse) GetResults() []*TaskResult {
@@ -2558,7 +2790,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2802,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2815,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RetryTasksRequest) GetIds() []string {
@@ -2611,7 +2843,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +2855,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +2868,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RetryTasksResponse) GetResults() []*TaskResult {
@@ -2672,7 +2904,7 @@ type Correction struct {
 
 func (x *Correction) Reset() {
 	*x = Correction{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2916,7 @@ func (x *Correction) String() string {
 func (*Correction) ProtoMessage() {}
 
 func (x *Correction) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2929,7 @@ func (x *Correction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correction.ProtoReflect.Descriptor instead.
 func (*Correction) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Correction) GetId() string {
@@ -2753,7 +2985,7 @@ type CorrectTasksRequest struct {
 
 func (x *CorrectTasksRequest) Reset() {
 	*x = CorrectTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2997,7 @@ func (x *CorrectTasksRequest) String() string {
 func (*CorrectTasksRequest) ProtoMessage() {}
 
 func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +3010,7 @@ func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksRequest.ProtoReflect.Descriptor instead.
 func (*CorrectTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CorrectTasksRequest) GetCorrections() []*Correction {
@@ -2807,7 +3039,7 @@ type CorrectTasksResponse struct {
 
 func (x *CorrectTasksResponse) Reset() {
 	*x = CorrectTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2819,7 +3051,7 @@ func (x *CorrectTasksResponse) String() string {
 func (*CorrectTasksResponse) ProtoMessage() {}
 
 func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2832,7 +3064,7 @@ func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksResponse.ProtoReflect.Descriptor instead.
 func (*CorrectTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CorrectTasksResponse) GetResults() []*TaskResult {
@@ -2860,7 +3092,7 @@ type EditTasksRequest struct {
 
 func (x *EditTasksRequest) Reset() {
 	*x = EditTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2872,7 +3104,7 @@ func (x *EditTasksRequest) String() string {
 func (*EditTasksRequest) ProtoMessage() {}
 
 func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2885,7 +3117,7 @@ func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksRequest.ProtoReflect.Descriptor instead.
 func (*EditTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EditTasksRequest) GetCorrections() []*Correction {
@@ -2914,7 +3146,7 @@ type EditTasksResponse struct {
 
 func (x *EditTasksResponse) Reset() {
 	*x = EditTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3158,7 @@ func (x *EditTasksResponse) String() string {
 func (*EditTasksResponse) ProtoMessage() {}
 
 func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3171,7 @@ func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksResponse.ProtoReflect.Descriptor instead.
 func (*EditTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EditTasksResponse) GetResults() []*TaskResult {
@@ -2970,7 +3202,7 @@ type RescheduleTaskRequest struct {
 
 func (x *RescheduleTaskRequest) Reset() {
 	*x = RescheduleTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2982,7 +3214,7 @@ func (x *RescheduleTaskRequest) String() string {
 func (*RescheduleTaskRequest) ProtoMessage() {}
 
 func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2995,7 +3227,7 @@ func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RescheduleTaskRequest) GetId() string {
@@ -3043,7 +3275,7 @@ type RescheduleTaskResponse struct {
 
 func (x *RescheduleTaskResponse) Reset() {
 	*x = RescheduleTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3055,7 +3287,7 @@ func (x *RescheduleTaskResponse) String() string {
 func (*RescheduleTaskResponse) ProtoMessage() {}
 
 func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3068,7 +3300,7 @@ func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RescheduleTaskResponse) GetReplayed() bool {
@@ -3090,7 +3322,7 @@ type MoveTasksRequest struct {
 
 func (x *MoveTasksRequest) Reset() {
 	*x = MoveTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3334,7 @@ func (x *MoveTasksRequest) String() string {
 func (*MoveTasksRequest) ProtoMessage() {}
 
 func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3347,7 @@ func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksRequest.ProtoReflect.Descriptor instead.
 func (*MoveTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MoveTasksRequest) GetIds() []string {
@@ -3150,7 +3382,7 @@ type MoveTasksResponse struct {
 
 func (x *MoveTasksResponse) Reset() {
 	*x = MoveTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3394,7 @@ func (x *MoveTasksResponse) String() string {
 func (*MoveTasksResponse) ProtoMessage() {}
 
 func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3407,7 @@ func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksResponse.ProtoReflect.Descriptor instead.
 func (*MoveTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MoveTasksResponse) GetResults() []*TaskResult {
@@ -3206,7 +3438,7 @@ type DeleteTasksRequest struct {
 
 func (x *DeleteTasksRequest) Reset() {
 	*x = DeleteTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3450,7 @@ func (x *DeleteTasksRequest) String() string {
 func (*DeleteTasksRequest) ProtoMessage() {}
 
 func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3463,7 @@ func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteTasksRequest) GetIds() []string {
@@ -3266,7 +3498,7 @@ type DeleteTasksResponse struct {
 
 func (x *DeleteTasksResponse) Reset() {
 	*x = DeleteTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +3510,7 @@ func (x *DeleteTasksResponse) String() string {
 func (*DeleteTasksResponse) ProtoMessage() {}
 
 func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +3523,7 @@ func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeleteTasksResponse) GetResults() []*TaskResult {
@@ -3322,7 +3554,7 @@ type ResetTasksRequest struct {
 
 func (x *ResetTasksRequest) Reset() {
 	*x = ResetTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3566,7 @@ func (x *ResetTasksRequest) String() string {
 func (*ResetTasksRequest) ProtoMessage() {}
 
 func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3579,7 @@ func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksRequest.ProtoReflect.Descriptor instead.
 func (*ResetTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ResetTasksRequest) GetIds() []string {
@@ -3382,7 +3614,7 @@ type ResetTasksResponse struct {
 
 func (x *ResetTasksResponse) Reset() {
 	*x = ResetTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3626,7 @@ func (x *ResetTasksResponse) String() string {
 func (*ResetTasksResponse) ProtoMessage() {}
 
 func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3639,7 @@ func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksResponse.ProtoReflect.Descriptor instead.
 func (*ResetTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResetTasksResponse) GetResults() []*TaskResult {
@@ -3447,7 +3679,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3691,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3704,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*Task {
@@ -3529,7 +3761,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3773,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3786,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ImportTasksResponse) GetResults() []*ImportResult {
@@ -3591,7 +3823,7 @@ type ImportResult struct {
 
 func (x *ImportResult) Reset() {
 	*x = ImportResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3835,7 @@ func (x *ImportResult) String() string {
 func (*ImportResult) ProtoMessage() {}
 
 func (x *ImportResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3848,7 @@ func (x *ImportResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResult.ProtoReflect.Descriptor instead.
 func (*ImportResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportResult) GetId() string {
@@ -3672,7 +3904,7 @@ type ImportTasksRequest_Parent struct {
 
 func (x *ImportTasksRequest_Parent) Reset() {
 	*x = ImportTasksRequest_Parent{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3916,7 @@ func (x *ImportTasksRequest_Parent) String() string {
 func (*ImportTasksRequest_Parent) ProtoMessage() {}
 
 func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3929,7 @@ func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest_Parent.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest_Parent) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41, 0}
 }
 
 func (x *ImportTasksRequest_Parent) GetId() string {
@@ -3800,13 +4032,16 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\tcompleted\x10\x05\x12\r\n" +
 	"\tcancelled\x10\x06\x12\x0f\n" +
 	"\vdead_letter\x10\aB\v\n" +
-	"\t_redacted\"\x9e\x01\n" +
+	"\t_redacted\"\xc9\x01\n" +
 	"\tTaskError\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1b\n" +
-	"\tworker_id\x18\x05 \x01(\tR\bworkerId\"j\n" +
+	"\tworker_id\x18\x05 \x01(\tR\bworkerId\x12\x1d\n" +
+	"\asummary\x18\x06 \x01(\tH\x00R\asummary\x88\x01\x01B\n" +
+	"\n" +
+	"\b_summary\"j\n" +
 	"\bProgress\x12\x18\n" +
 	"\apercent\x18\x01 \x01(\rR\apercent\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
@@ -3937,7 +4172,28 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"nextCursor\x12!\n" +
 	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\x12\x1a\n" +
 	"\bposition\x18\x04 \x01(\tR\bposition\x12\x18\n" +
-	"\avisited\x18\x05 \x01(\x04R\avisited\"$\n" +
+	"\avisited\x18\x05 \x01(\x04R\avisited\"\x97\x03\n" +
+	"\x12SearchTasksRequest\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12.\n" +
+	"\x06states\x18\x04 \x03(\x0e2\x16.rowlock.v1.Task.StateR\x06states\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
+	"\x05where\x18\a \x01(\tR\x05where\x12\x14\n" +
+	"\x05limit\x18\b \x01(\rR\x05limit\x12\x16\n" +
+	"\x06cursor\x18\t \x01(\tR\x06cursor\x12\x14\n" +
+	"\x05stale\x18\n" +
+	" \x01(\bR\x05stale\x12!\n" +
+	"\fomit_payload\x18\v \x01(\bR\vomitPayload\x122\n" +
+	"\x15payload_preview_bytes\x18\f \x01(\rR\x13payloadPreviewBytes\"\xb1\x01\n" +
+	"\x13SearchTasksResponse\x12&\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x10.rowlock.v1.TaskR\x05tasks\x12\x1f\n" +
+	"\vnext_cursor\x18\x02 \x01(\tR\n" +
+	"nextCursor\x12!\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\x12\x18\n" +
+	"\avisited\x18\x04 \x01(\x04R\avisited\x12\x14\n" +
+	"\x05total\x18\x05 \x01(\x04R\x05total\"$\n" +
 	"\x12ExplainTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x83\x01\n" +
 	"\x13ExplainTaskResponse\x12$\n" +
@@ -4079,12 +4335,13 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x06return\x10\x02\x12\v\n" +
 	"\areplace\x10\x03\x12\f\n" +
-	"\bdebounce\x10\x042\xcc\b\n" +
+	"\bdebounce\x10\x042\x9c\t\n" +
 	"\vTaskService\x12Q\n" +
 	"\fOpenProducer\x12\x1f.rowlock.v1.OpenProducerRequest\x1a .rowlock.v1.OpenProducerResponse\x12B\n" +
 	"\aEnqueue\x12\x1a.rowlock.v1.EnqueueRequest\x1a\x1b.rowlock.v1.EnqueueResponse\x12B\n" +
 	"\aGetTask\x12\x1a.rowlock.v1.GetTaskRequest\x1a\x1b.rowlock.v1.GetTaskResponse\x12H\n" +
 	"\tListTasks\x12\x1c.rowlock.v1.ListTasksRequest\x1a\x1d.rowlock.v1.ListTasksResponse\x12N\n" +
+	"\vSearchTasks\x12\x1e.rowlock.v1.SearchTasksRequest\x1a\x1f.rowlock.v1.SearchTasksResponse\x12N\n" +
 	"\vExplainTask\x12\x1e.rowlock.v1.ExplainTaskRequest\x1a\x1f.rowlock.v1.ExplainTaskResponse\x12N\n" +
 	"\vCancelTasks\x12\x1e.rowlock.v1.CancelTasksRequest\x1a\x1f.rowlock.v1.CancelTasksResponse\x12K\n" +
 	"\n" +
@@ -4111,7 +4368,7 @@ func file_rpc_rowlockv1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(ParentFailure)(0),                 // 0: rowlock.v1.ParentFailure
 	(UniqueMode)(0),                    // 1: rowlock.v1.UniqueMode
@@ -4136,135 +4393,144 @@ var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(*Lag)(nil),                        // 20: rowlock.v1.Lag
 	(*ListTasksRequest)(nil),           // 21: rowlock.v1.ListTasksRequest
 	(*ListTasksResponse)(nil),          // 22: rowlock.v1.ListTasksResponse
-	(*ExplainTaskRequest)(nil),         // 23: rowlock.v1.ExplainTaskRequest
-	(*ExplainTaskResponse)(nil),        // 24: rowlock.v1.ExplainTaskResponse
-	(*Reason)(nil),                     // 25: rowlock.v1.Reason
-	(*TaskResult)(nil),                 // 26: rowlock.v1.TaskResult
-	(*CancelTasksRequest)(nil),         // 27: rowlock.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),        // 28: rowlock.v1.CancelTasksResponse
-	(*RetryTasksRequest)(nil),          // 29: rowlock.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),         // 30: rowlock.v1.RetryTasksResponse
-	(*Correction)(nil),                 // 31: rowlock.v1.Correction
-	(*CorrectTasksRequest)(nil),        // 32: rowlock.v1.CorrectTasksRequest
-	(*CorrectTasksResponse)(nil),       // 33: rowlock.v1.CorrectTasksResponse
-	(*EditTasksRequest)(nil),           // 34: rowlock.v1.EditTasksRequest
-	(*EditTasksResponse)(nil),          // 35: rowlock.v1.EditTasksResponse
-	(*RescheduleTaskRequest)(nil),      // 36: rowlock.v1.RescheduleTaskRequest
-	(*RescheduleTaskResponse)(nil),     // 37: rowlock.v1.RescheduleTaskResponse
-	(*MoveTasksRequest)(nil),           // 38: rowlock.v1.MoveTasksRequest
-	(*MoveTasksResponse)(nil),          // 39: rowlock.v1.MoveTasksResponse
-	(*DeleteTasksRequest)(nil),         // 40: rowlock.v1.DeleteTasksRequest
-	(*DeleteTasksResponse)(nil),        // 41: rowlock.v1.DeleteTasksResponse
-	(*ResetTasksRequest)(nil),          // 42: rowlock.v1.ResetTasksRequest
-	(*ResetTasksResponse)(nil),         // 43: rowlock.v1.ResetTasksResponse
-	(*ImportTasksRequest)(nil),         // 44: rowlock.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),        // 45: rowlock.v1.ImportTasksResponse
-	(*ImportResult)(nil),               // 46: rowlock.v1.ImportResult
-	nil,                                // 47: rowlock.v1.Task.LabelsEntry
-	nil,                                // 48: rowlock.v1.Task.RequireEntry
-	nil,                                // 49: rowlock.v1.NewTask.LabelsEntry
-	nil,                                // 50: rowlock.v1.NewTask.RequireEntry
-	(*ImportTasksRequest_Parent)(nil),  // 51: rowlock.v1.ImportTasksRequest.Parent
-	(*timestamppb.Timestamp)(nil),      // 52: google.protobuf.Timestamp
-	(*Journal)(nil),                    // 53: rowlock.v1.Journal
-	(*structpb.Value)(nil),             // 54: google.protobuf.Value
+	(*SearchTasksRequest)(nil),         // 23: rowlock.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),        // 24: rowlock.v1.SearchTasksResponse
+	(*ExplainTaskRequest)(nil),         // 25: rowlock.v1.ExplainTaskRequest
+	(*ExplainTaskResponse)(nil),        // 26: rowlock.v1.ExplainTaskResponse
+	(*Reason)(nil),                     // 27: rowlock.v1.Reason
+	(*TaskResult)(nil),                 // 28: rowlock.v1.TaskResult
+	(*CancelTasksRequest)(nil),         // 29: rowlock.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),        // 30: rowlock.v1.CancelTasksResponse
+	(*RetryTasksRequest)(nil),          // 31: rowlock.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),         // 32: rowlock.v1.RetryTasksResponse
+	(*Correction)(nil),                 // 33: rowlock.v1.Correction
+	(*CorrectTasksRequest)(nil),        // 34: rowlock.v1.CorrectTasksRequest
+	(*CorrectTasksResponse)(nil),       // 35: rowlock.v1.CorrectTasksResponse
+	(*EditTasksRequest)(nil),           // 36: rowlock.v1.EditTasksRequest
+	(*EditTasksResponse)(nil),          // 37: rowlock.v1.EditTasksResponse
+	(*RescheduleTaskRequest)(nil),      // 38: rowlock.v1.RescheduleTaskRequest
+	(*RescheduleTaskResponse)(nil),     // 39: rowlock.v1.RescheduleTaskResponse
+	(*MoveTasksRequest)(nil),           // 40: rowlock.v1.MoveTasksRequest
+	(*MoveTasksResponse)(nil),          // 41: rowlock.v1.MoveTasksResponse
+	(*DeleteTasksRequest)(nil),         // 42: rowlock.v1.DeleteTasksRequest
+	(*DeleteTasksResponse)(nil),        // 43: rowlock.v1.DeleteTasksResponse
+	(*ResetTasksRequest)(nil),          // 44: rowlock.v1.ResetTasksRequest
+	(*ResetTasksResponse)(nil),         // 45: rowlock.v1.ResetTasksResponse
+	(*ImportTasksRequest)(nil),         // 46: rowlock.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),        // 47: rowlock.v1.ImportTasksResponse
+	(*ImportResult)(nil),               // 48: rowlock.v1.ImportResult
+	nil,                                // 49: rowlock.v1.Task.LabelsEntry
+	nil,                                // 50: rowlock.v1.Task.RequireEntry
+	nil,                                // 51: rowlock.v1.NewTask.LabelsEntry
+	nil,                                // 52: rowlock.v1.NewTask.RequireEntry
+	(*ImportTasksRequest_Parent)(nil),  // 53: rowlock.v1.ImportTasksRequest.Parent
+	(*timestamppb.Timestamp)(nil),      // 54: google.protobuf.Timestamp
+	(*Journal)(nil),                    // 55: rowlock.v1.Journal
+	(*structpb.Value)(nil),             // 56: google.protobuf.Value
 }
 var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	2,  // 0: rowlock.v1.Task.state:type_name -> rowlock.v1.Task.State
-	47, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
-	52, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
-	52, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
-	52, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	52, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
-	52, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
-	52, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
+	49, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
+	54, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
+	54, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
+	54, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	54, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
+	54, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
+	54, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
 	6,  // 8: rowlock.v1.Task.errors:type_name -> rowlock.v1.TaskError
 	7,  // 9: rowlock.v1.Task.progress:type_name -> rowlock.v1.Progress
 	8,  // 10: rowlock.v1.Task.backoff:type_name -> rowlock.v1.Backoff
-	48, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
-	52, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
+	50, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
+	54, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
 	11, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
 	0,  // 14: rowlock.v1.Task.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	53, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
-	52, // 16: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	52, // 17: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	54, // 18: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	52, // 19: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	55, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
+	54, // 16: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	54, // 17: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	56, // 18: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	54, // 19: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
 	1,  // 20: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	49, // 21: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	51, // 21: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
 	8,  // 22: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	50, // 23: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	52, // 23: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
 	11, // 24: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
 	0,  // 25: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
 	10, // 26: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
 	3,  // 27: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
 	9,  // 28: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	52, // 29: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	54, // 29: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
 	16, // 30: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
 	17, // 31: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
 	5,  // 32: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
 	20, // 33: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	54, // 34: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	54, // 35: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	56, // 34: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	56, // 35: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
 	2,  // 36: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
 	5,  // 37: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
 	20, // 38: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 39: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	25, // 40: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	52, // 41: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	17, // 42: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	26, // 43: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	26, // 44: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	54, // 45: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	31, // 46: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	26, // 47: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	31, // 48: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	26, // 49: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	52, // 50: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	26, // 51: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 52: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	26, // 53: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	26, // 54: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 55: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 56: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	51, // 57: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	46, // 58: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 59: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	17, // 60: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	52, // 61: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	12, // 62: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	14, // 63: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	18, // 64: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	21, // 65: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	23, // 66: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	27, // 67: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	29, // 68: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	32, // 69: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	34, // 70: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	36, // 71: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	38, // 72: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	40, // 73: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	42, // 74: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	44, // 75: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	13, // 76: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	15, // 77: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	19, // 78: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	22, // 79: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	24, // 80: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	28, // 81: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	30, // 82: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	33, // 83: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	35, // 84: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	37, // 85: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	39, // 86: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	41, // 87: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	43, // 88: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	45, // 89: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	76, // [76:90] is the sub-list for method output_type
-	62, // [62:76] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	2,  // 39: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	54, // 40: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	54, // 41: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 42: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	20, // 43: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 44: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	27, // 45: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	54, // 46: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	17, // 47: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	28, // 48: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	28, // 49: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	56, // 50: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	33, // 51: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	28, // 52: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	33, // 53: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	28, // 54: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	54, // 55: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	28, // 56: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 57: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	28, // 58: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	28, // 59: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 60: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 61: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	53, // 62: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	48, // 63: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 64: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	17, // 65: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	54, // 66: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	12, // 67: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	14, // 68: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	18, // 69: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	21, // 70: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	23, // 71: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	25, // 72: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	29, // 73: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	31, // 74: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	34, // 75: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	36, // 76: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	38, // 77: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	40, // 78: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	42, // 79: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	44, // 80: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	46, // 81: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	13, // 82: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	15, // 83: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	19, // 84: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	22, // 85: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	24, // 86: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	26, // 87: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	30, // 88: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	32, // 89: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	35, // 90: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	37, // 91: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	39, // 92: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	41, // 93: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	43, // 94: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	45, // 95: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	47, // 96: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	82, // [82:97] is the sub-list for method output_type
+	67, // [67:82] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }
@@ -4274,26 +4540,27 @@ func file_rpc_rowlockv1_task_proto_init() {
 	}
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_msgTypes[0].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[1].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[4].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[10].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[23].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[25].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[26].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[27].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[28].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[30].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[31].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[32].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[33].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[34].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[36].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[38].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[40].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_task_proto_rawDesc), len(file_rpc_rowlockv1_task_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   47,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

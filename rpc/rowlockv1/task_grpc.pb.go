@@ -28,6 +28,7 @@ const (
 	TaskService_Enqueue_FullMethodName        = "/rowlock.v1.TaskService/Enqueue"
 	TaskService_GetTask_FullMethodName        = "/rowlock.v1.TaskService/GetTask"
 	TaskService_ListTasks_FullMethodName      = "/rowlock.v1.TaskService/ListTasks"
+	TaskService_SearchTasks_FullMethodName    = "/rowlock.v1.TaskService/SearchTasks"
 	TaskService_ExplainTask_FullMethodName    = "/rowlock.v1.TaskService/ExplainTask"
 	TaskService_CancelTasks_FullMethodName    = "/rowlock.v1.TaskService/CancelTasks"
 	TaskService_RetryTasks_FullMethodName     = "/rowlock.v1.TaskService/RetryTasks"
@@ -55,6 +56,9 @@ type TaskServiceClient interface {
 	// ListTasks returns a page of tasks. Live tasks are ordered by ID. Finished tasks are ordered by queue, then by finish time. newest_first
 	// reverses the order and merges all queues.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
+	// SearchTasks searches tasks in all states, including the history. It returns live tasks by descending ID, then finished tasks by
+	// descending finish time. With text, dead letters come first. A page ends after about 100 ms, so it can be short or empty.
+	SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error)
 	// ExplainTask explains why a task is not running.
 	ExplainTask(ctx context.Context, in *ExplainTaskRequest, opts ...grpc.CallOption) (*ExplainTaskResponse, error)
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
@@ -125,6 +129,16 @@ func (c *taskServiceClient) ListTasks(ctx context.Context, in *ListTasksRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTasksResponse)
 	err := c.cc.Invoke(ctx, TaskService_ListTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *taskServiceClient) SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchTasksResponse)
+	err := c.cc.Invoke(ctx, TaskService_SearchTasks_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -246,6 +260,9 @@ type TaskServiceServer interface {
 	// ListTasks returns a page of tasks. Live tasks are ordered by ID. Finished tasks are ordered by queue, then by finish time. newest_first
 	// reverses the order and merges all queues.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
+	// SearchTasks searches tasks in all states, including the history. It returns live tasks by descending ID, then finished tasks by
+	// descending finish time. With text, dead letters come first. A page ends after about 100 ms, so it can be short or empty.
+	SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error)
 	// ExplainTask explains why a task is not running.
 	ExplainTask(context.Context, *ExplainTaskRequest) (*ExplainTaskResponse, error)
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
@@ -293,6 +310,9 @@ func (UnimplementedTaskServiceServer) GetTask(context.Context, *GetTaskRequest) 
 }
 func (UnimplementedTaskServiceServer) ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTasks not implemented")
+}
+func (UnimplementedTaskServiceServer) SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchTasks not implemented")
 }
 func (UnimplementedTaskServiceServer) ExplainTask(context.Context, *ExplainTaskRequest) (*ExplainTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainTask not implemented")
@@ -413,6 +433,24 @@ func _TaskService_ListTasks_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TaskServiceServer).ListTasks(ctx, req.(*ListTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TaskService_SearchTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).SearchTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_SearchTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).SearchTasks(ctx, req.(*SearchTasksRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -619,6 +657,10 @@ var TaskService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTasks",
 			Handler:    _TaskService_ListTasks_Handler,
+		},
+		{
+			MethodName: "SearchTasks",
+			Handler:    _TaskService_SearchTasks_Handler,
 		},
 		{
 			MethodName: "ExplainTask",

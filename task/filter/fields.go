@@ -63,6 +63,13 @@ func moment(at func(s *subject) task.Time) field {
 	}}
 }
 
+// eventTime is a timestamp that depends on a task's errors.
+func eventTime(at func(t *task.Task) task.Time) field {
+	f := moment(func(s *subject) task.Time { return at(s.task) })
+	f.part = Whole
+	return f
+}
+
 // fields are all variables by their names, which are those of the API's task where it has one.
 var fields = map[string]field{
 	"id":             textOf(Outline, func(s *subject) string { return s.task.ID.String() }),
@@ -94,6 +101,8 @@ var fields = map[string]field{
 	"started_at":     moment(func(s *subject) task.Time { return s.task.StartedAt }),
 	"finished_at":    moment(func(s *subject) task.Time { return s.task.FinishedAt }),
 	"run_at":         moment(func(s *subject) task.Time { return s.task.RunAt }),
+	changedField:     eventTime(changedAt),
+	"failed_at":      eventTime(failedAt),
 	payloadField:     {kind: cel.DynType, part: Payload, get: (*subject).payload},
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
 }
@@ -109,6 +118,7 @@ const (
 	fingerprintField = "fingerprint"
 	labelsField      = "labels"
 	payloadField     = "payload"
+	changedField     = "changed_at"
 )
 
 // Fields are the names that an expression may use, in alphabetical order.
@@ -125,6 +135,11 @@ type subject struct {
 	parsed   parsedPayload
 	computed patterns // regular expressions that are not constants
 	limits
+
+	searches map[string]textSearch
+	readable func(queue string) bool // nil: all queues
+	results  map[string]bool         // of the searches, during an evaluation
+	document []byte                  // buffer for appendDocument
 }
 
 // subjectName is by which CEL's functions find the subject. No expression can name it.
@@ -134,6 +149,9 @@ const subjectName = "(subject)"
 func (s *subject) ResolveName(name string) (any, bool) {
 	if name == subjectName {
 		return s, true
+	}
+	if name == searchResults {
+		return s.searched(), true
 	}
 	f, ok := fields[name]
 	if !ok {

@@ -37,6 +37,9 @@ type Filter struct {
 	needs   Part
 	quick   conditions
 
+	searches map[string]textSearch
+	readable func(queue string) bool // see RestrictSearch
+
 	readsError bool
 }
 
@@ -48,7 +51,7 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	for _, name := range Fields() {
 		options = append(options, cel.Variable(name, fields[name].kind))
 	}
-	return cel.NewEnv(options...)
+	return cel.NewEnv(append(options, searchOptions()...)...)
 })
 
 // Compile checks an expression, which must yield true or false; "" selects all tasks. The error says where in the text it
@@ -97,6 +100,9 @@ func compile(text string, strict bool) (*Filter, error) {
 		name := strings.TrimPrefix(r.Name, ".") // .payload is the field where a loop variable shadows it
 		f.needs = max(f.needs, fields[name].part)
 		f.readsError = f.readsError || name == errorField
+	}
+	if f.searches, err = searchesOf(ast.NativeRep()); err != nil {
+		return nil, err
 	}
 	constant := patterns{}
 	f.quick = conditionsOf(ast.NativeRep().Expr(), len(text) > maxPatterns, constant)
@@ -212,9 +218,9 @@ func (f *Filter) String() string { return f.text }
 func (f *Filter) All() bool { return f == nil || f.program == nil }
 
 // NeedsPayload reports whether the expression looks into payloads.
-func (f *Filter) NeedsPayload() bool { return f != nil && f.needs == Payload }
+func (f *Filter) NeedsPayload() bool { return f != nil && (f.needs == Payload || len(f.searches) > 0) }
 
-// ReadsContents reports whether the expression refers to payloads or error messages.
+// ReadsContents reports whether the expression refers to payloads or error messages. Searches do not count: see RestrictSearch.
 func (f *Filter) ReadsContents() bool { return f != nil && (f.needs == Payload || f.readsError) }
 
 // Label is one that all tasks have that match; without a key: it isn't known of any.
@@ -232,7 +238,7 @@ func (f *Filter) At(now task.Time, over func() error) *Judge {
 	if f == nil {
 		f = &Filter{}
 	}
-	return &Judge{filter: f, subject: subject{now: now, limits: limits{over: over}}}
+	return &Judge{filter: f, subject: subject{now: now, searches: f.searches, readable: f.readable, limits: limits{over: over}}}
 }
 
 // Chance says what is known of all tasks of a sort.
@@ -272,7 +278,9 @@ func (j *Judge) May(t *task.Task, part Part) bool {
 }
 
 // Asks reports whether May has something to look for in a part.
-func (j *Judge) Asks(part Part) bool { return len(j.filter.quick.quick[part]) > 0 }
+func (j *Judge) Asks(part Part) bool {
+	return len(j.filter.quick.quick[part]) > 0 || part == Whole && j.filter.quick.searches
+}
 
 // Sure reports whether May says all that there is to say.
 func (j *Judge) Sure() bool {
@@ -323,7 +331,7 @@ func (f *Filter) Match(t *task.Task, now task.Time, over func() error) (bool, er
 // evaluate asks CEL.
 func (j *Judge) evaluate() (bool, error) {
 	s := &j.subject
-	defer func() { s.parsed, s.computed, s.built = parsedPayload{}, nil, 0 }()
+	defer func() { s.parsed, s.computed, s.results, s.built = parsedPayload{}, nil, nil, 0 }()
 	v, _, err := j.filter.program.Eval(s)
 	if err != nil && s.exact && s.ended == nil { // arithmetic with fractions has no place for whole numbers
 		s.rounded = true

@@ -47,6 +47,8 @@ func (f *ClientFlags) tellBlind(request any) {
 	}
 	where := ""
 	switch r := request.(type) {
+	case *rowlockv1.SearchTasksRequest:
+		where = filter.And(filter.Search(r.GetText()), r.GetWhere())
 	case interface{ GetWhere() string }:
 		where = r.GetWhere()
 	case interface{ GetSelection() *rowlockv1.Selection }:

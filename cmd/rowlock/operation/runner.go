@@ -3,7 +3,10 @@ package operation
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // Runner is a command's way to change all tasks that its flags select, by an operation on the server.
@@ -96,7 +100,7 @@ func (o *Runner) Run(ctx context.Context, cmd *cobra.Command, c *cli.Connection,
 		return o.printCount(out, count, where)
 	}
 	if count.Matched > 0 {
-		if err := o.Confirm.Ask(o.Destroys, "%s %s%s", o.Verb, o.amount(count), where); err != nil {
+		if err := o.Confirm.Ask(o.Destroys, "%s %s%s", o.Verb, o.amount(count), where+byState(count)); err != nil {
 			return err
 		}
 	}
@@ -122,9 +126,21 @@ func (o *Runner) amount(n *client.OperationCount) string {
 	return text
 }
 
+// byState itemizes a count that covers several states, as in " (2 dead_letter, 1 scheduled)".
+func byState(n *client.OperationCount) string {
+	if len(n.States) < 2 {
+		return ""
+	}
+	var parts []string
+	for _, state := range slices.Sorted(maps.Keys(n.States)) {
+		parts = append(parts, fmt.Sprintf("%d %s", n.States[state], state))
+	}
+	return " (" + strings.Join(parts, ", ") + ")"
+}
+
 func (o *Runner) printCount(out *cli.Output, n *client.OperationCount, where string) error {
 	if out.People() {
-		fmt.Fprintf(o.Program.Stdout, "This would %s %s%s.\n", o.Verb, o.amount(n), where)
+		fmt.Fprintf(o.Program.Stdout, "This would %s %s%s.\n", o.Verb, o.amount(n), where+byState(n))
 		if len(n.Examples) == 0 {
 			return nil
 		}
@@ -134,7 +150,7 @@ func (o *Runner) printCount(out *cli.Output, n *client.OperationCount, where str
 		for _, x := range n.Examples {
 			text := x.Reason
 			if len(x.Errors) > 0 {
-				text = x.Errors[len(x.Errors)-1].Message
+				text = filter.ErrorSummary(x.Errors[len(x.Errors)-1].Message)
 			}
 			t.Row(x.ID, x.Queue, x.Kind, string(x.State), text)
 		}

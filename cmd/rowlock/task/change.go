@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // taskChange is a command that changes tasks: those with the IDs that it is given, or all that its flags select.
@@ -89,19 +90,10 @@ func (t *taskChange) change(ctx context.Context, cmd *cobra.Command, c *cli.Conn
 	if t.where != "" || t.kind != "" || len(t.states) > 0 {
 		in += " that match"
 	}
-	if t.Action == client.RetryAction && len(t.states) == 0 {
-		sel.Where = onlyFailed(t.where)
+	if t.Action == client.RetryAction { // applied here, not by failed_only, which an older server would ignore
+		sel.Where = filter.FailedOnly(t.where, len(t.states) > 0)
 	}
 	return t.Run(ctx, cmd, c, out, sel, in)
-}
-
-// onlyFailed narrows a filter to what a retry is for where no states are named: what waits for its time, and has never failed, stays.
-func onlyFailed(where string) string {
-	const failed = `state == "dead_letter" || retry_count > 0`
-	if strings.TrimSpace(where) == "" {
-		return failed
-	}
-	return "(" + where + "\n) && (" + failed + ")" // a comment may end the filter
 }
 
 func cancelCommand(p *cli.Program) *cobra.Command {

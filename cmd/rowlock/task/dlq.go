@@ -25,6 +25,7 @@ func DLQCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock dlq groups --queue mail\n  rowlock dlq retry --queue mail",
 	}
 	cmd.AddCommand(dlqListCommand(p), dlqGroupsCommand(p), dlqGetCommand(p), dlqRetryCommand(p), dlqPurgeCommand(p), dlqExportCommand(p))
+	addSearchFlags(p, cmd.Commands())
 	return cmd
 }
 

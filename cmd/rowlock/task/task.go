@@ -27,10 +27,11 @@ func Command(p *cli.Program) *cobra.Command {
 		Example: "  rowlock task list --queue mail --state pending\n  rowlock task explain 000000000001A",
 	}
 	cmd.AddCommand(
-		getCommand(p), listCommand(p), explainCommand(p), cancelCommand(p), retryCommand(p),
+		getCommand(p), listCommand(p), searchCommand(p), explainCommand(p), cancelCommand(p), retryCommand(p),
 		editCommand(p), rescheduleCommand(p), moveCommand(p), deleteCommand(p),
 		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p),
 	)
+	addSearchFlags(p, cmd.Commands())
 	return cmd
 }
 

@@ -70,6 +70,8 @@ func (r *Request) releaseIfWaiting(m proto.Message, size int) error {
 // usesFilter reports whether handling a request compiles a filter, whose memory does not depend on the request's size.
 func usesFilter(m proto.Message) bool {
 	switch m := m.(type) {
+	case *pb.SearchTasksRequest:
+		return true
 	case interface{ GetWhere() string }:
 		return m.GetWhere() != ""
 	case interface{ GetSelection() *pb.Selection }:

@@ -36,7 +36,8 @@ func (p *Permit) Scope() []string {
 }
 
 // Search authorizes a search in one queue, or in all of the caller's queues if the name is empty, and returns its Scope. A filter
-// on task contents would reveal them through its matches, so it requires the right to read them.
+// on task contents would reveal them through its matches, so it requires the right to read them. A text search skips the
+// contents that the caller may not read.
 func (p *Permit) Search(queue string, f *filter.Filter) ([]string, error) {
 	if p == nil {
 		return nil, nil
@@ -47,6 +48,9 @@ func (p *Permit) Search(queue string, f *filter.Filter) ([]string, error) {
 			return nil, err
 		}
 		searched = []string{queue}
+	}
+	if !p.Read.coversAll(searched) {
+		f.RestrictSearch(p.Reads)
 	}
 	if f.ReadsContents() && !p.Read.coversAll(searched) {
 		return nil, p.decide(p.deny(p.Read, strings.Join(searched, ", ")+", which a filter on payload or error requires"))

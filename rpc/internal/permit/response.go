@@ -52,6 +52,7 @@ func (p *Permit) redact(message proto.Message) {
 		m.Payload, m.Result, m.Redacted = nil, nil, new(true)
 		for _, e := range m.GetErrors() {
 			hide(&e.Message)
+			e.Summary = nil
 		}
 		if m.Progress != nil {
 			hide(&m.Progress.Message)
@@ -70,6 +71,7 @@ func (p *Permit) redact(message proto.Message) {
 	case *pb.DeadLetterGroup:
 		if !p.Reads(m.GetQueue()) {
 			hide(&m.ExampleError)
+			m.ExampleSummary = nil
 		}
 	case *pb.Selection:
 		if !p.Reads(cmp.Or(m.GetQueue(), AllQueues)) {

@@ -1,0 +1,133 @@
+package task
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/cmd/rowlock/manual"
+	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
+)
+
+func searchCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "search [TEXT…]",
+		Short: "Search tasks in all states",
+		Long: `Search the payloads, labels, keys, kinds and errors of tasks in all states, including finished tasks.
+
+Every word must match, in any case. A number does not match inside a longer number. KEY=VALUE matches a label or
+a payload field. Encrypted payloads are not searched.
+
+Dead letters are listed first, then other live tasks, then finished tasks; each group is listed newest first.
+To change or export the matches, pass the same text as --search to commands such as 'rowlock task retry'.`,
+		Example: `  rowlock task search 4711
+  rowlock task search customer=211 --queue mail
+  rowlock task search '"mailbox full"' --since 12h`,
+		Args: cli.Args(0, -1),
+	}
+	connect, out, page := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), cli.NewListing(cmd)
+	flags := cmd.Flags()
+	connect.PayloadKeys(flags)
+	request := &rowlockv1.SearchTasksRequest{}
+	flags.StringVar(&request.Queue, "queue", "", "filter by queue")
+	flags.StringVar(&request.Kind, "kind", "", "filter by task kind")
+	flags.StringVar(&request.Where, "where", "", "filter expression; see "+manual.Filters)
+	states := flags.StringSlice("state", nil, "filter by state: "+strings.Join(cli.StateNames(), ", "))
+	var span timeRange
+	span.add(flags)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if request.States, err = cli.ParseStates(*states); err != nil {
+			return err
+		}
+		since, until, err := span.parse(p.Now())
+		if err != nil {
+			return err
+		}
+		if !since.IsZero() {
+			request.Since = timestamppb.New(since)
+		}
+		if !until.IsZero() {
+			request.Until = timestamppb.New(until)
+		}
+		request.Text, request.Stale = strings.Join(args, " "), page.Stale
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			fetch := func(limit uint32, cursor string) ([]render.Task, cli.PageAnswer, error) {
+				request.Limit, request.Cursor = limit, cursor
+				response, err := c.TaskAPI.SearchTasks(ctx, request)
+				return render.NewTasks(response.GetTasks()), response, err
+			}
+			return cli.List(p, page, out, render.Matches(p.Now()), "No tasks match.", fetch)
+		})
+	}
+	return cmd
+}
+
+// timeRange holds the flags --since and --until.
+type timeRange struct{ since, until string }
+
+func (r *timeRange) add(flags *pflag.FlagSet) {
+	flags.StringVar(&r.since, "since", "", "select tasks that last changed at or after this time, such as 2030-01-31T08:00:00Z or 12h (ago)")
+	flags.StringVar(&r.until, "until", "", "select tasks that last changed before this time")
+}
+
+func (r *timeRange) parse(now time.Time) (since, until time.Time, err error) {
+	if since, err = pastTime("since", r.since, now); err != nil {
+		return since, until, err
+	}
+	if until, err = pastTime("until", r.until, now); err == nil && !until.IsZero() && !since.Before(until) {
+		err = cli.Usagef("--since %s must be before --until %s", r.since, r.until)
+	}
+	return since, until, err
+}
+
+// pastTime parses a time, or a duration before now. It returns the zero time for empty text.
+func pastTime(flag, text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	t, err := cli.TimeFlag(flag, text)
+	if err != nil {
+		return time.Time{}, cli.Usagef("--%s %q: want a time such as 2030-01-31T08:00:00Z, or a duration such as 12h", flag, text)
+	}
+	return t.AsTime(), nil
+}
+
+// addSearchFlags adds --search, --since and --until to each command that has --where. They become part of the filter expression, so an
+// older server rejects them instead of ignoring them and selecting too much.
+func addSearchFlags(p *cli.Program, commands []*cobra.Command) {
+	for _, cmd := range commands {
+		where := cmd.Flags().Lookup("where")
+		if where == nil || cmd.Flags().Lookup("since") != nil {
+			continue
+		}
+		text := cmd.Flags().String("search", "", "select tasks that contain this text; see 'rowlock task search'")
+		var span timeRange
+		span.add(cmd.Flags())
+		run := cmd.RunE
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			if *text != "" && filter.Search(*text) == "" {
+				return cli.Usagef("--search is blank: give it a value, or omit it")
+			}
+			since, until, err := span.parse(p.Now())
+			if err != nil {
+				return err
+			}
+			if added := filter.And(filter.Search(*text), filter.Between(since, until)); added != "" {
+				if err := where.Value.Set(filter.And(where.Value.String(), added)); err != nil {
+					return err
+				}
+			}
+			return run(cmd, args)
+		}
+	}
+}

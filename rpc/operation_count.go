@@ -1,0 +1,79 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/task/filter"
+)
+
+// CountOperation counts one state after another, so that each count can use the summaries of live tasks and of the history.
+func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
+	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.CountOperationResponse{Complete: true}
+	if req.GetFailedOnly() {
+		out.Selection = proto.CloneOf(cmp.Or(req.GetSelection(), &pb.Selection{}))
+		if sel.action == task.OperationRetry {
+			out.Selection.Where = filter.FailedOnly(out.Selection.GetWhere(), len(out.Selection.GetStates()) > 0)
+			if sel, err = s.selection(ctx, req.GetAction(), out.Selection); err != nil {
+				return nil, err
+			}
+		}
+	}
+	until, err := countUntil(ctx, req.GetWithinSeconds())
+	if err != nil {
+		return nil, err
+	}
+	var examples [][]*pb.Task
+	for i, state := range slices.Backward(slices.Sorted(slices.Values(sel.states))) { // dead letters first, in case time runs out
+		scan := sel.scan()
+		scan.States = []task.State{state}
+		counted := newSearch(s.node, scan, sel.filter, s.now())
+		counted.stale = i < len(sel.states)-1 // the first count has caught up with the leader
+		var found []*pb.Task
+		n, complete, err := counted.count(ctx, until, countExamples, func(t *task.Task) { found = append(found, message.ViewTask(t, true)) })
+		if err != nil {
+			return nil, err
+		}
+		out.Matched, out.Visited, out.Failed = out.Matched+n, out.Visited+counted.visited, out.Failed+counted.failed
+		out.Complete = out.Complete && complete
+		if n > 0 {
+			out.States = append(out.States, &pb.StateCount{State: message.States[state], Tasks: n})
+			examples = append(examples, found)
+		}
+	}
+	out.Examples = mixExamples(examples)
+	return out, nil
+}
+
+func countUntil(ctx context.Context, seconds float64) (time.Time, error) {
+	until := searchUntil(ctx)
+	within, err := message.Microseconds("", "within_seconds", seconds)
+	if asked := time.Now().Add(time.Duration(within) * time.Microsecond); seconds != 0 && asked.Before(until) {
+		until = asked
+	}
+	return until, err
+}
+
+// mixExamples takes examples from each state in turn, so that every state that matches is represented.
+func mixExamples(byState [][]*pb.Task) (mixed []*pb.Task) {
+	for i := range countExamples {
+		for _, examples := range byState {
+			if i < len(examples) && len(mixed) < countExamples {
+				mixed = append(mixed, examples[i])
+			}
+		}
+	}
+	slices.SortFunc(mixed, func(a, b *pb.Task) int { return cmp.Compare(a.GetId(), b.GetId()) })
+	return mixed
+}

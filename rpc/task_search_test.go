@@ -1,0 +1,183 @@
+package rpc
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// searchAll returns the IDs on all pages of a search.
+func (m *member) searchAll(req *pb.SearchTasksRequest) (ids []string) {
+	m.t.Helper()
+	for more := true; more; more = req.GetCursor() != "" {
+		out, err := m.tasks.SearchTasks(m.ctx(), req)
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		for _, t := range out.GetTasks() {
+			ids = append(ids, t.GetId())
+		}
+		req.Cursor = out.GetNextCursor()
+	}
+	return ids
+}
+
+func (m *member) cancelAll(ids ...string) {
+	m.t.Helper()
+	for chunk := range slices.Chunk(ids, 1000) {
+		if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: chunk}); err != nil {
+			m.t.Fatal(err)
+		}
+	}
+}
+
+func order(queue string, n int) *pb.NewTask {
+	return &pb.NewTask{
+		Queue: queue, Kind: "order.place", Payload: fmt.Appendf(nil, `{"order":%d,"to":"ada@example.com"}`, n),
+		Labels: map[string]string{"customer": fmt.Sprint(n % 500)},
+	}
+}
+
+func TestSearchTasks(t *testing.T) {
+	m := start(t)
+	dead := m.bury("mail", m.session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
+	large := order("a", 4711)
+	large.Payload = append(large.Payload, strings.Repeat(" ", 100_000)...)
+	ids := m.enqueue(order("a", 4711), order("b", 4711), order("a", 14711), large, order("b", 4711), order("b", 1))
+	m.cancelAll(ids[0])
+	m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+	m.cancelAll(ids[1])
+	first, second := m.get(ids[0]).GetFinishedAt(), m.get(ids[1]).GetFinishedAt()
+
+	for _, c := range []struct {
+		req  *pb.SearchTasksRequest
+		want []string
+	}{
+		{&pb.SearchTasksRequest{}, []string{ids[5], ids[4], ids[3], ids[2], dead, ids[1], ids[0]}},
+		{&pb.SearchTasksRequest{Text: "4711"}, []string{dead, ids[4], ids[3], ids[1], ids[0]}},
+		{&pb.SearchTasksRequest{Text: "customer=211", Queue: "a", OmitPayload: true}, []string{ids[3], ids[2], ids[0]}},
+		{&pb.SearchTasksRequest{Text: "mailbox full"}, []string{dead}},
+		{&pb.SearchTasksRequest{Text: "4711", States: []pb.Task_State{pb.Task_cancelled, pb.Task_dead_letter}}, []string{dead, ids[1], ids[0]}},
+		{&pb.SearchTasksRequest{Text: "4711", Where: `queue == "b" // comment`}, []string{ids[4], ids[1]}},
+		{&pb.SearchTasksRequest{Since: first}, []string{ids[1], ids[0]}},
+		{&pb.SearchTasksRequest{Since: first, Until: second}, []string{ids[0]}},
+		{&pb.SearchTasksRequest{Text: "4711", Until: first}, []string{dead, ids[4], ids[3]}},
+	} {
+		for _, c.req.Limit = range []uint32{1, 2, 100} {
+			if got := m.searchAll(c.req); !slices.Equal(got, c.want) {
+				t.Errorf("%v: got %v, want %v", c.req, got, c.want)
+			}
+		}
+	}
+
+	out, err := m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Text: "mailbox", Limit: 1})
+	if err != nil || out.GetTotal() != 7 || out.GetTasks()[0].GetErrors()[0].GetSummary() != "Refused: order 4711: mailbox full" {
+		t.Fatalf("want a total of 7 and the last line of the error: %v, %v", out, err)
+	}
+	preview, err := m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Where: "payload_bytes > 1000", PayloadPreviewBytes: 8})
+	if err != nil || string(preview.GetTasks()[0].GetPayload()) != `{"order"` || preview.GetTasks()[0].GetPayloadBytes() < 100_000 {
+		t.Errorf("want the first 8 bytes and the full length: %.300v, %v", preview, err)
+	}
+	for want, req := range map[string]*pb.SearchTasksRequest{
+		"cursor": {Text: "other", Cursor: out.GetNextCursor()}, "before until": {Since: second, Until: first}, "empty": {Text: `""`},
+		"valid time": {Since: &timestamppb.Timestamp{Nanos: -1}}, "states[0]": {States: []pb.Task_State{99}}, "where": {Where: "a) || (b"},
+	} {
+		if _, err := m.tasks.SearchTasks(m.ctx(), req); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: got %v, want %q", req, err, want)
+		}
+	}
+}
+
+// A page that runs out of time returns a cursor, and the pages together visit each task once.
+func TestSearchTasksYields(t *testing.T) {
+	m := start(t)
+	ids := m.enqueue(some(24, "q")...)
+	m.cancelAll(ids[:12]...)
+	list := "[" + strings.Repeat("1,", 149) + "1]"
+	req := &pb.SearchTasksRequest{Where: list + ".all(x, " + list + ".all(y, x == y))"} // milliseconds per task
+	got := m.searchAll(req)
+	if slices.Sort(got); !slices.Equal(got, ids) {
+		t.Errorf("got %v, want %v", got, ids)
+	}
+}
+
+func TestCountByState(t *testing.T) {
+	m := start(t)
+	m.bury("q", m.session("q"), "a", "b")
+	for range 7 {
+		m.enqueue(&pb.NewTask{Queue: "q", DelaySeconds: 3600})
+	}
+	count := func(req *pb.CountOperationRequest) (string, *pb.CountOperationResponse) {
+		req.Action = pb.Operation_retry
+		out, err := m.operations().CountOperation(m.ctx(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var states []string
+		for _, s := range out.GetStates() {
+			states = append(states, fmt.Sprint(s.GetTasks(), " ", s.GetState()))
+		}
+		return strings.Join(states, ", "), out
+	}
+	got, out := count(&pb.CountOperationRequest{})
+	if got != "2 dead_letter, 7 scheduled" || out.GetMatched() != 9 || out.GetExamples()[4].GetState() != pb.Task_scheduled {
+		t.Errorf("all: %v", out)
+	}
+	scheduled := &pb.Selection{States: []pb.Task_State{pb.Task_scheduled}}
+	if got, _ := count(&pb.CountOperationRequest{FailedOnly: true, Selection: scheduled}); got != "7 scheduled" {
+		t.Errorf("with a state: %s", got)
+	}
+	if got, out = count(&pb.CountOperationRequest{FailedOnly: true}); got != "2 dead_letter" {
+		t.Errorf("failed only: %s", got)
+	}
+	started, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: out.GetSelection()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if op := m.ended(started.GetOperation().GetId()); op.GetChanged() != 2 {
+		t.Errorf("the operation did not change what was counted: %v", op)
+	}
+}
+
+var searchTasks = flag.Int("search.tasks", 20_000, "number of tasks in BenchmarkSearch")
+
+// BenchmarkSearch measures searches through tasks of which half are pending and half are in the history.
+func BenchmarkSearch(b *testing.B) {
+	m := start(b)
+	for from := 0; from < *searchTasks; from += 5000 {
+		var tasks []*pb.NewTask
+		for n := from; n < min(from+5000, *searchTasks); n++ {
+			tasks = append(tasks, order(fmt.Sprint("q", n%8), n))
+		}
+		ids := m.enqueue(tasks...)
+		m.cancelAll(ids[:len(ids)/2]...)
+	}
+	for _, text := range []string{"4711", "customer=211", "mailbox full"} {
+		b.Run(text, func(b *testing.B) {
+			var firstPage, slowestPage time.Duration
+			for b.Loop() {
+				req := &pb.SearchTasksRequest{Text: text}
+				for first := true; first || req.GetCursor() != ""; first = false {
+					begin := time.Now()
+					out, err := m.tasks.SearchTasks(m.ctx(), req)
+					if err != nil {
+						b.Fatal(err)
+					}
+					if slowestPage = max(slowestPage, time.Since(begin)); first {
+						firstPage = max(firstPage, time.Since(begin))
+					}
+					req.Cursor = out.GetNextCursor()
+				}
+			}
+			b.ReportMetric(firstPage.Seconds()*1000, "first-page-ms")
+			b.ReportMetric(slowestPage.Seconds()*1000, "slowest-page-ms")
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package filter
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// And returns an expression that requires all the given ones. Blank expressions are ignored.
+func And(expressions ...string) string {
+	var parts []string
+	only := ""
+	for _, e := range expressions {
+		if strings.TrimSpace(e) == "" {
+			continue
+		}
+		if only = e; strings.Contains(e, "//") { // a comment would hide the parenthesis
+			e += "\n"
+		}
+		parts = append(parts, "("+e+")")
+	}
+	if len(parts) < 2 {
+		return only
+	}
+	return strings.Join(parts, " && ")
+}
+
+// Search returns the expression that searches for text, or "" if text is blank.
+func Search(text string) string {
+	if strings.TrimSpace(text) == "" {
+		return ""
+	}
+	return "search(" + strconv.Quote(strings.ToValidUTF8(text, "\uFFFD")) + ")"
+}
+
+// Between returns the expression for tasks that last changed at or after since and before until. A zero time is no bound.
+func Between(since, until time.Time) string {
+	var bounds []string
+	add := func(operator string, t time.Time) {
+		if !t.IsZero() {
+			bounds = append(bounds, changedField+" "+operator+` timestamp("`+t.UTC().Format(time.RFC3339Nano)+`")`)
+		}
+	}
+	add(">=", since)
+	add("<", until)
+	return strings.Join(bounds, " && ")
+}
+
+// FailedOnly narrows the filter of a bulk retry to dead letters and tasks that are waiting for a retry, so that delayed tasks do not run
+// early. A retry that names its states is not narrowed. The CLI and the dashboard share this rule.
+func FailedOnly(where string, namesStates bool) string {
+	if namesStates {
+		return where
+	}
+	return And(where, `state == "dead_letter" || retry_count > 0`)
+}
+
+// failedAt returns when a task became a dead letter or else last failed an attempt; 0 if it has done neither.
+func failedAt(t *task.Task) task.Time {
+	if t.State == task.DeadLetter {
+		return t.FinishedAt
+	}
+	if n := len(t.Errors); n > 0 {
+		return t.Errors[n-1].At
+	}
+	return 0
+}
+
+// changedAt returns when a task finished or became a dead letter; for other tasks, the latest enqueue, start or failure.
+func changedAt(t *task.Task) task.Time {
+	if t.FinishedAt != 0 {
+		return t.FinishedAt
+	}
+	return max(t.EnqueuedAt, t.StartedAt, failedAt(t))
+}
