@@ -70,6 +70,9 @@ func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 
 // retry makes a dead letter as new, and doesn't let a scheduled task wait any longer.
 func (m *Machine) retry(s slot, r *record) Code {
+	if m.isSuspended(r) {
+		return TaskSuspended
+	}
 	switch r.state {
 	case Pending:
 		return OK
@@ -83,6 +86,7 @@ func (m *Machine) retry(s slot, r *record) Code {
 		if x.expires <= m.now {
 			x.expires = 0
 		}
+		m.reopenFailures(r)
 		cold := m.coldOf(r)
 		changed := m.sendBack(r, &cold)
 		m.retakeUnique(r, &cold)
@@ -148,6 +152,9 @@ func (m *Machine) deleteFinished(c *DeleteFinished) Result {
 
 func (m *Machine) reschedule(c *Reschedule) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
+		if m.isSuspended(r) {
+			return m.rescheduleSleep(s, r, c)
+		}
 		if r.state != Scheduled && r.state != Pending {
 			return WrongState
 		}
@@ -240,5 +247,5 @@ func (m *Machine) resetQuiet(c *ResetQuiet) Result {
 
 // lastSign is when a running task last showed progress; its start counts as that.
 func (m *Machine) lastSign(r *record) Time {
-	return max(m.tasks.extra(r).started, m.coldOf(r).progress.At)
+	return max(m.tasks.extra(r).started, m.coldOf(r).progress.At, m.journalOf(r).time(journalWrittenAt))
 }

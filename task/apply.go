@@ -155,6 +155,12 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.replace(c)
 	case *EvictFinished:
 		return m.evictFinished(c)
+	case *WriteJournal:
+		return m.writeJournal(c, want)
+	case *Signal:
+		return m.signal(c)
+	case *Rewind:
+		return m.rewind(c)
 	case *Audited:
 		return m.executeAudited(c, want)
 	}

@@ -157,15 +157,15 @@ func (t *NewTask) canCallBack() bool {
 	return t.Batch == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0 && t.RetryOf == 0
 }
 
-// admitToBatch reports why a task can't be added to a batch; 0 is none.
-func (m *Machine) admitToBatch(id ID) Code {
-	if id == 0 {
+// admitToBatch reports why a task can't be added to its batch, if it has one.
+func (m *Machine) admitToBatch(t *NewTask) Code {
+	if t.Batch == 0 {
 		return OK
 	}
-	switch b := m.batches.byID[id]; {
+	switch b := m.batches.byID[t.Batch]; {
 	case b == nil:
 		return NoSuchBatch
-	case b.closed != 0:
+	case b.closed != 0 && !m.addsToBatch(t.AddedBy, b):
 		return BatchClosed
 	}
 	return OK

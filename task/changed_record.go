@@ -147,7 +147,7 @@ func compareRecords(a, b Record) int {
 // append adds the record's key in the state file.
 func (k *recordKey) append(b []byte) []byte {
 	switch k.kind {
-	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument:
+	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument, KindJournalValue:
 		return append(b, k.key[:]...)
 	}
 	return binary.BigEndian.AppendUint64(b, k.id)
@@ -182,6 +182,8 @@ func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 		if e, ok := m.sticky.byKey[k.key]; ok {
 			return e.append(b)
 		}
+	case KindJournalValue:
+		return m.appendValue(b, k.key)
 	case KindParent:
 		return m.appendParent(b, ID(k.id))
 	case KindWorkflow:

@@ -30,7 +30,7 @@ func (m *Machine) Check(most int) []Problem {
 	for _, part := range []func(){
 		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.tenants, c.singletons, c.leases, c.patterns, c.timers,
 		c.families, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
-		c.eviction, c.resultHolds,
+		c.eviction, c.resultHolds, c.journals,
 	} {
 		if len(c.found) >= most {
 			break
@@ -112,6 +112,9 @@ func (c *checker) tasks() {
 		if p.result != 0 {
 			resident += int(p.length)
 		}
+	}
+	for _, v := range m.values {
+		resident += v.length
 	}
 	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory", int64(m.resident), int64(resident))
 }

@@ -99,7 +99,7 @@ func (c *checker) families() {
 	m := c.m
 	waiting := map[ID]int64{}
 	c.each(func(_ slot, r *record) {
-		if r.state != Blocked {
+		if r.state != Blocked || m.isSuspended(r) {
 			return
 		}
 		waits := m.coldOf(r).waits

@@ -33,6 +33,8 @@ const (
 	KindArchived // one record: how far the log has been archived
 	KindDocument // by space and name
 	KindAudit    // by sequence
+
+	KindJournalValue // by task ID and entry number
 )
 
 // Kinds are all kinds, in the order in which they must be loaded.
@@ -43,6 +45,7 @@ var Kinds = [...]Kind{
 	KindArchived,
 	KindDocument,
 	KindAudit,
+	KindJournalValue,
 }
 
 // Record is a record to write, or with a nil Value to delete.
@@ -355,6 +358,7 @@ func (m *Machine) Committed(payloadBudget int) {
 	d := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)
 	m.evictResults(d.cp.Records)
+	m.evictValues(d.cp.Records, payloadBudget)
 	d.cp = nil
 	m.recent.committed()
 	for _, c := range d.old {

@@ -87,6 +87,14 @@ const (
 	DocumentChanged
 	// DocumentsFull refuses a document that is too large, or one more than there may be.
 	DocumentsFull
+	// JournalFull refuses an entry that would exceed a limit of the task's journal.
+	JournalFull
+	// SignalTooLate refuses a signal whose wait has timed out or was cancelled.
+	SignalTooLate
+	// NoSuchStep names a journal entry that doesn't exist.
+	NoSuchStep
+	// TaskSuspended refuses to run a task that waits for journal entries.
+	TaskSuspended
 
 	codeCount
 )
@@ -141,6 +149,12 @@ var codeTexts = [codeCount]string{
 		"upgrade all members",
 	TooManyBatches: "too many batches (limit 100,000 with 256 MiB of callbacks below feature level 5, " +
 		"including those that finished in the last 24 h): upgrade all members",
+	JournalFull: "the journal is full (limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
+		"forget old entries when you save a checkpoint, or move work into children",
+	SignalTooLate: "the signal is too late: the task's wait for it has timed out or was cancelled",
+	NoSuchStep:    "the journal has no entry with this name: list the entries with 'rowlock task steps'",
+	TaskSuspended: "it is waiting for a sleep, signal or child: see 'rowlock task explain'; " +
+		"'rowlock task reschedule' ends a sleep, and 'rowlock task signal' ends a wait",
 	DocumentsFull: "a token, alert or setting is too large, or there are too many (limit 64 KiB each, 10,000 and 32 MiB in total): " +
 		"make it smaller, or delete unused ones",
 }

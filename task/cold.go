@@ -33,6 +33,8 @@ type cold struct {
 	again        ID     // the same since it waits for tasks that were retried; 0: it doesn't wait again
 	joined       []ID   // the batches that count it besides its own
 	ordered      bool   // it keeps the order of its singleton key
+	spawner      ID     // the task whose child it is
+	journal      journal
 }
 
 // tickRef names a tick of a schedule.
@@ -75,6 +77,8 @@ const (
 	coldJoined
 	coldAgain
 	coldOrdered
+	coldSpawner
+	coldJournal // always the last: it takes the remaining bytes
 )
 
 func newCold(t *NewTask, l *lineage) cold {
@@ -83,7 +87,7 @@ func newCold(t *NewTask, l *lineage) cold {
 		uniqueKey: t.UniqueKey, uniqueWindow: t.UniqueWindow, fairKey: t.FairKey, labels: t.Labels,
 		trace: t.TraceContext, backoff: t.Backoff, waits: l.waits, retryOf: t.RetryOf,
 		singleton: t.SingletonKey, require: t.Require, sticky: t.StickyKey,
-		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback,
+		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback, spawner: t.SpawnedBy,
 	}
 }
 
@@ -157,6 +161,12 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.ordered {
 		b = append(b, coldOrdered)
+	}
+	if c.spawner != 0 {
+		b = appendUint(append(b, coldSpawner), uint64(c.spawner))
+	}
+	if c.journal != nil {
+		b = append(append(b, coldJournal), c.journal...)
 	}
 	return b
 }
@@ -260,6 +270,13 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.again = ID(r.uint())
 	case coldOrdered:
 		c.ordered = true
+	case coldSpawner:
+		c.spawner = ID(r.uint())
+	case coldJournal:
+		if c.journal, r.b = r.b, nil; len(c.journal) < journalHeader {
+			c.journal = nil
+			r.fail()
+		}
 	default:
 		r.fail()
 	}

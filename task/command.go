@@ -88,6 +88,9 @@ type NewTask struct {
 	OnParentFailure ParentFailure
 	Ended           []ParentOutcome // parents that the proposer found in the history, with their results
 	Batch           ID              // that it is added to; 0: none
+	AddedBy         LeaseRef        // of a running member of Batch, which admits the task although the batch is closed
+	Steps           []JournalEntry  // its initial journal
+	SpawnedBy       ID              // the task whose child it is; 0: none
 
 	callbackOf ID // the batch that enqueues it; 0: none
 	callback   CallbackKind
@@ -189,6 +192,8 @@ const (
 	OutcomeRelease
 	// OutcomeCrash reports that the handler's process died, which counts as a worker death. It requires LevelCrashOutcome.
 	OutcomeCrash
+	// OutcomeSuspend ends the lease until the journal entries in Await are ready, without counting the attempt. It requires LevelSteps.
+	OutcomeSuspend
 
 	outcomeCount
 )
@@ -202,6 +207,8 @@ type Outcome struct {
 	Delay   Duration     // of a snooze; or the least backoff after a failure
 	Revoke  RevokeReason // of an outcome that the leader proposes: what the worker is told; NotRevoked: nothing
 	Session uint64       // 0: any; else the lease must be this session's
+	Await   []uint32     // of a suspension: entry numbers; empty: all pending entries
+	First   bool         // of a suspension: one ready entry is enough
 }
 
 // Finish records outcomes: Items[i] = {ID, Code, State}, State being the task's after it. NotLive asks the proposer

@@ -54,7 +54,7 @@ func (m *Machine) correct(c *Correct) Result {
 			return code
 		}
 		m.applyCorrection(s, r, q, c)
-		if c.Retry && r.state != Blocked {
+		if c.Retry && r.state != Blocked && !m.isSuspended(r) {
 			return m.retry(s, r)
 		}
 		return OK

@@ -18,6 +18,8 @@ const (
 	hasGraph
 	hasBatch
 	hasOrder
+	hasSteps
+	hasAddedBy
 
 	presenceEnd
 )
@@ -43,6 +45,8 @@ func (t *NewTask) presence() uint64 {
 	set(hasGraph, t.usesGraph())
 	set(hasBatch, t.Batch != 0)
 	set(hasOrder, t.Ordered)
+	set(hasSteps, len(t.Steps) != 0 || t.SpawnedBy != 0)
+	set(hasAddedBy, t.AddedBy != LeaseRef{})
 	return p
 }
 
@@ -96,6 +100,12 @@ func (t *NewTask) append(b []byte) []byte {
 	if p&hasBatch != 0 {
 		b = appendUint(b, uint64(t.Batch))
 	}
+	if p&hasSteps != 0 {
+		b = appendEntries(appendUint(b, uint64(t.SpawnedBy)), t.Steps)
+	}
+	if p&hasAddedBy != 0 {
+		b = appendUint(appendUint(b, uint64(t.AddedBy.ID)), t.AddedBy.Token)
+	}
 	return b
 }
 
@@ -146,6 +156,12 @@ func (t *NewTask) read(r *reader) {
 	}
 	if p&hasBatch != 0 {
 		t.Batch = ID(r.uint())
+	}
+	if p&hasSteps != 0 {
+		t.SpawnedBy, t.Steps = ID(r.uint()), r.entries()
+	}
+	if p&hasAddedBy != 0 {
+		t.AddedBy = LeaseRef{ID: ID(r.uint()), Token: r.uint()}
 	}
 	t.Ordered = p&hasOrder != 0
 }
@@ -286,6 +302,9 @@ func (c *Finish) encode(b []byte) []byte {
 			b = appendInt(b, o.Delay)
 			b = append(b, byte(o.Revoke))
 		}
+		if o.Kind == OutcomeSuspend {
+			b = appendBool(appendNumbers(b, o.Await), o.First)
+		}
 	}
 	return b
 }
@@ -301,6 +320,9 @@ func (c *Finish) decode(r *reader) {
 		if o.Kind != OutcomeComplete {
 			o.Delay = r.int()
 			o.Revoke = RevokeReason(r.byteMax(byte(revokeCount - 1)))
+		}
+		if o.Kind == OutcomeSuspend {
+			o.Await, o.First = r.numbers(), r.bool()
 		}
 	}
 }

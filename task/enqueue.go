@@ -51,7 +51,7 @@ type source struct {
 
 // acceptFor makes one task of a source, or says why not.
 func (m *Machine) acceptFor(t *NewTask, by source) Item {
-	if len(t.Payload) > maxPayload {
+	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) {
 		return Item{Code: Invalid}
 	}
 	q, code := m.queueFor(t.Queue)
@@ -61,7 +61,7 @@ func (m *Machine) acceptFor(t *NewTask, by source) Item {
 	if q.mode == QueueDraining {
 		return Item{Code: Draining}
 	}
-	if code := m.admitToBatch(t.Batch); code != OK {
+	if code := m.admitToBatch(t); code != OK {
 		return Item{Code: code}
 	}
 	line, code := m.resolveParents(t)
@@ -103,7 +103,7 @@ func (m *Machine) makeWay(q *queue, key uniqueKey, t *NewTask, waits []ID) (answ
 	}
 	r := m.tasks.at(victim)
 	switch {
-	case r.state == Running: // of debouncing: it goes on without the key
+	case m.inProgress(r): // of debouncing: it goes on without the key
 		if !q.admits(len(t.Payload), nil) {
 			return Item{Code: QueueFull}, false
 		}
@@ -135,6 +135,7 @@ func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, line *lineage, by 
 		shape.flow = m.enterCold(r, t, line, by)
 	}
 	m.tasks.setShape(r, shape)
+	m.adoptSteps(r, t)
 	m.index.put(r.id, s)
 	q.enqueued++
 	q.live[None]++

@@ -46,6 +46,8 @@ func (m *Machine) finishOne(o *Outcome) Item {
 		m.snooze(s, r, o.Delay)
 	case OutcomeRelease:
 		m.giveBack(s, r)
+	case OutcomeSuspend:
+		m.suspendTask(s, r, o)
 	case OutcomeCrash:
 		m.workerDied(s, r, m.sessions.all[r.owner].worker, string(o.Data))
 	}

@@ -107,7 +107,7 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	} else if q.mode == QueueDraining {
 		return Item{Code: Draining}
 	}
-	if code := m.admitToBatch(t.Batch); code != OK {
+	if code := m.admitToBatch(t); code != OK {
 		return Item{Code: code}
 	}
 	if t.UniqueMode == UniqueDebounce { // it would be another task's end, or none

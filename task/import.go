@@ -156,6 +156,7 @@ func (m *Machine) putBack(t *ImportedTask, line *lineage) State {
 	}
 	shape.flow = m.flows.acquire(m.flowOf(&cold), &m.requirements)
 	m.tasks.setShape(r, shape)
+	m.adoptSteps(r, &t.NewTask)
 	m.index.put(r.id, s)
 	m.dirty.back = append(m.dirty.back, r.id)
 	m.livesAgain(r.id)

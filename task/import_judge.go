@@ -37,7 +37,7 @@ func (m *Machine) mayReplace(c *ImportTasks, r *record) Code {
 	switch {
 	case !c.Replace || r.state == Running:
 		return TaskExists
-	case m.families[r.id] != nil || m.parents.byID[r.id] != nil: // its end would be theirs
+	case m.families[r.id] != nil || m.parents.byID[r.id] != nil || m.index.get(m.spawnerOf(r)) != 0: // its end would be theirs
 		return HasDependants
 	}
 	return OK
@@ -53,7 +53,7 @@ func (m *Machine) admitID(id ID) Code {
 
 // admitImport is about the queues and the task's own fields.
 func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
-	if len(t.Payload) > maxPayload || !importable(t.State) || t.State == DeadLetter && t.Reason == NoReason {
+	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || t.State == DeadLetter && t.Reason == NoReason {
 		return Invalid
 	}
 	q := m.queueNames[t.Queue]

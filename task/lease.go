@@ -50,6 +50,9 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	share := m.tree.at(r.owner).parent
 	m.serves(m.queueOf(r), m.tenants.get(m.tree.at(share).key))
 	m.leave(i, r)
+	if r.flags&flagJournal != 0 {
+		m.expireEntries(i, r)
+	}
 	m.lastToken++
 	r.owner = owner
 	x := m.tasks.extend(r)
@@ -302,6 +305,9 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		l.Labels = cloneLabels(c.labels)
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
 		l.Batch, l.CallbackOf, l.Callback = c.batch, c.callbackOf, c.callback
+		if c.journal.get(journalCount) > 0 {
+			l.Journal = new(m.journalPage(r, 0, JournalPageBytes))
+		}
 	}
 	return l
 }

@@ -67,7 +67,12 @@ func LevelOf(c Command) uint32 {
 		return max(LevelFeatures, c.Template.level())
 	case *EnqueueGraph:
 		return max(LevelFeatures, levelOf(c.Tasks))
+	case *WriteJournal, *Signal, *Rewind:
+		return LevelSteps
 	case *Finish:
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeSuspend }) {
+			return LevelSteps
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeCrash }) {
 			return LevelCrashOutcome
 		}
@@ -124,6 +129,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level is the feature level from which on a task may have what it has.
 func (t *NewTask) level() uint32 {
 	switch {
+	case len(t.Steps) > 0 || t.SpawnedBy != 0 || t.AddedBy != (LeaseRef{}):
+		return LevelSteps
 	case t.Ordered:
 		return levelOrderedKeys
 	case t.isLater():

@@ -19,6 +19,7 @@ type Loader struct {
 	last    ID
 	pending []orderedSlot
 	running []orderedSlot
+	values  []loadedValue
 	repair  *repair // nil: what doesn't hold together is refused
 }
 
@@ -68,6 +69,8 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 		return m.readSticky(key, value)
 	case KindScheduleLedger:
 		return m.loadLedger(key, value)
+	case KindJournalValue:
+		return l.value(key, value)
 	case KindDocument:
 		return m.readDocument(key, value)
 	case KindUnique:
@@ -244,6 +247,11 @@ func (l *Loader) task(loaded *LoadedTask) error {
 			}
 			r.flags |= flagBatch
 		}
+		repaired, err := l.linkValues(r)
+		if err != nil {
+			return err
+		}
+		changed = changed || repaired
 	}
 	m.index.put(id, s)
 	m.queueOf(r).live[r.state]++
@@ -304,7 +312,7 @@ func (l *Loader) Machine() (*Machine, error) {
 		m.sessions.link(&m.tasks, r.slot, m.tasks.at(r.slot))
 		m.occupy(m.tasks.at(r.slot))
 	}
-	if err := l.linkBatches(); err != nil {
+	if err := errors.Join(l.linkBatches(), l.dropUnusedValues()); err != nil {
 		return nil, err
 	}
 	if l.repair != nil {

@@ -12,7 +12,7 @@ const (
 	maxProducers = 100_000
 	// maxSessionLeases is how many leases a session may hold.
 	maxSessionLeases = 4096
-	// maxPayload is far above what an entry of the log may carry, and what the arena holds.
+	// maxPayload is the size of the largest payload or result.
 	maxPayload = 1 << 20
 )
 
@@ -24,6 +24,9 @@ type bounds struct {
 	scan        int // tasks that one step of a purge, or of a batch's cancellation, looks at
 	requests    int // that one Tick forgets
 	queues      int // that there may be
+
+	journalEntries    int
+	journalValueBytes int
 
 	documents     int // that there may be
 	documentBytes int
@@ -99,9 +102,10 @@ type storage struct {
 	summaryIndex summaryIndex
 	arena        arena
 	kinds        interner[string]
-	resident     int    // bytes of payloads in memory, and of parents' results
-	hashSum      uint64 // of the live tasks' hashes
-	hashedAt     Time   // when Hash was called last; 0: never
+	resident     int                      // bytes of payloads in memory, of parents' results and of values
+	values       map[valueKey]cachedValue // of journal entries
+	hashSum      uint64                   // of the live tasks' hashes
+	hashedAt     Time                     // when Hash was called last; 0: never
 	dirty        dirtySet
 	recent       recentIndex
 }
@@ -132,6 +136,7 @@ type calls struct {
 type dependencies struct {
 	families  map[ID]*family // blocked tasks, by the parent that they wait for
 	cascades  []cascade      // parents that ended, whose children still have to be told
+	abandoned []ID           // children that are still to be cancelled
 	parents   parents
 	workflows workflows
 }
@@ -159,6 +164,7 @@ func NewMachine() *Machine {
 			transitions: maxTransitions, callbacks: maxCallbacks, scan: maxPurgeScan, requests: maxRequestExpiry, queues: maxQueues,
 			documents: maxDocuments, documentBytes: maxDocumentBytes, audits: maxAudits, auditBytes: maxAuditBytes,
 			producers: maxProducers, finished: MaxFinished, finishedBytes: MaxFinishedBytes, heldBytes: MaxResultHoldBytes,
+			journalEntries: MaxJournalEntries, journalValueBytes: MaxJournalValueBytes,
 		},
 		supported: SupportedLevel,
 		level:     BaseLevel,
@@ -185,6 +191,7 @@ func NewMachine() *Machine {
 		audit:      newAudit(),
 	}
 	m.timers.tasks = &m.tasks
+	m.values = map[valueKey]cachedValue{}
 	return m
 }
 

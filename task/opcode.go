@@ -56,6 +56,9 @@ const (
 	opEvictFinished
 	opCorrect
 	opLimitErrorDetail
+	opWriteJournal
+	opSignal
+	opRewind
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -110,6 +113,9 @@ func (*Audited) opcode() opcode           { return opAudited }
 func (*Correct) opcode() opcode           { return opCorrect }
 func (*Replace) opcode() opcode           { return opReplace }
 func (*EvictFinished) opcode() opcode     { return opEvictFinished }
+func (*WriteJournal) opcode() opcode      { return opWriteJournal }
+func (*Signal) opcode() opcode            { return opSignal }
+func (*Rewind) opcode() opcode            { return opRewind }
 
 // newCommand returns an empty command to decode into; nil for an unknown number.
 func newCommand(op opcode) decodable {
@@ -218,6 +224,12 @@ func newCommand(op opcode) decodable {
 		return new(Correct)
 	case opReplace:
 		return new(Replace)
+	case opWriteJournal:
+		return new(WriteJournal)
+	case opSignal:
+		return new(Signal)
+	case opRewind:
+		return new(Rewind)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@ package task
 import "encoding/binary"
 
 // maxCachedResults is how many bytes of parents' results stay in memory after they are written to the state file. Completions
-// can't be refused, so without this bound a backlog of workflows would grow by up to 64 KiB per completed task.
+// can't be refused, so without this bound a backlog of workflows would grow by up to 1 MiB per completed task.
 const maxCachedResults = 4 << 20
 
 // resultOnDisk reports whether only the state file has the result.

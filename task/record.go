@@ -119,6 +119,15 @@ func readTask(b []byte) (storedTask, error) {
 	if len(c.errors) > 0 {
 		t.flags |= flagErrors
 	}
+	if c.spawner != 0 {
+		t.flags |= flagChild
+	}
+	if c.journal != nil {
+		t.flags |= flagJournal
+	}
+	if c.journal != nil && !c.journal.valid() || t.reason.Suspended() && (c.journal == nil || t.state != Scheduled && t.state != Blocked) {
+		r.fail()
+	}
 	if held&holdsSingleton != 0 {
 		t.flags |= flagHolds
 		if !c.ordered || t.state == DeadLetter {
@@ -166,7 +175,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	t.Result = slices.Clone(r.bytes())
 	var c cold
 	c.read(&r)
-	if !t.State.Finished() {
+	if !t.State.Finished() || c.journal != nil && !c.journal.valid() {
 		r.fail()
 	}
 	if err := r.done(); err != nil {
@@ -174,6 +183,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	}
 	c.clone()
 	t.setCold(&c)
+	t.journal = slices.Clone(c.journal)
 	return t, nil
 }
 
@@ -186,6 +196,7 @@ func (t *Task) setCold(c *cold) {
 	t.OriginQueue = c.origin
 	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
 	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
+	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
 }
 
 // appendMeta encodes the counters.
@@ -445,6 +456,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	c.read(&reader{b: s.cold})
 	c.clone()
 	t.setCold(&c)
+	t.journal = slices.Clone(c.journal)
 	t.setTimes(s.state, s.at)
 	return t, nil
 }

@@ -236,6 +236,17 @@ func (d *repair) resume(m *Machine) {
 	for _, s := range d.tasks {
 		m.touch(s, m.tasks.at(s))
 	}
+	m.index.after(0, func(s slot) bool {
+		if r := m.tasks.at(s); m.isSuspended(r) {
+			before := m.journalOf(r).get(journalRemaining)
+			if m.failLostChildren(s, r); m.journalOf(r).get(journalRemaining) != before {
+				d.note("task %v has lost children, which count as failed", r.id)
+				m.resumeIfReady(s, r)
+			}
+		}
+		return true
+	})
+	m.endAnnounced()
 	for t := range m.tenants.each {
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // its tasks are lost
 			t.turn, t.used = 0, 0

@@ -160,12 +160,16 @@ const (
 	tagTimeline = iota + 1
 	tagSuspension
 	tagRequestsEvicted
+	tagAbandoned
 )
 
 // appendMetaTags encodes the optional fields.
 func (m *Machine) appendMetaTags(b []byte) []byte {
 	if at := m.requests.evictedUntil; at != 0 {
 		b = appendInt(append(b, tagRequestsEvicted), at)
+	}
+	if len(m.abandoned) > 0 {
+		b = appendIDs(append(b, tagAbandoned), m.abandoned)
 	}
 	if t := m.timeline; t.ID != 0 {
 		b = appendUint(appendUint(append(b, tagTimeline), t.ID), t.Parent)
@@ -187,6 +191,8 @@ func (m *Machine) readMetaTags(r *reader) {
 			}
 		case tagRequestsEvicted:
 			m.requests.evictedUntil = r.int()
+		case tagAbandoned:
+			m.abandoned = r.ids()
 		case tagSuspension:
 			since, why := r.int(), r.string()
 			if since <= 0 {

@@ -5,6 +5,8 @@ type Result struct {
 	Code   Code
 	Items  []Item
 	Leased []Leased
+	// Written has the entry of each write of a WriteJournal.
+	Written []JournalEntry
 	// Replayed means that this is the recorded response to an earlier command, and that nothing was applied.
 	Replayed bool
 }
@@ -41,6 +43,7 @@ type Leased struct {
 	Batch         ID
 	CallbackOf    ID // the batch that enqueued it
 	Callback      CallbackKind
+	Journal       *JournalPage // the first page; nil: it has no entries
 }
 
 // Revoked is a lease that ended without an outcome of its worker.

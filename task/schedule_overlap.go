@@ -66,7 +66,7 @@ func (m *Machine) takes(s *schedule, o occurrence) bool {
 	q := m.queueNames[t.Queue]
 	line, code := m.resolveParents(&t)
 	switch {
-	case len(t.Payload) > maxPayload || m.admitToBatch(t.Batch) != OK || code != OK:
+	case len(t.Payload) > maxPayload || m.admitToBatch(&t) != OK || code != OK:
 		return false
 	case q == nil:
 		return true

@@ -244,6 +244,9 @@ func (m *Machine) giveBack(s slot, r *record) {
 func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.leave(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
+	if m.madeProgress(r) { // a long task outlives many workers, and is poison only if it gets nowhere
+		x.deaths = 0
+	}
 	c.note(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
 	m.detail.trim(&c)
 	m.setCold(r, c)

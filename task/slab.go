@@ -159,4 +159,8 @@ const (
 	flagHolds
 	// flagErrors: errors of its attempts are kept.
 	flagErrors
+	// flagJournal: it has a journal, which is the last of its cold fields.
+	flagJournal
+	// flagChild: another task spawned it.
+	flagChild
 )

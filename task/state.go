@@ -9,7 +9,7 @@ const (
 	None State = iota
 	// Scheduled waits for a future run time or for a retry's backoff.
 	Scheduled
-	// Blocked waits for other tasks.
+	// Blocked waits for other tasks or a signal.
 	Blocked
 	// Pending is ready to be leased.
 	Pending
@@ -38,7 +38,7 @@ func (s State) String() string {
 // Finished reports whether a task in this state has left memory for the history.
 func (s State) Finished() bool { return s == Completed || s == Cancelled }
 
-// Reason says why a task is in its state: why it is dead, or was cancelled.
+// Reason says why a task is in its state: why it is dead, was cancelled or is suspended.
 type Reason uint8
 
 // The reasons. Their numbers are part of the formats.
@@ -62,12 +62,21 @@ const (
 	ReasonSuperseded
 	// ReasonNotNeeded was for the failure of a task that completed.
 	ReasonNotNeeded
+	// ReasonParentCancelled is a child that was cancelled with or by the task that spawned it.
+	ReasonParentCancelled
+	// ReasonSleeping is a suspended task that waits only for timers.
+	ReasonSleeping
+	// ReasonWaitingForSignal is a suspended task that waits for a signal, and possibly for timers and children.
+	ReasonWaitingForSignal
+	// ReasonWaitingForChildren is a suspended task that waits for children, and possibly for timers.
+	ReasonWaitingForChildren
 
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"", "failed", "attempts_exhausted", "expired", "poison", "dependency_failed", "cancelled", "replaced", "superseded", "not_needed",
+	"parent_cancelled", "sleeping", "waiting_for_signal", "waiting_for_children",
 }
 
 // String returns the name that users see.

@@ -60,6 +60,11 @@ type Task struct {
 	HistorySequence uint64
 	QueueNumber     uint32
 	OriginQueue     string // where a dead letter died, and a retry sends it back to; empty: the queue that it is in
+	SpawnedBy       ID     // the task whose child it is; 0: none
+	// Journal has no entries unless a reader adds them; see Machine.Journal and ReadJournal.
+	Journal JournalPage
+
+	journal journal // of a task that was decoded from a record
 }
 
 // AttemptError is what one attempt ended with.

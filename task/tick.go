@@ -9,6 +9,7 @@ func (m *Machine) tick() Result {
 		return Result{}
 	}
 	m.stepCascades()
+	m.stepAbandoned()
 	m.stepTimers()
 	for len(m.purges) > 0 && m.budget > 0 && m.stepPurge() {
 	}
@@ -40,6 +41,9 @@ func (m *Machine) fire(s slot, r *record) {
 	x := m.tasks.extra(r)
 	switch {
 	case m.sweep(s, r):
+	case x.reason.Suspended():
+		m.expireEntries(s, r)
+		m.resumeIfReady(s, r)
 	case r.state == Running:
 		m.timedOut(s, r)
 	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // it had been leased before it was that level
@@ -60,7 +64,7 @@ func (m *Machine) NextTimer() (Time, bool) {
 	if m.suspended() {
 		return 0, false
 	}
-	if len(m.cascades) > 0 || len(m.purges) > 0 || len(m.schedules.wakes) > 0 || len(m.workflows.cancelling) > 0 ||
+	if len(m.cascades)+len(m.abandoned) > 0 || len(m.purges) > 0 || len(m.schedules.wakes) > 0 || len(m.workflows.cancelling) > 0 ||
 		len(m.batches.cancelling) > 0 || len(m.batches.due) > 0 || len(m.batches.withRoom) > 0 {
 		return m.now, true
 	}

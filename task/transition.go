@@ -15,7 +15,7 @@ var transitions = [stateCount]uint16{
 	Scheduled:  states(Scheduled, Pending, Cancelled, DeadLetter, None),
 	Blocked:    states(Scheduled, Pending, Cancelled, DeadLetter, None),
 	Pending:    states(Pending, Scheduled, Running, Cancelled, DeadLetter, None),
-	Running:    states(Pending, Scheduled, Completed, Cancelled, DeadLetter),
+	Running:    states(Pending, Scheduled, Blocked, Completed, Cancelled, DeadLetter),
 	DeadLetter: states(Blocked, Pending, Cancelled, DeadLetter, None),
 }
 
@@ -71,11 +71,18 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.parentEnded(r.id, false)
 		m.leaveSchedule(r, to)
 		m.passOn(r, q)
+		if spawner := m.spawnerOf(r); spawner != 0 {
+			m.childEnded(spawner, r.id, EntryFailed, []byte(m.deathText(r)))
+		}
 	case Completed, Cancelled, None:
 		m.releaseUnique(r)
 		m.parentEnded(r.id, to == Completed)
 		m.leaveSchedule(r, to)
+		spawner, id := m.spawnerOf(r), r.id
 		m.discard(s, r)
+		if spawner != 0 && to == None { // toFinished reports the other outcomes
+			m.childEnded(spawner, id, EntryCancelled, nil)
+		}
 		return
 	}
 	m.timers.set(s, m.tasks.deadline(r))
@@ -99,6 +106,9 @@ func (m *Machine) leave(s slot, r *record) {
 			m.stopWaiting(p)
 		}
 	}
+	if r.flags&flagJournal != 0 && m.isSuspended(r) {
+		m.endSuspension(r)
+	}
 }
 
 // deadline is when a task's one timer fires; 0: never.
@@ -116,6 +126,9 @@ func (s *slab) deadline(r *record) Time {
 		}
 		return x.at + x.expires
 	case Blocked:
+		if x.reason.Suspended() {
+			return x.at
+		}
 		return x.expires
 	case Running:
 		return x.at
@@ -137,6 +150,9 @@ func (m *Machine) discard(s slot, r *record) {
 	}
 	if r.flags&flagParents != 0 {
 		m.orphan(r)
+	}
+	if r.flags&flagJournal != 0 {
+		m.deleteValues(r)
 	}
 	if r.cold != 0 {
 		m.arena.release(r.cold)
@@ -220,5 +236,13 @@ func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []b
 	m.tasks.extend(r).reason = why
 	m.archive(r, to, worker, result)
 	m.outlive(r, to, result)
+	spawner, id, outcome := m.spawnerOf(r), r.id, EntryDone
+	if to == Cancelled {
+		outcome = EntryCancelled
+		m.abandonChildren(r)
+	}
 	m.transit(s, r, to)
+	if spawner != 0 {
+		m.childEnded(spawner, id, outcome, result)
+	}
 }

@@ -53,7 +53,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (answer It
 		if ended {
 			return Item{}, 0, true
 		}
-		if s := m.index.get(e.holder); m.tasks.at(s).state != Running {
+		if s := m.index.get(e.holder); !m.inProgress(m.tasks.at(s)) {
 			return Item{}, s, true
 		}
 	case UniqueDebounce: // one that waits has been put off already
@@ -167,7 +167,7 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	s := m.index.get(e.holder)
 	r := m.tasks.at(s)
-	if r.state == Running {
+	if m.inProgress(r) {
 		return Item{}, false
 	}
 	if !q.admitsPayload(r, len(t.Payload)) {

@@ -1,0 +1,253 @@
+package task
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"iter"
+)
+
+// LevelSteps is the feature level that introduces journals. See docs/adr/0019-durable-steps.md.
+const LevelSteps = level5
+
+// Limits of one journal. Apply depends on them, so changing one requires a feature level.
+const (
+	// MaxJournalEntries is the number of entries.
+	MaxJournalEntries = 20_000
+	// MaxJournalValueBytes is the total size of the values.
+	MaxJournalValueBytes = 64 << 20
+	// MaxEntryName is the length of a name in bytes.
+	MaxEntryName = 256
+	// MaxEntryValue is the size of one value.
+	MaxEntryValue = maxPayload
+	// maxJournalBytes bounds the encoded journal, so that the cold fields fit in one arena item.
+	maxJournalBytes = 1792 << 10
+
+	// A value is stored inline if it has at most maxInlineValue bytes and the journal has fewer than maxInlineJournal. The entries of
+	// a larger journal therefore keep their size when they finish, and are updated without moving the others.
+	maxInlineValue   = 256
+	maxInlineJournal = 64 << 10
+)
+
+// EntryKind is the kind of a journal entry. The numbers are part of the formats.
+type EntryKind uint8
+
+// The kinds of entries.
+const (
+	NoEntry EntryKind = iota
+	EntryStep
+	EntryCheckpoint
+	EntrySleep
+	EntrySignal
+	EntryChild
+
+	entryKindCount
+)
+
+// EntryState is the state of a journal entry. The numbers are part of the formats.
+type EntryState uint8
+
+// The states of entries.
+const (
+	EntryPending EntryState = iota + 1
+	EntryDone
+	EntryFailed
+	EntryTimedOut
+	EntryCancelled
+
+	entryStateCount
+)
+
+// journal is an encoded journal: a header, then the entries by ascending number. It is the last of a task's cold fields, and aliases
+// the arena until the task changes. Fields have fixed widths, so that they can be updated in place.
+type journal []byte
+
+// Offsets in the header of a journal.
+const (
+	journalLast        = 0  // uint32: the highest number that was assigned
+	journalCount       = 4  // uint32: entries
+	journalRemaining   = 8  // uint32: awaited entries that must finish before the task resumes
+	journalValueBytes  = 12 // uint32: the size of all stored values
+	journalWrittenAt   = 16 // Time: when a worker last added or changed an entry
+	journalWriterStart = 24 // Time: when that worker's lease was granted
+	journalHeader      = 32
+)
+
+func (j journal) get(offset int) uint32 {
+	if len(j) == 0 {
+		return 0
+	}
+	return binary.LittleEndian.Uint32(j[offset:])
+}
+
+func (j journal) time(offset int) Time {
+	if len(j) == 0 {
+		return 0
+	}
+	return Time(binary.LittleEndian.Uint64(j[offset:]))
+}
+
+func (j journal) set(offset int, v uint32)   { binary.LittleEndian.PutUint32(j[offset:], v) }
+func (j journal) add(offset, change int)     { j.set(offset, uint32(int(j.get(offset))+change)) }
+func (j journal) setTime(offset int, t Time) { binary.LittleEndian.PutUint64(j[offset:], uint64(t)) }
+
+// all yields each entry with its offset. The journal must not be resized meanwhile.
+func (j journal) all() iter.Seq2[int, entry] {
+	return func(yield func(int, entry) bool) {
+		for offset := journalHeader; offset < len(j); {
+			e := j.at(offset)
+			if !yield(offset, e) {
+				return
+			}
+			offset += len(e)
+		}
+	}
+}
+
+func (j journal) at(offset int) entry {
+	e := entry(j[offset:])
+	return e[:e.size()]
+}
+
+// named returns an entry and its offset, or nil.
+func (j journal) named(kind EntryKind, name string) (int, entry) {
+	for offset, e := range j.all() {
+		if e.kind() == kind && string(e.name()) == name {
+			return offset, e
+		}
+	}
+	return 0, nil
+}
+
+// numbered returns an entry and its offset, or nil.
+func (j journal) numbered(number uint32) (int, entry) {
+	for offset, e := range j.all() {
+		if e.number() == number {
+			return offset, e
+		}
+	}
+	return 0, nil
+}
+
+// valid reports whether bytes from the disk are a consistent journal.
+func (j journal) valid() bool {
+	if len(j) < journalHeader {
+		return false
+	}
+	var count, last uint32
+	values := 0
+	for rest := entry(j[journalHeader:]); len(rest) > 0; rest = rest[rest.size():] {
+		if len(rest) < entryHeader || !rest.valid() || rest.size() > len(rest) || rest.number() <= last {
+			return false
+		}
+		count, last, values = count+1, rest.number(), values+rest.storedBytes()
+	}
+	return count == j.get(journalCount) && last <= j.get(journalLast) && values == int(j.get(journalValueBytes))
+}
+
+// entry is one encoded journal entry: fixed fields, the name, and the value if it is inline.
+type entry []byte
+
+// Offsets in an entry.
+const (
+	entryKind    = 0
+	entryState   = 1
+	entryFlags   = 2
+	entryNameLen = 3  // minus one
+	entryNumber  = 4  // uint32
+	entryStarted = 8  // Time
+	entryEnded   = 16 // Time; 0 while it is pending
+	entryRef     = 24 // uint64: the deadline of a sleep or signal, the ID of a child, or the revision of a checkpoint
+	entryLen     = 32 // uint32: the size of the value, which is the error text of a failed entry
+	entrySum     = 36 // uint32: its CRC-32C
+	entryHeader  = 40
+)
+
+// The flags of an entry.
+const (
+	// entryAwaited: the task is suspended and waits for this pending entry.
+	entryAwaited = 1 << iota
+	// entryExternal: the value is a record of KindJournalValue.
+	entryExternal
+	// entryOmitted: the value did not fit in the journal.
+	entryOmitted
+)
+
+// newEntry encodes a pending entry without a value.
+func newEntry(kind EntryKind, name string, number uint32, started Time, ref uint64) entry {
+	e := append(make(entry, entryHeader, entryHeader+len(name)), name...)
+	e[entryKind], e[entryState], e[entryNameLen] = byte(kind), byte(EntryPending), byte(len(name)-1)
+	binary.LittleEndian.PutUint32(e[entryNumber:], number)
+	binary.LittleEndian.PutUint64(e[entryStarted:], uint64(started))
+	e.setRef(ref)
+	return e
+}
+
+func (e entry) kind() EntryKind    { return EntryKind(e[entryKind]) }
+func (e entry) state() EntryState  { return EntryState(e[entryState]) }
+func (e entry) has(flag byte) bool { return e[entryFlags]&flag != 0 }
+func (e entry) number() uint32     { return binary.LittleEndian.Uint32(e[entryNumber:]) }
+func (e entry) started() Time      { return Time(binary.LittleEndian.Uint64(e[entryStarted:])) }
+func (e entry) ended() Time        { return Time(binary.LittleEndian.Uint64(e[entryEnded:])) }
+func (e entry) ref() uint64        { return binary.LittleEndian.Uint64(e[entryRef:]) }
+func (e entry) setRef(v uint64)    { binary.LittleEndian.PutUint64(e[entryRef:], v) }
+func (e entry) valueLen() int      { return int(binary.LittleEndian.Uint32(e[entryLen:])) }
+func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entrySum:]) }
+func (e entry) nameEnd() int       { return entryHeader + int(e[entryNameLen]) + 1 }
+func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
+
+func (e entry) size() int {
+	if e.has(entryExternal | entryOmitted) {
+		return e.nameEnd()
+	}
+	return e.nameEnd() + e.valueLen()
+}
+
+// storedBytes is how much the value counts towards MaxJournalValueBytes.
+func (e entry) storedBytes() int {
+	if e.has(entryOmitted) {
+		return 0
+	}
+	return e.valueLen()
+}
+
+// deadline is when a sleep ends or a wait times out; 0: never.
+func (e entry) deadline() Time {
+	if e.kind() == EntrySleep || e.kind() == EntrySignal {
+		return Time(e.ref())
+	}
+	return 0
+}
+
+// child is the task of a child entry; 0: none.
+func (e entry) child() ID {
+	if e.kind() == EntryChild {
+		return ID(e.ref())
+	}
+	return 0
+}
+
+// holds reports whether the entry's value has the size and checksum of the given one.
+func (e entry) holds(value []byte) bool {
+	return e.valueLen() == len(value) && e.valueSum() == crc32.Checksum(value, castagnoli)
+}
+
+// with returns a copy in another state, which is not awaited. storage is entryExternal, entryOmitted, or 0 for an inline value.
+func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
+	out := append(entry(nil), e[:e.nameEnd()]...)
+	out[entryState], out[entryFlags] = byte(state), storage
+	binary.LittleEndian.PutUint64(out[entryEnded:], uint64(ended))
+	out.setLen(len(value))
+	binary.LittleEndian.PutUint32(out[entrySum:], crc32.Checksum(value, castagnoli))
+	if storage == 0 {
+		out = append(out, value...)
+	}
+	return out
+}
+
+func (e entry) setLen(n int) { binary.LittleEndian.PutUint32(e[entryLen:], uint32(n)) }
+
+func (e entry) valid() bool {
+	storage := e[entryFlags] &^ entryAwaited
+	return e.kind() != NoEntry && e.kind() < entryKindCount && e.state() != 0 && e.state() < entryStateCount &&
+		(storage == entryOmitted || e.valueLen() <= MaxEntryValue && (storage == 0 || storage == entryExternal && e.valueLen() > 0))
+}

@@ -1,0 +1,125 @@
+package task
+
+import "strings"
+
+// A child is an ordinary task whose cold fields name the task that spawned it. Its outcome is copied to that task's journal.
+
+// canBeChild reports whether enqueuing t either creates a task that can run by itself or fails.
+func (t *NewTask) canBeChild() bool {
+	return len(t.DependsOn) == 0 && !t.usesGraph() && len(t.Steps) == 0 && t.RetryOf == 0 &&
+		(t.UniqueKey == "" || t.UniqueMode == UniqueReject || t.UniqueMode == UniqueReplace)
+}
+
+// spawn creates a child of a running task.
+func (m *Machine) spawn(parent *record, t *NewTask) Item {
+	child := *t
+	child.SpawnedBy, child.AddedBy = parent.id, LeaseRef{ID: parent.id, Token: m.tasks.extra(parent).token}
+	return m.accept(&child)
+}
+
+// spawnerOf returns the task that spawned r; 0: none.
+func (m *Machine) spawnerOf(r *record) ID {
+	if r.flags&flagChild == 0 {
+		return 0
+	}
+	return m.coldOf(r).spawner
+}
+
+// liveChild returns the task of a child entry, if it is live. After an import, its ID may belong to an unrelated task.
+func (m *Machine) liveChild(parent *record, e entry) *record {
+	if s := m.index.get(e.child()); s != 0 && e.child() > parent.id && m.spawnerOf(m.tasks.at(s)) == parent.id {
+		return m.tasks.at(s)
+	}
+	return nil
+}
+
+// deathText is the error of a dead letter, as its parent sees it.
+func (m *Machine) deathText(r *record) string {
+	why, errors := m.tasks.extra(r).reason, m.coldOf(r).errors
+	if n := len(errors); n > 0 && errors[n-1].Message != "" {
+		return strings.Clone(errors[n-1].Message)
+	}
+	return "the task is a dead letter: " + why.String()
+}
+
+// childEnded records the outcome of a child in its parent's journal.
+func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
+	s := m.index.get(parent)
+	if s == 0 {
+		return
+	}
+	r := m.tasks.at(s)
+	j := m.journalOf(r)
+	for offset, e := range j.all() {
+		if e.child() != child {
+			continue
+		}
+		// An operator may retry a child before its dead parent.
+		if e.state() == EntryPending || state == EntryDone && r.state == DeadLetter && e.state() == EntryFailed && j.unhandled(e) {
+			m.finishEntry(s, r, j, offset, state, value)
+			m.resumeIfReady(s, r)
+		}
+		return
+	}
+}
+
+// failLostChildren ends the pending entries whose children cannot report any more, as after an import or a repair.
+func (m *Machine) failLostChildren(s slot, r *record) {
+	m.finishEntries(s, r, func(e entry) (EntryState, string) {
+		if e.kind() != EntryChild {
+			return EntryPending, ""
+		}
+		switch child := m.liveChild(r, e); {
+		case child == nil:
+			return EntryFailed, "the task is no longer live, and its outcome is unknown"
+		case child.state == DeadLetter:
+			return EntryFailed, m.deathText(child)
+		}
+		return EntryPending, ""
+	})
+}
+
+// abandon has the next Tick cancel the child of a pending entry. Deferring it bounds the work of one command for any tree of tasks.
+func (m *Machine) abandon(parent *record, e entry) {
+	if e.state() != EntryPending {
+		return
+	}
+	if child := m.liveChild(parent, e); child != nil {
+		m.abandoned = append(m.abandoned, child.id)
+	}
+}
+
+// abandonChildren propagates the cancellation of a task.
+func (m *Machine) abandonChildren(r *record) {
+	for _, e := range m.journalOf(r).all() {
+		m.abandon(r, e)
+	}
+}
+
+// stepAbandoned cancels abandoned children, depth first, so that the list stays short.
+func (m *Machine) stepAbandoned() {
+	for ; len(m.abandoned) > 0 && m.budget > 0; m.budget-- {
+		last := len(m.abandoned) - 1
+		s := m.index.get(m.abandoned[last])
+		if m.abandoned = m.abandoned[:last]; last == 0 {
+			m.abandoned = nil
+		}
+		if s == 0 {
+			continue
+		}
+		r := m.tasks.at(s)
+		if r.state == DeadLetter || r.flags&flagChild == 0 {
+			continue
+		}
+		if r.state == Running {
+			m.revoke(r, RevokedCancelled)
+		}
+		m.toFinished(s, r, Cancelled, ReasonParentCancelled, nil)
+	}
+}
+
+// addsToBatch reports whether a lease is held by a member of the batch, which may add tasks after it is closed.
+func (m *Machine) addsToBatch(by LeaseRef, b *batch) bool {
+	s := m.index.get(by.ID)
+	return s != 0 && !b.cancelled && m.heldUnder(m.tasks.at(s), by.Token) && m.isInBatch(m.tasks.at(s), b.id)
+}

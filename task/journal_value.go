@@ -1,0 +1,186 @@
+package task
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
+)
+
+// valueKey identifies the value of a journal entry that is not stored inline.
+type valueKey struct {
+	task   ID
+	number uint32
+}
+
+func (k valueKey) compare(o valueKey) int {
+	return cmp.Or(cmp.Compare(k.task, o.task), cmp.Compare(k.number, o.number))
+}
+
+func (k valueKey) stored() (key uniqueKey) {
+	binary.BigEndian.PutUint64(key[:], uint64(k.task))
+	binary.BigEndian.PutUint64(key[8:], uint64(k.number))
+	return key
+}
+
+func readValueKey(key []byte) valueKey {
+	return valueKey{ID(binary.BigEndian.Uint64(key)), uint32(binary.BigEndian.Uint64(key[8:]))}
+}
+
+// JournalValueKey returns the key of an entry's record of KindJournalValue.
+func JournalValueKey(id ID, number uint32) []byte {
+	key := valueKey{id, number}.stored()
+	return key[:]
+}
+
+// cachedValue is a value in the arena. Cached values count as cached payloads. The state hash covers them through their entries' checksums.
+//
+// Invariant: a value is cached until the state file has it, so a changed record without a cached value is a deleted one.
+type cachedValue struct {
+	ref    ref
+	length int
+}
+
+func (m *Machine) putValue(key valueKey, value []byte) {
+	m.values[key] = cachedValue{m.arena.put(value), len(value)}
+	m.resident += len(value)
+	m.dirty.keyed(KindJournalValue, key.stored())
+	m.dirty.bytes += recordOverhead + len(value)
+}
+
+func (m *Machine) deleteValue(key valueKey) {
+	m.uncacheValue(key)
+	m.dirty.keyed(KindJournalValue, key.stored())
+}
+
+// deleteValues deletes the values of a task that leaves memory.
+func (m *Machine) deleteValues(r *record) {
+	for _, e := range m.journalOf(r).all() {
+		if e.has(entryExternal) {
+			m.deleteValue(valueKey{r.id, e.number()})
+		}
+	}
+}
+
+func (m *Machine) uncacheValue(key valueKey) {
+	if v, ok := m.values[key]; ok {
+		m.arena.release(v.ref)
+		m.resident -= v.length
+		delete(m.values, key)
+	}
+}
+
+// cachedValue returns a value that aliases the arena, or nil if only the state file has it.
+func (m *Machine) cachedValue(key valueKey) []byte {
+	if v, ok := m.values[key]; ok {
+		return m.arena.get(v.ref, v.length)
+	}
+	return nil
+}
+
+// appendValue encodes a record of KindJournalValue; nil: it is deleted.
+func (m *Machine) appendValue(b []byte, key uniqueKey) []byte {
+	value := m.cachedValue(readValueKey(key[:]))
+	if value == nil {
+		return nil
+	}
+	return append(append(b, recordVersion), value...)
+}
+
+// evictValues frees values of a committed checkpoint until the cached bytes are within the budget.
+func (m *Machine) evictValues(committed []Record, budget int) {
+	for i := len(committed) - 1; i >= 0 && m.resident > budget; i-- {
+		r := &committed[i]
+		if r.Kind != KindJournalValue || r.Value == nil {
+			continue
+		}
+		_, changed := m.dirty.records.has[recordKey{kind: KindJournalValue, key: uniqueKey(r.Key)}]
+		if key := readValueKey(r.Key); !changed && bytes.Equal(m.cachedValue(key), r.Value[1:]) {
+			m.uncacheValue(key)
+		}
+	}
+}
+
+// SetValue fills in a value that is on disk from its record of KindJournalValue. It fails if the record holds another value.
+func (e *JournalEntry) SetValue(record []byte) error {
+	if len(record) != 1+int(e.ValueLen) || record[0] != recordVersion || crc32.Checksum(record[1:], castagnoli) != e.sum {
+		return errCorrupt
+	}
+	e.Value, e.OnDisk = slices.Clone(record[1:]), false
+	return nil
+}
+
+// loadedValue describes a record of KindJournalValue until the Loader has matched it with its entry.
+type loadedValue struct {
+	key         valueKey
+	length, sum uint32
+	used        bool
+}
+
+func (l *Loader) value(key, record []byte) error {
+	if len(key) != len(uniqueKey{}) || len(record) < 2 || record[0] != recordVersion || readValueKey(key).stored() != uniqueKey(key) {
+		return errCorrupt
+	}
+	l.values = append(l.values, loadedValue{key: readValueKey(key), length: uint32(len(record) - 1), sum: crc32.Checksum(record[1:], castagnoli)})
+	return nil
+}
+
+// claimValues matches the entries of a journal with the loaded values, and returns the numbers of those that have none.
+func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
+	for _, e := range j.all() {
+		if !e.has(entryExternal) {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(l.values, valueKey{id, e.number()}, func(v loadedValue, k valueKey) int { return v.key.compare(k) })
+		if found && int(l.values[i].length) == e.valueLen() && l.values[i].sum == e.valueSum() {
+			l.values[i].used = true
+		} else {
+			missing = append(missing, e.number())
+		}
+	}
+	return missing
+}
+
+// linkValues checks a loaded task's journal against the values. A repair removes the entries whose values are lost, so that their steps
+// run again, but keeps children: their results are also in the history.
+func (l *Loader) linkValues(r *record) (changed bool, err error) {
+	m := l.m
+	missing := l.claimValues(r.id, m.journalOf(r))
+	if len(missing) == 0 {
+		return false, nil
+	}
+	if l.repair == nil {
+		return false, fmt.Errorf("%w: the value of journal entry %d is missing", errCorrupt, missing[0])
+	}
+	j := m.journalOf(r)
+	for _, e := range j.all() {
+		if _, lost := slices.BinarySearch(missing, e.number()); lost {
+			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
+			j.add(journalValueBytes, -e.storedBytes())
+			e[entryFlags] = entryOmitted
+		}
+	}
+	m.removeEntries(r, func(e entry) bool {
+		_, lost := slices.BinarySearch(missing, e.number())
+		return lost && e.kind() != EntryChild
+	})
+	return true, nil
+}
+
+// dropUnusedValues refuses values that no journal refers to, unless the loader repairs.
+func (l *Loader) dropUnusedValues() error {
+	for _, v := range l.values {
+		if v.used {
+			continue
+		}
+		err := fmt.Errorf("journal value %d of task %v has no entry: %w", v.key.number, v.key.task, errCorrupt)
+		if l.repair == nil {
+			return err
+		}
+		l.repair.drop(KindJournalValue, JournalValueKey(v.key.task, v.key.number), err)
+	}
+	l.values = nil
+	return nil
+}

@@ -1,0 +1,170 @@
+package task
+
+import (
+	"math"
+	"slices"
+)
+
+const (
+	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a task.
+	JournalPageBytes = 256 << 10
+	// entryOverhead approximates the size of an entry in a response, without its name and value.
+	entryOverhead  = 96
+	maxJournalPage = math.MaxInt
+)
+
+// JournalEntry is a copy of one entry of a journal.
+type JournalEntry struct {
+	Number     uint32
+	Kind       EntryKind
+	State      EntryState
+	Name       string
+	Value      []byte // the error text of a failed entry
+	ValueLen   uint32
+	Omitted    bool // Value is nil, and the journal does not have it
+	OnDisk     bool // Value is nil: read it from the state file and call SetValue
+	Awaited    bool
+	StartedAt  Time
+	FinishedAt Time
+	Deadline   Time   // of a sleep or a wait
+	Child      ID     // of a child
+	Revision   uint64 // of a checkpoint
+
+	sum uint32 // of a value that is OnDisk
+}
+
+// Size approximates the size of the entry in a response, with its value.
+func (e *JournalEntry) Size() int {
+	if e.Omitted {
+		return entryOverhead + len(e.Name)
+	}
+	return entryOverhead + len(e.Name) + max(int(e.ValueLen), len(e.Value))
+}
+
+func (e *JournalEntry) ref() uint64 {
+	switch e.Kind {
+	case EntrySleep, EntrySignal:
+		return uint64(max(e.Deadline, 0))
+	case EntryChild:
+		return uint64(e.Child)
+	}
+	return e.Revision
+}
+
+// JournalPage is a run of entries of one journal, by ascending number.
+type JournalPage struct {
+	Entries []JournalEntry
+	More    bool   // further entries follow
+	Total   uint32 // entries in the whole journal
+	Bytes   int    // approximate size of the whole journal in a response
+}
+
+// Size approximates the size of the page in a response.
+func (p *JournalPage) Size() (n int) {
+	for i := range p.Entries {
+		n += p.Entries[i].Size()
+	}
+	return n
+}
+
+// summary is an empty first page.
+func (j journal) summary() JournalPage {
+	total := j.get(journalCount)
+	if total == 0 {
+		return JournalPage{}
+	}
+	return JournalPage{Total: total, More: true, Bytes: len(j) + int(j.get(journalValueBytes)) + int(total)*entryOverhead}
+}
+
+// page copies the entries after a number while they fit in the budget. fill adds the value to each.
+func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
+	p := j.summary()
+	p.More = false
+	for _, e := range j.all() {
+		if e.number() <= after {
+			continue
+		}
+		out := e.view()
+		if budget -= out.Size(); budget < 0 {
+			p.More = true
+			break
+		}
+		fill(&out, e)
+		p.Entries = append(p.Entries, out)
+	}
+	return p
+}
+
+// view copies an entry without its value.
+func (e entry) view() JournalEntry {
+	out := JournalEntry{
+		Number: e.number(), Kind: e.kind(), State: e.state(), Name: string(e.name()), ValueLen: uint32(e.valueLen()),
+		Omitted: e.has(entryOmitted), Awaited: e.has(entryAwaited), StartedAt: e.started(), FinishedAt: e.ended(),
+		Deadline: e.deadline(), Child: e.child(),
+	}
+	if e.kind() == EntryCheckpoint {
+		out.Revision = e.ref()
+	}
+	return out
+}
+
+// copyValue adds the value to an entry of a live task. Without a machine, every external value is OnDisk.
+func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
+	value := []byte(e[e.nameEnd():])
+	if e.has(entryExternal) && m != nil {
+		value = m.cachedValue(valueKey{id, e.number()})
+	}
+	if len(value) > 0 {
+		out.Value = slices.Clone(value)
+	} else if e.has(entryExternal) {
+		out.OnDisk, out.sum = true, e.valueSum()
+	}
+}
+
+// Journal returns the entries of a live task after a number, as many as fit in budget bytes. It returns false if the task is not live.
+func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
+	s := m.index.get(id)
+	if s == 0 {
+		return JournalPage{}, false
+	}
+	return m.journalPage(m.tasks.at(s), after, budget), true
+}
+
+func (m *Machine) journalPage(r *record, after uint32, budget int) JournalPage {
+	return m.journalOf(r).page(after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
+}
+
+// Awaited returns up to limit of the entries that a suspended task waits for, how many there are, and whether one is enough to resume it.
+func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
+	s := m.index.get(id)
+	if s == 0 {
+		return nil, 0, false
+	}
+	j := m.journalOf(m.tasks.at(s))
+	for _, e := range j.all() {
+		if !e.has(entryAwaited) {
+			continue
+		}
+		if total++; total <= limit {
+			entries = append(entries, e.view())
+		}
+	}
+	return entries, total, int(j.get(journalRemaining)) < total
+}
+
+// ReadJournal is Machine.Journal for a task from DecodeFinished or DecodeTask.
+func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
+	return t.journal.page(after, budget, func(out *JournalEntry, e entry) {
+		if e.has(entryExternal) && t.State.Finished() {
+			out.Omitted = true
+			return
+		}
+		(*Machine)(nil).copyValue(out, t.ID, e)
+	})
+}
+
+// HasSignal reports whether a task from DecodeFinished received a signal.
+func (t *Task) HasSignal(name string) bool {
+	_, e := t.journal.named(EntrySignal, name)
+	return e != nil && e.state() == EntryDone
+}
