@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Graph is a set of dependent tasks to enqueue atomically. It can have up to 1,000 tasks and 256 KiB of payloads.
+// Graph is a set of dependent tasks to enqueue atomically. It can have up to 1,000 tasks and 1 MiB of payloads.
 type Graph struct {
 	name  string
 	tasks []graphTask

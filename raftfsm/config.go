@@ -145,6 +145,12 @@ type RaftConfig struct {
 // MaxEntryBytes bounds an entry of the log: raft counts entries, not bytes, when it sends them to other members.
 const MaxEntryBytes = 512<<10 - 1
 
+// From LevelLargeEntries, a proposal that carries a large payload, result or step value gets an entry of up to MaxLargeEntryBytes.
+const (
+	LevelLargeEntries  = task.LevelSteps
+	MaxLargeEntryBytes = 1536<<10 - 1
+)
+
 // maxEvents bounds the memory for events: 800 MB.
 const maxEvents = 1 << 24
 

@@ -107,9 +107,13 @@ func (p *proposer) encode(b *batch, companions []Companion) []byte {
 	if prefix != nil { // nobody waits for its result
 		b.proposals = slices.Insert(b.proposals, 0, proposal{n: 1, done: func([]task.Result, error) {}})
 	}
+	limit := MaxEntryBytes
+	if b.bytes > maxProposal {
+		limit = MaxLargeEntryBytes
+	}
 	for _, c := range companions {
 		without := len(entry)
-		if entry = task.AppendCommand(entry, c.Command); len(entry) > MaxEntryBytes {
+		if entry = task.AppendCommand(entry, c.Command); len(entry) > limit {
 			entry = entry[:without]
 			c.Done(task.Result{}, ErrOverloaded)
 			continue

@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"slices"
+
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
@@ -25,7 +27,7 @@ func (r *leaseReader) close() {
 	}
 }
 
-// complete fills in the payload of a task and the results of its parents.
+// complete fills in the payload of a task, the values of its journal and the results of its parents.
 func (r *leaseReader) complete(l *task.Leased) (err error) {
 	if l.PayloadOnDisk {
 		if err = r.open(); err != nil {
@@ -35,6 +37,14 @@ func (r *leaseReader) complete(l *task.Leased) (err error) {
 			return err
 		}
 		l.PayloadOnDisk = false
+	}
+	if l.Journal != nil && slices.ContainsFunc(l.Journal.Entries, func(e task.JournalEntry) bool { return e.OnDisk }) {
+		if err = r.open(); err != nil {
+			return err
+		}
+		if err = r.view.JournalValues(l.ID, l.Journal.Entries); err != nil {
+			return err
+		}
 	}
 	for i := range l.Parents {
 		if p := &l.Parents[i]; p.ResultOnDisk {

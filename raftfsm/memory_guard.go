@@ -14,6 +14,8 @@ const (
 	evictPercent, keepPercent = 75, 6
 	// briefPercent and noDetailPercent are where failing tasks keep less of their errors.
 	briefPercent, noDetailPercent = 90, 115
+	// journalPercent is where steps and signals are refused. Tasks need them to finish, which is what frees memory.
+	journalPercent = 115
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
 	overshootPercent = 5
 	// sharePercent limits worker sessions, and likewise fair weights. Both are accepted while memory is full, to let operators drain it.
@@ -108,6 +110,11 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		var refusal error
 		var remedy string
 		switch c := task.Inner(command).(type) {
+		case *task.WriteJournal, *task.Signal:
+			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.retried(cs) {
+				g.refusals.Add(1)
+				return cluster.refusal(used)
+			}
 		case *task.OpenSession:
 			if g.footprint().Sessions >= share {
 				refusal, remedy = ErrTooManySessions, "reuse or close sessions ('rowlock workers list')"
@@ -147,6 +154,8 @@ func (g *memoryGuard) growth(command task.Command, cluster *clusterMemory) (uint
 		tasks = len(c.Tasks)
 	case *task.ImportTasks:
 		tasks = len(c.Tasks)
+	case *task.WriteJournal:
+		tasks = len(c.Writes)
 	case *task.TriggerSchedule:
 		return g.tickFootprint(c.Name), nil
 	case *task.BackfillSchedule: // a few bytes can ask for thousands of copies of a large template

@@ -22,7 +22,8 @@ const (
 	// companionRoom is what every entry keeps free for its header and for companions.
 	companionRoom = 8 << 10
 	// maxProposal is the largest encoding of commands that are proposed together.
-	maxProposal = MaxEntryBytes - companionRoom
+	maxProposal      = MaxEntryBytes - companionRoom
+	maxLargeProposal = MaxLargeEntryBytes - companionRoom
 	// urgentPart of the bounds is kept for urgent commands.
 	urgentPart = 8
 )
@@ -183,8 +184,11 @@ func (p *proposer) closedError() error {
 
 func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	size := len(*pr.encoded)
-	if size > maxProposal {
-		return fmt.Errorf("%w: %d bytes of commands, at most %d", ErrTooLarge, size, maxProposal)
+	switch {
+	case size > maxLargeProposal:
+		return fmt.Errorf("%w: %d bytes of commands, at most %d", ErrTooLarge, size, maxLargeProposal)
+	case size > maxProposal && p.level() < LevelLargeEntries:
+		return fmt.Errorf("%w: %d bytes of commands, at most %d until all members are upgraded", ErrTooLarge, size, maxProposal)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -222,7 +226,11 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 // creates reports whether the commands make new tasks, or what makes them.
 func creates(cs []task.Command) bool {
 	for _, c := range cs {
-		switch task.Inner(c).(type) {
+		switch c := task.Inner(c).(type) {
+		case *task.WriteJournal:
+			if c.HasChildren() {
+				return true
+			}
 		case *task.Enqueue, *task.PutSchedule, *task.FireSchedules, *task.TriggerSchedule, *task.BackfillSchedule,
 			*task.EnqueueGraph, *task.CreateBatch, *task.ImportTasks:
 			return true

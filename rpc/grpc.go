@@ -102,6 +102,7 @@ func (s *Server) bareGRPC(port access.Port, more ...grpc.ServerOption) registrar
 	pb.RegisterBatchServiceServer(g, &batchService{node: s.cfg.Node, limits: s.cfg.Limits})
 	pb.RegisterClusterServiceServer(g, &clusterService{node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now})
 	pb.RegisterWorkerServiceServer(g, s.workers)
+	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.Now})
 	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.Now})
 	pb.RegisterBackupServiceServer(g, s.backups)
 	pb.RegisterWatchServiceServer(g, s.watch)
@@ -127,6 +128,7 @@ func (s *Server) setHealth(serving bool) {
 		pb.ScheduleService_ServiceDesc.ServiceName, pb.OperationService_ServiceDesc.ServiceName, pb.WatchService_ServiceDesc.ServiceName, pb.ActivityService_ServiceDesc.ServiceName, pb.OutputService_ServiceDesc.ServiceName,
 		pb.WorkflowService_ServiceDesc.ServiceName, pb.BatchService_ServiceDesc.ServiceName, pb.BackupService_ServiceDesc.ServiceName,
 		pb.MaintenanceService_ServiceDesc.ServiceName, pb.RestoreService_ServiceDesc.ServiceName, pb.ArchiveService_ServiceDesc.ServiceName,
+		pb.StepService_ServiceDesc.ServiceName,
 		pb.AccessService_ServiceDesc.ServiceName, pb.AlertService_ServiceDesc.ServiceName, externalscaler.ExternalScaler_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, status)
 	}

@@ -39,5 +39,11 @@ func (s *taskService) GetTask(ctx context.Context, req *pb.GetTaskRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	return &pb.GetTaskResponse{Task: message.ViewTask(&t, req.GetOmitPayload()), Lag: lag, Position: at.String()}, nil
+	out := &pb.GetTaskResponse{Task: message.ViewTask(&t, req.GetOmitPayload()), Lag: lag, Position: at.String()}
+	if !req.GetOmitPayload() {
+		if err := addJournals(ctx, s.node, out.GetTask()); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
 }

@@ -29,6 +29,9 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
+	if err := message.SetAddedBy(tasks, req.GetTasks(), func() uint32 { return featureLevel(s.node) }); err != nil {
+		return nil, err
+	}
 	if err := s.checkMemory(ctx, req); err != nil {
 		return nil, err
 	}

@@ -83,6 +83,9 @@ func (v explainer) explain(t *task.Task) []*pb.Reason {
 }
 
 func (v explainer) explainState(t *task.Task) []*pb.Reason {
+	if t.Reason.Suspended() {
+		return []*pb.Reason{v.suspended(t)}
+	}
 	switch t.State {
 	case task.Scheduled:
 		return []*pb.Reason{explainScheduled(t)}
@@ -173,6 +176,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 		switch t.Reason {
 		case task.ReasonReplaced:
 			text = "was replaced by a newer task with the same unique key at " + clock(t.FinishedAt)
+		case task.ReasonParentCancelled:
+			text = fmt.Sprintf("was cancelled with or by its parent, task %s, at %s", t.SpawnedBy, clock(t.FinishedAt))
 		case task.ReasonNotNeeded:
 			text = fmt.Sprintf("was not needed, because the task whose failure it handles completed, "+
 				"and was cancelled at %s", clock(t.FinishedAt))

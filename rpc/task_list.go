@@ -46,6 +46,17 @@ type listing struct {
 
 // ListTasks returns a page of tasks: live ones by ID, finished ones in the order in which they finished, queue by queue.
 func (s *taskService) ListTasks(ctx context.Context, req *pb.ListTasksRequest) (*pb.ListTasksResponse, error) {
+	out, err := s.listTasks(ctx, req)
+	if err == nil && !req.GetOmitPayload() {
+		err = addJournals(ctx, s.node, out.GetTasks()...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (*pb.ListTasksResponse, error) {
 	l, err := newListing(req)
 	if err != nil {
 		return nil, err

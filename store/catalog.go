@@ -106,8 +106,12 @@ func (c *Catalog) decode(id task.ID, record []byte) (task.Task, error) {
 	return t, nil
 }
 
-// Hydrate reads the payload of a live task.
+// Hydrate reads the payload of a live task, and the first page of its journal.
 func (c *Catalog) Hydrate(t *task.Task) (err error) {
+	t.Journal = t.ReadJournal(0, task.JournalPageBytes)
+	if err := c.view.JournalValues(t.ID, t.Journal.Entries); err != nil {
+		return err
+	}
 	if t.PayloadOnDisk {
 		t.Payload, err = c.view.Payload(t.ID)
 		t.PayloadOnDisk = false

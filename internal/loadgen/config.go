@@ -76,8 +76,8 @@ func (c *Config) validate() error {
 	switch {
 	case !slices.Contains(Modes(), c.Mode):
 		return fmt.Errorf("%w: mode %q: want %s", ErrConfig, c.Mode, strings.Join(names, ", "))
-	case c.PayloadBytes < sequenceBytes || c.PayloadBytes > 256<<10:
-		return fmt.Errorf("%w: payload of %d bytes: want %d to %d", ErrConfig, c.PayloadBytes, sequenceBytes, 256<<10)
+	case c.PayloadBytes < sequenceBytes || c.PayloadBytes > 1<<20:
+		return fmt.Errorf("%w: payload of %d bytes: want %d to %d", ErrConfig, c.PayloadBytes, sequenceBytes, 1<<20)
 	case c.Tasks < 0, c.Producers < 0:
 		return fmt.Errorf("%w: tasks and producers: want 0 or more", ErrConfig)
 	case c.Clients < 1:

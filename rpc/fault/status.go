@@ -81,6 +81,10 @@ var codeStatus = map[task.Code]codeReason{
 	task.QueueInUse:        {codes.FailedPrecondition, "queue_in_use"},
 	task.DocumentChanged:   {codes.FailedPrecondition, "changed_meanwhile"},
 	task.DocumentsFull:     {codes.ResourceExhausted, "documents_full"},
+	task.JournalFull:       {codes.ResourceExhausted, "journal_full"},
+	task.SignalTooLate:     {codes.FailedPrecondition, "signal_too_late"},
+	task.NoSuchStep:        {codes.NotFound, "no_such_step"},
+	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
 	task.ScheduleEnded:     {codes.FailedPrecondition, "schedule_ended"},
 }

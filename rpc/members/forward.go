@@ -72,6 +72,7 @@ func NewForwarder(n node.Locator, p *Peers, caller func(context.Context, metadat
 		pb.File_rpc_rowlockv1_watch_proto,
 		pb.File_rpc_rowlockv1_workflow_proto,
 		pb.File_rpc_rowlockv1_batch_proto,
+		pb.File_rpc_rowlockv1_step_proto,
 		pb.File_rpc_rowlockv1_archive_proto,
 		pb.File_rpc_rowlockv1_restore_proto,
 		pb.File_rpc_rowlockv1_access_proto,

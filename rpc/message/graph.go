@@ -12,8 +12,8 @@ import (
 
 // Bounds of a graph: it travels in one entry of the log.
 const (
-	MaxGraphPayload = 256 << 10 // of all payloads
-	MaxGraphBytes   = 400 << 10 // of everything, encoded
+	MaxGraphPayload = 1 << 20    // of all payloads
+	MaxGraphBytes   = 1200 << 10 // of everything, encoded
 )
 
 const refRule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit"

@@ -44,7 +44,7 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	if err := l.newTaskAlone(&out.NewTask, asNewTask(t)); err != nil {
 		return err
 	}
-	for _, set := range []func(*ImportItem, *pb.Task) error{importedKin, importedTimes, importedCounts, importedErrors} {
+	for _, set := range []func(*ImportItem, *pb.Task) error{importedKin, importedTimes, importedCounts, importedErrors, importedJournal} {
 		if err := set(out, t); err != nil {
 			return err
 		}

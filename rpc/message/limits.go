@@ -12,8 +12,8 @@ import (
 
 // Limits bound what one call may carry. Zero fields have the defaults that their comments give.
 type Limits struct {
-	PayloadBytes int // of one task; 256 KiB; at most 384 KiB, as a task must fit into one entry of the log
-	ResultBytes  int // of one task; 64 KiB; at most 384 KiB
+	PayloadBytes int // of one task; 1 MiB, which is also the most
+	ResultBytes  int // of one task; 1 MiB, which is also the most
 	BatchTasks   int // of one Enqueue; 10,000
 	BatchBytes   int // of the tasks of one Enqueue; 4 MiB
 	Held         int // leases that one worker may ask to hold; 4,096, which is also the most
@@ -21,7 +21,8 @@ type Limits struct {
 
 // Bounds that aren't settable: they are what the state can hold, or keep one call from hurting others.
 const (
-	MaxTaskBytes     = 384 << 10 // payload or result: an entry stays under 512 KiB
+	MaxTaskBytes     = 384 << 10 // payload or result that fits in a log entry below raftfsm.LevelLargeEntries
+	MaxValueBytes    = 1 << 20   // payload or result
 	MaxHeld          = 4096      // as the machine
 	MaxKind          = 128
 	MaxUniqueKey     = 256
@@ -59,7 +60,7 @@ func (l Limits) WithDefaults() Limits {
 		value    *int
 		standard int
 	}{
-		{&l.PayloadBytes, 256 << 10}, {&l.ResultBytes, 64 << 10}, {&l.BatchTasks, 10_000}, {&l.BatchBytes, 4 << 20},
+		{&l.PayloadBytes, MaxValueBytes}, {&l.ResultBytes, MaxValueBytes}, {&l.BatchTasks, 10_000}, {&l.BatchBytes, 4 << 20},
 		{&l.Held, MaxHeld},
 	} {
 		if *f.value == 0 {
@@ -75,7 +76,7 @@ func (l Limits) Validate() error {
 		name       string
 		value, max int
 	}{
-		{"PayloadBytes", l.PayloadBytes, MaxTaskBytes}, {"ResultBytes", l.ResultBytes, MaxTaskBytes},
+		{"PayloadBytes", l.PayloadBytes, MaxValueBytes}, {"ResultBytes", l.ResultBytes, MaxValueBytes},
 		{"BatchTasks", l.BatchTasks, 10_000}, {"BatchBytes", l.BatchBytes, 4 << 20}, {"Held", l.Held, MaxHeld},
 	} {
 		if f.value < 1 || f.value > f.max {
@@ -96,6 +97,9 @@ func SizeOf(t *task.NewTask) int {
 		for i := range list {
 			n += len(list[i].Key) + len(list[i].Value)
 		}
+	}
+	for i := range t.Steps {
+		n += t.Steps[i].Size()
 	}
 	return n + len(t.SingletonKey) + len(t.StickyKey)
 }

@@ -76,6 +76,10 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 	if t.RetryOf != 0 {
 		out.RetryOf = t.RetryOf.String()
 	}
+	if t.SpawnedBy != 0 {
+		out.SpawnedBy = t.SpawnedBy.String()
+	}
+	out.Journal = ViewJournal(&t.Journal)
 	setBatch(t, out)
 	if t.State == task.Running {
 		out.HeartbeatAt = Timestamp(max(t.StartedAt, t.Progress.At))
@@ -147,7 +151,7 @@ func ViewBackoff(b task.Backoff) *pb.Backoff {
 func ReplySize(t *task.Task, omitPayload bool) int {
 	n := 512 + 24*len(t.Parents) + len(t.UniqueKey) + len(t.FairKey) + len(t.TraceContext)
 	if !omitPayload {
-		n += len(t.Payload) + len(t.Result)
+		n += len(t.Payload) + len(t.Result) + min(t.Journal.Bytes, task.JournalPageBytes)
 	}
 	for i := range t.Errors {
 		n += 64 + len(t.Errors[i].Message) + min(len(t.Errors[i].Message), 300) // with its summary

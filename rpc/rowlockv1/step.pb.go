@@ -259,11 +259,12 @@ func (x *WriteJournalResponse) GetResults() []*JournalWriteResult {
 
 type JournalWriteResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The entry as it is now. If it holds the value of this write, or the response would be too large, value_omitted is set instead.
+	// The entry as it is now. If it holds the value of this write, value_omitted is set instead.
 	Entry *JournalEntry `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
 	// The entry existed, and this write did not change it.
 	Existing bool `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`
 	// The reasons are stale_token and not_found (the lease is lost), journal_full, invalid, denied, and those of Enqueue for a child.
+	// After the code UNAVAILABLE, repeat the write.
 	Error         *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -670,7 +670,7 @@ type isOutcome_Result interface {
 }
 
 type Outcome_Completed struct {
-	// The result, at most 64 KiB.
+	// The result, at most 1 MiB.
 	Completed []byte `protobuf:"bytes,3,opt,name=completed,proto3,oneof"`
 }
 

@@ -31,7 +31,7 @@ const (
 //
 // WorkflowService enqueues, inspects and cancels groups of dependent tasks.
 type WorkflowServiceClient interface {
-	// EnqueueGraph atomically enqueues up to 1,000 tasks with up to 256 KiB of payloads. An error identifies the task's ref and the field.
+	// EnqueueGraph atomically enqueues up to 1,000 tasks with up to 1 MiB of payloads. An error identifies the task's ref and the field.
 	EnqueueGraph(ctx context.Context, in *EnqueueGraphRequest, opts ...grpc.CallOption) (*EnqueueGraphResponse, error)
 	// GetWorkflow returns a workflow and, if requested, its tasks.
 	GetWorkflow(ctx context.Context, in *GetWorkflowRequest, opts ...grpc.CallOption) (*GetWorkflowResponse, error)
@@ -96,7 +96,7 @@ func (c *workflowServiceClient) CancelWorkflow(ctx context.Context, in *CancelWo
 //
 // WorkflowService enqueues, inspects and cancels groups of dependent tasks.
 type WorkflowServiceServer interface {
-	// EnqueueGraph atomically enqueues up to 1,000 tasks with up to 256 KiB of payloads. An error identifies the task's ref and the field.
+	// EnqueueGraph atomically enqueues up to 1,000 tasks with up to 1 MiB of payloads. An error identifies the task's ref and the field.
 	EnqueueGraph(context.Context, *EnqueueGraphRequest) (*EnqueueGraphResponse, error)
 	// GetWorkflow returns a workflow and, if requested, its tasks.
 	GetWorkflow(context.Context, *GetWorkflowRequest) (*GetWorkflowResponse, error)

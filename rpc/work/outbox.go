@@ -111,9 +111,12 @@ func payloadBytes(tasks []task.Leased) (n int) {
 	return n
 }
 
-// leasedBytes is what a task carries: its payload and its parents' results.
+// leasedBytes is what a task carries: its payload, its journal and its parents' results.
 func leasedBytes(t *task.Leased) int {
 	n := len(t.Payload)
+	if t.Journal != nil {
+		n += t.Journal.Size()
+	}
 	for i := range t.Parents {
 		n += len(t.Parents[i].Result) + len(t.Parents[i].Ref) + 32
 	}

@@ -3,6 +3,8 @@ package work
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/structpb"
+
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
@@ -38,7 +40,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 	switch r := o.GetResult().(type) {
 	case *pb.Outcome_Completed, *pb.Outcome_CompletedJson:
 		out.Kind = task.OutcomeComplete
-		out.Data, err = s.limits.Result(o.GetCompleted(), o.GetCompletedJson())
+		out.Data, err = s.result(o.GetCompleted(), o.GetCompletedJson())
 		return out, err
 	case *pb.Outcome_Crashed:
 		err = failed(&out, &pb.Failure{Message: r.Crashed})
@@ -52,11 +54,29 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 		out.Kind = task.OutcomeSnooze
 		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", r.SnoozedSeconds)
 		return out, err
+	case *pb.Outcome_Suspended:
+		return out, s.suspension(&out, r.Suspended)
 	case *pb.Outcome_Released:
 		out.Kind = task.OutcomeRelease
 		return out, nil
 	}
-	return out, fault.Invalid("outcomes.result is required: completed, failed, crashed, snoozed_seconds or released")
+	return out, fault.Invalid("outcomes.result is required: completed, failed, crashed, snoozed_seconds, released or suspended")
+}
+
+// result checks a task's result. Like suspension, it refuses what the proposer would, because that would fail other outcomes too.
+func (s *Service) result(data []byte, value *structpb.Value) ([]byte, error) {
+	data, err := s.limits.Result(data, value)
+	if len(data) > message.MaxTaskBytes && s.featureLevel() < raftfsm.LevelLargeEntries {
+		return nil, fault.OverLimit("result", len(data), "bytes", message.MaxTaskBytes, "finish upgrading all members to allow 1 MiB")
+	}
+	return data, err
+}
+
+func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
+	if s.featureLevel() < task.LevelSteps {
+		return fault.Invalid("suspended requires feature level %d: finish upgrading all members", task.LevelSteps)
+	}
+	return message.Suspension(out, in)
 }
 
 func failed(out *task.Outcome, f *pb.Failure) (err error) {
@@ -123,6 +143,8 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 		}
 		lost := t.Errors[len(t.Errors)-1]
 		return lost.Cause == task.CauseWorkerLost && lost.Attempt == t.Attempt && lost.At >= t.StartedAt
+	case task.OutcomeSuspend:
+		return t.State == task.Scheduled || t.State == task.Pending || t.State == task.Blocked
 	default: // a lease that ended in another way without success is as good as given back
 		return t.State == task.Scheduled || t.State == task.Pending
 	}
@@ -135,7 +157,7 @@ func (s *Service) Complete(ctx context.Context, req *pb.CompleteRequest) (*pb.Co
 		return nil, err
 	}
 	o.Kind = task.OutcomeComplete
-	if o.Data, err = s.limits.Result(req.GetResult(), req.GetResultJson()); err != nil {
+	if o.Data, err = s.result(req.GetResult(), req.GetResultJson()); err != nil {
 		return nil, err
 	}
 	_, err = s.finish(ctx, o)
@@ -178,6 +200,19 @@ func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.Rele
 	o.Kind = task.OutcomeRelease
 	_, err = s.finish(ctx, o)
 	return &pb.ReleaseResponse{}, err
+}
+
+// Suspend ends an attempt until journal entries are ready. It serves the method of StepService.
+func (s *Service) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.SuspendResponse, error) {
+	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
+	if err != nil {
+		return nil, err
+	}
+	if err := s.suspension(&o, req.GetSuspension()); err != nil {
+		return nil, err
+	}
+	state, err := s.finish(ctx, o)
+	return &pb.SuspendResponse{State: message.States[state]}, err
 }
 
 func unaryOutcome(id string, token uint64) (o task.Outcome, err error) {

@@ -121,7 +121,7 @@ func setLeased(out *pb.LeasedTask, at *timestamppb.Timestamp, t *task.Leased) {
 	out.EnqueuedAt = at
 	out.Labels, out.TraceContext, out.FairKey = message.LabelMap(t.Labels), t.TraceContext, t.FairKey
 	out.WorkerDeaths, out.Redelivered = uint32(t.WorkerDeaths), t.Redelivered
-	out.Related = related(t)
+	out.Related, out.Journal = related(t), message.ViewJournal(t.Journal)
 }
 
 // related is what the task came from or belongs to; nil: it stands alone, as most do.

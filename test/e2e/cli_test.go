@@ -156,7 +156,7 @@ func TestBadInput(t *testing.T) {
 		{"a bad queue name", []string{"enqueue", "no spaces", "--payload", "1"}, 2, "QUEUE"},
 		{"a queue name that is too long", []string{"enqueue", strings.Repeat("q", 129), "--payload", "1"}, 2, "QUEUE"},
 		{"a payload that is no JSON", []string{"enqueue", "q", "--payload", "{"}, 2, "JSON"},
-		{"a payload of 1 GiB", []string{"enqueue", "q", "--raw", "--payload", "@" + huge}, 2, "256 KiB"},
+		{"a payload of 1 GiB", []string{"enqueue", "q", "--raw", "--payload", "@" + huge}, 2, "1 MiB"},
 		{"a negative delay", []string{"enqueue", "q", "--delay", "-1s"}, 2, "delay"},
 		{"a priority out of range", []string{"enqueue", "q", "--priority", "10"}, 2, "priority"},
 		{"an unknown flag", []string{"enqueue", "q", "--pirority", "1"}, 2, "pirority"},

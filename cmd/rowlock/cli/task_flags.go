@@ -149,8 +149,8 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 		return nil, fmt.Errorf("reading the payload: %w", err)
 	}
 	if len(payload) > taskfile.MaxPayloadBytes {
-		return nil, Usagef("the payload exceeds the limit of %d KiB: "+
-			"store it elsewhere and enqueue a reference to it", taskfile.MaxPayloadBytes>>10)
+		return nil, Usagef("the payload exceeds the limit of %d MiB: "+
+			"store it elsewhere and enqueue a reference to it", taskfile.MaxPayloadBytes>>20)
 	}
 	if raw {
 		return payload, nil

@@ -13,7 +13,7 @@ import (
 )
 
 // MaxPayloadBytes is the bound on a task's payload.
-const MaxPayloadBytes = 256 << 10
+const MaxPayloadBytes = 1 << 20
 
 const (
 	// batchTasks and batchBytes bound a batch: below the API's 10,000 tasks and 4 MiB.

@@ -110,7 +110,7 @@ func ReadWhole(path string, stdin io.Reader) ([]byte, error) {
 	}
 	text, err := io.ReadAll(io.LimitReader(source, maxGraphFile+1))
 	if err == nil && len(text) > maxGraphFile {
-		err = fmt.Errorf("more than %d bytes: the limit is 1000 tasks and 256 KiB of payloads", maxGraphFile)
+		err = fmt.Errorf("more than %d bytes: the limit is 1000 tasks and 1 MiB of payloads", maxGraphFile)
 	}
 	return text, err
 }

@@ -123,8 +123,8 @@ func Check(t *rowlockv1.NewTask) error {
 	case t.GetPriority() > maxPriority:
 		return fmt.Errorf("priority %d: want 0 to %d", t.GetPriority(), maxPriority)
 	case len(t.GetPayload()) > MaxPayloadBytes:
-		return fmt.Errorf("a payload of %d bytes exceeds the limit of %d KiB: "+
-			"store it elsewhere and enqueue a reference to it", len(t.GetPayload()), MaxPayloadBytes>>10)
+		return fmt.Errorf("a payload of %d bytes exceeds the limit of %d MiB: "+
+			"store it elsewhere and enqueue a reference to it", len(t.GetPayload()), MaxPayloadBytes>>20)
 	case t.GetRunAt() != nil && t.GetDelaySeconds() != 0:
 		return errors.New("a delay and a run time are mutually exclusive")
 	case t.GetUniqueKey() == "" && (t.GetUniqueMode() != 0 || t.GetUniqueWindowSeconds() != 0):

@@ -34,7 +34,7 @@ Each task has a unique ref and the fields of 'rowlock enqueue --from-file'. A de
 object. The object has ref (or task_id, for an existing task) and when: success (default), failure or any.
 on_parent_failure applies if a required parent fails: dead_letter (default) or cancel.
 
-Up to 1,000 tasks and 256 KiB of payloads.`,
+Up to 1,000 tasks and 1 MiB of payloads.`,
 		Example: "  rowlock workflow submit order.json\n  rowlock workflow submit order.json --wait",
 		Args:    cli.Args(1, 1),
 	}

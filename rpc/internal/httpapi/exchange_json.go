@@ -77,6 +77,9 @@ func (e *jsonWriter) task(t *pb.LeasedTask) {
 		e.message(`,"related":`, t.GetRelated())
 	}
 	e.bool(`,"redelivered":`, t.GetRedelivered())
+	if t.GetJournal() != nil {
+		e.message(`,"journal":`, t.GetJournal())
+	}
 	e.raw("}")
 }
 

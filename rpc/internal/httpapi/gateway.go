@@ -66,6 +66,7 @@ func (s *Server) newGateway() (http.Handler, error) {
 		gateway.RegisterActivityServiceHandlerClient(ctx, mux, pb.NewActivityServiceClient(conn)),
 		gateway.RegisterOutputServiceHandlerClient(ctx, mux, pb.NewOutputServiceClient(conn)),
 		gateway.RegisterBatchServiceHandlerClient(ctx, mux, pb.NewBatchServiceClient(conn)),
+		gateway.RegisterStepServiceHandlerClient(ctx, mux, pb.NewStepServiceClient(conn)),
 		gateway.RegisterAccessServiceHandlerClient(ctx, mux, pb.NewAccessServiceClient(conn)),
 		gateway.RegisterAlertServiceHandlerClient(ctx, mux, pb.NewAlertServiceClient(conn)),
 	); err != nil {

@@ -40,6 +40,7 @@ func policyOf(d protoreflect.MessageDescriptor) policy {
 	}
 	switch d.Name() {
 	case "WorkRequest", "ExchangeRequest", "HeartbeatRequest", "CompleteRequest", "FailRequest", "SnoozeRequest", "ReleaseRequest",
+		"WriteJournalRequest", "ReadJournalRequest", "SuspendRequest",
 		"OpenSessionRequest", "CloseSessionRequest", "RestoreClusterRequest", "SendImageRequest":
 		return policy{class: reserved}
 	case "LeaseRequest":

@@ -83,6 +83,8 @@ func limitOf(fd protoreflect.FieldDescriptor) int {
 		return math.MaxInt
 	case fd.FullName() == "rowlock.v1.ImportTasksRequest.parents":
 		return maxImportParents
+	case fd.ContainingMessage().Name() == "Suspension", fd.ContainingMessage().Name() == "JournalWrite":
+		return task.MaxJournalEntries
 	}
 	return MaxElements
 }

@@ -115,6 +115,22 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 		for i := range c.Outcomes {
 			refs.add(p.leasedTask(c.Outcomes[i].ID))
 		}
+	case *task.WriteJournal:
+		for i := range c.Writes {
+			refs.tasks = append(refs.tasks, c.Writes[i].ID)
+			if child := c.Writes[i].Child; child != nil {
+				if err := p.newTask(refs, child); err != nil {
+					return err
+				}
+			}
+		}
+	case *task.Signal:
+		if c.ID == 0 {
+			return p.queue(p.Method, c.Queue)
+		}
+		refs.tasks = append(refs.tasks, c.ID)
+	case *task.Rewind:
+		refs.tasks = append(refs.tasks, c.ID)
 
 	default:
 		return p.deny(p.Method, "all queues")

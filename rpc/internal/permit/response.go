@@ -54,6 +54,7 @@ func (p *Permit) redact(message proto.Message) {
 			hide(&e.Message)
 			e.Summary = nil
 		}
+		RedactJournal(m.GetJournal())
 		if m.Progress != nil {
 			hide(&m.Progress.Message)
 		}

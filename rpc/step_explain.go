@@ -1,0 +1,43 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// suspended says which journal entries a suspended task waits for.
+func (v explainer) suspended(t *task.Task) *pb.Reason {
+	const most = 5
+	entries, total, first := v.Awaited(t.ID, most)
+	var texts []string
+	for i := range entries {
+		texts = append(texts, v.awaited(&entries[i]))
+	}
+	if total > most {
+		texts = append(texts, fmt.Sprintf("and %d more", total-most))
+	}
+	text := "is waiting for "
+	switch {
+	case first:
+		text += "the first of: "
+	case total > 1:
+		text += "all of: "
+	}
+	return &pb.Reason{Code: t.Reason.String(), Message: text + strings.Join(texts, ", "), Until: message.Timestamp(t.RunAt)}
+}
+
+func (v explainer) awaited(e *task.JournalEntry) string {
+	switch {
+	case e.Kind == task.EntryChild:
+		return fmt.Sprintf("child %q (task %s, which is %s)", e.Name, e.Child, v.LiveState(e.Child))
+	case e.Kind == task.EntrySleep:
+		return fmt.Sprintf("sleep %q to end at %s", e.Name, clock(e.Deadline))
+	case e.Deadline != 0:
+		return fmt.Sprintf("signal %q until %s", e.Name, clock(e.Deadline))
+	}
+	return fmt.Sprintf("signal %q", e.Name)
+}

@@ -1,0 +1,167 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
+)
+
+// Suspend ends an attempt until journal entries are ready.
+func (s *stepService) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.SuspendResponse, error) {
+	return s.workers.Suspend(ctx, req)
+}
+
+// ReadJournal returns a page of the journal of a leased task.
+func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalRequest) (*pb.ReadJournalResponse, error) {
+	id, err := message.TaskID("task_id", req.GetTaskId())
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.ReadJournalResponse{Journal: &pb.Journal{}}
+	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		if !permit.From(ctx).Leases(v, id) {
+			return &fault.Task{ID: id, Code: task.NotLive}
+		}
+		if _, token, held := v.LeaseOf(id); !held || token != req.GetToken() {
+			return &fault.Task{ID: id, Code: task.StaleToken}
+		}
+		page, err := v.ReadJournal(id, req.GetAfter(), message.JournalPage, true)
+		if page.Total > 0 {
+			out.Journal = message.ViewJournal(&page)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// journalWrites are admitted writes of a request, each with its result.
+type journalWrites struct {
+	writes  []task.JournalWrite
+	results []*pb.JournalWriteResult
+}
+
+// WriteJournal applies the writes of a worker's tasks. One task's invalid or refused write does not affect the others.
+func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequest) (*pb.WriteJournalResponse, error) {
+	switch n := len(req.GetWrites()); {
+	case n == 0:
+		return nil, fault.Invalid("writes is required: at least one write")
+	case n > message.MaxJournalWrites:
+		return nil, fault.OverLimit("writes", n, "elements", message.MaxJournalWrites, fault.SplitRequest)
+	}
+	out := &pb.WriteJournalResponse{Results: make([]*pb.JournalWriteResult, len(req.GetWrites()))}
+	writes := make([]task.JournalWrite, len(req.GetWrites()))
+	refusals := make([]error, len(writes))
+	for i, in := range req.GetWrites() {
+		writes[i], refusals[i] = s.limits.JournalWrite(in)
+	}
+	if err := permit.From(ctx).JournalWrites(ctx, writes, refusals); err != nil {
+		return nil, err
+	}
+	var steps, children journalWrites
+	for i := range writes {
+		out.Results[i] = &pb.JournalWriteResult{}
+		group := &steps
+		if writes[i].Child != nil {
+			group = &children
+		}
+		if refusals[i] != nil {
+			out.Results[i].Error = fault.Part(refusals[i])
+			continue
+		}
+		group.writes, group.results = append(group.writes, writes[i]), append(group.results, out.Results[i])
+	}
+	room := message.MaxReply
+	if err := s.apply(ctx, steps, true, &room); err != nil {
+		return nil, err
+	}
+	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that are about to free memory.
+	err := s.apply(ctx, children, false, &room)
+	if errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace) {
+		for _, r := range children.results {
+			r.Error = fault.Part(err)
+		}
+	} else if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// apply proposes writes and sets their results. room is how many bytes of values the response may still take.
+func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, room *int) error {
+	var commands []task.Command
+	for rest := g.writes; len(rest) > 0; {
+		n, size := 1, message.WriteSize(&rest[0])
+		for ; n < len(rest); n++ {
+			if size += message.WriteSize(&rest[n]); size > message.PartBytes {
+				break
+			}
+		}
+		commands, rest = append(commands, &task.WriteJournal{Writes: rest[:n]}), rest[n:]
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	results, err := node.Submit(ctx, s.node, commands, urgent)
+	if err != nil {
+		return err
+	}
+	next := 0
+	for _, res := range results {
+		for i, item := range res.Items {
+			w, out := &g.writes[next], g.results[next]
+			next++
+			refusal := writeRefusal(w, item)
+			if refusal == nil && w.Kind != task.NoEntry {
+				refusal = s.readValue(ctx, w.ID, res.Written[i:i+1], room)
+			}
+			if refusal != nil {
+				out.Error = fault.Part(refusal)
+			} else if w.Kind != task.NoEntry {
+				out.Entry, out.Existing = message.ViewEntry(&res.Written[i]), item.Code == task.Existing
+			}
+		}
+	}
+	return nil
+}
+
+func writeRefusal(w *task.JournalWrite, item task.Item) error {
+	switch item.Code {
+	case task.OK, task.Existing:
+		return nil
+	case task.NoSuchBatch, task.BatchClosed:
+		return &fault.Batch{ID: w.Child.Batch, Code: item.Code}
+	case task.NotLive, task.StaleToken, task.JournalFull:
+		return &fault.Task{ID: item.ID, Code: item.Code}
+	}
+	return item.Code // of the child's queue
+}
+
+// readValue makes sure that the one entry of a result has its value, and that the response has room for it.
+func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.JournalEntry, room *int) error {
+	e := &entry[0]
+	if !e.Omitted {
+		if int(e.ValueLen) > *room {
+			return fault.Unavailable("overloaded", "the response has no room for the value of %q: repeat this write", e.Name)
+		}
+		*room -= int(e.ValueLen)
+	}
+	if !e.OnDisk {
+		return nil
+	}
+	err := s.node.Read(ctx, true, func(v *raftfsm.View) error { return v.JournalValues(id, entry) })
+	if errors.Is(err, store.ErrNotFound) {
+		return fault.Unavailable("resolve_again", "the entry %q was removed during the request", e.Name)
+	}
+	return err
+}
