@@ -20,7 +20,7 @@ const RequestIDMax = 48
 
 // Add adds the flags to those of a command.
 func (e *CallFlags) Add(flags *pflag.FlagSet) {
-	flags.StringVar(&e.FromFile, "from-file", "", "file of tasks, one JSON object per line, or - for stdin")
+	flags.StringVar(&e.FromFile, "from-file", "", "file of tasks (JSON lines, CSV or TSV), or - for stdin")
 	RequestIDVar(flags, &e.RequestID)
 	flags.BoolVar(&e.Wait, "wait", false, "wait for the task to finish; exit with code 1 unless it completed")
 	WaitTimeoutVar(flags, &e.WaitTimeout, "the task continues")

@@ -44,12 +44,16 @@ files and stdin are not validated.
   backoff                                            {"initial_seconds": 1, "maximum_seconds": 60, "multiplier": 2}
                                                      or {"delays_seconds": [1, 10]}
 
+--from-file also reads CSV and TSV with a header. Each row becomes a task whose payload is an object of the
+row's values, as strings. --csv-field also sets one of the fields above from a column.
+
 The whole file is validated before anything is sent. QUEUE and flags such as --batch and --max-attempts
 provide defaults for each line. Labels are merged with --label. To resume a partly sent file, repeat the
 command with the same --request-id.`,
 		Example: `  rowlock enqueue mail --kind welcome --payload '{"to":"ada@example.com"}'
   rowlock enqueue reports --payload @report.json --at 2030-01-31T08:00:00Z --max-attempts 3
   rowlock enqueue mail --from-file tasks.jsonl
+  rowlock enqueue mail --kind welcome --from-file people.csv --csv-field unique_key=email
   rowlock enqueue build --payload '{"commit":"4f2a"}' --wait
   rowlock enqueue index --unique-key page-7 --unique-mode debounce --delay 10s --debounce-max 5m`,
 		Args: cli.Args(0, -1),
@@ -60,6 +64,8 @@ command with the same --request-id.`,
 	var task cli.TaskFlags
 	task.Add(cmd.Flags())
 	call.Add(cmd.Flags())
+	var csv tableFlags
+	csv.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		queue := ""
 		if len(args) > 0 {
@@ -76,7 +82,10 @@ command with the same --request-id.`,
 			return err
 		}
 		if call.FromFile != "" {
-			return enqueueFile(p, cmd, connect, out, &call, &task, queue)
+			return enqueueFile(p, cmd, connect, out, &call, &task, &csv, queue)
+		}
+		if name := csv.given(cmd.Flags()); name != "" {
+			return cli.Usagef("--%s requires --from-file", name)
 		}
 		if queue == "" {
 			return cli.Usagef("missing argument: want 'rowlock enqueue QUEUE', or --from-file FILE")

@@ -15,7 +15,9 @@ import (
 )
 
 // enqueueFile sends a file of tasks in batches. All of it is checked before any of it is sent.
-func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, call *cli.CallFlags, task *cli.TaskFlags, queue string) (err error) {
+func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, call *cli.CallFlags,
+	task *cli.TaskFlags, csv *tableFlags, queue string,
+) (err error) {
 	defaults, err := fileDefaults(p, cmd, call, task)
 	if err != nil {
 		return err
@@ -26,9 +28,12 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	file.Default(defaults)
+	if err := csv.configure(p, cmd.Flags(), file); err != nil {
+		return err
+	}
 	total, err := file.Check()
 	if err != nil {
-		return cli.Usagef("%s: %s; nothing was enqueued", call.FromFile, err)
+		return cli.Usagef("%s: %s%s; nothing was enqueued", call.FromFile, err, tableAdvice(err))
 	}
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 		sender := &fileSender{p: p, call: call, tasks: c.TaskAPI, total: total, bar: p.Progress(int64(total), "enqueued", "tasks")}

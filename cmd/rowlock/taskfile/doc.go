@@ -4,4 +4,6 @@
 //
 // Objects may also be in an array or span several lines. A payload is any JSON value and reaches the worker exactly as written;
 // payload_base64 holds other bytes. The fields with these names in the output of 'rowlock task get -o json' can be enqueued again.
+//
+// A CSV or TSV file has one task per row; see Table.
 package taskfile

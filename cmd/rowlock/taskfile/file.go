@@ -25,7 +25,9 @@ const (
 
 // File is a file of tasks that can be read more than once.
 type File struct {
+	name         string // as given; path differs for a temporary copy
 	path         string
+	table        *Table // nil: the file is JSON
 	temporary    bool
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // nil: none
@@ -34,7 +36,7 @@ type File struct {
 // Open prepares a file; "-" is stdin, which is copied aside so that it can be checked before it is sent. The caller
 // closes the File. Tasks that name no queue go to defaultQueue.
 func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
-	f := &File{path: path, defaultQueue: defaultQueue}
+	f := &File{name: path, path: path, defaultQueue: defaultQueue}
 	source := stdin
 	if path != "-" {
 		info, err := os.Stat(path)
@@ -142,5 +144,8 @@ func (f *File) scan(longest int, fn func(number int, text []byte) error) error {
 		return err
 	}
 	defer file.Close()
+	if f.table != nil {
+		return f.table.scan(file, fn)
+	}
 	return values(file, longest, fn)
 }

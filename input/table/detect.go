@@ -1,0 +1,165 @@
+package table
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/rowlock/rowlock/input"
+)
+
+const (
+	// delimiters are the candidates for detection.
+	delimiters = ",;\t|"
+	// sampleRecords is the number of records that detection examines.
+	sampleRecords = 200
+)
+
+var (
+	// sepLine is Excel's declaration of the delimiter.
+	sepLine = regexp.MustCompile(`^(?i)"?sep=([\t -!#-~])"?[,;\t]*(\r|\n|$)`)
+	// dataValue matches numbers, dates, email addresses and URLs.
+	dataValue = regexp.MustCompile(`^([-+(]?\d[\d\s.,:/()TZ+-]*|\S+@\S+\.\S+|\w+://\S+)$`)
+	// totalsLabel matches the labels that spreadsheets give to a row of totals.
+	totalsLabel = regexp.MustCompile(`^(?i)((grand |sub)?total[es]?|sum|summe|gesamt(ergebnis)?|ergebnis|totaal):?$`)
+)
+
+// layout is one way to read a file.
+type layout struct {
+	delimiter  byte
+	headerLine int
+	width      int  // of the header
+	score      int  // rows that have the header's width, minus rows that do not
+	doubtful   bool // the file may also be one column of text with commas
+}
+
+// detect chooses the layout that fits the start of a file best.
+func detect(sample []byte, options Options) (layout, error) {
+	candidates, first := []byte(delimiters), max(options.HeaderLine, 1)
+	if declared := sepLine.FindSubmatch(sample); declared != nil {
+		candidates, first = declared[1], max(first, 2)
+	}
+	if options.Delimiter != 0 {
+		candidates = []byte{options.Delimiter}
+	}
+	layouts := make([]layout, len(candidates))
+	for i, delimiter := range candidates {
+		layouts[i] = try(sample, delimiter, first, options.HeaderLine > 0)
+	}
+	slices.SortStableFunc(layouts, compare)
+	best := layouts[0]
+	switch {
+	case len(layouts) > 1 && best.width > 1 && compare(best, layouts[1]) == 0:
+		return best, &input.LineError{
+			Line: best.headerLine, Err: fmt.Errorf("%w: both %q and %q fit the file", ErrDelimiter, best.delimiter, layouts[1].delimiter),
+		}
+	case best.doubtful:
+		return best, &input.LineError{
+			Line: best.headerLine, Err: fmt.Errorf("%w: this is either the header below a title, or a value with a comma", ErrHeader),
+		}
+	}
+	return best, nil
+}
+
+// compare sorts the better layout first.
+func compare(a, b layout) int {
+	switch {
+	case a.width < 2 && b.width < 2:
+		return cmp.Compare(a.score, b.score) // prefer the delimiter that finds a mismatch to silently reading whole lines as values
+	case a.width < 2 || b.width < 2:
+		return cmp.Compare(b.width, a.width)
+	}
+	return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(b.tabs(), a.tabs()), cmp.Compare(b.width, a.width))
+}
+
+// tabs breaks a tie in favor of tabs, which are rare in values.
+func (l layout) tabs() int {
+	if l.delimiter == '\t' {
+		return 1
+	}
+	return 0
+}
+
+// try reads the sample with one delimiter, from the line first. fixed says that the header is there.
+func try(sample []byte, delimiter byte, first int, fixed bool) layout {
+	l := layout{delimiter: delimiter, headerLine: first}
+	s := newScanner(bufio.NewReader(bytes.NewReader(sample)), delimiter)
+	s.skipTo(first)
+	var records []record
+	for len(records) < sampleRecords {
+		r, err := s.next()
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				l.score--
+			}
+			break
+		}
+		records = append(records, r)
+	}
+	if len(records) == 0 {
+		l.score = sampleRecords // last among the layouts with one column
+		return l
+	}
+	start := 0
+	if !fixed {
+		start = findHeader(records)
+	}
+	header := records[start]
+	l.headerLine, l.width = header.line, header.extent()
+	l.doubtful = start > 0 && header.padded && !header.afterEmpty && len(records[start-1].cells) == 1
+	for _, r := range records[start:] {
+		if len(r.cells) >= l.width && r.extent() <= len(header.cells) {
+			l.score++
+		} else {
+			l.score--
+		}
+	}
+	return l
+}
+
+// findHeader returns the index of the first record that is not part of a title. A title consists of rows with a single value, or of rows
+// that are narrower than the table and are either comments or followed by an empty row.
+func findHeader(records []record) int {
+	width := usualWidth(records)
+	if width < 2 {
+		return 0
+	}
+	start := 0
+	for i, r := range records[:len(records)-1] {
+		if r.extent() >= width {
+			break
+		}
+		if i == start && (r.extent() == 1 || strings.HasPrefix(r.cells[0], "#")) || records[i+1].afterEmpty {
+			start = i + 1
+		}
+	}
+	return start
+}
+
+// usualWidth is the width of the table: the largest extent among the records with the most common number of cells.
+func usualWidth(records []record) int {
+	count, extent := map[int]int{}, map[int]int{}
+	usual := 0
+	for i, r := range records {
+		n := len(r.cells)
+		count[n] += i + 1 // later records weigh more, so that a long title does not outvote a short table
+		extent[n] = max(extent[n], r.extent())
+		if count[n] >= count[usual] {
+			usual = n
+		}
+	}
+	return extent[usual]
+}
+
+// isTotals reports whether a record consists of a label such as "Total", followed by numbers.
+func (r record) isTotals() bool {
+	values := slices.DeleteFunc(slices.Clone(r.cells), blank)
+	return len(values) > 1 && totalsLabel.MatchString(input.Trim(values[0])) &&
+		!slices.ContainsFunc(values[1:], func(value string) bool { return !strings.ContainsAny(value, "0123456789") })
+}

@@ -1,0 +1,158 @@
+// Package table reads CSV and TSV files as spreadsheets save them. It detects the delimiter and the header, skips titles and empty rows,
+// and returns every value as text, so leading zeros and long numbers survive.
+//
+// A file whose layout is ambiguous is rejected with an error that names the line; Options resolve the ambiguity.
+package table
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/rowlock/rowlock/input"
+)
+
+// MaxRowBytes limits a row, so that an unclosed quote does not read the whole file into memory.
+const MaxRowBytes = 1 << 20
+
+// Errors that setting one of the Options may resolve.
+var (
+	ErrDelimiter = errors.New("cannot determine the delimiter")
+	ErrHeader    = errors.New("cannot use the header")
+	ErrWidth     = errors.New("the row does not match the header")
+	ErrTotals    = errors.New("the last row looks like a row of totals")
+	ErrEncoding  = errors.New("cannot decode the text")
+)
+
+// Options override detection. The zero value detects everything.
+type Options struct {
+	// Delimiter is an ASCII character. The default is that of a "sep=" line, or whichever of tab, semicolon, comma and '|' fits the file.
+	Delimiter byte
+	// HeaderLine is the line with the column names, from 1. Earlier lines are skipped. Setting it also accepts a header that looks
+	// like data, and a last row that looks like totals.
+	HeaderLine int
+	// Encoding applies to a file without a byte order mark. The default is UTF-8.
+	Encoding encoding.Encoding
+}
+
+// Reader reads the rows of a table.
+type Reader struct {
+	// Columns are the names in the header. They are unique and not empty.
+	Columns []string
+	// HeaderLine and Delimiter are the layout in use.
+	HeaderLine int
+	Delimiter  byte
+
+	records *scanner
+	header  record // includes unnamed columns
+	width   int    // of the header up to its last name
+	guessed bool   // the header was detected, so the file may have none
+	last    record // the last row that Read returned
+}
+
+// NewReader reads up to the end of the header. It returns io.EOF if the file has no content. Problems with the file's content are
+// *input.LineError.
+func NewReader(r io.Reader, options Options) (*Reader, error) {
+	if options.Encoding != nil {
+		r = transform.NewReader(r, unicode.BOMOverride(options.Encoding.NewDecoder()))
+	}
+	in := bufio.NewReaderSize(input.NewReader(r), 2*MaxRowBytes)
+	sample, err := in.Peek(in.Size())
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	if bytes.HasPrefix(sample, []byte("PK\x03\x04")) || bytes.HasPrefix(sample, []byte("\xd0\xcf\x11\xe0")) {
+		return nil, errors.New("the file is a workbook or an archive: save the sheet as CSV")
+	}
+	found, err := detect(sample, options)
+	if err != nil {
+		return nil, err
+	}
+	t := &Reader{Delimiter: found.delimiter, records: newScanner(in, found.delimiter), guessed: options.HeaderLine == 0}
+	t.records.skipTo(found.headerLine)
+	if t.header, err = t.records.next(); err != nil {
+		return nil, err
+	}
+	if err := t.header.checkText(); err != nil {
+		return nil, err
+	}
+	t.HeaderLine, t.width, t.records.padded = t.header.line, t.header.extent(), t.header.padded
+	if err := t.readNames(); err != nil {
+		return nil, &input.LineError{Line: t.HeaderLine, Err: err}
+	}
+	return t, nil
+}
+
+// readNames fills Columns.
+func (t *Reader) readNames() error {
+	seen := map[string]int{}
+	for i, cell := range t.header.cells {
+		name := input.Trim(cell)
+		t.header.cells[i] = name
+		switch {
+		case name == "":
+			continue
+		case seen[name] > 0:
+			return fmt.Errorf("%w: columns %d and %d are both named %.40q", ErrHeader, seen[name], i+1, name)
+		case t.guessed && dataValue.MatchString(name):
+			return fmt.Errorf("%w: %.40q looks like a value, not a column name", ErrHeader, name)
+		}
+		seen[name] = i + 1
+		t.Columns = append(t.Columns, name)
+	}
+	return nil
+}
+
+// Read returns the next row, with one value for each of Columns, and the line on which it starts. It skips empty rows and repetitions of
+// the header, as in concatenated files. After the last row, it returns io.EOF.
+func (t *Reader) Read() (line int, values []string, err error) {
+	for {
+		row, err := t.records.next()
+		if errors.Is(err, io.EOF) && t.guessed && t.last.isTotals() {
+			err = &input.LineError{Line: t.last.line, Err: ErrTotals}
+		}
+		if err != nil {
+			return 0, nil, err
+		}
+		if err := row.checkText(); err != nil {
+			return 0, nil, err
+		}
+		if t.repeatsHeader(row) {
+			continue
+		}
+		if values, err = t.values(row); err != nil {
+			return 0, nil, &input.LineError{Line: row.line, Err: err}
+		}
+		t.last = row
+		return row.line, values, nil
+	}
+}
+
+func (t *Reader) repeatsHeader(row record) bool {
+	return row.extent() == t.width &&
+		slices.EqualFunc(row.cells[:t.width], t.header.cells[:t.width], func(cell, name string) bool { return input.Trim(cell) == name })
+}
+
+func (t *Reader) values(row record) ([]string, error) {
+	if len(row.cells) < t.width || row.extent() > len(t.header.cells) {
+		return nil, fmt.Errorf("%w: with the delimiter %q, its number of values is %d, but line %d has %d",
+			ErrWidth, t.Delimiter, len(row.cells), t.HeaderLine, t.width)
+	}
+	values := make([]string, 0, len(t.Columns))
+	for i, cell := range row.cells {
+		switch {
+		case i < t.width && t.header.cells[i] != "":
+			values = append(values, cell)
+		case !blank(cell):
+			return nil, fmt.Errorf("%w: column %d has the value %.40q, but no name on line %d", ErrHeader, i+1, cell, t.HeaderLine)
+		}
+	}
+	return values, nil
+}
