@@ -100,7 +100,9 @@ func TestRejected(t *testing.T) {
 
 // TestRoundTrip saves random tables with encoding/csv in random dialects, and reads them back without options.
 func TestRoundTrip(t *testing.T) {
-	pieces := []string{"", "007", "12345678901234567890", "1,50", "a;b", "x|y", "\t", "\n", "\r\n", `"`, " ", "é", "😀", "=1+1", "#", "sep=;"}
+	pieces := []string{
+		"", "007", "12345678901234567890", "1,50", "a;b", "x|y", "\t", "\n", "\r\n", `"`, " ", "é", "😀", "=1+1", "#", "sep=;",
+	}
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		pick := func(from ...string) string { return from[random.IntN(len(from))] }

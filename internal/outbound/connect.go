@@ -3,6 +3,7 @@ package outbound
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"time"
@@ -23,8 +24,11 @@ func Connect[T any](ctx context.Context, service string, dial func() (T, error))
 	for attempt, backoff := 1, connectBackoff; ; attempt, backoff = attempt+1, 2*backoff {
 		start := time.Now()
 		conn, err := dial()
-		if err == nil || attempt == connectAttempts || ctx.Err() != nil || !isNetworkError(err) {
+		if err == nil || ctx.Err() != nil || !isNetworkError(err) {
 			return conn, err
+		}
+		if attempt == connectAttempts {
+			return conn, fmt.Errorf("no response to %d attempts: %w", attempt, err)
 		}
 		outage.Record(start, err)
 		select {

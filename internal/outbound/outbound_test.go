@@ -139,7 +139,8 @@ func TestCheckAddress(t *testing.T) {
 		}
 		return nil, errors.New("no such host")
 	}
-	for host, allowed := range map[string]bool{"other.test": true, "known.test": false, "127.0.0.1": false, "2130706433": false, "0x7f.1": false} {
+	for _, host := range []string{"other.test", "known.test", "127.0.0.1", "2130706433", "0x7f.1"} {
+		allowed := host == "other.test"
 		if got, err := send(t, transport, "http://"+host+"/hook", nil); (err == nil) != allowed || allowed && got != "http://"+host+"/hook" {
 			t.Errorf("%s through the proxy: %q, %v", host, got, err)
 		}

@@ -213,7 +213,7 @@ func (k *observedKeys) VerifySignature(ctx context.Context, token string) ([]byt
 // unavailable tells a client to retry: its token may well be valid.
 func (i *Issuer) unavailable(err error) error {
 	if !errors.Is(err, context.Canceled) {
-		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err))
+		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err.Error()))
 	}
 	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
 }

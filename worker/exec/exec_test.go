@@ -148,7 +148,8 @@ func TestKilledProcessesAreReported(t *testing.T) {
 		var log bytes.Buffer
 		r := workertest.RunRaw(t, handler(t, exec.Config{Command: command, Logger: slog.New(slog.NewTextHandler(&log, nil))}), "job", nil)
 		pid := "(" + strings.TrimSpace(string(r.Outcome.Result)) + ")"
-		if r.Kind != worker.Completed || strings.Contains(log.String(), "killed background") != want || strings.Contains(log.String(), pid) != want {
+		reported, named := strings.Contains(log.String(), "killed background"), strings.Contains(log.String(), pid)
+		if r.Kind != worker.Completed || reported != want || named != want {
 			t.Errorf("%s: %v, logged %q", command, r.Kind, &log)
 		}
 	}

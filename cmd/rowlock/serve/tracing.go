@@ -71,7 +71,8 @@ func traced(ctx context.Context, p *cli.Program, flag string, handler worker.Han
 	if err != nil {
 		return nil, nil, fmt.Errorf("traces: %w", err)
 	}
-	of, err := resource.New(ctx, resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", p.Version)),
+	of, err := resource.New(ctx,
+		resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", p.Version)),
 		resource.WithHost(), resource.WithTelemetrySDK(), resource.WithFromEnv()) // what the environment says comes over the rest
 	if err != nil {
 		return nil, nil, fmt.Errorf("traces: %w", err)

@@ -52,7 +52,7 @@ func (f *File) LooksLikeTable() (bool, error) {
 	}
 	rows, err := table.NewReader(bytes.NewReader(start), table.Options{})
 	if err != nil {
-		return bytes.ContainsAny(start, ",;\t"), nil //nolint:nilerr // reading the table reports it
+		return bytes.ContainsAny(start, ",;\t"), nil // reading the table reports the error
 	}
 	return len(rows.Columns) > 1, nil
 }
@@ -65,11 +65,12 @@ var (
 // scan calls fn with the JSON form of each row's task.
 func (t *Table) scan(r io.Reader, fn func(line int, text []byte) error) error {
 	rows, err := table.NewReader(r, t.Options)
-	if errors.Is(err, io.EOF) && t.HeaderLine > 0 {
+	switch {
+	case errors.Is(err, io.EOF) && t.HeaderLine > 0:
 		return fmt.Errorf("the file has no header on line %d or later", t.HeaderLine)
-	} else if errors.Is(err, io.EOF) {
+	case errors.Is(err, io.EOF):
 		return nil
-	} else if err != nil {
+	case err != nil:
 		return err
 	}
 	fields, err := t.locate(rows.Columns)
