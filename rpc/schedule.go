@@ -35,7 +35,11 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if err := asRead(req); err != nil {
 		return nil, err
 	}
-	cmd, parsed, err := s.put(req)
+	level := featureLevel(s.node)
+	if level < task.LevelFeatures { // a new cluster; the proposal is refused and retried if its level rises less far
+		level = task.SupportedLevel
+	}
+	cmd, parsed, warnings, err := s.put(req, level)
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +49,25 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	}
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
 	if cmd.Next == 0 && !s.has(ctx, cmd) {
+		if cmd.Spec.Dialect == task.DialectCalendar {
+			return nil, fault.Invalid("spec.expression has no future tick within its years, excluded dates and bounds: " +
+				"the schedule would never fire")
+		}
 		return nil, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire")
 	}
 	if req.GetDryRun() {
 		if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
 			return nil, err
 		}
+		if need := task.LevelOf(cmd); need >= task.LevelScheduleCalendar && need > level {
+			return nil, raftfsm.ErrLevel
+		}
 		out := viewSchedule(preview(cmd), true)
 		out.NextTimes = nextTimes(parsed, cmd.Next)
-		return &pb.PutScheduleResponse{Schedule: out}, nil
+		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
+	}
+	if cmd.Offset, err = s.offsetOfDueTick(ctx, cmd); err != nil {
+		return nil, err
 	}
 	if _, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd); err != nil {
 		return nil, err
@@ -62,7 +76,18 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	if err != nil {
 		return nil, err
 	}
-	return &pb.PutScheduleResponse{Schedule: out}, nil
+	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
+}
+
+// offsetOfDueTick returns the zone offset for the tick of the replaced schedule that a put may fire.
+func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSchedule) (offset task.ZoneOffset, err error) {
+	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		if old, ok := v.Schedule(cmd.Name); ok && old.Next != 0 {
+			offset = cron.Offset(&cmd.Spec, old.Next, v.FeatureLevel())
+		}
+		return nil
+	})
+	return offset, err
 }
 
 // has reports whether there is a schedule that fires at these times, though they may be over.
@@ -262,7 +287,17 @@ func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerSc
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	res, err := s.change(ctx, req.GetName(), req.GetRequestId(), &task.TriggerSchedule{Name: req.GetName()})
+	cmd := &task.TriggerSchedule{Name: req.GetName()}
+	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		if stored, ok := v.Schedule(cmd.Name); ok {
+			cmd.Offset = cron.Offset(&stored.Spec, max(s.now().UnixMicro(), v.Now()), v.FeatureLevel())
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	res, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +351,13 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 	if req.GetDryRun() || len(nominals) == 0 {
 		return out, nil
 	}
-	res, err := s.change(ctx, v.Name, req.GetRequestId(), &task.BackfillSchedule{Name: v.Name, Nominals: nominals})
+	cmd := &task.BackfillSchedule{Name: v.Name, Nominals: nominals}
+	if v.Policy.ExpandAll {
+		for _, n := range nominals {
+			cmd.Offsets = append(cmd.Offsets, cron.Offset(&v.Spec, n, task.LevelScheduleCalendar))
+		}
+	}
+	res, err := s.change(ctx, v.Name, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, err
 	}

@@ -61,35 +61,40 @@ func asRead(req *pb.PutScheduleRequest) error {
 }
 
 // put checks a schedule. Which tick comes first is still to be found.
-func (s *scheduleService) put(req *pb.PutScheduleRequest) (*task.PutSchedule, *cron.Schedule, error) {
+func (s *scheduleService) put(req *pb.PutScheduleRequest, level uint32) (*task.PutSchedule, *cron.Schedule, []string, error) {
 	c := &task.PutSchedule{Name: req.GetName(), Paused: req.GetPaused()}
-	parsed, err := scheduleSpec(&c.Spec, req.GetSpec(), featureLevel(s.node))
+	if err := scheduleSpec(&c.Spec, req.GetSpec()); err != nil {
+		return nil, nil, nil, err
+	}
+	parsed, warnings, err := cron.Prepare(&c.Spec, c.Name, level)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, specError(err)
 	}
 	if err := schedulePolicy(&c.Policy, req); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if req.GetWorkflow() != nil || req.GetBatch() != nil {
-		return c, parsed, s.group(c, req)
+		err = s.group(c, req)
+	} else {
+		err = s.template(c, req.GetTask())
 	}
-	return c, parsed, s.template(c, req.GetTask())
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	more, err := checkPlaceholders(c, level)
+	return c, parsed, append(warnings, more...), err
 }
 
-func scheduleSpec(out *task.ScheduleSpec, in *pb.ScheduleSpec, level uint32) (*cron.Schedule, error) {
+func scheduleSpec(out *task.ScheduleSpec, in *pb.ScheduleSpec) (err error) {
 	out.Expression, out.TimeZone = in.GetExpression(), input.Zone(in.GetTimeZone())
-	var err error
 	if out.Jitter, err = message.Microseconds("spec.", "jitter_seconds", in.GetJitterSeconds()); err != nil {
-		return nil, err
+		return err
 	}
 	if out.Start, err = message.Moment("spec.", "start_at", in.GetStartAt()); err != nil {
-		return nil, err
+		return err
 	}
-	if out.End, err = message.Moment("spec.", "end_at", in.GetEndAt()); err != nil {
-		return nil, err
-	}
-	parsed, err := cron.Read(out, level)
-	return parsed, specError(err)
+	out.End, err = message.Moment("spec.", "end_at", in.GetEndAt())
+	return err
 }
 
 // specError gives what is wrong with a schedule's times the API's names.
@@ -191,8 +196,7 @@ func (s *scheduleService) template(c *task.PutSchedule, in *pb.NewTask) error {
 
 // checkExpanded bounds a payload whose placeholders are filled in.
 func checkExpanded(holder, schedule string, t *task.NewTask, most int) error {
-	longest := time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC).UnixMicro()
-	if n := len(task.ExpandPayload(t.Payload, schedule, longest)); n > most {
+	if n := len(longestExpansion(t, schedule).Payload); n > most {
 		return fault.Invalid("%spayload has up to %d bytes after its placeholders are expanded, but may have at most %d: shorten it",
 			holder, n, most)
 	}
@@ -241,6 +245,9 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 		NextAt: message.Timestamp(s.Next), NextDueAt: message.Timestamp(s.Due), QueuedAt: message.Timestamp(s.Queued), LiveTasks: uint32(len(s.Live)),
 		CreatedAt: message.Timestamp(s.CreatedAt), UpdatedAt: message.Timestamp(s.UpdatedAt), MaxRuns: s.Policy.MaxRuns, MaxFailures: s.Policy.MaxFailures,
 		Runs: s.Runs, Failures: s.Failures, Ended: s.Ended.String(),
+	}
+	if parsed, err := cron.Stored(&s.Spec); err == nil {
+		out.Description = parsed.Describe()
 	}
 	viewMade(out, s, whole)
 	for i, id := range s.Live {

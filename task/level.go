@@ -61,10 +61,9 @@ func LevelOf(c Command) uint32 {
 	case *Correct:
 		return LevelCorrectInPlace
 	case *PutSchedule:
-		if termsPresence(&c.Spec, &c.Policy, c.Group != nil) != 0 {
-			return LevelScheduleTerms
-		}
-		return max(LevelFeatures, c.Template.level())
+		return c.level()
+	case *TriggerSchedule, *BackfillSchedule, *FireSchedules:
+		return levelOfTicks(c)
 	case *EnqueueGraph:
 		return max(LevelFeatures, levelOf(c.Tasks))
 	case *WriteJournal, *Signal, *Rewind:
@@ -100,7 +99,7 @@ func LevelOf(c Command) uint32 {
 			return LevelScheduleRevision
 		}
 		return LevelFeatures
-	case *DeleteSchedule, *TriggerSchedule, *BackfillSchedule, *FireSchedules,
+	case *DeleteSchedule,
 		*StartOperation, *StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet, *AdvanceCounters:
 		return LevelFeatures
 	case *Enqueue:

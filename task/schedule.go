@@ -152,8 +152,11 @@ const maxScheduleText = 1024
 
 // valid checks what the machine relies on; proposers have checked more, and said what is wrong.
 func (c *PutSchedule) valid() bool {
-	t, p := &c.Template, &c.Policy
-	return c.Name != "" && len(c.Name) <= maxScheduleName && len(c.Spec.Expression) <= maxScheduleText && len(c.Spec.TimeZone) <= maxScheduleText &&
+	t, p, longest := &c.Template, &c.Policy, maxScheduleText
+	if c.Spec.Dialect == DialectCalendar {
+		longest = MaxCalendarText
+	}
+	return c.Name != "" && len(c.Name) <= maxScheduleName && len(c.Spec.Expression) <= longest && len(c.Spec.TimeZone) <= maxScheduleText &&
 		t.isTemplate() && (c.Group == nil || c.Group.valid()) &&
 		p.CatchUp <= MaxCatchUp && p.Ledger <= MaxScheduleLedger && p.Grace >= 0 && wholeSeconds(c.Next)
 }
@@ -200,10 +203,10 @@ func (m *Machine) putSchedule(c *PutSchedule) Result {
 	s.paused = s.paused || c.Paused
 	switch {
 	case s.paused:
-		m.leaveTick(s, 0)
+		m.leaveTick(s, 0, 0)
 		m.schedules.arm(s, 0, 0)
 	case !same:
-		m.leaveTick(s, c.Next)
+		m.leaveTick(s, c.Next, c.Offset)
 		if s.tally.ended == NotEnded {
 			m.schedules.arm(s, c.Next, c.Due)
 		}
@@ -257,7 +260,7 @@ func (m *Machine) setSchedulePaused(c *SetSchedulePaused) Result {
 		s.tally = tally{}
 	}
 	if s.paused {
-		m.leaveTick(s, 0)
+		m.leaveTick(s, 0, 0)
 		m.schedules.arm(s, 0, 0)
 	} else {
 		m.schedules.arm(s, c.Next, c.Due)

@@ -1,12 +1,5 @@
 package task
 
-import (
-	"bytes"
-	"strconv"
-	"strings"
-	"time"
-)
-
 // ScheduleSpec is when a schedule fires, as its owner wrote it. The machine keeps it and doesn't read it: proposers, who
 // know time zones, say which tick comes next.
 type ScheduleSpec struct {
@@ -26,6 +19,9 @@ const (
 	DialectFirst ScheduleDialect = iota
 	// DialectCrond is crond's, with last, nth and nearest days, and several expressions, one a line. It came with LevelScheduleTerms.
 	DialectCrond
+	// DialectCalendar adds excluded dates, years, intervals in calendar days, and day fields that must both match. It requires
+	// LevelScheduleCalendar.
+	DialectCalendar
 
 	dialectCount
 )
@@ -74,6 +70,8 @@ type SchedulePolicy struct {
 	Ledger  uint32 // how many ledger entries are kept at least
 	// MaxRuns is after how many ticks that made their task the schedule ends, and MaxFailures after how many dead letters in a row; 0: never.
 	MaxRuns, MaxFailures uint32
+	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires LevelScheduleCalendar.
+	ExpandAll bool
 }
 
 // PutSchedule creates a schedule, or replaces it: Items[0] = {ID, Other: revision}. The tick that comes next stays as it is
@@ -87,6 +85,8 @@ type PutSchedule struct {
 	Paused   bool
 	Next     Time // the first nominal time; 0: none
 	Due      Time // when that fires: later by the jitter
+	// Offset applies to a due tick of the replaced definition, which the put may fire.
+	Offset ZoneOffset
 }
 
 // DeleteSchedule removes a schedule. Its tasks go on.
@@ -103,13 +103,17 @@ type SetSchedulePaused struct {
 
 // TriggerSchedule fires a schedule by hand, paused or not: Items[0] = {ID, Code, State, Other: GroupKind}; an ID of 0 with Code OK is a tick
 // that was queued.
-type TriggerSchedule struct{ Name string }
+type TriggerSchedule struct {
+	Name   string
+	Offset ZoneOffset
+}
 
 // BackfillSchedule makes the tasks of nominal times of the past, whatever the overlap policy says: Items[i] = {ID, Code,
 // State, Other: GroupKind}.
 type BackfillSchedule struct {
 	Name     string
-	Nominals []Time // ascending, at most 2,000
+	Nominals []Time       // ascending, at most 2,000
+	Offsets  []ZoneOffset // one for each of Nominals, or none
 }
 
 // ScheduleTick is one tick to fire, or a run of late ones to note as missed.
@@ -120,7 +124,8 @@ type ScheduleTick struct {
 	Next     Time // the nominal time behind it, or behind the run; 0: none
 	Due      Time // of Next
 	Missed   uint32
-	Last     Time // of a run of Missed ticks that begins with Nominal
+	Last     Time       // of a run of Missed ticks that begins with Nominal
+	Offset   ZoneOffset // at Nominal
 }
 
 // FireSchedules fires ticks that are due: Items[i] = {ID, Code, State}. Whatever isn't a schedule's next tick is left alone
@@ -133,6 +138,8 @@ const (
 	MaxSchedules = 100_000
 	// MaxScheduleBytes bounds what their templates take together.
 	MaxScheduleBytes = 512 << 20
+	// MaxCalendarText is the maximum size of an expression in DialectCalendar, in bytes.
+	MaxCalendarText = 16 << 10
 	// MaxScheduleLive is how many live tasks of one schedule are known, and so allowed.
 	MaxScheduleLive = 1000
 	// MaxScheduleLedger is how many ledger entries of a schedule can be kept.
@@ -144,25 +151,3 @@ const (
 	// MaxBackfill is how many ticks one command backfills.
 	MaxBackfill = 2000
 )
-
-// The placeholders of a template's payload. They are replaced as bytes, wherever they are; nothing else is interpreted.
-const (
-	// PlaceholderTime becomes the nominal time in RFC 3339, UTC: 2026-03-29T01:00:00Z.
-	PlaceholderTime = "{{nominal_time}}"
-	// PlaceholderUnix becomes the nominal time in seconds since 1970.
-	PlaceholderUnix = "{{nominal_unix}}"
-	// PlaceholderSchedule becomes the schedule's name.
-	PlaceholderSchedule = "{{schedule}}"
-)
-
-// ExpandPayload fills in a template's placeholders. The result may be the template itself.
-func ExpandPayload(template []byte, schedule string, nominal Time) []byte {
-	if !bytes.Contains(template, []byte("{{")) {
-		return template
-	}
-	return []byte(strings.NewReplacer(
-		PlaceholderTime, time.UnixMicro(nominal).UTC().Format(time.RFC3339),
-		PlaceholderUnix, strconv.FormatInt(nominal/second, 10),
-		PlaceholderSchedule, schedule,
-	).Replace(string(template)))
-}

@@ -35,7 +35,8 @@ const moreTerms = 0x80
 const (
 	hasDialect = 1 << iota
 	hasEnd
-	hasGroup // the template is a TaskGroup
+	hasGroup     // the template is a TaskGroup
+	hasExpandAll // since LevelScheduleCalendar
 
 	termsEnd
 )
@@ -49,6 +50,9 @@ func termsPresence(s *ScheduleSpec, p *SchedulePolicy, group bool) (has uint64) 
 	}
 	if group {
 		has |= hasGroup
+	}
+	if p.ExpandAll {
+		has |= hasExpandAll
 	}
 	return has
 }
@@ -85,7 +89,7 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 	if more&hasEnd != 0 {
 		p.MaxRuns, p.MaxFailures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
 	}
-	group = more&hasGroup != 0
+	group, p.ExpandAll = more&hasGroup != 0, more&hasExpandAll != 0
 	if more == 0 || more != termsPresence(s, p, group) { // there is one encoding of each
 		r.fail()
 	}
@@ -95,7 +99,7 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 func (c *PutSchedule) encode(b []byte) []byte {
 	b = appendTerms(appendBytes(b, c.Name), &c.Spec, &c.Policy, c.Group != nil)
 	b = c.appendTemplate(b)
-	return appendInt(appendInt(appendBool(b, c.Paused), c.Next), c.Due)
+	return appendInt(appendInt(appendWithOffset(b, uint64(b2i(c.Paused)), c.Offset), c.Next), c.Due)
 }
 
 func (c *PutSchedule) appendTemplate(b []byte) []byte {
@@ -113,13 +117,59 @@ func (c *PutSchedule) decode(r *reader) {
 	} else {
 		c.Template.read(r)
 	}
-	c.Paused, c.Next, c.Due = r.bool(), r.int(), r.int()
+	paused, offset := r.withOffset(1)
+	c.Paused, c.Offset, c.Next, c.Due = paused == 1, offset, r.int(), r.int()
 }
 
-func (c *DeleteSchedule) encode(b []byte) []byte  { return appendBytes(b, c.Name) }
-func (c *DeleteSchedule) decode(r *reader)        { c.Name = r.string() }
-func (c *TriggerSchedule) encode(b []byte) []byte { return appendBytes(b, c.Name) }
-func (c *TriggerSchedule) decode(r *reader)       { c.Name = r.string() }
+func (c *DeleteSchedule) encode(b []byte) []byte { return appendBytes(b, c.Name) }
+func (c *DeleteSchedule) decode(r *reader)       { c.Name = r.string() }
+
+func (c *TriggerSchedule) encode(b []byte) []byte {
+	return append(appendWithOffset(b, uint64(len(c.Name)), c.Offset), c.Name...)
+}
+
+func (c *TriggerSchedule) decode(r *reader) {
+	size, offset := r.withOffset(offsetFollows - 1)
+	if size > uint64(len(r.b)) {
+		r.fail()
+		return
+	}
+	c.Name, c.Offset, r.b = string(r.b[:size]), offset, r.b[size:]
+}
+
+// offsetFollows is added to a number to indicate that a ZoneOffset follows. Without an offset, the bytes are those of earlier levels.
+const offsetFollows = 1 << 32
+
+func appendWithOffset(b []byte, n uint64, offset ZoneOffset) []byte {
+	if offset == 0 {
+		return appendUint(b, n)
+	}
+	return appendInt(appendUint(b, n|offsetFollows), int64(offset))
+}
+
+// withOffset reads the output of appendWithOffset, whose number is at most limit.
+func (r *reader) withOffset(limit uint64) (n uint64, offset ZoneOffset) {
+	if n = r.uint(); n&offsetFollows != 0 {
+		n &^= offsetFollows
+		if offset = r.offset(); offset == 0 {
+			r.fail()
+		}
+	}
+	if n > limit {
+		r.fail()
+		return 0, 0
+	}
+	return n, offset
+}
+
+func (r *reader) offset() ZoneOffset {
+	seconds := r.int()
+	if seconds < -maxZoneOffset || seconds > maxZoneOffset {
+		r.fail()
+		return 0
+	}
+	return ZoneOffset(seconds)
+}
 
 // revisionFollows, added to whether a schedule is paused, says that Revision is given.
 const revisionFollows = 2
@@ -146,18 +196,31 @@ func (c *SetSchedulePaused) decode(r *reader) {
 }
 
 func (c *BackfillSchedule) encode(b []byte) []byte {
-	b = appendUint(appendBytes(b, c.Name), uint64(len(c.Nominals)))
-	for _, n := range c.Nominals {
-		b = appendInt(b, n)
+	count := uint64(len(c.Nominals))
+	if len(c.Offsets) > 0 {
+		count |= offsetFollows
+	}
+	b = appendUint(appendBytes(b, c.Name), count)
+	for i, n := range c.Nominals {
+		if b = appendInt(b, n); len(c.Offsets) > 0 {
+			b = appendInt(b, int64(c.offset(i)))
+		}
 	}
 	return b
 }
 
 func (c *BackfillSchedule) decode(r *reader) {
 	c.Name = r.string()
-	c.Nominals = make([]Time, r.count())
+	count := r.uint()
+	if count == offsetFollows || count&^offsetFollows > uint64(len(r.b)) {
+		r.fail()
+		return
+	}
+	c.Nominals = make([]Time, count&^offsetFollows)
 	for i := range c.Nominals {
-		c.Nominals[i] = r.int()
+		if c.Nominals[i] = r.int(); count&offsetFollows != 0 {
+			c.Offsets = append(c.Offsets, r.offset())
+		}
 	}
 }
 
@@ -170,7 +233,7 @@ func (c *FireSchedules) encode(b []byte) []byte {
 		t := &c.Ticks[i]
 		b = appendUint(appendBytes(b, t.Schedule), t.Revision)
 		b = appendInt(appendInt(appendInt(b, t.Nominal), t.Next), t.Due)
-		if b = appendUint(b, uint64(t.Missed)); t.Missed != 0 {
+		if b = appendWithOffset(b, uint64(t.Missed), t.Offset); t.Missed != 0 {
 			b = appendInt(b, t.Last)
 		}
 	}
@@ -183,7 +246,8 @@ func (c *FireSchedules) decode(r *reader) {
 		t := &c.Ticks[i]
 		t.Schedule, t.Revision = r.string(), r.uint()
 		t.Nominal, t.Next, t.Due = r.int(), r.int(), r.int()
-		if t.Missed = uint32(r.uintMax(1<<32 - 1)); t.Missed != 0 {
+		missed, offset := r.withOffset(1<<32 - 1)
+		if t.Missed, t.Offset = uint32(missed), offset; t.Missed != 0 {
 			t.Last = r.int()
 		}
 	}

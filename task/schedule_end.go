@@ -86,11 +86,11 @@ func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
 // leaveTick decides on a tick whose nominal time has come, and which hasn't fired only because of its jitter or of a leader who is late, before
 // the schedule's next tick becomes another one: it fires now, or the ledger says why not. next is the first tick under the new terms; one that is
 // no later than the old tick stands for it.
-func (m *Machine) leaveTick(s *schedule, next Time) {
+func (m *Machine) leaveTick(s *schedule, next Time, offset ZoneOffset) {
 	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
 		return
 	}
-	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick}
+	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick, offset: offset}
 	m.schedules.arm(s, 0, 0)
 	switch late := m.now - o.due; {
 	case s.paused:

@@ -7,6 +7,7 @@ type occurrence struct {
 	nominal Time
 	due     Time
 	origin  TickOrigin
+	offset  ZoneOffset
 }
 
 // fireSchedules decides on ticks, each once: a tick is the schedule's next or it is none.
@@ -37,7 +38,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	case m.budget < min(m.fireCost(s), m.bounds.transitions): // the next proposal goes on with it
 		return Item{Code: WrongState}
 	}
-	o := occurrence{nominal: s.next, due: s.due, origin: FromTick}
+	o := occurrence{nominal: s.next, due: s.due, origin: FromTick, offset: t.Offset}
 	m.schedules.arm(s, t.Next, t.Due)
 	m.touchSchedule(s)
 	late := m.now - o.due
@@ -68,7 +69,8 @@ func (m *Machine) triggerSchedule(c *TriggerSchedule) Result {
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	return Result{Items: []Item{m.occur(s, occurrence{nominal: m.now - m.now%second, due: m.now, origin: FromTrigger})}}
+	o := occurrence{nominal: m.now - m.now%second, due: m.now, origin: FromTrigger, offset: c.Offset}
+	return Result{Items: []Item{m.occur(s, o)}}
 }
 
 func (m *Machine) backfillSchedule(c *BackfillSchedule) Result {
@@ -81,9 +83,16 @@ func (m *Machine) backfillSchedule(c *BackfillSchedule) Result {
 	}
 	items := make([]Item, len(c.Nominals))
 	for i, n := range c.Nominals {
-		items[i] = m.makeTask(s, occurrence{nominal: n, due: m.now, origin: FromBackfill})
+		items[i] = m.makeTask(s, occurrence{nominal: n, due: m.now, origin: FromBackfill, offset: c.offset(i)})
 	}
 	return Result{Items: items}
+}
+
+func (c *BackfillSchedule) offset(i int) ZoneOffset {
+	if i >= len(c.Offsets) {
+		return 0
+	}
+	return c.Offsets[i]
 }
 
 // occur has a tick make its task, wait or be skipped, as the overlap policy says.
@@ -132,7 +141,7 @@ func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	if s.made > 0 {
 		item = m.makeGroup(s, o)
 	} else {
-		t := s.task(o.nominal)
+		t := s.task(o)
 		item = m.acceptFor(&t, source{tick: tickRef{schedule: s.name, nominal: o.nominal}})
 	}
 	if item.Code != OK {
@@ -202,13 +211,13 @@ func (m *Machine) stepSchedules() {
 }
 
 // task is what a tick asks the queue to accept. It may alias the template.
-func (s *schedule) task(nominal Time) NewTask {
+func (s *schedule) task(o occurrence) NewTask {
 	r := reader{b: s.template}
 	var t NewTask
 	t.read(&r)
 	if r.done() != nil {
 		panic("task: a schedule's template in memory doesn't decode")
 	}
-	t.Payload = ExpandPayload(t.Payload, s.name, nominal)
+	s.policy.Expand(&t, s.name, o.nominal, o.offset)
 	return t
 }

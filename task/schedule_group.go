@@ -106,14 +106,14 @@ func (s *schedule) group() *TaskGroup {
 }
 
 // groupAt is what a tick asks for.
-func (s *schedule) groupAt(nominal Time) *TaskGroup {
+func (s *schedule) groupAt(o occurrence) *TaskGroup {
 	g := s.group()
 	for i := range g.Tasks {
-		g.Tasks[i].Payload = ExpandPayload(g.Tasks[i].Payload, s.name, nominal)
+		s.policy.Expand(&g.Tasks[i], s.name, o.nominal, o.offset)
 	}
 	for _, t := range g.Callbacks {
 		if t != nil {
-			t.Payload = ExpandPayload(t.Payload, s.name, nominal)
+			s.policy.Expand(t, s.name, o.nominal, o.offset)
 		}
 	}
 	return g
@@ -123,7 +123,7 @@ func (s *schedule) groupAt(nominal Time) *TaskGroup {
 //
 // Invariant: the IDs of a batch's tasks follow that of the batch, as those of a workflow's tasks begin with the workflow's.
 func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
-	g := s.groupAt(o.nominal)
+	g := s.groupAt(o)
 	if o.origin != FromBackfill && len(s.live) > 0 && m.countLive(s)+len(g.Tasks) > MaxScheduleGroupLive {
 		return Item{ID: s.oldest(), Code: ScheduleFull}
 	}
@@ -171,7 +171,7 @@ func (m *Machine) takesGroup(s *schedule, o occurrence) bool {
 		l := check.fresh[m.queueOf(r).name]
 		check.fresh[m.queueOf(r).name] = load{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
 	}
-	return m.checkGraph(&check, s.groupAt(o.nominal).Tasks).Code == OK
+	return m.checkGraph(&check, s.groupAt(o).Tasks).Code == OK
 }
 
 // groupOf is what an ID stands for that a schedule follows, or a tick has made.

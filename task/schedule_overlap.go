@@ -62,7 +62,7 @@ func (m *Machine) takes(s *schedule, o occurrence) bool {
 	if s.made > 0 {
 		return m.takesGroup(s, o)
 	}
-	t := s.task(o.nominal)
+	t := s.task(o)
 	q := m.queueNames[t.Queue]
 	line, code := m.resolveParents(&t)
 	switch {

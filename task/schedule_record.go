@@ -19,7 +19,7 @@ func (s *schedule) appendDefinition(b []byte) []byte {
 func (s *schedule) appendState(b []byte) []byte {
 	b = appendBool(append(b, recordVersion), s.paused)
 	b = appendInt(appendInt(b, s.next), s.due)
-	b = append(appendInt(appendInt(b, s.queued.nominal), s.queued.due), byte(s.queued.origin))
+	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
 	return s.tally.append(appendIDs(appendUint(b, s.ledger.next), s.live))
 }
 
@@ -119,7 +119,9 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	}
 	s.paused = r.bool()
 	next, due := r.int(), r.int()
-	s.queued = occurrence{nominal: r.int(), due: r.int(), origin: TickOrigin(r.byteMax(byte(originCount - 1)))}
+	s.queued = occurrence{nominal: r.int(), due: r.int()}
+	origin, offset := r.withOffset(uint64(originCount - 1))
+	s.queued.origin, s.queued.offset = TickOrigin(origin), offset
 	s.ledger.next, s.live = r.uint(), r.ids()
 	s.tally.read(&r)
 	if r.done() != nil || s.tally.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {

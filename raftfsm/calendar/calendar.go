@@ -39,7 +39,8 @@ func New(now func() task.Time, read func(fn func(m *task.Machine)), logger *slog
 func (s *Scheduler) Commands() []task.Command {
 	var due []task.DueSchedule
 	now := s.now()
-	s.read(func(m *task.Machine) { due = m.DueSchedules(now, fireBatch+len(s.broken)) })
+	var level uint32
+	s.read(func(m *task.Machine) { due, level = m.DueSchedules(now, fireBatch+len(s.broken)), m.FeatureLevel() })
 	var fire task.FireSchedules
 	for i := range due {
 		d := &due[i]
@@ -54,7 +55,11 @@ func (s *Scheduler) Commands() []task.Command {
 			s.complain(d, err)
 			continue
 		}
+		from := len(fire.Ticks)
 		fire.Ticks = appendTicks(fire.Ticks, parsed, d, now)
+		for j := from; j < len(fire.Ticks); j++ {
+			fire.Ticks[j].Offset = cron.Offset(&d.Spec, fire.Ticks[j].Nominal, level)
+		}
 	}
 	if len(fire.Ticks) == 0 {
 		return nil

@@ -141,6 +141,10 @@ type ScheduleSpec struct {
 	// A cron expression with five fields (minute, hour, day of month, month, day of week) and an optional leading seconds field; @hourly,
 	// @daily, @weekly, @monthly or @yearly; or @every with a duration in whole seconds, such as 90s or 1h30m. Day fields also accept L, L-3,
 	// LW, 15W, tue#1 and friL. To combine expressions, put each on its own line.
+	//
+	// "@every 2w" and "@every 3d" count calendar days in time_zone. A line such as "except 2030-01-01, *-12-24..*-12-26" excludes dates.
+	// A line that starts with "quartz:", "spring:", "eventbridge:", "jenkins:", "crontab:" or "kubernetes:" is translated from that dialect,
+	// and the translation is stored.
 	Expression string `protobuf:"bytes,1,opt,name=expression,proto3" json:"expression,omitempty"`
 	// An IANA time zone name, such as Europe/Berlin. The default is UTC.
 	TimeZone string `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
@@ -326,8 +330,9 @@ type Schedule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Spec  *ScheduleSpec          `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
-	// The task to enqueue on each tick. In the payload, {{nominal_time}} expands to the tick's nominal time (RFC 3339, UTC), {{nominal_unix}}
-	// to its Unix time, and {{schedule}} to the schedule's name.
+	// The task to enqueue on each tick. In the payload and the unique key, {{nominal_time}} expands to the tick's nominal time (RFC 3339,
+	// UTC), {{nominal_unix}} to its Unix time, {{nominal_date}} to its date in the schedule's time zone, and {{schedule}} to the schedule's
+	// name.
 	Task    *NewTask       `protobuf:"bytes,3,opt,name=task,proto3" json:"task,omitempty"`
 	Misfire *Misfire       `protobuf:"bytes,4,opt,name=misfire,proto3" json:"misfire,omitempty"`
 	Overlap Overlap_Policy `protobuf:"varint,5,opt,name=overlap,proto3,enum=rowlock.v1.Overlap_Policy" json:"overlap,omitempty"`
@@ -367,7 +372,9 @@ type Schedule struct {
 	LiveWorkflowIds []string `protobuf:"bytes,24,rep,name=live_workflow_ids,json=liveWorkflowIds,proto3" json:"live_workflow_ids,omitempty"`
 	LiveBatchIds    []string `protobuf:"bytes,25,rep,name=live_batch_ids,json=liveBatchIds,proto3" json:"live_batch_ids,omitempty"`
 	// Set if payloads are omitted because the caller has only the viewer role. Such a schedule cannot be put.
-	Redacted      *bool `protobuf:"varint,30,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
+	Redacted *bool `protobuf:"varint,30,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
+	// When the schedule fires, in English, such as "At 02:30 every day (Europe/Berlin)". The wording may change.
+	Description   string `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +589,13 @@ func (x *Schedule) GetRedacted() bool {
 		return *x.Redacted
 	}
 	return false
+}
+
+func (x *Schedule) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
 }
 
 // ScheduledWorkflow is a workflow that each tick enqueues atomically, like EnqueueGraph.
@@ -892,6 +906,7 @@ type PutScheduleRequest struct {
 	Ended           string                   `protobuf:"bytes,31,opt,name=ended,proto3" json:"ended,omitempty"`
 	LiveWorkflowIds []string                 `protobuf:"bytes,32,rep,name=live_workflow_ids,json=liveWorkflowIds,proto3" json:"live_workflow_ids,omitempty"`
 	LiveBatchIds    []string                 `protobuf:"bytes,33,rep,name=live_batch_ids,json=liveBatchIds,proto3" json:"live_batch_ids,omitempty"`
+	Description     string                   `protobuf:"bytes,34,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1122,11 +1137,20 @@ func (x *PutScheduleRequest) GetLiveBatchIds() []string {
 	return nil
 }
 
+func (x *PutScheduleRequest) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
 type PutScheduleResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Schedule *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// Parts of the request that are valid but probably unintended, such as a mistyped placeholder. Show them to the user.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1173,6 +1197,13 @@ func (x *PutScheduleResponse) GetReplayed() bool {
 		return *x.Replayed
 	}
 	return false
+}
+
+func (x *PutScheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type GetScheduleRequest struct {
@@ -2214,7 +2245,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tqueue_one\x10\x02\x12\r\n" +
 	"\tterminate\x10\x03\x12\n" +
 	"\n" +
-	"\x06cancel\x10\x04\"\xc2\b\n" +
+	"\x06cancel\x10\x04\"\xe4\b\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2246,7 +2277,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05batch\x18\x17 \x01(\v2\x1a.rowlock.v1.ScheduledBatchR\x05batch\x12*\n" +
 	"\x11live_workflow_ids\x18\x18 \x03(\tR\x0fliveWorkflowIds\x12$\n" +
 	"\x0elive_batch_ids\x18\x19 \x03(\tR\fliveBatchIds\x12\x1f\n" +
-	"\bredacted\x18\x1e \x01(\bH\x00R\bredacted\x88\x01\x01B\v\n" +
+	"\bredacted\x18\x1e \x01(\bH\x00R\bredacted\x88\x01\x01\x12 \n" +
+	"\vdescription\x18\x1f \x01(\tR\vdescriptionB\v\n" +
 	"\t_redacted\"R\n" +
 	"\x11ScheduledWorkflow\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
@@ -2273,7 +2305,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\n" +
 	" \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\v \x01(\tR\abatchId\"\x88\t\n" +
+	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xaa\t\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2308,10 +2340,12 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\bfailures\x18\x1e \x01(\rR\bfailures\x12\x14\n" +
 	"\x05ended\x18\x1f \x01(\tR\x05ended\x12*\n" +
 	"\x11live_workflow_ids\x18  \x03(\tR\x0fliveWorkflowIds\x12$\n" +
-	"\x0elive_batch_ids\x18! \x03(\tR\fliveBatchIds\"u\n" +
+	"\x0elive_batch_ids\x18! \x03(\tR\fliveBatchIds\x12 \n" +
+	"\vdescription\x18\" \x01(\tR\vdescription\"\x91\x01\n" +
 	"\x13PutScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12\x1f\n" +
-	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarningsB\v\n" +
 	"\t_replayed\">\n" +
 	"\x12GetScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +

@@ -6,6 +6,9 @@
 // are @hourly, @daily, @weekly, @monthly, @yearly, and @every with a duration in whole seconds. @every fires at multiples of its duration
 // since the schedule's start, or since the Unix epoch if there is none.
 //
+// Prepare reads new input: it translates the dialects of other schedulers, refuses ambiguous expressions and returns warnings. Stored reads
+// an expression in the dialect with which it was stored, so its meaning never changes.
+//
 // # Daylight saving time
 //
 // Expressions use the wall clock of the schedule's time zone. A local time that is skipped when the clock moves forward fires at the

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	netcron "github.com/netresearch/go-cron"
+
+	"github.com/rowlock/rowlock/task"
 )
 
 // field is one of an expression's.
@@ -17,6 +19,7 @@ type field struct {
 	min, max int
 	words    []string // by value from min on, in full: three letters of one are enough
 	day      bool     // ? stands for *
+	anyStep  bool     // a step may exceed its range, and then selects the first value
 }
 
 var (
@@ -25,6 +28,7 @@ var (
 	hourField    = field{name: "hour", max: 23}
 	dayField     = field{name: "day of the month", min: 1, max: 31, day: true}
 	monthField   = field{name: "month", min: 1, max: 12, words: months()}
+	yearField    = field{name: "year", min: 1970, max: 2199, anyStep: true}
 	weekdayField = field{name: "day of the week", max: 7, words: weekdays(), day: true} // 0 and 7 are Sunday
 )
 
@@ -54,8 +58,11 @@ var descriptors = map[string]string{
 // dashes are what word processors make of a hyphen.
 var dashes = strings.NewReplacer("–", "-", "—", "-", "‑", "-", "−", "-")
 
+// bothDays, before the day of the week, requires both day fields to match. It is part of task.DialectCalendar.
+const bothDays = "&"
+
 // parseFields reads an expression of fields, or its name. What is wrong is said without the expression itself.
-func parseFields(text string) (*netcron.SpecSchedule, error) {
+func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedule, error) {
 	if strings.HasPrefix(text, "@") {
 		known, ok := descriptors[strings.ToLower(text)]
 		if !ok {
@@ -74,6 +81,9 @@ func parseFields(text string) (*netcron.SpecSchedule, error) {
 		return nil, fmt.Errorf("it has %d fields: %s", len(list), grammar)
 	}
 	s := &netcron.SpecSchedule{Location: time.Local, MaxSearchYears: searchYears, DowOrDom: true} // time.Local: that of the time that is asked about
+	if rest, ok := strings.CutPrefix(list[5], bothDays); ok && rest != "" && dialect == task.DialectCalendar {
+		list[5], s.Dow = rest, star
+	}
 	for i, x := range []struct {
 		field field
 		set   *uint64
@@ -125,18 +135,18 @@ func (f field) parseSpecial(item string, s *netcron.SpecSchedule) (bool, error) 
 		}
 		return ok, err
 	}
-	day, nth, ok := strings.Cut(item, "#")
+	name, nth, ok := strings.Cut(item, "#")
 	if last, isLast := strings.CutSuffix(item, "l"); !ok && isLast {
 		if last == "" {
 			return false, errors.New(`day of the week "L" is ambiguous: use sat for every Saturday, or fri#L for the month's last Friday`)
 		}
-		day, nth, ok = last, "l", true
+		name, nth, ok = last, "l", true
 	}
 	if !ok {
 		return false, nil
 	}
 	c := netcron.DowConstraint{N: -1}
-	weekday, err := f.value(day)
+	weekday, err := f.value(name)
 	if err != nil {
 		return false, err
 	}
@@ -153,7 +163,7 @@ func (f field) parseSpecial(item string, s *netcron.SpecSchedule) (bool, error) 
 // parseDay reads a day of the month that depends on the month.
 func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err error) {
 	before, isL := strings.CutPrefix(item, "l-")
-	day, isW := strings.CutSuffix(item, "w")
+	number, isW := strings.CutSuffix(item, "w")
 	switch {
 	case item == "l":
 		return netcron.DomConstraint{Type: netcron.DomLast}, true, nil
@@ -167,7 +177,7 @@ func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err erro
 		return c, true, nil
 	case isW:
 		c.Type = netcron.DomNearestWeekday
-		if c.N, err = strconv.Atoi(day); err != nil || c.N < 1 || c.N > 31 {
+		if c.N, err = strconv.Atoi(number); err != nil || c.N < 1 || c.N > 31 {
 			return c, false, fmt.Errorf("day of the month %q: W must follow 1 to 31, or L for the last weekday of the month", item)
 		}
 		return c, true, nil
@@ -175,55 +185,74 @@ func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err erro
 	return c, false, nil
 }
 
+// stride is one item of a field: every step-th of count values, starting at first.
+type stride struct{ first, count, step int }
+
 // parseItem reads *, a value or a range, and its step.
-func (f field) parseItem(item string) (uint64, error) {
+func (f field) parseItem(item string) (set uint64, err error) {
+	s, err := f.stride(item)
+	if err != nil {
+		return 0, err
+	}
+	if s.step > 1 && s.step >= s.count && !f.anyStep {
+		return 0, fmt.Errorf("%s %q: a step of %d exceeds the field's %d values: use an interval such as @every 90m",
+			f.name, item, s.step, s.count)
+	}
+	for _, v := range f.values(s) {
+		set |= 1 << v
+	}
+	return set, nil
+}
+
+func (f field) stride(item string) (s stride, err error) {
 	body, stepText, stepped := strings.Cut(item, "/")
 	from, to, isRange := strings.Cut(body, "-")
 	first, last := f.min, f.max
-	var err error
 	switch {
 	case body == "?" && !f.day:
-		return 0, fmt.Errorf("%s %q: ? is only allowed in the two day fields: use *", f.name, item)
+		return s, fmt.Errorf("%s %q: ? is only allowed in the two day fields: use *", f.name, item)
 	case body == "*" || body == "?":
 	default:
 		if first, err = f.value(from); err != nil {
-			return 0, err
+			return s, err
 		}
 		if isRange {
 			if last, err = f.value(to); err != nil {
-				return 0, err
+				return s, err
 			}
 		} else if !stepped {
 			last = first
 		}
 	}
-	count := last - first + 1
-	around := f.max - f.min + 1
-	if f.words != nil && f.min == 0 {
-		around = 7
+	s = stride{first: first, count: last - first + 1, step: 1}
+	if s.count <= 0 { // through the end, as in 22-2
+		s.count += f.cycle()
 	}
-	if count <= 0 { // through the end, as in 22-2
-		count += around
-	}
-	step := 1
 	if stepped {
-		if step, err = strconv.Atoi(stepText); err != nil || step < 1 {
-			return 0, fmt.Errorf("%s %q: / must be followed by a positive integer", f.name, item)
-		}
-		if step > 1 && step >= count {
-			return 0, fmt.Errorf("%s %q: a step of %d exceeds the field's %d values: use an interval such as @every 90m",
-				f.name, item, step, count)
+		if s.step, err = strconv.Atoi(stepText); err != nil || s.step < 1 {
+			return s, fmt.Errorf("%s %q: / must be followed by a positive integer", f.name, item)
 		}
 	}
-	var set uint64
-	for i := 0; i < count; i += step {
-		v := first + i
+	return s, nil
+}
+
+// cycle is the number of distinct values of the field.
+func (f field) cycle() int {
+	if f.words != nil {
+		return len(f.words)
+	}
+	return f.max - f.min + 1
+}
+
+func (f field) values(s stride) (values []int) {
+	for i := 0; i < s.count; i += s.step {
+		v := s.first + i
 		if v > f.max {
-			v -= around
+			v -= f.cycle()
 		}
-		set |= 1 << v
+		values = append(values, v)
 	}
-	return set, nil
+	return values
 }
 
 // value reads a number or a name.

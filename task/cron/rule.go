@@ -22,6 +22,7 @@ const (
 	// maxSegments bounds how many changes of a zone's offset are looked at within searchYears.
 	maxSegments = 64
 
+	day       = 24 * time.Hour
 	everyHour = 1<<24 - 1
 )
 
@@ -35,7 +36,15 @@ func parseRule(spec Spec, zone *time.Location) (rule, error) {
 		return nil, wrong("expression", "is required: %s", grammar)
 	case spec.Dialect == task.DialectFirst:
 		return parseLine(text, spec, zone)
-	case len(text) > maxExpressions:
+	}
+	var excluded *exclusions
+	if spec.Dialect == task.DialectCalendar {
+		var err error
+		if text, excluded, err = cutExclusions(spec.Expression); err != nil {
+			return nil, err
+		}
+	}
+	if len(text) > maxExpressions {
 		return nil, wrong("expression", "has %d bytes, but may have at most %d in all its lines", len(text), maxExpressions)
 	}
 	var all several
@@ -46,6 +55,9 @@ func parseRule(spec Spec, zone *time.Location) (rule, error) {
 		r, err := parseLine(line, spec, zone)
 		if err != nil {
 			return nil, err
+		}
+		if excluded != nil {
+			r = &except{rule: r, zone: zone, dates: excluded}
 		}
 		all = append(all, r)
 	}
@@ -64,9 +76,15 @@ func parseLine(text string, spec Spec, zone *time.Location) (rule, error) {
 		return nil, wrong("expression", "%q names a time zone: set time_zone instead", text)
 	}
 	if d, ok := strings.CutPrefix(text, "@every"); ok {
+		if days, ok := cutDays(d); ok && spec.Dialect == task.DialectCalendar {
+			return newEveryDays(days, spec.Start, zone)
+		}
 		return parseEvery(strings.TrimSpace(d), spec.Start)
 	}
-	parse := parseFields
+	if list := strings.Fields(text); len(list) == fieldsWithYear && spec.Dialect == task.DialectCalendar {
+		return parseWithYear(list, spec, zone)
+	}
+	parse := func(text string) (*netcron.SpecSchedule, error) { return parseFields(text, spec.Dialect) }
 	if spec.Dialect == task.DialectFirst {
 		parse = parseFirst
 	}
@@ -150,7 +168,7 @@ func (c *calendar) next(after time.Time) time.Time {
 	at := after.In(c.zone)
 	reading := wall(at) // the clock must show more
 	for range maxSegments {
-		start, end := at.ZoneBounds()
+		start, end := zoneBounds(at)
 		if seen := repeatedUntil(start); !c.elapsed && reading.Before(seen) {
 			reading = seen.Add(-time.Nanosecond)
 		}
@@ -170,6 +188,32 @@ func (c *calendar) next(after time.Time) time.Time {
 		reading = reading.Add(-time.Nanosecond)
 	}
 	return time.Time{}
+}
+
+// zoneBounds is t.ZoneBounds with an end that is after t. Where a zone is described by a recurring rule, the standard library ends the last
+// period of a year after 365 days, also for times on the last day of a leap year.
+func zoneBounds(t time.Time) (start, end time.Time) {
+	if start, end = t.ZoneBounds(); !end.IsZero() && !end.After(t) {
+		end = end.Add(day)
+	}
+	return start, end
+}
+
+// firstReading returns the first time at which a zone's clock shows at least a reading, which is given as if it were UTC.
+func firstReading(reading time.Time, zone *time.Location) time.Time {
+	at := reading.Add(-day).In(zone)
+	for range maxSegments {
+		found := reading.Add(wallLag(at))
+		if found.Before(at) { // the clock skipped it
+			break
+		}
+		_, end := zoneBounds(at)
+		if end.IsZero() || found.Before(end) {
+			return found
+		}
+		at = end.In(zone)
+	}
+	return at
 }
 
 // wall is what a clock shows, as if it were UTC.

@@ -39,12 +39,14 @@ func wrong(field, format string, args ...any) error {
 // rule finds the first time after another; the zero time: there is none.
 type rule interface {
 	next(after time.Time) time.Time
+	describe() string
 }
 
 // Schedule is a parsed Spec. It is safe for concurrent use.
 type Schedule struct {
 	spec Spec
 	rule rule
+	zone *time.Location
 }
 
 // Parse reads a Spec. Errors are *FieldError.
@@ -63,7 +65,7 @@ func Parse(spec Spec) (*Schedule, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Schedule{spec: spec, rule: r}, nil
+	return &Schedule{spec: spec, rule: r, zone: zone}, nil
 }
 
 // Next returns the first nominal time after another, in UTC and in whole seconds; false: there is none.

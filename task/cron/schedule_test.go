@@ -279,7 +279,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, expression, zone string) {
 		spec := task.ScheduleSpec{Expression: expression, TimeZone: zone}
 		s, err := cron.Read(&spec, task.LevelCorrected)
-		if err != nil {
+		if err != nil || spec.Dialect == task.DialectCalendar { // its years may be over
 			return
 		}
 		now := time.Unix(1_800_000_000, 0)

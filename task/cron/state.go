@@ -29,13 +29,24 @@ func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	return next.UnixMicro(), s.Due(name, next).UnixMicro()
 }
 
+// Offset returns the offset of the schedule's time zone at a time, or 0 if commands cannot carry it at a feature level.
+func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
+	zone, err := location(s.TimeZone)
+	if err != nil || level < task.LevelScheduleCalendar {
+		return 0
+	}
+	_, seconds := time.UnixMicro(at).In(zone).Zone()
+	return task.ZoneOffset(seconds)
+}
+
 // Read parses what a schedule's owner wrote and notes its dialect: the first one where it means the same there, as every member of whatever
-// version knows that, and where the cluster's feature level has no other.
+// version knows that, and where the cluster's feature level has no other. It notes the newest dialect only where the expression needs it.
 func Read(s *task.ScheduleSpec, level uint32) (*Schedule, error) {
 	s.Dialect = task.DialectCrond
 	parsed, err := Stored(s)
 	if err != nil {
-		return nil, err
+		s.Dialect = task.DialectCalendar
+		return Stored(s)
 	}
 	first := *s
 	first.Dialect = task.DialectFirst
@@ -58,7 +69,9 @@ func sameRule(a, b rule) bool {
 }
 
 // Shown is a stored schedule's expression in today's dialect, so that it means the same when it is put again.
-func Shown(s *task.ScheduleSpec) string {
+func Shown(stored *task.ScheduleSpec) string {
+	s := new(*stored)
+	s.Expression = withoutStrayCommas(s.Expression)
 	if s.Dialect != task.DialectFirst || !strings.Contains(s.Expression, "*/") && !strings.Contains(s.Expression, "?") {
 		return s.Expression
 	}
@@ -82,4 +95,23 @@ func Shown(s *task.ScheduleSpec) string {
 		}
 	}
 	return strings.Join(fields, " ")
+}
+
+// withoutStrayCommas removes commas at the ends of fields. Stored expressions ignore them, but Prepare would join or refuse the fields.
+func withoutStrayCommas(expression string) string {
+	if !strings.Contains(expression, ",") {
+		return expression
+	}
+	lines := strings.Split(expression, "\n")
+	for i, line := range lines {
+		fields := strings.Fields(line)
+		if IsExclusion(line) || len(joinLists(fields)) == len(fields) {
+			continue
+		}
+		for j := range fields {
+			fields[j] = strings.Trim(fields[j], ",")
+		}
+		lines[i] = strings.Join(fields, " ")
+	}
+	return strings.Join(lines, "\n")
 }
