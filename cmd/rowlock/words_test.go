@@ -13,7 +13,7 @@ func TestWordsForNumbers(t *testing.T) {
 		{"queue set q --max-bytes none", "max-bytes", ""},
 		{"task wait 1 --wait-timeout never", "wait-timeout", "0s"},
 		{"dlq retry --rate unlimited", "rate", "0"},
-		{"schedule put s q --every day", "every", "24h0m0s"},
+		{"schedule put s q --every day", "every", "1d"},
 		{"enqueue q --priority 9", "priority", "9"},
 		{"enqueue q --priority high", "", "0 (lowest) to 9 (highest)"},
 		{"enqueue q --priority 10", "", "0 (lowest) to 9 (highest)"},

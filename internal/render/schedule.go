@@ -16,6 +16,7 @@ import (
 type Schedule struct {
 	Name          string       `json:"name"`
 	Expression    string       `json:"expression"`
+	Description   string       `json:"description,omitempty"`
 	TimeZone      string       `json:"time_zone,omitempty"`
 	JitterSeconds float64      `json:"jitter_seconds,omitempty"`
 	StartAt       *time.Time   `json:"start_at,omitempty"`
@@ -72,6 +73,7 @@ type Template struct {
 func NewSchedule(s *rowlockv1.Schedule) Schedule {
 	out := Schedule{
 		Name: s.GetName(), Expression: s.GetSpec().GetExpression(), TimeZone: s.GetSpec().GetTimeZone(),
+		Description:   s.GetDescription(),
 		JitterSeconds: s.GetSpec().GetJitterSeconds(), StartAt: stamp(s.GetSpec().GetStartAt()), EndAt: stamp(s.GetSpec().GetEndAt()),
 		Paused: s.GetPaused(), Revision: s.GetRevision(), NextAt: stamp(s.GetNextAt()), NextDueAt: stamp(s.GetNextDueAt()),
 		NextTimes: stamps(s.GetNextTimes()), QueuedAt: stamp(s.GetQueuedAt()), LiveTasks: s.GetLiveTasks(), LiveTaskIDs: s.GetLiveTaskIds(),
@@ -181,6 +183,7 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	for line := range strings.Lines(s.Expression) {
 		t.Pair("expression", strings.TrimSpace(line))
 	}
+	t.Pair("description", s.Description)
 	t.Pair("zone", s.zone())
 	t.Pair("jitter", seconds(s.JitterSeconds))
 	t.Pair("start", s.local(s.StartAt, now))

@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
-	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -25,13 +23,16 @@ defaults; use 'schedule set' for a partial update. A paused schedule stays pause
 --cron takes five fields (minute, hour, day of month, month, day of week), an optional leading seconds field,
 or @hourly, @daily, @weekly, @monthly or @yearly. Day fields also accept L (last day of the month), 15W
 (weekday nearest the 15th), tue#1 (first Tuesday) and friL (last Friday). Repeat --cron to combine
-expressions.
+expressions. With --dialect, they are translated from the syntax of another scheduler. The output describes
+the schedule in words: check it with --dry-run.
 
 Expressions use the time zone in --zone. A time skipped by daylight saving fires when the clock moves forward,
-and a repeated time fires once. Expressions with * as the hour follow elapsed time.
+and a repeated time fires once. Expressions with * as the hour follow elapsed time. --every 2w or 3d keeps
+the local time of --start; --every 24h is elapsed time.
 
-Task options are the same as for 'rowlock enqueue'. In the payload, {{nominal_time}} expands to the tick's
-time (RFC 3339, UTC), {{nominal_unix}} to its Unix time, and {{schedule}} to the schedule name.
+Task options are the same as for 'rowlock enqueue'. In the payload and the unique key, {{nominal_time}}
+expands to the tick's time (RFC 3339, UTC), {{nominal_unix}} to its Unix time, {{nominal_date}} to its date in
+--zone, and {{schedule}} to the schedule name.
 
 A tick is missed if it is more than --grace late, for example after an outage. --misfire fire-once fires the
 latest missed tick, --misfire skip fires none, and --catch-up N fires the latest N.
@@ -57,6 +58,7 @@ In both cases, omit QUEUE, because the file specifies it. The run finishes when 
   rowlock schedule put poll mail --every 90s --jitter 10s --overlap skip --timeout 1m
   rowlock schedule put month-end books --cron '0 22 L * *' --catch-up 3 --dry-run
   rowlock schedule put digest mail --cron '30 8 * * mon-fri' --cron '0 10 * * sat,sun'
+  rowlock schedule put payroll books --dialect quartz --cron '0 30 8 ? * 6L' --except '*-12-24..*-12-31'
   rowlock schedule put close-day --cron '0 1 * * *' --workflow close-day.json`,
 		Args: putArgs,
 	}
@@ -70,14 +72,14 @@ In both cases, omit QUEUE, because the file specifies it. The run finishes when 
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ScheduleAPI.PutSchedule(ctx, request)
+			stored, err := send(ctx, p, c, request)
 			if err != nil {
 				return err
 			}
-			if answer.GetSchedule().GetRevision() <= 1 { // one that is put again keeps its beginning
+			if stored.GetRevision() <= 1 { // one that is put again keeps its beginning
 				p.TellPast("start", request.GetSpec().GetStartAt(), "the schedule starts now")
 			}
-			return printSchedule(p, out, answer.GetSchedule())
+			return printSchedule(p, out, stored)
 		})
 	}
 	return cmd
@@ -96,19 +98,6 @@ func putArgs(cmd *cobra.Command, args []string) error {
 	return cli.Args(1, 2)(cmd, args)
 }
 
-// plain is an expression without the quotes that came along when it was copied from a text, and with @every's duration as --every has it.
-func plain(line string) string {
-	line = strings.TrimSpace(strings.Trim(line, "\"'`“”„‟‘’‚‛«»"))
-	if every, ok := strings.CutPrefix(line, "@every"); ok {
-		if d, err := input.Duration(every); err == nil && d > 0 {
-			return "@every " + d.String()
-		}
-	}
-	return line
-}
-
-func blank(text string) bool { return strings.TrimSpace(text) == "" }
-
 // schedulePut are the flags of 'schedule put'.
 type schedulePut struct {
 	task    cli.TaskFlags
@@ -118,7 +107,9 @@ type schedulePut struct {
 	end     string
 	misfire string
 	overlap string
-	every   time.Duration
+	dialect string
+	except  []string
+	every   interval
 	jitter  time.Duration
 	grace   time.Duration
 	catchUp uint32
@@ -133,8 +124,10 @@ type schedulePut struct {
 
 func (s *schedulePut) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&s.cron, "cron", nil, "cron expression, such as '30 2 * * mon-fri' or @hourly; repeatable")
-	flags.DurationVar(&s.every, "every", 0, "fixed interval in whole seconds, instead of --cron")
-	flags.StringVar(&s.zone, "zone", "", "time zone of --cron, such as Europe/Berlin (default UTC)")
+	flags.StringVar(&s.dialect, "dialect", "", "syntax of --cron: quartz, spring, eventbridge, jenkins, crontab or kubernetes")
+	flags.Var(&s.every, "every", "fixed interval in whole seconds, instead of --cron; days and weeks follow --zone")
+	flags.StringArrayVar(&s.except, "except", nil, "dates without ticks, such as 2030-12-25 or '*-12-24..*-12-26'; repeatable")
+	flags.StringVar(&s.zone, "zone", "", "time zone of the schedule, such as Europe/Berlin (default UTC)")
 	flags.DurationVar(&s.jitter, "jitter", 0, "maximum jitter for each tick; never delays it past the next tick")
 	flags.StringVar(&s.start, "start", "", "earliest tick time, such as 2030-01-31T08:00:00Z")
 	flags.StringVar(&s.end, "end", "", "latest tick time")
@@ -286,19 +279,11 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 
 // times reads when a schedule fires.
 func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) (err error) {
-	switch {
-	case flags.Changed("every") && s.every < time.Second, s.every%time.Second != 0:
-		return cli.Usagef("--every %s: want whole seconds, at least 1s", s.every)
-	case s.every > 0:
-		spec.Expression = "@every " + s.every.String()
-	case slices.ContainsFunc(s.cron, blank):
-		return cli.Usagef("--cron is empty: want an expression such as '30 2 * * *'")
-	case len(s.cron) > 0:
-		lines := make([]string, len(s.cron))
-		for i, line := range s.cron {
-			lines[i] = plain(line)
-		}
-		spec.Expression = strings.Join(lines, "\n")
+	if every := s.every.length; flags.Changed("every") && every < time.Second || every%time.Second != 0 {
+		return cli.Usagef("--every %s: want whole seconds, at least 1s", every)
+	}
+	if spec.Expression, err = s.expression(spec.GetExpression(), flags.Changed("except")); err != nil {
+		return err
 	}
 	if flags.Changed("zone") {
 		spec.TimeZone = s.zone

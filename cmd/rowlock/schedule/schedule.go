@@ -24,6 +24,7 @@ func Command(p *cli.Program) *cobra.Command {
 	cmd.AddCommand(
 		putCommand(p), setCommand(p), getCommand(p), listCommand(p), pauseCommand(p), resumeCommand(p),
 		triggerCommand(p), backfillCommand(p), historyCommand(p), deleteCommand(p), exportCommand(p), applyCommand(p),
+		importCommand(p),
 	)
 	return cmd
 }

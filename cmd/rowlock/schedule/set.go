@@ -19,7 +19,8 @@ func setCommand(p *cli.Program) *cobra.Command {
 		Long: `Update individual settings of a schedule.
 
 Other settings and the history are preserved. The flags are the same as for 'rowlock schedule put'. QUEUE
-applies to future tasks. --label and --require replace all existing values.`,
+applies to future tasks. --label, --require and --except replace all existing values; --except none removes
+the excluded dates.`,
 		Example: `  rowlock schedule set nightly --cron '30 3 * * *'
   rowlock schedule set poll --every 2h --max-attempts 5 --dry-run`,
 		Args: cli.Args(1, 2),
@@ -48,14 +49,14 @@ applies to future tasks. --label and --require replace all existing values.`,
 			if err := put.remake(p, cmd.Flags(), to, part, args[1:]); err != nil {
 				return err
 			}
-			stored, err := c.ScheduleAPI.PutSchedule(ctx, put.put(to))
+			stored, err := send(ctx, p, c, put.put(to))
 			if err != nil {
 				return err
 			}
-			if now := stored.GetSchedule(); !put.dryRun && now.GetRevision() != to.GetRevision()+1 {
+			if !put.dryRun && stored.GetRevision() != to.GetRevision()+1 {
 				fmt.Fprintf(p.Stderr, "This update overwrote a concurrent change to schedule %s: review the result.\n", args[0])
 			}
-			return printSchedule(p, out, stored.GetSchedule())
+			return printSchedule(p, out, stored)
 		})
 	}
 	return cmd

@@ -19,6 +19,16 @@ func inLine(number int, err error) error {
 	return &LineError{Line: number, Err: err}
 }
 
+// Values calls fn with each JSON value of a file of tasks or schedules, and adds the line to fn's error.
+func Values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
+	return values(r, longest, func(line int, text []byte) error {
+		if err := fn(line, text); err != nil {
+			return inLine(line, err)
+		}
+		return nil
+	})
+}
+
 // values calls fn with each JSON value of a file, and the line in which it begins. They stand one a line, over several lines each, or
 // in a list as a whole; there may be commas between them. What is returned is a LineError where it is the file's fault.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {

@@ -1,0 +1,218 @@
+package schedule
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// applied is the outcome for one schedule.
+type applied struct {
+	Name        string   `json:"name"`
+	Result      string   `json:"result"` // created, changed, unchanged or deleted
+	Description string   `json:"description,omitempty"`
+	Warnings    []string `json:"warnings,omitempty"`
+}
+
+func applyCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "apply -f FILE",
+		Short: "Create or update schedules from a file",
+		Long: `Create or update schedules from a file.
+
+The file is a JSON array in the format of 'rowlock schedule export', or a response of the HTTP API. All
+schedules are validated before any is stored. Unchanged schedules are skipped, so the command is idempotent.
+Paused schedules stay paused.
+
+--prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
+unless you pass --allow-empty.`,
+		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.json --prune --yes",
+		Args:    cli.Args(0, 0),
+	}
+	connect, out, confirm := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), p.YesFlag(cmd)
+	connect.PayloadKeys(cmd.Flags())
+	path := cmd.Flags().StringP("file", "f", "", "schedule file, or - for stdin")
+	prune := cmd.Flags().Bool("prune", false, "delete schedules that are not in the file")
+	allowEmpty := cmd.Flags().Bool("allow-empty", false, "let --prune delete all schedules if the file is an empty array")
+	dryRun := cmd.Flags().Bool("dry-run", false, "validate the file and show the changes without applying them")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *path == "" {
+			return cli.Usagef("-f FILE is required; use - for stdin")
+		}
+		entries, err := readFile(p, *path)
+		if err == nil && *prune && slices.ContainsFunc(entries, func(e entry) bool { return e.morePages }) {
+			err = errors.New("the list continues on another page, whose schedules --prune would delete: use 'rowlock schedule export'")
+		}
+		if err != nil {
+			return cli.Usagef("%s: %s; nothing was changed", *path, err)
+		}
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			ctx = client.AsStored(ctx) // a payload under an old key is a change
+			results, err := compare(ctx, c, entries)
+			if err != nil {
+				return fmt.Errorf("%w; nothing was changed", err)
+			}
+			var gone []applied
+			if *prune {
+				if gone, err = missing(ctx, c, entries); err != nil {
+					return err
+				}
+			}
+			if len(gone) > 0 && len(entries) == 0 && !*allowEmpty {
+				return cli.Usagef("%s has no schedules, so --prune would delete all: pass --allow-empty to do so; nothing was changed", *path)
+			}
+			printWarnings(p, results)
+			if !*dryRun {
+				if len(gone) > 0 {
+					if err := confirm.Ask(true, "delete %s missing from the file", render.Count(len(gone), "schedule")); err != nil {
+						return err
+					}
+				}
+				if err := store(ctx, c, entries, results, gone); err != nil {
+					return err
+				}
+			}
+			return printApplied(out, append(results, gone...))
+		})
+	}
+	return cmd
+}
+
+func printWarnings(p *cli.Program, results []applied) {
+	for _, r := range results {
+		for _, w := range r.Warnings {
+			fmt.Fprintf(p.Stderr, "Warning: schedule %s: %s.\n", r.Name, w)
+		}
+	}
+}
+
+func printApplied(out *cli.Output, results []applied) error {
+	return out.Print(results, func(table *render.Table) {
+		table.Head("name", "result", "description")
+		for _, r := range results {
+			table.Row(r.Name, r.Result, r.Description)
+		}
+	})
+}
+
+// store puts the new and changed schedules. Only then does it delete, so that a renamed schedule is not lost if a put fails.
+func store(ctx context.Context, c *cli.Connection, entries []entry, results, gone []applied) error {
+	failed := func(name string, err error) error {
+		if err != nil {
+			return fmt.Errorf("schedule %s: %w; apply the file again to continue", name, err)
+		}
+		return nil
+	}
+	err := together(ctx, len(entries), func(ctx context.Context, i int) error {
+		if results[i].Result == "unchanged" {
+			return nil
+		}
+		put := entries[i].PutScheduleRequest
+		put.DryRun, put.RequestId = false, cli.NewRequestID()
+		_, err := c.ScheduleAPI.PutSchedule(ctx, put)
+		return failed(put.GetName(), err)
+	})
+	if err != nil {
+		return err
+	}
+	return together(ctx, len(gone), func(ctx context.Context, i int) error {
+		_, err := c.ScheduleAPI.DeleteSchedule(ctx, &rowlockv1.DeleteScheduleRequest{Name: gone[i].Name, RequestId: cli.NewRequestID()})
+		return failed(gone[i].Name, err)
+	})
+}
+
+// compare has the servers validate all schedules, and reports what storing them would do.
+func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied, error) {
+	results := make([]applied, len(entries))
+	err := together(ctx, len(entries), func(ctx context.Context, i int) (err error) {
+		if results[i], err = compareOne(ctx, c, entries[i]); err != nil {
+			return fmt.Errorf("schedule %s: %w", entries[i].GetName(), err)
+		}
+		return nil
+	})
+	return results, err
+}
+
+func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error) {
+	result := applied{Name: e.GetName(), Result: "changed"}
+	response, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: e.GetName()})
+	if err != nil && status.Code(err) != codes.NotFound {
+		return result, err
+	}
+	stored := response.GetSchedule()
+	if e.abridged {
+		if result.Warnings, err = keepPayloads(e, stored); err != nil {
+			return result, err
+		}
+	}
+	e.DryRun = true
+	checked, err := c.ScheduleAPI.PutSchedule(ctx, e.PutScheduleRequest)
+	if err != nil {
+		return result, err
+	}
+	want := checked.GetSchedule()
+	want.Paused = want.GetPaused() || stored.GetPaused()
+	result.Description, result.Warnings = want.GetDescription(), append(result.Warnings, checked.GetWarnings()...)
+	if stored == nil {
+		result.Result = "created"
+	} else if same(want, stored) {
+		result.Result = "unchanged"
+	}
+	return result, nil
+}
+
+// keepPayloads gives an entry from a list, which omits payloads, those of the stored schedule.
+func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
+	to, from := templates(e), templates(stored)
+	sameTask := func(a, b *rowlockv1.NewTask) bool { return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef() }
+	switch {
+	case stored == nil && !e.listed:
+		return []string{"it has no payload; if it comes from the API's list, which omits payloads, use 'rowlock schedule export'"}, nil
+	case stored == nil, stored.GetRedacted(), slices.ContainsFunc(from, hasPayload) && !slices.EqualFunc(to, from, sameTask):
+		return nil, cli.Usagef("the API's list omits payloads, and no stored schedule has them: use 'rowlock schedule export'")
+	case !slices.ContainsFunc(from, hasPayload):
+		return nil, nil
+	}
+	for i := range to {
+		to[i].Payload = from[i].GetPayload()
+	}
+	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
+}
+
+func same(a, b *rowlockv1.Schedule) bool {
+	x, errX := define(a)
+	y, errY := define(b)
+	first, errA := json.Marshal(x)
+	second, errB := json.Marshal(y)
+	return errors.Join(errX, errY, errA, errB) == nil && bytes.Equal(first, second)
+}
+
+// missing returns the stored schedules that are not in a file.
+func missing(ctx context.Context, c *cli.Connection, entries []entry) (gone []applied, err error) {
+	names, err := allNames(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	kept := map[string]bool{}
+	for _, e := range entries {
+		kept[e.GetName()] = true
+	}
+	for _, name := range names {
+		if !kept[name] {
+			gone = append(gone, applied{Name: name, Result: "deleted"})
+		}
+	}
+	return gone, nil
+}

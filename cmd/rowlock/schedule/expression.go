@@ -1,0 +1,142 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/cron"
+)
+
+const day = 24 * time.Hour
+
+// interval is the value of --every. It remembers whether it was given in days or weeks, which follow the schedule's time zone.
+type interval struct {
+	length time.Duration
+	inDays bool
+}
+
+var daysOrWeeks = regexp.MustCompile(`(?i)^(\d+\s*(d|days?|w|wks?|weeks?)\s*)+$`)
+
+// Set implements pflag.Value.
+func (i *interval) Set(text string) (err error) {
+	if text = input.Trim(text); !strings.ContainsAny(text, "0123456789") { // --every day
+		text = "1 " + text
+	}
+	i.length, err = input.Duration(text)
+	i.inDays = i.length > 0 && daysOrWeeks.MatchString(text)
+	return err
+}
+
+// Type implements pflag.Value.
+func (*interval) Type() string { return "interval" }
+
+// String implements pflag.Value.
+func (i *interval) String() string {
+	switch {
+	case i.length == 0:
+		return ""
+	case !i.inDays:
+		return i.length.String()
+	case i.length%(7*day) == 0:
+		return fmt.Sprintf("%dw", i.length/(7*day))
+	}
+	return fmt.Sprintf("%dd", i.length/day)
+}
+
+// cutInterval reads a line of the form "@every DURATION".
+func cutInterval(line string) (every interval, ok bool) {
+	text, ok := strings.CutPrefix(line, "@every")
+	ok = ok && every.Set(text) == nil && every.length > 0
+	return every, ok
+}
+
+// plain is an expression without the quotes that came along when it was copied from a text, and with @every's duration as --every has it.
+func plain(line string) string {
+	line = strings.TrimSpace(strings.Trim(line, "\"'`“”„‟‘’‚‛«»"))
+	if every, ok := cutInterval(line); ok {
+		return "@every " + every.String()
+	}
+	return line
+}
+
+func blank(text string) bool { return strings.TrimSpace(text) == "" }
+
+// expression applies --cron, --every, --dialect and --except to an expression. Times and excluded dates are replaced separately.
+func (s *schedulePut) expression(old string, setExcept bool) (string, error) {
+	var times, excluded []string
+	for line := range strings.Lines(old) {
+		if line = strings.TrimSuffix(line, "\n"); cron.IsExclusion(line) {
+			excluded = append(excluded, line)
+		} else {
+			times = append(times, line)
+		}
+	}
+	prefix := ""
+	if s.dialect != "" {
+		name, ok := input.Name(s.dialect, cron.Dialects())
+		if !ok {
+			return "", cli.Usagef("--dialect %q: want one of %s", s.dialect, strings.Join(cron.Dialects(), ", "))
+		}
+		if len(s.cron) == 0 {
+			return "", cli.Usagef("--dialect requires --cron")
+		}
+		prefix = name + ": "
+	}
+	switch {
+	case s.every.length > 0:
+		times = []string{"@every " + s.every.String()}
+	case slices.ContainsFunc(s.cron, blank):
+		return "", cli.Usagef("--cron is empty: want an expression such as '30 2 * * *'")
+	case len(s.cron) > 0:
+		times = nil
+		for line := range strings.Lines(strings.Join(s.cron, "\n")) {
+			if line = plain(strings.TrimSpace(line)); cron.IsExclusion(line) {
+				times, excluded = append(times, line), nil
+			} else if line != "" {
+				times = append(times, prefix+line)
+			}
+		}
+	}
+	if setExcept {
+		excluded = nil
+		dates := strings.Fields(strings.ReplaceAll(strings.Join(s.except, " "), ",", " "))
+		if len(dates) != 1 || !strings.EqualFold(dates[0], "none") {
+			excluded = []string{"except " + strings.Join(dates, ", ")}
+		}
+	}
+	if len(times) == 0 {
+		return "", nil
+	}
+	return strings.Join(append(times, excluded...), "\n"), nil
+}
+
+// send puts a schedule and prints the server's warnings. Released servers know no intervals in days, and get them in hours.
+func send(ctx context.Context, p *cli.Program, c *cli.Connection, put *rowlockv1.PutScheduleRequest) (*rowlockv1.Schedule, error) {
+	response, err := c.ScheduleAPI.PutSchedule(ctx, put)
+	if status.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "@every needs a duration") {
+		lines := strings.Split(put.GetSpec().GetExpression(), "\n")
+		for i, line := range lines {
+			if every, ok := cutInterval(line); ok {
+				lines[i] = "@every " + every.length.String()
+			}
+		}
+		put.Spec.Expression = strings.Join(lines, "\n")
+		if response, err = c.ScheduleAPI.PutSchedule(ctx, put); err == nil && put.GetSpec().GetTimeZone() != "" {
+			response.Warnings = append(response.Warnings, "this server counts days as 24 hours, so the time zone has no effect: upgrade it")
+		}
+	}
+	for _, w := range response.GetWarnings() {
+		fmt.Fprintf(p.Stderr, "Warning: %s.\n", w)
+	}
+	return response.GetSchedule(), err
+}

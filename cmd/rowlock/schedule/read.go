@@ -1,0 +1,263 @@
+package schedule
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/cmd/rowlock/schedule/cronfile"
+	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
+	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/input/fields"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// maxFile is how large a file of schedules may be.
+const maxFile = 64 << 20
+
+// entry is a schedule of a file.
+type entry struct {
+	*rowlockv1.PutScheduleRequest
+	// abridged is set for an API response without payloads that may come from a list, and listed if it certainly does.
+	abridged, listed bool
+	// morePages is set if it comes from a list that continues on another page.
+	morePages bool
+}
+
+// readText reads a file, or stdin for "-", as UTF-8.
+func readText(p *cli.Program, path string) ([]byte, error) {
+	source := p.Stdin
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return nil, errors.Unwrap(err)
+		}
+		defer file.Close()
+		source = file
+	}
+	text, err := io.ReadAll(io.LimitReader(source, maxFile+1))
+	switch {
+	case err != nil:
+		return nil, err
+	case len(text) > maxFile:
+		return nil, fmt.Errorf("the file is larger than %d bytes", maxFile)
+	}
+	return input.Text(text)
+}
+
+// readFile reads the schedules of a file: an array, or objects one after another. An object is a schedule or a response of the API.
+func readFile(p *cli.Program, path string) (entries []entry, err error) {
+	text, err := readText(p, path)
+	if err != nil {
+		return nil, err
+	}
+	if len(bytes.TrimSpace(text)) == 0 {
+		return nil, errors.New("the file is empty")
+	}
+	lines := map[string]int{}
+	err = taskfile.Values(bytes.NewReader(text), maxFile, func(line int, value []byte) error {
+		found, err := readValue(value)
+		if err != nil {
+			return err
+		}
+		for _, e := range found {
+			if first, seen := lines[e.GetName()]; seen {
+				return fmt.Errorf("the name %q is a duplicate of line %d", e.GetName(), first)
+			}
+			lines[e.GetName()] = line
+		}
+		entries = append(entries, found...)
+		return nil
+	})
+	if err == nil {
+		return entries, nil
+	}
+	if format := cronfile.Detect(text); format != "" {
+		return nil, fmt.Errorf("this looks like a %s: convert it with 'rowlock schedule import %s > schedules.json'", format, path)
+	}
+	if first := bytes.TrimSpace(text)[0]; first != '{' && first != '[' {
+		return nil, fmt.Errorf("not a JSON array of schedules in the format of 'rowlock schedule export': %w", err)
+	}
+	return nil, err
+}
+
+// members splits a JSON object, and refuses duplicate names.
+func members(text []byte) (map[string][]byte, error) {
+	var names map[string]json.RawMessage
+	_ = json.Unmarshal(text, &names) // Object reports the error
+	return fields.Object(text, slices.Collect(maps.Keys(names))...)
+}
+
+// readValue reads a schedule, or the response to a get, put or list.
+func readValue(text []byte) (entries []entry, err error) {
+	object, err := members(text)
+	switch {
+	case err != nil:
+		return nil, err
+	case bytes.HasPrefix(object["schedule"], []byte("{")):
+		if _, err := fields.Object(text, "schedule", "name", "lag", "replayed", "warnings"); err != nil {
+			return nil, err
+		}
+		return readValue(object["schedule"])
+	case object["schedules"] == nil:
+		e, err := readSchedule(text, object)
+		if name := object["name"]; err != nil && name != nil {
+			err = fmt.Errorf("schedule %.140s: %w", name, err)
+		}
+		return []entry{e}, err
+	}
+	if _, err := fields.Object(text, "schedules", "next_cursor", "nextCursor", "lag"); err != nil {
+		return nil, err
+	}
+	morePages := given(object["next_cursor"]) || given(object["nextCursor"])
+	err = fields.Elements(object["schedules"], func(_ int, element []byte) error {
+		found, err := readValue(element)
+		for _, e := range found {
+			e.listed, e.morePages = e.abridged, morePages
+			entries = append(entries, e)
+		}
+		return err
+	})
+	return entries, err
+}
+
+// given reports whether a JSON value is present and not empty.
+func given(value []byte) bool {
+	return !slices.Contains([]string{"", "null", `""`, "[]", "false"}, string(bytes.Join(bytes.Fields(value), nil)))
+}
+
+// rawTask has the members of a task that tell a file's format from the API's.
+type rawTask struct {
+	Payload json.RawMessage `json:"payload"`
+	BatchID json.RawMessage `json:"batch_id"`
+}
+
+// rawTasks returns the tasks of a schedule. The readers report what is malformed.
+func rawTasks(text []byte) []rawTask {
+	var s struct {
+		Task            rawTask
+		Workflow, Batch struct {
+			Tasks      []rawTask
+			OnSuccess  rawTask `json:"on_success"`
+			OnDeath    rawTask `json:"on_death"`
+			OnComplete rawTask `json:"on_complete"`
+		}
+	}
+	_ = json.Unmarshal(text, &s)
+	return slices.Concat([]rawTask{s.Task, s.Batch.OnSuccess, s.Batch.OnDeath, s.Batch.OnComplete}, s.Workflow.Tasks, s.Batch.Tasks)
+}
+
+// fromAPI reports whether a schedule was written by the API, where "payload" is base64. In a file, it is a JSON value. The API adds a
+// revision, and over HTTP an empty batch_id to each task.
+func fromAPI(object map[string][]byte, tasks []rawTask) bool {
+	if slices.ContainsFunc(tasks, func(t rawTask) bool { return len(t.Payload) > 0 && t.Payload[0] != '"' }) {
+		return false
+	}
+	return object["revision"] != nil || slices.ContainsFunc(tasks, func(t rawTask) bool { return string(t.BatchID) == `""` })
+}
+
+// encodedJSON reports whether a JSON value is a string with the base64 of a JSON object or array.
+func encodedJSON(value []byte) bool {
+	var text string
+	if json.Unmarshal(value, &text) != nil {
+		return false
+	}
+	decoded, err := base64.StdEncoding.DecodeString(text)
+	return err == nil && json.Valid(decoded) && strings.ContainsRune("{[", rune(decoded[0]))
+}
+
+func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
+	if given(object["redacted"]) {
+		return e, errors.New("it is redacted and lacks its payloads: get it with a token that has the reader role")
+	}
+	object = maps.Clone(object)
+	delete(object, "redacted")
+	tasks, made := rawTasks(text), &rowlockv1.PutScheduleRequest{}
+	switch {
+	case fromAPI(object, tasks):
+		e.abridged = !given(object["next_times"]) && !given(object["nextTimes"])
+		e.listed = given(object["next_at"]) || given(object["nextAt"])
+	case slices.ContainsFunc(tasks, func(t rawTask) bool { return encodedJSON(t.Payload) }):
+		return e, errors.New(`"payload" looks like base64: name it "payload_base64" to decode it, or "payload_json" to keep the string`)
+	default:
+		if err := cutTasks(object, made); err != nil {
+			return e, err
+		}
+	}
+	var rest [][]byte
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		quoted, _ := json.Marshal(name)
+		rest = append(rest, slices.Concat(quoted, []byte(":"), object[name]))
+	}
+	reader := fields.Reader{Names: map[string]string{"payload_base64": "payload"}}
+	if err := reader.Read(fmt.Appendf(nil, "{%s}", bytes.Join(rest, []byte(","))), made); err != nil {
+		return e, err
+	}
+	switch {
+	case made.GetName() == "":
+		return e, errors.New("name is required")
+	case len(templates(made)) == 0:
+		return e, errors.New("one of task, workflow or batch is required")
+	case made.GetSpec() != nil:
+		made.Spec.Expression = usualIntervals(made.GetSpec().GetExpression())
+	}
+	e.PutScheduleRequest = made
+	e.abridged = e.abridged && !slices.ContainsFunc(templates(made), hasPayload)
+	return e, nil
+}
+
+// usualIntervals rewrites the durations of @every that only the flags accept, such as 5min.
+func usualIntervals(expression string) string {
+	lines := strings.Split(expression, "\n")
+	for i, line := range lines {
+		if every, ok := cutInterval(line); ok {
+			if _, err := time.ParseDuration(strings.TrimSpace(strings.TrimPrefix(line, "@every"))); err != nil {
+				lines[i] = "@every " + every.String()
+			}
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// cutTasks moves the task, workflow or batch from an object to a request, reading it like the files of other commands.
+func cutTasks(object map[string][]byte, to *rowlockv1.PutScheduleRequest) error {
+	for name, read := range map[string]func(text []byte) error{
+		"task": func(text []byte) (err error) { to.Task, err = taskfile.Parse(text); return err },
+		"workflow": func(text []byte) error {
+			graph, err := taskfile.ParseGraph(text)
+			to.Workflow = &rowlockv1.ScheduledWorkflow{Name: graph.GetName(), Tasks: graph.GetTasks()}
+			return err
+		},
+		"batch": func(text []byte) (err error) { to.Batch, err = taskfile.ParseBatch(text); return err },
+	} {
+		if text := object[name]; text != nil && string(text) != "null" {
+			if err := read(text); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+		}
+		delete(object, name)
+	}
+	return nil
+}
+
+func hasPayload(t *rowlockv1.NewTask) bool { return len(t.GetPayload()) > 0 }
+
+// templates returns the tasks of a schedule, including callbacks, in a fixed order.
+func templates(s interface {
+	GetTask() *rowlockv1.NewTask
+	GetWorkflow() *rowlockv1.ScheduledWorkflow
+	GetBatch() *rowlockv1.ScheduledBatch
+}) []*rowlockv1.NewTask {
+	b := s.GetBatch()
+	all := []*rowlockv1.NewTask{s.GetTask(), b.GetOnSuccess(), b.GetOnDeath(), b.GetOnComplete()}
+	return slices.DeleteFunc(slices.Concat(all, s.GetWorkflow().GetTasks(), b.GetTasks()), func(t *rowlockv1.NewTask) bool { return t == nil })
+}
