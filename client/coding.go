@@ -151,7 +151,7 @@ func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
 }
 
 // placeholders are what the servers fill in when a schedule makes its task.
-var placeholders = [...]string{"{{nominal_time}}", "{{nominal_unix}}", "{{schedule}}"}
+var placeholders = [...]string{"{{nominal_time}}", "{{nominal_unix}}", "{{nominal_date}}", "{{schedule}}"}
 
 // madeBy are the tasks that a schedule makes, always in the same order: those of a workflow or batch too, and callbacks.
 func madeBy(s interface {

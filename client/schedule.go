@@ -18,6 +18,10 @@ type ScheduleInfo struct {
 	Name       string `json:"name"`
 	Expression string `json:"expression"`          // several are one a line
 	TimeZone   string `json:"time_zone,omitempty"` // empty: UTC
+	// Description says in English when the schedule fires. Older servers omit it.
+	Description string `json:"description,omitempty"`
+	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a mistyped placeholder.
+	Warnings []string `json:"warnings,omitempty"`
 	// Jitter is the maximum delay of a tick after its nominal time.
 	Jitter  time.Duration `json:"-"` // JSON has jitter_seconds
 	StartAt time.Time     `json:"start_at,omitzero"`
@@ -133,7 +137,8 @@ func (c *Client) Schedules() Schedules { return Schedules{c.schedules} }
 
 // Put creates or replaces a schedule. A paused schedule stays paused. The expression is a cron expression with five or six fields, @hourly,
 // @daily, @weekly, @monthly, @yearly, or an interval such as "@every 90s". Each tick enqueues a task with args, after expanding
-// {{nominal_time}}, {{nominal_unix}} and {{schedule}} in their JSON. Use TaskOptions to set the task's options.
+// {{nominal_time}}, {{nominal_unix}}, {{nominal_date}} and {{schedule}} in their JSON and the unique key. Use TaskOptions to set the task's
+// options. Check the Warnings of the result.
 func (s Schedules) Put(ctx context.Context, name, expression string, args Args, options ...ScheduleOption) (*ScheduleInfo, error) {
 	t, err := build(args, nil)
 	if err != nil {
@@ -175,11 +180,14 @@ func (s Schedules) put(ctx context.Context, name, expression string, req *rowloc
 			return nil, err
 		}
 	}
+	req.Spec.Expression = withDialect(req.GetSpec().GetExpression())
 	resp, err := s.service.PutSchedule(ctx, req)
 	if err != nil {
 		return nil, inOptions(err)
 	}
-	return scheduleOf(resp.GetSchedule()), nil
+	info := scheduleOf(resp.GetSchedule())
+	info.Warnings = resp.GetWarnings()
+	return info, nil
 }
 
 // Get returns a schedule, or ErrNotFound.

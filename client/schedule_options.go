@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -26,6 +27,43 @@ func AlsoAt(expressions ...string) ScheduleOption {
 		}
 		return nil
 	}
+}
+
+// InDialect reads the expressions in the syntax of another scheduler: quartz, spring, eventbridge, jenkins, crontab or kubernetes. The
+// server stores their translation.
+func InDialect(dialect string) ScheduleOption {
+	return func(r *rowlockv1.PutScheduleRequest) error {
+		r.Spec.Expression = dialectMark + dialect + "\n" + r.GetSpec().GetExpression()
+		return nil
+	}
+}
+
+// dialectMark starts the first line of an expression between InDialect and withDialect, so that the order of options does not matter.
+const dialectMark = "\x00"
+
+// withDialect prefixes the lines of an expression with the dialect of InDialect, if any.
+func withDialect(expression string) string {
+	marked, ok := strings.CutPrefix(expression, dialectMark)
+	if !ok {
+		return expression
+	}
+	lines := strings.Split(marked, "\n")
+	dialect := lines[0]
+	lines = slices.DeleteFunc(lines[1:], func(line string) bool { return strings.HasPrefix(line, dialectMark) })
+	for i, line := range lines {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "except ") {
+			lines[i] = dialect + ": " + line
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// ExceptOn excludes dates in the schedule's time zone: "2030-12-25", "*-12-25" for every year, or a range such as "*-12-24..*-01-01".
+func ExceptOn(dates ...string) ScheduleOption {
+	if len(dates) == 0 {
+		return AlsoAt()
+	}
+	return AlsoAt("except " + strings.Join(dates, ", "))
 }
 
 // WithJitter delays each tick by up to most, but never to the next tick. The maximum is 24 h.
@@ -124,6 +162,7 @@ func scheduleOf(p *rowlockv1.Schedule) *ScheduleInfo {
 	s := &ScheduleInfo{
 		Name:         p.GetName(),
 		Expression:   p.GetSpec().GetExpression(),
+		Description:  p.GetDescription(),
 		TimeZone:     p.GetSpec().GetTimeZone(),
 		Jitter:       seconds(p.GetSpec().GetJitterSeconds()),
 		StartAt:      at(p.GetSpec().GetStartAt()),

@@ -81,3 +81,13 @@ func TestSchedules(t *testing.T) {
 		}
 	}
 }
+
+func TestScheduleDialectAndExclusions(t *testing.T) {
+	c := connect()
+	defer c.Close()
+	got, err := c.Schedules().Put(t.Context(), "sdk-dialect", "0 30 8 ? * 6L", Report{}, client.PreviewOnly(), client.ExceptOn("*-12-25"),
+		client.InDialect("quartz"), client.AlsoAt("0 0 9 ? * 2"), client.TaskOptions(client.Queue("q"), client.FairKey("{{schedule}}")))
+	if err != nil || got.Expression != "30 8 * * friL\nexcept *-12-25\n0 9 * * mon" || got.Description == "" || len(got.Warnings) != 1 {
+		t.Errorf("got %+v: %v", got, err)
+	}
+}

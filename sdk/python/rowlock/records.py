@@ -232,6 +232,10 @@ class ScheduleInfo:
     ended: str = ""
     created_at: datetime | None = None
     updated_at: datetime | None = None
+    description: str = ""
+    """When the schedule fires, in English."""
+    warnings: list[str] = field(default_factory=list)
+    """Set only by a put: input that is valid but probably unintended."""
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import uuid
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -15,12 +16,14 @@ from rowlock.records import ScheduleInfo, ScheduleTick
 from rowlock.workflows import Graph
 
 if TYPE_CHECKING:
-    from datetime import datetime
+    from datetime import date, datetime
 
     from typing_extensions import Unpack
 
     from rowlock.batches import NewBatch
     from rowlock.client import Client
+
+log = logging.getLogger("rowlock.schedules")
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -30,6 +33,10 @@ class ScheduleOptions(TypedDict, total=False):
     """The time zone of the expression, such as Europe/Berlin. Defaults to UTC."""
     also_at: str | Sequence[str]
     """Additional expressions."""
+    in_dialect: Literal["quartz", "spring", "eventbridge", "jenkins", "crontab", "kubernetes"]
+    """Read the expressions in the syntax of another scheduler. The server stores their translation."""
+    except_on: str | Sequence[str | date]
+    """Local dates without ticks: `"2030-12-25"`, `"*-12-25"` for every year, or a range such as `"*-12-24..*-01-01"`."""
     with_jitter: Duration
     """Delay each tick by a random time up to this duration."""
     starting_at: datetime
@@ -62,6 +69,17 @@ class Triggered:
     queued: bool = False
 
 
+def _expression(first: str, options: ScheduleOptions) -> str:
+    """Combine the expressions, the dialect and the excluded dates into the API's lines."""
+    also, dates = options.get("also_at", ()), options.get("except_on", ())
+    lines = "\n".join([first, *([also] if isinstance(also, str) else also)]).split("\n")
+    if dialect := options.get("in_dialect"):
+        lines = [line if line.split()[0] == "except" else f"{dialect}: {line}" for line in lines if line.strip()]
+    if dates:
+        lines.append("except " + (dates if isinstance(dates, str) else ", ".join(map(str, dates))))
+    return "\n".join(lines)
+
+
 class Schedules:
     """Schedule operations: `client.schedules`."""
 
@@ -75,7 +93,8 @@ class Schedules:
         """Create a schedule, or replace the one with this name: `put("nightly", "30 2 * * *", report.new())`.
 
         The expression is cron syntax, a shorthand such as `@daily`, or `@every 90s`. The server replaces `{{nominal_time}}`,
-        `{{nominal_unix}}` and `{{schedule}}` in the payload. A graph is enqueued as a workflow.
+        `{{nominal_unix}}`, `{{nominal_date}}` and `{{schedule}}` in the payload and the unique key. A graph is enqueued as a
+        workflow. The server's warnings, such as of a mistyped placeholder, are logged and returned in `warnings`.
         """
         codec = self._client.codec
         if isinstance(task, Graph):
@@ -94,8 +113,7 @@ class Schedules:
         unknown = options.keys() - ScheduleOptions.__annotations__.keys()
         if unknown:
             raise errors.InvalidError(f"a schedule has no option {', '.join(sorted(unknown))}")
-        also = options.get("also_at", ())
-        spec: dict[str, Any] = {"expression": "\n".join([expression, *([also] if isinstance(also, str) else also)])}
+        spec: dict[str, Any] = {"expression": _expression(expression, options)}
         if "in_zone" in options:
             spec["time_zone"] = options["in_zone"]
         if "with_jitter" in options:
@@ -118,7 +136,11 @@ class Schedules:
         ):  # fmt: skip
             if ours in options:
                 body[theirs] = options[ours]  # type: ignore[literal-required]
-        return records.read(ScheduleInfo, self._call("PUT", name, "", body)["schedule"])
+        response = self._call("PUT", name, "", body)
+        warnings = response.get("warnings", [])
+        for warning in warnings:
+            log.warning("schedule %s: %s", name, warning)
+        return records.read(ScheduleInfo, response["schedule"] | {"warnings": warnings})
 
     def get(self, name: str) -> ScheduleInfo:
         """Return a schedule with its next times."""

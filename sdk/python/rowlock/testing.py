@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any
 from urllib.parse import unquote
+from zoneinfo import ZoneInfo
 
 from rowlock import errors, outcome, records, tasks
 from rowlock._http import Line, Query
@@ -435,12 +436,15 @@ class Memory:
                 "schedules of workflows and batches do not fire in memory: test them with a server ('rowlock dev')"
             )
         tick = self._now.replace(microsecond=0) + timedelta(seconds=len(self._tasks))
-        text = b64decode(s["task"].get("payload", "")).decode()
+        text, key = b64decode(s["task"].get("payload", "")).decode(), s["task"].get("unique_key", "")
+        zone = s["spec"].get("time_zone")
         for placeholder, value in {
             "nominal_time": tick.strftime("%Y-%m-%dT%H:%M:%SZ"), "nominal_unix": str(int(tick.timestamp())), "schedule": name,
+            "nominal_date": str((tick.astimezone(ZoneInfo(zone)) if zone and "{{nominal_date}}" in text + key else tick).date()),
         }.items():  # fmt: skip
-            text = text.replace("{{" + placeholder + "}}", value)
-        task = self._add(s["task"] | {"payload": b64encode(text.encode()).decode()}, schedule=name, nominal_at=tick.isoformat())
+            text, key = (part.replace("{{" + placeholder + "}}", value) for part in (text, key))
+        expanded = {"payload": b64encode(text.encode()).decode()} | ({"unique_key": key} if key else {})
+        task = self._add(s["task"] | expanded, schedule=name, nominal_at=tick.isoformat())
         return {"task_id": task.id}
 
     _ROUTES: dict[str, Callable[..., Any]] = {  # noqa: RUF012

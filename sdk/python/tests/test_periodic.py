@@ -47,6 +47,15 @@ class Declarations(unittest.TestCase):
         updated = self.client.schedules.get("shop-a")
         self.assertEqual((updated.spec.expression, updated.paused), ("@hourly", True))
 
+    def test_dialect_exclusions_and_warnings(self):
+        with self.assertLogs("rowlock.schedules", "WARNING"):
+            got = self.client.schedules.put(
+                "s", "0 30 8 ? * 6L", NewTask("x", "{{ schedule }}"), in_dialect="quartz", except_on=["*-12-25"], preview_only=True
+            )
+        self.assertEqual(got.spec.expression, "30 8 * * friL\nexcept *-12-25")
+        self.assertIn("last Friday", got.description)
+        self.assertIn("write {{schedule}}", got.warnings[0])
+
     def test_an_invalid_declaration_changes_nothing(self):
         schedule("good", "@daily", NewTask("x"))
         schedule("good", "@daily", NewTask("x"))

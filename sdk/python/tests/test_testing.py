@@ -120,6 +120,14 @@ class Memory(unittest.TestCase):
         self.assertEqual([s.name for s in schedules.list()], ["nightly"])
         schedules.delete("nightly")
 
+    def test_schedules_expand_dates_and_keys(self) -> None:
+        schedules = default_client().schedules
+        schedules.put("nightly", "@daily", NewTask("add", {"a": "{{nominal_date}}"}, {"unique_key": "{{schedule}}"}))
+        schedules.trigger("nightly")
+        created = self.tasks.assert_enqueued(add)
+        self.assertRegex(created.decode_payload()["a"], r"^\d{4}-\d\d-\d\d$")
+        self.assertEqual(created.unique_key, "nightly")
+
     def test_what_isnt_there_says_so(self) -> None:
         with self.assertRaisesRegex(NotImplementedError, "GET /v1/status is not supported in memory: test it with a server"):
             default_client().call("GET", "/v1/status")

@@ -21,7 +21,7 @@ export interface Encoding {
   readonly template?: boolean;
 }
 
-const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|schedule)\}\}/;
+const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
 
 /** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
 export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Record<string, unknown>> {

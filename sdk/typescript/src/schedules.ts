@@ -14,6 +14,10 @@ import { encodeGraph, type Graph } from "./workflows.js";
 export interface ScheduleOptions extends CallOptions {
   /** The time zone of the expression, such as `Europe/Berlin`. Default: UTC. */
   zone?: string | undefined;
+  /** Reads the expressions in the syntax of another scheduler. The server stores their translation. */
+  dialect?: "quartz" | "spring" | "eventbridge" | "jenkins" | "crontab" | "kubernetes" | undefined;
+  /** Local dates without ticks: `2030-12-25`, `*-12-25` for every year, or a range such as `*-12-24..*-01-01`. */
+  except?: string | readonly string[] | undefined;
   /** Delays each tick by up to this long after its nominal time. */
   jitter?: Duration | undefined;
   /** The times before and after which there are no ticks. */
@@ -42,6 +46,8 @@ const checkOptions = optionCheck<ScheduleOptions>(
   {
     ...CALL_OPTIONS,
     zone: true,
+    dialect: true,
+    except: true,
     jitter: true,
     startingAt: true,
     endingAt: true,
@@ -87,6 +93,10 @@ export function schedule(
 export interface ScheduleInfo {
   name: string;
   spec: { expression: string; timeZone?: string; jitter: number; startAt?: Date; endAt?: Date };
+  /** When it fires, in English. Older servers omit it. */
+  description?: string;
+  /** Set only by a put, which also logs them: input that is valid but probably unintended, such as a mistyped placeholder. */
+  warnings?: string[];
   paused: boolean;
   overlap: string;
   revision: number;
@@ -135,7 +145,8 @@ export class Schedules {
 
   /**
    * Creates or replaces a schedule. An expression is cron with five or six fields, `@hourly`, `@every 90s` or similar. With several,
-   * it fires at the times of each. `{{nominal_time}}`, `{{nominal_unix}}` and `{{schedule}}` are replaced in the payload.
+   * it fires at the times of each. `{{nominal_time}}`, `{{nominal_unix}}`, `{{nominal_date}}` and `{{schedule}}` are
+   * replaced in the payload and the unique key.
    */
   async put(
     name: string,
@@ -219,7 +230,7 @@ export class Schedules {
     const body = {
       ...what,
       spec: {
-        expression: expressionText(expression),
+        expression: withOptions(expressionText(expression), o),
         time_zone: o.zone,
         jitter_seconds: seconds(o.jitter, "jitter"),
         start_at: timestamp(o.startingAt, "startingAt"),
@@ -237,9 +248,14 @@ export class Schedules {
       paused: o.paused,
       dry_run: o.previewOnly,
     };
-    return scheduleInfo(
-      (await this.client.change<{ schedule: object }>("PUT", `/schedules/${part(name)}`, body, o)).schedule,
+    const { schedule, warnings = [] } = await this.client.change<{ schedule: object; warnings?: string[] }>(
+      "PUT",
+      `/schedules/${part(name)}`,
+      body,
+      o,
     );
+    for (const warning of warnings) this.client.link.logger.warn(`rowlock: schedule ${name}: ${warning}`);
+    return { ...scheduleInfo(schedule), ...(warnings.length > 0 && { warnings }) };
   }
 
   async get(name: string): Promise<ScheduleInfo> {
@@ -312,6 +328,13 @@ function expressionText(expression: string | readonly string[]): string {
   const list: readonly unknown[] = Array.isArray(expression) ? expression : [expression];
   if (list.every((e) => typeof e === "string")) return list.join("\n");
   throw new RowlockError("invalid", 'a schedule\'s expression must be a string, such as "30 2 * * *" or "@every 90s"');
+}
+
+/** Adds the dialect and the excluded dates to the lines of an expression. */
+function withOptions(text: string, { dialect, except = [] }: ScheduleOptions): string {
+  const lines = text.split("\n").map((line) => (dialect && !/^\s*(except |$)/.test(line) ? `${dialect}: ${line}` : line));
+  const dates = [except].flat().join(", ");
+  return [...lines, ...(dates ? [`except ${dates}`] : [])].join("\n");
 }
 
 function scheduleInfo(s: object): ScheduleInfo {

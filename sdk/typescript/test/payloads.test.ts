@@ -268,6 +268,14 @@ describe("through a server", { timeout: 120_000 }, () => {
     await schedules.put("s", "@daily", report.of("{{other}}"));
   });
 
+  it("a schedule takes a dialect and excluded dates, and reports mistyped placeholders", async () => {
+    const options = { dialect: "quartz", except: ["*-12-25"], previewOnly: true } as const;
+    const info = await client.schedules.put("s", "0 30 8 ? * 6L", task<string>("report").of("{{ schedule }}"), options);
+    assert.equal(info.spec.expression, "30 8 * * friL\nexcept *-12-25");
+    assert.match(info.description ?? "", /last Friday/);
+    assert.match(info.warnings?.[0] ?? "", /write \{\{schedule\}\}/);
+  });
+
   it("error and progress messages stay valid Unicode", async () => {
     const messages = ["ok \ud83d", ...[0, 1, 2, 3].map((n) => "a".repeat(n) + "😀".repeat(2000))];
     const fail = task("fail", { queue: "unicode", maxAttempts: 1 }, async (i: number, t) => {

@@ -19,7 +19,7 @@ from typing import Any
 from rowlock._values import hints
 from rowlock._values.encode import SECRET, is_secret
 
-PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000"}
+PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000", "{{nominal_date}}": "2030-01-31"}
 """Sample values for the placeholders that the server replaces in the payload of a schedule."""
 
 _COLLECTIONS = (list, tuple, set, frozenset, deque)
