@@ -206,8 +206,8 @@ func TestScheduleErrors(t *testing.T) {
 		},
 		"task.on_parent_failure is not allowed":                        func(r *pb.PutScheduleRequest) { r.Task.OnParentFailure = pb.ParentFailure_cancel },
 		"task.batch_id is not allowed":                                 func(r *pb.PutScheduleRequest) { r.Task.BatchId = "0000000000001" },
-		"task.payload has up to":                                       func(r *pb.PutScheduleRequest) { r.Task.Payload = []byte(strings.Repeat("{{nominal_time}}", 15_000)) },
-		"task.payload has 262145 bytes":                                func(r *pb.PutScheduleRequest) { r.Task.Payload = make([]byte, 256<<10+1) },
+		"task.payload has up to":                                       func(r *pb.PutScheduleRequest) { r.Task.Payload = []byte(strings.Repeat("{{nominal_time}}", 60_000)) },
+		"task.payload has 1048577 bytes":                               func(r *pb.PutScheduleRequest) { r.Task.Payload = make([]byte, 1<<20+1) },
 		"are mutually exclusive":                                       func(r *pb.PutScheduleRequest) { r.Workflow = aWorkflow() },
 		"workflow.tasks is required":                                   func(r *pb.PutScheduleRequest) { r.Task, r.Workflow = nil, &pb.ScheduledWorkflow{} },
 		"batch.tasks is required":                                      func(r *pb.PutScheduleRequest) { r.Task, r.Batch = nil, &pb.ScheduledBatch{} },
@@ -215,7 +215,7 @@ func TestScheduleErrors(t *testing.T) {
 		`workflow.tasks.run_at of task "a" is not allowed`:             func(r *pb.PutScheduleRequest) { change(r).Tasks[0].RunAt = timestamppb.New(now) },
 		`workflow.tasks.dependencies of task "a" refer to a task by I`: func(r *pb.PutScheduleRequest) { change(r).Tasks[0].DependsOn = []string{"0000000000001"} },
 		"workflow.tasks.payload has up to": func(r *pb.PutScheduleRequest) {
-			change(r).Tasks[0].Payload = []byte(strings.Repeat("{{nominal_time}}", 15_000))
+			change(r).Tasks[0].Payload = []byte(strings.Repeat("{{nominal_time}}", 60_000))
 		},
 		"batch.tasks[1].unique_key": func(r *pb.PutScheduleRequest) {
 			r.Task, r.Batch = nil, &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "u"}, {Queue: "q", UniqueKey: "u"}}}
@@ -295,7 +295,7 @@ func TestScheduleIsPutAsRead(t *testing.T) {
 		message proto.Message
 		not     string // fields that a schedule can't have, or that are the others'
 	}{
-		{req.GetTask(), "payload_json run_at depends_on dependencies on_parent_failure ref batch_id unique_window_seconds ordered"},
+		{req.GetTask(), "payload_json run_at depends_on dependencies on_parent_failure ref batch_id added_by unique_window_seconds ordered"},
 		{req.GetSpec(), ""}, {req.GetMisfire(), ""},
 	} {
 		r := x.message.ProtoReflect()
