@@ -122,7 +122,7 @@ class Memory(unittest.TestCase):
 
     def test_schedules_expand_dates_and_keys(self) -> None:
         schedules = default_client().schedules
-        schedules.put("nightly", "@daily", NewTask("add", {"a": "{{nominal_date}}"}, {"unique_key": "{{schedule}}"}))
+        schedules.put("nightly", "@daily", NewTask("add", {"a": "{{nominal_date}}"}, {"unique": "{{schedule}}"}))
         schedules.trigger("nightly")
         created = self.tasks.assert_enqueued(add)
         self.assertRegex(created.decode_payload()["a"], r"^\d{4}-\d\d-\d\d$")

@@ -332,7 +332,9 @@ function expressionText(expression: string | readonly string[]): string {
 
 /** Adds the dialect and the excluded dates to the lines of an expression. */
 function withOptions(text: string, { dialect, except = [] }: ScheduleOptions): string {
-  const lines = text.split("\n").map((line) => (dialect && !/^\s*(except |$)/.test(line) ? `${dialect}: ${line}` : line));
+  const lines = text
+    .split("\n")
+    .map((line) => (dialect && !/^\s*(except |$)/.test(line) ? `${dialect}: ${line}` : line));
   const dates = [except].flat().join(", ");
   return [...lines, ...(dates ? [`except ${dates}`] : [])].join("\n");
 }
