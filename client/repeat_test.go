@@ -167,7 +167,8 @@ func TestRefusedForSure(t *testing.T) {
 func TestEachCallIsKnown(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
-		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput`)
+		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput
+		ReadActivity`)
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: -1})
 	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {

@@ -48,6 +48,8 @@ type Config struct {
 	AllowedHosts []string
 	// Dashboard serves the page at / and its files below /dashboard/; nil: there is none.
 	Dashboard http.Handler
+	// ActivityFile is the path at which the activity history is stored; empty: it is kept in memory only.
+	ActivityFile string
 	// Pprof serves /debug/pprof/ too.
 	Pprof bool
 	// StopTimeout is how long calls in progress may take to end when the server stops. Default 5 s.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/activity"
 	"github.com/rowlock/rowlock/rpc/externalscaler"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
@@ -47,8 +48,18 @@ func (s *Server) newGRPC() *grpc.Server {
 // newPeerGRPC makes the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
 	g := s.bareGRPC(access.Members)
-	pb.RegisterPeerServiceServer(g, members.NewService(s.cfg.Node, s.cfg.Version, s.advertised()))
+	pb.RegisterPeerServiceServer(g, peerService{members.NewService(s.cfg.Node, s.cfg.Version, s.advertised()), s.activity})
 	return g.Server
+}
+
+// peerService adds the activity history, which the API keeps, to the methods that the node serves.
+type peerService struct {
+	*members.Service
+	activity *activity.Recorder
+}
+
+func (p peerService) ReadActivity(ctx context.Context, req *pb.ReadActivityRequest) (*pb.ReadActivityResponse, error) {
+	return p.activity.ReadActivity(ctx, req)
 }
 
 // advertised is where clients reach this member.

@@ -310,7 +310,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestActivity: what happened is told over HTTP once a step has ended, by each member for itself.
+// TestActivity checks the HTTP route of the activity history.
 func TestActivity(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(3, "q")...)

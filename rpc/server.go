@@ -78,7 +78,7 @@ func New(cfg Config) (*Server, error) {
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.room.waiting)
 	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.Now}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
-	s.activity = activity.New(cfg.Node, cfg.Now)
+	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.Now, Logger: cfg.Logger})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.alerts = alert.New(cfg.Node, cfg.Now, cfg.Logger)
 	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.patience); err != nil {

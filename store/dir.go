@@ -45,6 +45,9 @@ func (d Dir) Images() string { return filepath.Join(string(d), "images") }
 // Output is the directory of what attempts of tasks wrote; see package output.
 func (d Dir) Output() string { return filepath.Join(string(d), "output") }
 
+// Activity is the path of the activity history, from which the dashboard draws its charts.
+func (d Dir) Activity() string { return filepath.Join(string(d), "activity.log") }
+
 // Incoming is the directory of unfinished files: images on their way in or out, files being made. Open empties it.
 func (d Dir) Incoming() string { return filepath.Join(string(d), "incoming") }
 

@@ -120,12 +120,13 @@ type eventLog struct {
 	mostGone int
 
 	activity Activity // likewise the member's own
+	tally    *tallier // nil until KeepEvents
 }
 
 // KeepEvents makes room for the newest events, a number that is rounded up to a power of two; 0: none are kept. The machine
 // has executed the log up to the entry of the given index. Call it once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
-	m.events = eventLog{since: since, index: since}
+	m.events = eventLog{since: since, index: since, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
 	if number > 0 {
 		m.events.ring = make([]eventRecord, 1<<bits.Len(uint(number-1)))
 	}
@@ -145,7 +146,9 @@ func (m *Machine) OldestEvents() Position { return m.events.lost() }
 // emit notes that a task changed its state.
 func (m *Machine) emit(r *record, from, to State) {
 	x := m.tasks.extra(r)
-	m.events.activity.note(m.queueOf(r), r, x, from, to, m.now)
+	q := m.queueOf(r)
+	m.events.activity.note(q, r, x, from, to, m.now)
+	m.tallyTransition(q, r, x, from, to)
 	if e := m.nextEvent(r, x); e != nil {
 		e.kind, e.from, e.to, e.detail, e.at = EventState, from, to, uint8(x.reason), m.now
 	}

@@ -72,6 +72,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, least Durati
 	q := m.queueOf(r)
 	q.failures++
 	m.events.activity.Failed++
+	m.tallyFailure(q, r)
 	switch {
 	case cause == CausePermanent:
 		x.at, x.reason = m.now, ReasonFailed

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/founding"
+	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/web"
 )
 
@@ -76,6 +77,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	}
 	api.Node, api.AdvertiseHost, api.Version = s.node, c.Node.AdvertiseHost, c.Version
 	api.Security, api.Logger, api.Registerer, api.Gatherer, api.Now = c.Security, c.Logger, registry, registry, c.Now
+	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	s.api, err = rpc.New(api)
 	return err
 }

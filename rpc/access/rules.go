@@ -159,6 +159,7 @@ var rules = map[string]rule{
 	pb.PeerService_FormCluster_FullMethodName:  {Administer, membership},
 	pb.PeerService_RecordAction_FullMethodName: {Administer, membership},
 	pb.PeerService_ReadOutput_FullMethodName:   {Administer, membership},
+	pb.PeerService_ReadActivity_FullMethodName: {Administer, membership},
 
 	// KEDA sends no headers.
 	externalscaler.ExternalScaler_IsActive_FullMethodName:       {Observe, carried},

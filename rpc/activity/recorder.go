@@ -2,20 +2,30 @@ package activity
 
 import (
 	"context"
+	"log/slog"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 const (
-	// fineStep and coarseStep are how long steps are; of each kind there are as many as their spans have.
-	fineStep, fineSpan     = 10 * time.Second, time.Hour
-	coarseStep, coarseSpan = time.Minute, 24 * time.Hour
+	// contactTimeout is how long a follower that has not heard from the leader still assumes that nothing happens.
+	contactTimeout = 5 * time.Second
+	// queuesAtOnce is how many queues are sampled under one read lock.
+	queuesAtOnce = 500
+	// maxDraftRows bounds a step in progress. It is more than fit into a stored step.
+	maxDraftRows = 8192
+
+	// A step's backlog is sampled when the step begins, and again when it has ended. These are the grades of the two samples.
+	sampledAtStart, sampledAtEnd = 1, 2
 )
 
-// Node is what a Recorder needs of its member.
+// Node gives access to a member's state.
 type Node interface {
 	// Machine runs fn on this member's state under its read lock.
 	Machine(fn func(*task.Machine))
@@ -23,162 +33,225 @@ type Node interface {
 	Ready() <-chan struct{}
 }
 
-// Recorder takes a sample of the member's state at the end of each step. It implements rowlock.v1.ActivityService.
+// Member is a Node that also reports its place in the cluster and its free disk space.
+type Member interface {
+	Node
+	Status() raftfsm.Status
+}
+
+// Config configures a Recorder. Peers and Path are optional.
+type Config struct {
+	Member Member
+	// Peers reaches the members from which gaps are filled.
+	Peers Peers
+	// Path is the history file.
+	Path   string
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Recorder keeps a member's activity history. It implements rowlock.v1.ActivityService.
 type Recorder struct {
 	pb.UnimplementedActivityServiceServer
-	node Node
-	now  func() time.Time
+	config  Config
+	history *history
 
-	mu           sync.Mutex // guards what follows
-	fine, coarse history
-	machine      uint64 // whose queues the histories have
+	file       file // used by Run only, like saveFailed
+	saveFailed bool
+
+	mu     sync.Mutex       // guards the rest, and serializes TakeTally
+	drafts map[int64]*draft // by start
+	tally  task.Tally       // the previous one, without its counts
 }
 
-// New makes a Recorder. It knows nothing until Run.
+// draft is a 10-second step to which this member is still adding.
+type draft struct {
+	header
+	inherited uint64 // the observed seconds of the stored step that it continues
+	rows      []row
+	changed   bool
+}
+
+// Open loads the history file. It cannot fail: whatever is unreadable is logged and becomes a gap.
+func Open(c Config) *Recorder {
+	r := &Recorder{config: c, history: newHistory(), file: file{path: c.Path}, drafts: map[int64]*draft{}}
+	if c.Path == "" {
+		return r
+	}
+	if err := r.file.load(func(s *step) { r.history.put(s) }); err != nil {
+		c.Logger.Warn("cannot read all of the activity history; charts may have gaps", "path", c.Path, "error", err)
+	}
+	clear(r.history.unsaved)
+	return r
+}
+
+// New returns a Recorder that keeps its history in memory and has no peers.
 func New(n Node, now func() time.Time) *Recorder {
-	return &Recorder{
-		node: n, now: now,
-		fine:   history{step: fineStep, samples: make([]sample, fineSpan/fineStep), queues: newQueueLog(maxFineNotes)},
-		coarse: history{step: coarseStep, samples: make([]sample, coarseSpan/coarseStep), queues: newQueueLog(maxNotes)},
-	}
+	return Open(Config{Member: standalone{n}, Now: now, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// Run records until ctx ends. What is executed before a leader is known isn't new: the member catches up.
+// standalone is a Node that is always up to date.
+type standalone struct{ Node }
+
+func (standalone) Status() raftfsm.Status { return raftfsm.Status{Serving: true} }
+
+// Run records, saves and synchronizes the history until ctx is done.
 func (r *Recorder) Run(ctx context.Context) {
-	select {
-	case <-r.node.Ready():
-	case <-ctx.Done():
-		return
+	var group sync.WaitGroup
+	defer group.Wait()
+	if r.config.Peers != nil {
+		group.Go(func() { r.synchronize(ctx) })
 	}
-	tick := time.NewTicker(fineStep)
-	defer tick.Stop()
-	for {
-		r.record()
-		select {
-		case <-tick.C:
+	for saved := r.record(); ; {
+		select { // on the second, so that the members sample the backlog at about the same time
+		case <-time.After(time.Second - time.Duration(r.config.Now().Nanosecond())):
 		case <-ctx.Done():
+			r.save(r.record())
 			return
 		}
-	}
-}
-
-// record ends the steps whose time has come.
-func (r *Recorder) record() {
-	var seen reading
-	r.node.Machine(func(m *task.Machine) { seen.Activity, seen.machine = m.Activity(), m.EventsSince() })
-	seen.at = r.now()
-	r.mu.Lock()
-	if r.machine != seen.machine { // after a restore, a number may be another queue's
-		r.machine, r.fine.queues, r.coarse.queues = seen.machine, newQueueLog(maxFineNotes), newQueueLog(maxNotes)
-	}
-	r.mu.Unlock()
-	for _, h := range []*history{&r.fine, &r.coarse} {
-		r.mu.Lock()
-		ended, interrupted := h.note(&seen)
-		r.mu.Unlock()
-		if ended || interrupted {
-			r.noteQueues(h, interrupted)
+		if now := r.record(); now/shortStep != saved/shortStep {
+			r.save(now)
+			saved = now
 		}
 	}
 }
 
-// noteQueues records the counts of each queue when a step has ended, or begins after an interruption.
-func (r *Recorder) noteQueues(h *history, interrupted bool) {
-	var found []task.QueueMeter
-	for from := uint32(1); from != 0; {
-		r.node.Machine(func(m *task.Machine) { found, from = m.MeterQueues(found[:0], from, queuesAtOnce) })
-		r.mu.Lock()
-		h.queues.look(found, h.noted, interrupted)
-		r.mu.Unlock()
+// save expires old steps and writes new ones. After a failure the history stays in memory, and the next save writes all of it.
+func (r *Recorder) save(now int64) {
+	changed, live := r.history.expire(now)
+	if r.file.path == "" || live == 0 {
+		return
 	}
+	available := int64(math.MaxInt64)
+	if s := r.config.Member.Status(); s.DiskSize > 0 {
+		available = int64(s.DiskFree) - int64(s.DiskReserve)
+	}
+	err := r.file.save(r.history, changed, live, max(available, 0))
+	if err != nil && !r.saveFailed {
+		r.config.Logger.Warn("cannot save the activity history; retrying", "path", r.file.path, "error", err)
+	}
+	r.saveFailed = err != nil
+}
+
+// upToDate reports whether the member can tell that nothing happens from the absence of new entries.
+func (r *Recorder) upToDate() bool {
+	s := r.config.Member.Status()
+	return s.Serving || s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout
+}
+
+// record adds the entries that were applied since the previous call to the history, and returns the current time.
+func (r *Recorder) record() (now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h.noted = h.total
-}
-
-// reading is a machine's counts at one moment.
-type reading struct {
-	task.Activity
-	at      time.Time
-	machine uint64 // another number: a snapshot took the machine's place, and the new one counts from 0
-}
-
-// sample is a step that has ended.
-type sample struct {
-	at                                         time.Time
-	enqueued, completed, deadLettered, failed  uint32
-	pending, running, scheduled, blocked, dead uint32
-	oldest                                     time.Duration
-	started, ended                             uint32
-	waited, ran                                spread
-}
-
-// spread sums durations up.
-type spread struct{ median, p95 time.Duration }
-
-func spreadOf(d *task.Durations) spread {
-	return spread{time.Duration(d.Percentile(50)) * time.Microsecond, time.Duration(d.Percentile(95)) * time.Microsecond}
-}
-
-// history has the newest steps of one length, in a ring.
-type history struct {
-	step    time.Duration
-	samples []sample
-	total   int // steps so far; the newest is at total-1
-	last    reading
-
-	queues queueLog
-	noted  int // steps of which the queues are noted
-}
-
-// note ends the step if it is long enough. A reading that doesn't follow the last one begins a new step: the machine is another, or the
-// member didn't run for a while, so that a rate would be wrong.
-func (h *history) note(now *reading) (ended, interrupted bool) {
-	took := now.at.Sub(h.last.at)
-	if h.last.at.IsZero() || now.machine != h.last.machine || took < 0 || took > 3*h.step {
-		h.last = *now
-		return false, true
+	var tally task.Tally
+	r.config.Member.Machine(func(m *task.Machine) { tally = m.TakeTally() })
+	if tally.Since != r.tally.Since { // a new machine, after a start or a snapshot, does not continue the drafts of the old one
+		clear(r.drafts)
+		r.tally.Index = tally.Since
 	}
-	if took < h.step*9/10 { // the ticker isn't exact
-		return false, false
+	for _, c := range tally.Counts {
+		d := r.draft(c.Step / second)
+		d.rows, d.index, d.changed = append(d.rows, rowOf(c)), max(d.index, c.Index), true
 	}
-	waited, ran := now.Waited.Since(&h.last.Waited), now.Ran.Since(&h.last.Ran)
-	s := sample{
-		at:       now.at,
-		enqueued: uint32(now.Enqueued - h.last.Enqueued), completed: uint32(now.Completed - h.last.Completed),
-		deadLettered: uint32(now.DeadLettered - h.last.DeadLettered), failed: uint32(now.Failed - h.last.Failed),
-		pending: uint32(now.Live[task.Pending]), running: uint32(now.Live[task.Running]), scheduled: uint32(now.Live[task.Scheduled]),
-		blocked: uint32(now.Live[task.Blocked]), dead: uint32(now.Live[task.DeadLetter]),
-		started: uint32(waited.Count()), waited: spreadOf(&waited), ended: uint32(ran.Count()), ran: spreadOf(&ran),
+	applied := tally.Now / second
+	now = max(r.config.Now().Unix(), applied)
+	observedUntil := applied + 1
+	if r.upToDate() {
+		observedUntil = now + 1
+		r.sample(now)
 	}
-	if now.OldestAt != 0 {
-		s.oldest = max(now.at.Sub(time.UnixMicro(now.OldestAt)), 0)
-	}
-	h.samples[h.total%len(h.samples)] = s
-	h.total++
-	h.last = *now
-	return true, false
-}
-
-// at is when a step ended.
-func (h *history) at(step int) time.Time { return h.samples[step%len(h.samples)].at }
-
-// since returns the steps that ended after a time, the oldest first.
-func (h *history) since(from time.Time) []sample {
-	var out []sample
-	for i := max(h.total-len(h.samples), 0); i < h.total; i++ {
-		if s := h.samples[i%len(h.samples)]; s.at.After(from) {
-			out = append(out, s)
+	for start, d := range r.drafts {
+		own := min(d.end(), observedUntil) - max(start, tally.SinceTime/second)
+		observed := min(d.inherited+uint64(max(own, 1)), uint64(max(min(d.end(), now+1)-start, 1)))
+		if d.changed || observed > d.observed {
+			d.rows, d.observed, d.changed = combine(d.rows), max(d.observed, observed), false
+			if len(d.rows) > maxDraftRows {
+				d.rows = fold(d.rows, maxDraftRows/2, maxDraftRows/4)
+			}
+			r.history.offer(newStep(d.header, slices.Clone(d.rows)))
+		}
+		if d.end() <= now && start != containing(shortStep, applied).start {
+			delete(r.drafts, start)
 		}
 	}
-	return out
+	tally.Counts = nil
+	r.tally = tally
+	return now
 }
 
-// firstNoted returns the first step that ended after a time, among those of which the queues are noted.
-func (h *history) firstNoted(from time.Time) int {
-	first := h.noted
-	for first > 0 && first > h.total-len(h.samples) && h.at(first-1).After(from) {
-		first--
+// draft returns the draft of a step. A new draft continues the stored step if that has none of the entries that are still to be counted, as
+// after a clean restart. Otherwise it starts empty, and replaces the stored step only if it becomes more complete.
+func (r *Recorder) draft(start int64) *draft {
+	d := r.drafts[start]
+	if d != nil {
+		return d
 	}
-	return first
+	d = &draft{header: header{interval: interval{shortStep, start}}}
+	if s := r.history.get(d.interval); s != nil && s.index <= r.tally.Index {
+		d.header, d.inherited = s.header, s.observed
+		for row := range s.rows() {
+			d.rows = append(d.rows, *row)
+		}
+	}
+	r.drafts[start] = d
+	return d
+}
+
+func rowOf(c *task.TallyCount) row {
+	r := row{
+		series: series{c.Queue, c.Kind, c.Other}, waited: pack(c.Waited), ran: pack(c.Ran),
+		counts: counts{enqueued: c.Enqueued, completed: c.Completed, deadLettered: c.DeadLettered, failed: c.Failed},
+	}
+	if c.Waited != nil {
+		r.started = c.Waited.Count()
+	}
+	if c.Ran != nil {
+		r.ended = c.Ran.Count()
+	}
+	return r
+}
+
+// sample begins the current step, and records the backlog for it and for the step that has just ended.
+func (r *Recorder) sample(now int64) {
+	current := r.draft(containing(shortStep, now).start)
+	if current.samples > 0 && r.drafts[current.start-shortStep].finished() {
+		return
+	}
+	rows := r.backlogs(current.start)
+	if previous := r.drafts[current.start-shortStep]; !previous.finished() {
+		previous.setBacklog(rows, sampledAtEnd)
+	}
+	current.setBacklog(rows, max(current.samples, sampledAtStart))
+}
+
+// finished reports whether a draft, which may be nil, needs no further sample.
+func (d *draft) finished() bool { return d == nil || d.samples == sampledAtEnd }
+
+func (d *draft) setBacklog(rows []row, grade uint64) {
+	for i := range d.rows {
+		d.rows[i].backlog = backlog{}
+	}
+	d.rows, d.samples, d.changed = append(d.rows, rows...), grade, true
+}
+
+// backlogs returns a row with the backlog of each queue. Ages are relative to the given time.
+func (r *Recorder) backlogs(at int64) (rows []row) {
+	var queues []task.QueueMeter
+	for from := uint32(1); from != 0; {
+		r.config.Member.Machine(func(m *task.Machine) { queues, from = m.MeterQueues(queues[:0], from, queuesAtOnce) })
+		for i := range queues {
+			q := &queues[i]
+			b := backlog{
+				pending: q.Live[task.Pending], running: q.Live[task.Running], scheduled: q.Live[task.Scheduled],
+				blocked: q.Live[task.Blocked], dead: q.Live[task.DeadLetter],
+			}
+			if q.OldestAt != 0 {
+				b.oldestMillis = uint64(max(at*second-q.OldestAt, 0) / 1000)
+			}
+			if b != (backlog{}) {
+				rows = append(rows, row{series: series{queue: q.Name, other: true}, backlog: b})
+			}
+		}
+	}
+	return rows
 }

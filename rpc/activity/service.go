@@ -1,10 +1,9 @@
 package activity
 
 import (
+	"cmp"
 	"context"
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"math"
 
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
@@ -13,89 +12,71 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// GetActivity tells the steps that this member remembers.
+const defaultGroups, maxGroups = 20, 200
+
+// GetActivity returns a part of this member's history.
 func (r *Recorder) GetActivity(ctx context.Context, req *pb.GetActivityRequest) (*pb.GetActivityResponse, error) {
-	span := fineSpan
-	if s := req.GetSeconds(); s != 0 {
-		if !(s >= 1 && s <= coarseSpan.Seconds()) {
-			return nil, fault.Invalid("seconds must be 1 to %d", int(coarseSpan.Seconds()))
-		}
-		span = time.Duration(s * float64(time.Second))
+	if err := validate(req); err != nil {
+		return nil, err
 	}
-	from := r.now().Add(-span)
-	within, err := permit.From(ctx).Search(req.GetQueue(), nil)
+	scope, err := permit.From(ctx).Search(req.GetQueue(), nil)
 	if err != nil {
 		return nil, err
 	}
-	if req.GetQueue() != "" {
-		return r.ofQueue(req.GetQueue(), from)
+	q := query{queues: scope, kind: req.Kind, groupBy: req.GetGroupBy(), limit: int(cmp.Or(req.GetLimit(), defaultGroups))}
+	if name := req.GetQueue(); name != "" {
+		if err := r.checkQueue(name); err != nil {
+			return nil, err
+		}
+		q.queues = []string{name}
 	}
-	if within != nil {
-		return r.ofScope(within, span, from), nil
+
+	now := r.record()
+	until := now
+	if req.GetUntil() != nil {
+		until = min(req.GetUntil().GetSeconds(), now)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if span <= fineSpan {
-		return view(fineStep, r.fine.since(from)), nil
+	from, tier := until-int64(math.Ceil(cmp.Or(req.GetSeconds(), hour))), 0
+	if req.GetQueue() != "" && q.kind == nil && q.groupBy == "" {
+		tier = 1
 	}
-	return view(coarseStep, r.coarse.since(from)), nil
+	for tier < len(tiers)-1 && from < now-tiers[tier].span {
+		tier++
+	}
+	q.length = tiers[tier].length
+	return q.run(r.history.list(func(s *step) bool {
+		if s.length != q.length || s.end() <= max(from, now-maxSpan) {
+			return false
+		}
+		if s.end() > now {
+			return req.GetIncludeCurrent() && (s.start < until || s.start == now && until == now)
+		}
+		return s.start < until
+	})), nil
 }
 
-// ofQueue tells the coarse steps of a queue.
-func (r *Recorder) ofQueue(name string, from time.Time) (*pb.GetActivityResponse, error) {
+func validate(req *pb.GetActivityRequest) error {
+	switch seconds, by := req.GetSeconds(), req.GetGroupBy(); {
+	case seconds != 0 && !(seconds >= 1 && seconds <= maxSpan):
+		return fault.Invalid("seconds must be 1 to %d", maxSpan)
+	case by != "" && by != byQueue && by != byKind:
+		return fault.Invalid("group_by %q must be %q or %q", message.Clip(by), byQueue, byKind)
+	case req.GetLimit() > maxGroups:
+		return fault.Invalid("limit must be 1 to %d", maxGroups)
+	case req.GetUntil() != nil && !req.GetUntil().IsValid():
+		return fault.Invalid("until is not a valid time")
+	}
+	return message.CheckLength("", "kind", req.GetKind(), message.MaxKind)
+}
+
+func (r *Recorder) checkQueue(name string) error {
 	if err := message.CheckQueue("", "queue", name); err != nil {
-		return nil, err
+		return err
 	}
-	var number uint32
-	r.node.Machine(func(m *task.Machine) {
-		if q, ok := m.Queue(name); ok {
-			number = q.Number
-		}
-	})
-	if number == 0 {
-		return nil, fault.NotFound("no queue %q", name)
+	var exists bool
+	r.config.Member.Machine(func(m *task.Machine) { _, exists = m.Queue(name) })
+	if !exists {
+		return fault.NotFound("no queue %q", name)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	out := &pb.GetActivityResponse{StepSeconds: r.coarse.step.Seconds()}
-	first := r.coarse.firstNoted(from)
-	for i, s := range r.coarse.queues.steps(number, first, r.coarse.noted) {
-		if !s.known {
-			continue
-		}
-		out.At = append(out.At, timestamppb.New(r.coarse.at(first+i).Truncate(time.Millisecond)))
-		out.Enqueued = append(out.Enqueued, s.enqueued)
-		out.Completed = append(out.Completed, s.completed)
-		out.FailedAttempts = append(out.FailedAttempts, s.failed)
-		out.Pending = append(out.Pending, s.pending)
-		out.Running = append(out.Running, s.running)
-		out.Scheduled = append(out.Scheduled, s.scheduled)
-		out.Blocked = append(out.Blocked, s.blocked)
-		out.DeadLetter = append(out.DeadLetter, s.dead)
-	}
-	return out, nil
-}
-
-func view(step time.Duration, samples []sample) *pb.GetActivityResponse {
-	out := &pb.GetActivityResponse{StepSeconds: step.Seconds()}
-	for _, s := range samples {
-		out.At = append(out.At, timestamppb.New(s.at.Truncate(time.Millisecond)))
-		out.Enqueued = append(out.Enqueued, s.enqueued)
-		out.Completed = append(out.Completed, s.completed)
-		out.DeadLettered = append(out.DeadLettered, s.deadLettered)
-		out.FailedAttempts = append(out.FailedAttempts, s.failed)
-		out.Pending = append(out.Pending, s.pending)
-		out.Running = append(out.Running, s.running)
-		out.Scheduled = append(out.Scheduled, s.scheduled)
-		out.Blocked = append(out.Blocked, s.blocked)
-		out.DeadLetter = append(out.DeadLetter, s.dead)
-		out.OldestPendingSeconds = append(out.OldestPendingSeconds, s.oldest.Truncate(time.Millisecond).Seconds())
-		out.Started = append(out.Started, s.started)
-		out.WaitedMedianSeconds = append(out.WaitedMedianSeconds, s.waited.median.Seconds())
-		out.WaitedP95Seconds = append(out.WaitedP95Seconds, s.waited.p95.Seconds())
-		out.Ended = append(out.Ended, s.ended)
-		out.RanMedianSeconds = append(out.RanMedianSeconds, s.ran.median.Seconds())
-		out.RanP95Seconds = append(out.RanP95Seconds, s.ran.p95.Seconds())
-	}
-	return out
+	return nil
 }

@@ -319,6 +319,15 @@ func (s *Service) ReadOutput(_ context.Context, req *pb.ReadOutputRequest) (*pb.
 	return output.Local(s.node, req)
 }
 
+// ReadActivity requests the parts of a member's activity history that are more complete than the caller's.
+func (p *Peers) ReadActivity(ctx context.Context, address string, req *pb.ReadActivityRequest) (*pb.ReadActivityResponse, error) {
+	c, err := p.Conn(address)
+	if err != nil {
+		return nil, err
+	}
+	return pb.NewPeerServiceClient(c).ReadActivity(ctx, req)
+}
+
 // CatchUp returns when a member that doesn't lead has all that was acknowledged before the call.
 func (p *Peers) CatchUp(ctx context.Context, n node.Follower) error {
 	index, err := p.ReadIndex(ctx, n.OtherLeader())

@@ -24,13 +24,23 @@ const (
 
 type GetActivityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The length of the series, 1 to 86,400. The default is 3,600. Steps are 10 s for up to an hour, and 60 s beyond that.
+	// The length of the series, 1 to 604,800. The default is 3,600. Steps are 10 s if the series starts within the last hour, 60 s if it
+	// starts within the last day, and 15 min beyond that.
 	Seconds float64 `protobuf:"fixed64,1,opt,name=seconds,proto3" json:"seconds,omitempty"`
-	// Report only this queue, always in steps of 60 s. The default is all of the caller's queues. The member keeps a limited number of
-	// samples: a day for 100 busy queues, or two hours for 1,000.
-	Queue         string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Report only this queue. The default is all of the caller's queues. Without kind and group_by, steps are then at least 60 s.
+	Queue string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Report only tasks of this kind. The empty string selects tasks without a kind.
+	Kind *string `protobuf:"bytes,3,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
+	// "queue" or "kind": also report each queue or kind, in groups. Steps are then lengthened so that there are at most 120.
+	GroupBy string `protobuf:"bytes,4,opt,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
+	// The number of groups, 1 to 200. The default is 20. The remaining groups are combined into one more group.
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The end of the series. The default is now.
+	Until *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`
+	// Also report the step that is in progress. Its end is in the future.
+	IncludeCurrent bool `protobuf:"varint,7,opt,name=include_current,json=includeCurrent,proto3" json:"include_current,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetActivityRequest) Reset() {
@@ -77,8 +87,43 @@ func (x *GetActivityRequest) GetQueue() string {
 	return ""
 }
 
-// GetActivityResponse has one list per metric. All lists have one value per step, oldest first. For a single queue, the durations,
-// dead_lettered, started and ended are empty.
+func (x *GetActivityRequest) GetKind() string {
+	if x != nil && x.Kind != nil {
+		return *x.Kind
+	}
+	return ""
+}
+
+func (x *GetActivityRequest) GetGroupBy() string {
+	if x != nil {
+		return x.GroupBy
+	}
+	return ""
+}
+
+func (x *GetActivityRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *GetActivityRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *GetActivityRequest) GetIncludeCurrent() bool {
+	if x != nil {
+		return x.IncludeCurrent
+	}
+	return false
+}
+
+// GetActivityResponse has one list per metric. All lists have one value per step, oldest first. A step that no member observed is
+// omitted: its values are unknown.
 type GetActivityResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	StepSeconds float64                `protobuf:"fixed64,1,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
@@ -89,7 +134,7 @@ type GetActivityResponse struct {
 	Completed      []uint32 `protobuf:"varint,4,rep,packed,name=completed,proto3" json:"completed,omitempty"`
 	DeadLettered   []uint32 `protobuf:"varint,5,rep,packed,name=dead_lettered,json=deadLettered,proto3" json:"dead_lettered,omitempty"`
 	FailedAttempts []uint32 `protobuf:"varint,6,rep,packed,name=failed_attempts,json=failedAttempts,proto3" json:"failed_attempts,omitempty"`
-	// Tasks by state at the end of the step.
+	// Tasks by state at the end of the step. See backlog_known.
 	Pending    []uint32 `protobuf:"varint,7,rep,packed,name=pending,proto3" json:"pending,omitempty"`
 	Running    []uint32 `protobuf:"varint,8,rep,packed,name=running,proto3" json:"running,omitempty"`
 	Scheduled  []uint32 `protobuf:"varint,9,rep,packed,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -105,8 +150,20 @@ type GetActivityResponse struct {
 	Ended            []uint32  `protobuf:"varint,16,rep,packed,name=ended,proto3" json:"ended,omitempty"`
 	RanMedianSeconds []float64 `protobuf:"fixed64,17,rep,packed,name=ran_median_seconds,json=ranMedianSeconds,proto3" json:"ran_median_seconds,omitempty"`
 	RanP95Seconds    []float64 `protobuf:"fixed64,18,rep,packed,name=ran_p95_seconds,json=ranP95Seconds,proto3" json:"ran_p95_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// How much of the step was observed. It is less than step_seconds for the current step and around an outage. Divide counts by it to get
+	// rates.
+	ObservedSeconds []float64 `protobuf:"fixed64,19,rep,packed,name=observed_seconds,json=observedSeconds,proto3" json:"observed_seconds,omitempty"`
+	// Whether the tasks by state and oldest_pending_seconds are known. They are not recorded by kind, or while a member replays the log.
+	BacklogKnown []bool `protobuf:"varint,20,rep,packed,name=backlog_known,json=backlogKnown,proto3" json:"backlog_known,omitempty"`
+	// Whether the step's values are lower bounds: some of the selected tasks may be counted under other queues or other kinds, because the
+	// step had too many.
+	Truncated []bool `protobuf:"varint,21,rep,packed,name=truncated,proto3" json:"truncated,omitempty"`
+	// The sum of all steps.
+	Total *ActivityTotal `protobuf:"bytes,22,opt,name=total,proto3" json:"total,omitempty"`
+	// With group_by: groups with failed attempts first, then by the number of events.
+	Groups        []*ActivityGroup `protobuf:"bytes,23,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetActivityResponse) Reset() {
@@ -265,15 +322,462 @@ func (x *GetActivityResponse) GetRanP95Seconds() []float64 {
 	return nil
 }
 
+func (x *GetActivityResponse) GetObservedSeconds() []float64 {
+	if x != nil {
+		return x.ObservedSeconds
+	}
+	return nil
+}
+
+func (x *GetActivityResponse) GetBacklogKnown() []bool {
+	if x != nil {
+		return x.BacklogKnown
+	}
+	return nil
+}
+
+func (x *GetActivityResponse) GetTruncated() []bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return nil
+}
+
+func (x *GetActivityResponse) GetTotal() *ActivityTotal {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *GetActivityResponse) GetGroups() []*ActivityGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// ActivityTotal sums a series. The percentiles are those of all of its attempts.
+type ActivityTotal struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Enqueued            uint64                 `protobuf:"varint,1,opt,name=enqueued,proto3" json:"enqueued,omitempty"`
+	Completed           uint64                 `protobuf:"varint,2,opt,name=completed,proto3" json:"completed,omitempty"`
+	DeadLettered        uint64                 `protobuf:"varint,3,opt,name=dead_lettered,json=deadLettered,proto3" json:"dead_lettered,omitempty"`
+	FailedAttempts      uint64                 `protobuf:"varint,4,opt,name=failed_attempts,json=failedAttempts,proto3" json:"failed_attempts,omitempty"`
+	Started             uint64                 `protobuf:"varint,5,opt,name=started,proto3" json:"started,omitempty"`
+	WaitedMedianSeconds float64                `protobuf:"fixed64,6,opt,name=waited_median_seconds,json=waitedMedianSeconds,proto3" json:"waited_median_seconds,omitempty"`
+	WaitedP95Seconds    float64                `protobuf:"fixed64,7,opt,name=waited_p95_seconds,json=waitedP95Seconds,proto3" json:"waited_p95_seconds,omitempty"`
+	Ended               uint64                 `protobuf:"varint,8,opt,name=ended,proto3" json:"ended,omitempty"`
+	RanMedianSeconds    float64                `protobuf:"fixed64,9,opt,name=ran_median_seconds,json=ranMedianSeconds,proto3" json:"ran_median_seconds,omitempty"`
+	RanP95Seconds       float64                `protobuf:"fixed64,10,opt,name=ran_p95_seconds,json=ranP95Seconds,proto3" json:"ran_p95_seconds,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *ActivityTotal) Reset() {
+	*x = ActivityTotal{}
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivityTotal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivityTotal) ProtoMessage() {}
+
+func (x *ActivityTotal) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivityTotal.ProtoReflect.Descriptor instead.
+func (*ActivityTotal) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_activity_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ActivityTotal) GetEnqueued() uint64 {
+	if x != nil {
+		return x.Enqueued
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetCompleted() uint64 {
+	if x != nil {
+		return x.Completed
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetDeadLettered() uint64 {
+	if x != nil {
+		return x.DeadLettered
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetFailedAttempts() uint64 {
+	if x != nil {
+		return x.FailedAttempts
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetStarted() uint64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetWaitedMedianSeconds() float64 {
+	if x != nil {
+		return x.WaitedMedianSeconds
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetWaitedP95Seconds() float64 {
+	if x != nil {
+		return x.WaitedP95Seconds
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetEnded() uint64 {
+	if x != nil {
+		return x.Ended
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetRanMedianSeconds() float64 {
+	if x != nil {
+		return x.RanMedianSeconds
+	}
+	return 0
+}
+
+func (x *ActivityTotal) GetRanP95Seconds() float64 {
+	if x != nil {
+		return x.RanP95Seconds
+	}
+	return 0
+}
+
+// ActivityGroup is the activity of one queue or kind. Its lists have the steps of the response, and the meaning of the lists there.
+type ActivityGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue or kind. It is empty for tasks without a kind, and if other is set.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The group combines the queues or kinds that are not listed separately.
+	Other            bool           `protobuf:"varint,2,opt,name=other,proto3" json:"other,omitempty"`
+	Total            *ActivityTotal `protobuf:"bytes,3,opt,name=total,proto3" json:"total,omitempty"`
+	Completed        []uint32       `protobuf:"varint,4,rep,packed,name=completed,proto3" json:"completed,omitempty"`
+	FailedAttempts   []uint32       `protobuf:"varint,5,rep,packed,name=failed_attempts,json=failedAttempts,proto3" json:"failed_attempts,omitempty"`
+	Ended            []uint32       `protobuf:"varint,6,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	RanMedianSeconds []float64      `protobuf:"fixed64,7,rep,packed,name=ran_median_seconds,json=ranMedianSeconds,proto3" json:"ran_median_seconds,omitempty"`
+	RanP95Seconds    []float64      `protobuf:"fixed64,8,rep,packed,name=ran_p95_seconds,json=ranP95Seconds,proto3" json:"ran_p95_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ActivityGroup) Reset() {
+	*x = ActivityGroup{}
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivityGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivityGroup) ProtoMessage() {}
+
+func (x *ActivityGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivityGroup.ProtoReflect.Descriptor instead.
+func (*ActivityGroup) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_activity_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ActivityGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ActivityGroup) GetOther() bool {
+	if x != nil {
+		return x.Other
+	}
+	return false
+}
+
+func (x *ActivityGroup) GetTotal() *ActivityTotal {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *ActivityGroup) GetCompleted() []uint32 {
+	if x != nil {
+		return x.Completed
+	}
+	return nil
+}
+
+func (x *ActivityGroup) GetFailedAttempts() []uint32 {
+	if x != nil {
+		return x.FailedAttempts
+	}
+	return nil
+}
+
+func (x *ActivityGroup) GetEnded() []uint32 {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *ActivityGroup) GetRanMedianSeconds() []float64 {
+	if x != nil {
+		return x.RanMedianSeconds
+	}
+	return nil
+}
+
+func (x *ActivityGroup) GetRanP95Seconds() []float64 {
+	if x != nil {
+		return x.RanP95Seconds
+	}
+	return nil
+}
+
+type ReadActivityRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The steps that the caller has.
+	Have          []*ActivityVersion `protobuf:"bytes,1,rep,name=have,proto3" json:"have,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadActivityRequest) Reset() {
+	*x = ReadActivityRequest{}
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadActivityRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadActivityRequest) ProtoMessage() {}
+
+func (x *ReadActivityRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadActivityRequest.ProtoReflect.Descriptor instead.
+func (*ReadActivityRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_activity_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ReadActivityRequest) GetHave() []*ActivityVersion {
+	if x != nil {
+		return x.Have
+	}
+	return nil
+}
+
+// ActivityVersion identifies a member's record of one step. Of two records, the one with the greater events, observed_seconds, samples and
+// checksum, compared in this order, replaces the other.
+type ActivityVersion struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	StepSeconds uint32                 `protobuf:"varint,1,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
+	// The start of the step, in seconds since 1970.
+	Start           int64  `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	Events          uint64 `protobuf:"varint,3,opt,name=events,proto3" json:"events,omitempty"`
+	ObservedSeconds uint32 `protobuf:"varint,4,opt,name=observed_seconds,json=observedSeconds,proto3" json:"observed_seconds,omitempty"`
+	Samples         uint32 `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"`
+	Checksum        uint32 `protobuf:"fixed32,6,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ActivityVersion) Reset() {
+	*x = ActivityVersion{}
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ActivityVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ActivityVersion) ProtoMessage() {}
+
+func (x *ActivityVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ActivityVersion.ProtoReflect.Descriptor instead.
+func (*ActivityVersion) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_activity_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ActivityVersion) GetStepSeconds() uint32 {
+	if x != nil {
+		return x.StepSeconds
+	}
+	return 0
+}
+
+func (x *ActivityVersion) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *ActivityVersion) GetEvents() uint64 {
+	if x != nil {
+		return x.Events
+	}
+	return 0
+}
+
+func (x *ActivityVersion) GetObservedSeconds() uint32 {
+	if x != nil {
+		return x.ObservedSeconds
+	}
+	return 0
+}
+
+func (x *ActivityVersion) GetSamples() uint32 {
+	if x != nil {
+		return x.Samples
+	}
+	return 0
+}
+
+func (x *ActivityVersion) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+type ReadActivityResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Steps in the encoding of the history file.
+	Steps [][]byte `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
+	// More steps remain for another request.
+	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadActivityResponse) Reset() {
+	*x = ReadActivityResponse{}
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadActivityResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadActivityResponse) ProtoMessage() {}
+
+func (x *ReadActivityResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_activity_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadActivityResponse.ProtoReflect.Descriptor instead.
+func (*ReadActivityResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_activity_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReadActivityResponse) GetSteps() [][]byte {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *ReadActivityResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 var File_rpc_rowlockv1_activity_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_activity_proto_rawDesc = "" +
 	"\n" +
 	"\x1crpc/rowlockv1/activity.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"D\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf2\x01\n" +
 	"\x12GetActivityRequest\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\x01R\aseconds\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\x97\x05\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x17\n" +
+	"\x04kind\x18\x03 \x01(\tH\x00R\x04kind\x88\x01\x01\x12\x19\n" +
+	"\bgroup_by\x18\x04 \x01(\tR\agroupBy\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12'\n" +
+	"\x0finclude_current\x18\a \x01(\bR\x0eincludeCurrentB\a\n" +
+	"\x05_kind\"\xe9\x06\n" +
 	"\x13GetActivityResponse\x12!\n" +
 	"\fstep_seconds\x18\x01 \x01(\x01R\vstepSeconds\x12*\n" +
 	"\x02at\x18\x02 \x03(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1a\n" +
@@ -294,7 +798,45 @@ const file_rpc_rowlockv1_activity_proto_rawDesc = "" +
 	"\x12waited_p95_seconds\x18\x0f \x03(\x01R\x10waitedP95Seconds\x12\x14\n" +
 	"\x05ended\x18\x10 \x03(\rR\x05ended\x12,\n" +
 	"\x12ran_median_seconds\x18\x11 \x03(\x01R\x10ranMedianSeconds\x12&\n" +
-	"\x0fran_p95_seconds\x18\x12 \x03(\x01R\rranP95Seconds2a\n" +
+	"\x0fran_p95_seconds\x18\x12 \x03(\x01R\rranP95Seconds\x12)\n" +
+	"\x10observed_seconds\x18\x13 \x03(\x01R\x0fobservedSeconds\x12#\n" +
+	"\rbacklog_known\x18\x14 \x03(\bR\fbacklogKnown\x12\x1c\n" +
+	"\ttruncated\x18\x15 \x03(\bR\ttruncated\x12/\n" +
+	"\x05total\x18\x16 \x01(\v2\x19.rowlock.v1.ActivityTotalR\x05total\x121\n" +
+	"\x06groups\x18\x17 \x03(\v2\x19.rowlock.v1.ActivityGroupR\x06groups\"\xff\x02\n" +
+	"\rActivityTotal\x12\x1a\n" +
+	"\benqueued\x18\x01 \x01(\x04R\benqueued\x12\x1c\n" +
+	"\tcompleted\x18\x02 \x01(\x04R\tcompleted\x12#\n" +
+	"\rdead_lettered\x18\x03 \x01(\x04R\fdeadLettered\x12'\n" +
+	"\x0ffailed_attempts\x18\x04 \x01(\x04R\x0efailedAttempts\x12\x18\n" +
+	"\astarted\x18\x05 \x01(\x04R\astarted\x122\n" +
+	"\x15waited_median_seconds\x18\x06 \x01(\x01R\x13waitedMedianSeconds\x12,\n" +
+	"\x12waited_p95_seconds\x18\a \x01(\x01R\x10waitedP95Seconds\x12\x14\n" +
+	"\x05ended\x18\b \x01(\x04R\x05ended\x12,\n" +
+	"\x12ran_median_seconds\x18\t \x01(\x01R\x10ranMedianSeconds\x12&\n" +
+	"\x0fran_p95_seconds\x18\n" +
+	" \x01(\x01R\rranP95Seconds\"\x9d\x02\n" +
+	"\rActivityGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05other\x18\x02 \x01(\bR\x05other\x12/\n" +
+	"\x05total\x18\x03 \x01(\v2\x19.rowlock.v1.ActivityTotalR\x05total\x12\x1c\n" +
+	"\tcompleted\x18\x04 \x03(\rR\tcompleted\x12'\n" +
+	"\x0ffailed_attempts\x18\x05 \x03(\rR\x0efailedAttempts\x12\x14\n" +
+	"\x05ended\x18\x06 \x03(\rR\x05ended\x12,\n" +
+	"\x12ran_median_seconds\x18\a \x03(\x01R\x10ranMedianSeconds\x12&\n" +
+	"\x0fran_p95_seconds\x18\b \x03(\x01R\rranP95Seconds\"F\n" +
+	"\x13ReadActivityRequest\x12/\n" +
+	"\x04have\x18\x01 \x03(\v2\x1b.rowlock.v1.ActivityVersionR\x04have\"\xc3\x01\n" +
+	"\x0fActivityVersion\x12!\n" +
+	"\fstep_seconds\x18\x01 \x01(\rR\vstepSeconds\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x03R\x05start\x12\x16\n" +
+	"\x06events\x18\x03 \x01(\x04R\x06events\x12)\n" +
+	"\x10observed_seconds\x18\x04 \x01(\rR\x0fobservedSeconds\x12\x18\n" +
+	"\asamples\x18\x05 \x01(\rR\asamples\x12\x1a\n" +
+	"\bchecksum\x18\x06 \x01(\aR\bchecksum\"@\n" +
+	"\x14ReadActivityResponse\x12\x14\n" +
+	"\x05steps\x18\x01 \x03(\fR\x05steps\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more2a\n" +
 	"\x0fActivityService\x12N\n" +
 	"\vGetActivity\x12\x1e.rowlock.v1.GetActivityRequest\x1a\x1f.rowlock.v1.GetActivityResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
@@ -310,21 +852,31 @@ func file_rpc_rowlockv1_activity_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_activity_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_rpc_rowlockv1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_rpc_rowlockv1_activity_proto_goTypes = []any{
 	(*GetActivityRequest)(nil),    // 0: rowlock.v1.GetActivityRequest
 	(*GetActivityResponse)(nil),   // 1: rowlock.v1.GetActivityResponse
-	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
+	(*ActivityTotal)(nil),         // 2: rowlock.v1.ActivityTotal
+	(*ActivityGroup)(nil),         // 3: rowlock.v1.ActivityGroup
+	(*ReadActivityRequest)(nil),   // 4: rowlock.v1.ReadActivityRequest
+	(*ActivityVersion)(nil),       // 5: rowlock.v1.ActivityVersion
+	(*ReadActivityResponse)(nil),  // 6: rowlock.v1.ReadActivityResponse
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_rpc_rowlockv1_activity_proto_depIdxs = []int32{
-	2, // 0: rowlock.v1.GetActivityResponse.at:type_name -> google.protobuf.Timestamp
-	0, // 1: rowlock.v1.ActivityService.GetActivity:input_type -> rowlock.v1.GetActivityRequest
-	1, // 2: rowlock.v1.ActivityService.GetActivity:output_type -> rowlock.v1.GetActivityResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	7, // 0: rowlock.v1.GetActivityRequest.until:type_name -> google.protobuf.Timestamp
+	7, // 1: rowlock.v1.GetActivityResponse.at:type_name -> google.protobuf.Timestamp
+	2, // 2: rowlock.v1.GetActivityResponse.total:type_name -> rowlock.v1.ActivityTotal
+	3, // 3: rowlock.v1.GetActivityResponse.groups:type_name -> rowlock.v1.ActivityGroup
+	2, // 4: rowlock.v1.ActivityGroup.total:type_name -> rowlock.v1.ActivityTotal
+	5, // 5: rowlock.v1.ReadActivityRequest.have:type_name -> rowlock.v1.ActivityVersion
+	0, // 6: rowlock.v1.ActivityService.GetActivity:input_type -> rowlock.v1.GetActivityRequest
+	1, // 7: rowlock.v1.ActivityService.GetActivity:output_type -> rowlock.v1.GetActivityResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_activity_proto_init() }
@@ -332,13 +884,14 @@ func file_rpc_rowlockv1_activity_proto_init() {
 	if File_rpc_rowlockv1_activity_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_activity_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_activity_proto_rawDesc), len(file_rpc_rowlockv1_activity_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

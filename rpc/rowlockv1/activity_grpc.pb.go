@@ -28,7 +28,7 @@ const (
 //
 // ActivityService reports recent activity, for charts in deployments that do not collect metrics.
 type ActivityServiceClient interface {
-	// GetActivity returns a time series as observed by the responding member. A member keeps up to one day of data, in memory.
+	// GetActivity returns a time series of the caller's queues. Each member stores 7 days and fills its gaps from the other members.
 	GetActivity(ctx context.Context, in *GetActivityRequest, opts ...grpc.CallOption) (*GetActivityResponse, error)
 }
 
@@ -56,7 +56,7 @@ func (c *activityServiceClient) GetActivity(ctx context.Context, in *GetActivity
 //
 // ActivityService reports recent activity, for charts in deployments that do not collect metrics.
 type ActivityServiceServer interface {
-	// GetActivity returns a time series as observed by the responding member. A member keeps up to one day of data, in memory.
+	// GetActivity returns a time series of the caller's queues. Each member stores 7 days and fills its gaps from the other members.
 	GetActivity(context.Context, *GetActivityRequest) (*GetActivityResponse, error)
 	mustEmbedUnimplementedActivityServiceServer()
 }

@@ -2356,7 +2356,7 @@ var File_rpc_rowlockv1_cluster_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1brpc/rowlockv1/cluster.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/archive.proto\x1a\x1arpc/rowlockv1/output.proto\"\xd4\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1crpc/rowlockv1/activity.proto\x1a\x1brpc/rowlockv1/archive.proto\x1a\x1arpc/rowlockv1/output.proto\"\xd4\x01\n" +
 	"\x11ReadOutputRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
@@ -2532,7 +2532,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\rPromoteMember\x12 .rowlock.v1.PromoteMemberRequest\x1a!.rowlock.v1.PromoteMemberResponse\x12Q\n" +
 	"\fDemoteMember\x12\x1f.rowlock.v1.DemoteMemberRequest\x1a .rowlock.v1.DemoteMemberResponse\x12c\n" +
 	"\x12TransferLeadership\x12%.rowlock.v1.TransferLeadershipRequest\x1a&.rowlock.v1.TransferLeadershipResponse\x12T\n" +
-	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse2\xe5\x04\n" +
+	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse2\xb8\x05\n" +
 	"\vPeerService\x12E\n" +
 	"\bDescribe\x12\x1b.rowlock.v1.DescribeRequest\x1a\x1c.rowlock.v1.DescribeResponse\x12J\n" +
 	"\tSendImage\x12\x1c.rowlock.v1.SendImageRequest\x1a\x1d.rowlock.v1.SendImageResponse(\x01\x12K\n" +
@@ -2543,7 +2543,8 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\vFormCluster\x12\x1e.rowlock.v1.FormClusterRequest\x1a\x1f.rowlock.v1.FormClusterResponse\x12Q\n" +
 	"\fRecordAction\x12\x1f.rowlock.v1.RecordActionRequest\x1a .rowlock.v1.RecordActionResponse\x12K\n" +
 	"\n" +
-	"ReadOutput\x12\x1d.rowlock.v1.ReadOutputRequest\x1a\x1e.rowlock.v1.ReadOutputResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"ReadOutput\x12\x1d.rowlock.v1.ReadOutputRequest\x1a\x1e.rowlock.v1.ReadOutputResponse\x12Q\n" +
+	"\fReadActivity\x12\x1f.rowlock.v1.ReadActivityRequest\x1a .rowlock.v1.ReadActivityResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_cluster_proto_rawDescOnce sync.Once
@@ -2600,6 +2601,8 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),      // 38: google.protobuf.Timestamp
 	(*OutputChunk)(nil),                // 39: rowlock.v1.OutputChunk
 	(*ArchiveStatus)(nil),              // 40: rowlock.v1.ArchiveStatus
+	(*ReadActivityRequest)(nil),        // 41: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 42: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
 	38, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
@@ -2640,24 +2643,26 @@ var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
 	32, // 35: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
 	2,  // 36: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
 	0,  // 37: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	5,  // 38: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	11, // 39: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	14, // 40: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	16, // 41: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	18, // 42: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	20, // 43: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	22, // 44: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	24, // 45: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	26, // 46: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	29, // 47: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	31, // 48: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	35, // 49: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	37, // 50: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	33, // 51: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 52: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 53: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	38, // [38:54] is the sub-list for method output_type
-	22, // [22:38] is the sub-list for method input_type
+	41, // 38: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 39: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	11, // 40: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	14, // 41: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	16, // 42: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	18, // 43: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	20, // 44: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	22, // 45: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	24, // 46: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	26, // 47: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	29, // 48: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	31, // 49: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	35, // 50: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	37, // 51: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	33, // 52: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 53: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 54: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	42, // 55: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	39, // [39:56] is the sub-list for method output_type
+	22, // [22:39] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -2668,6 +2673,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	if File_rpc_rowlockv1_cluster_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_activity_proto_init()
 	file_rpc_rowlockv1_archive_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
 	type x struct{}

@@ -421,6 +421,7 @@ const (
 	PeerService_FormCluster_FullMethodName  = "/rowlock.v1.PeerService/FormCluster"
 	PeerService_RecordAction_FullMethodName = "/rowlock.v1.PeerService/RecordAction"
 	PeerService_ReadOutput_FullMethodName   = "/rowlock.v1.PeerService/ReadOutput"
+	PeerService_ReadActivity_FullMethodName = "/rowlock.v1.PeerService/ReadActivity"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -446,6 +447,8 @@ type PeerServiceClient interface {
 	RecordAction(ctx context.Context, in *RecordActionRequest, opts ...grpc.CallOption) (*RecordActionResponse, error)
 	// ReadOutput returns the task output that this member stores.
 	ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error)
+	// ReadActivity returns the parts of this member's activity history that are more complete than the caller's.
+	ReadActivity(ctx context.Context, in *ReadActivityRequest, opts ...grpc.CallOption) (*ReadActivityResponse, error)
 }
 
 type peerServiceClient struct {
@@ -539,6 +542,16 @@ func (c *peerServiceClient) ReadOutput(ctx context.Context, in *ReadOutputReques
 	return out, nil
 }
 
+func (c *peerServiceClient) ReadActivity(ctx context.Context, in *ReadActivityRequest, opts ...grpc.CallOption) (*ReadActivityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadActivityResponse)
+	err := c.cc.Invoke(ctx, PeerService_ReadActivity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServiceServer is the server API for PeerService service.
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
@@ -562,6 +575,8 @@ type PeerServiceServer interface {
 	RecordAction(context.Context, *RecordActionRequest) (*RecordActionResponse, error)
 	// ReadOutput returns the task output that this member stores.
 	ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error)
+	// ReadActivity returns the parts of this member's activity history that are more complete than the caller's.
+	ReadActivity(context.Context, *ReadActivityRequest) (*ReadActivityResponse, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }
 
@@ -595,6 +610,9 @@ func (UnimplementedPeerServiceServer) RecordAction(context.Context, *RecordActio
 }
 func (UnimplementedPeerServiceServer) ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadOutput not implemented")
+}
+func (UnimplementedPeerServiceServer) ReadActivity(context.Context, *ReadActivityRequest) (*ReadActivityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadActivity not implemented")
 }
 func (UnimplementedPeerServiceServer) mustEmbedUnimplementedPeerServiceServer() {}
 func (UnimplementedPeerServiceServer) testEmbeddedByValue()                     {}
@@ -750,6 +768,24 @@ func _PeerService_ReadOutput_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PeerService_ReadActivity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadActivityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).ReadActivity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_ReadActivity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).ReadActivity(ctx, req.(*ReadActivityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PeerService_ServiceDesc is the grpc.ServiceDesc for PeerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -784,6 +820,10 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadOutput",
 			Handler:    _PeerService_ReadOutput_Handler,
+		},
+		{
+			MethodName: "ReadActivity",
+			Handler:    _PeerService_ReadActivity_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1,0 +1,138 @@
+package task
+
+// TallyStep is the length of the steps in which events are counted. Steps are aligned to multiples of it in state time, so members that
+// apply the same entries count the same events in each step.
+const TallyStep Duration = 10_000_000
+
+const (
+	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue, and beyond
+	// maxTallyQueues counts, further queues share a single count.
+	maxTallyKinds, maxTallyQueues = 1024, 4096
+	// maxTallyCounts bounds the counts that wait for TakeTally. Beyond it they are discarded when the next step begins.
+	maxTallyCounts = 8192
+)
+
+// Tally has the events that a member applied since the previous TakeTally. It is not part of the replicated state.
+type Tally struct {
+	// The tallies of this machine together have every event after the entry Since, whose state time is SinceTime.
+	Since     uint64
+	SinceTime Time
+	// Index is the last entry that was applied, and Now is the state time.
+	Index uint64
+	Now   Time
+
+	Counts []*TallyCount // in the order of their steps
+}
+
+// TallyCount counts the events of one queue and kind in one step.
+type TallyCount struct {
+	Step        Time   // its start
+	Index       uint64 // the last entry that was counted
+	Queue, Kind string
+	Other       bool // it combines several kinds, and also several queues if Queue is empty
+
+	Enqueued, Completed, DeadLettered uint64     // tasks
+	Failed                            uint64     // attempts
+	Waited, Ran                       *Durations // as in Activity; nil if there are none
+}
+
+// tallier counts events until they are taken.
+type tallier struct {
+	Tally
+	stepEnd Time
+	byKey   map[tallyKey]*TallyCount // the counts of the current step
+	made    int                      // how many counts the current step has
+	last    *TallyCount              // events come in runs of the same queue and kind
+}
+
+// tallyKey identifies a count by the numbers of its queue and kind.
+type tallyKey struct{ queue, kind uint32 }
+
+// otherKind is the kind in the key of a count that combines kinds.
+const otherKind = ^uint32(0)
+
+// TakeTally returns the counts and resets them. Counting begins with KeepEvents. TakeTally may run concurrently with other reads of the
+// machine, but not with Apply or with itself.
+func (m *Machine) TakeTally() Tally {
+	t := m.events.tally
+	if t == nil {
+		return Tally{}
+	}
+	taken := t.Tally
+	taken.Index, taken.Now = m.events.index, m.now
+	t.Counts, t.byKey, t.last = nil, nil, nil
+	return taken
+}
+
+// tallyTransition counts a change of a task's state.
+func (m *Machine) tallyTransition(q *queue, r *record, x *extra, from, to State) {
+	if m.events.tally == nil || from != None && from != Running && to != Running && to != Completed && (to != DeadLetter || from == to) {
+		return
+	}
+	c := m.tallyCount(q, r)
+	switch from {
+	case None:
+		c.Enqueued++
+	case Running:
+		c.Ran = addDuration(c.Ran, m.now-x.started)
+	}
+	switch to {
+	case Running:
+		c.Waited = addDuration(c.Waited, m.now-first(x.ready, r.enqueued))
+	case Completed:
+		c.Completed++
+	case DeadLetter:
+		c.DeadLettered++
+	}
+}
+
+// tallyFailure counts a failed attempt.
+func (m *Machine) tallyFailure(q *queue, r *record) {
+	if m.events.tally != nil {
+		m.tallyCount(q, r).Failed++
+	}
+}
+
+func addDuration(d *Durations, took Duration) *Durations {
+	if d == nil {
+		d = new(Durations)
+	}
+	d.add(took)
+	return d
+}
+
+// tallyCount returns the count for a task in the current step.
+func (m *Machine) tallyCount(q *queue, r *record) *TallyCount {
+	t := m.events.tally
+	if m.now >= t.stepEnd {
+		t.stepEnd, t.byKey, t.last = m.now-m.now%TallyStep+TallyStep, nil, nil
+		if len(t.Counts) >= maxTallyCounts {
+			t.Tally = Tally{Since: m.events.index - 1, SinceTime: t.stepEnd - TallyStep}
+		}
+	}
+	number := m.tasks.shape(r).kind
+	if kind := *m.kinds.at(number); t.last == nil || t.last.Queue != q.name || t.last.Kind != kind || t.last.Other {
+		t.last = t.find(tallyKey{q.number, number}, q.name, kind)
+	}
+	t.last.Index = m.events.index
+	return t.last
+}
+
+func (t *tallier) find(key tallyKey, queue, kind string) *TallyCount {
+	if c := t.byKey[key]; c != nil && c.Kind == kind { // the number of a kind is reused once no task has it
+		return c
+	}
+	if t.byKey == nil {
+		t.byKey, t.made = map[tallyKey]*TallyCount{}, 0
+	}
+	switch {
+	case t.made >= maxTallyKinds && key.kind != otherKind:
+		return t.find(tallyKey{key.queue, otherKind}, queue, "")
+	case t.made >= maxTallyQueues && key.queue != 0:
+		return t.find(tallyKey{0, otherKind}, "", "")
+	}
+	c := &TallyCount{Step: t.stepEnd - TallyStep, Queue: queue, Kind: kind, Other: key.kind == otherKind}
+	t.byKey[key], t.Counts = c, append(t.Counts, c)
+	t.made++
+	return c
+}
