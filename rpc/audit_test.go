@@ -122,3 +122,28 @@ func TestAuditOfNothingDone(t *testing.T) {
 		t.Errorf("the audit has %v, %v", list.GetRecords(), err)
 	}
 }
+
+// TestAuditOfFinishedTasks checks that retrying or deleting a finished task has one record, also if the request is repeated.
+func TestAuditOfFinishedTasks(t *testing.T) {
+	m := start(t, withSupportedLevel(task.LevelCorrected))
+	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
+	ids := m.enqueue(&pb.NewTask{Queue: "mail"})
+	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if _, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: ids, RequestId: "again"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.delete(ids...)
+	list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{After: new(uint64)})
+	if err != nil || len(list.GetRecords()) != 2 {
+		t.Fatalf("the audit log has %v, %v; want two records", list.GetRecords(), err)
+	}
+	for _, r := range list.GetRecords() {
+		if r.GetError() != "" || r.GetChanged() != 1 {
+			t.Errorf("record %v, want one change and no error", r)
+		}
+	}
+}

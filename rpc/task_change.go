@@ -75,6 +75,23 @@ func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) e
 	return nil
 }
 
+// auditLive returns the context for the first command of a request that handles finished tasks with a second one. If all tasks have
+// finished (in state only, unless that is None), the first command finds none of them, and the audit log must not show that as a failure.
+func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) context.Context {
+	var live bool
+	err := n.Read(ctx, true, func(v *raftfsm.View) error {
+		live = slices.ContainsFunc(c.ids, func(id task.ID) bool {
+			t, ok, err := v.Task(id)
+			return err != nil || !ok || !t.State.Finished() || only != task.None && t.State != only
+		})
+		return nil
+	})
+	if err != nil || live {
+		return ctx
+	}
+	return node.Noted(ctx)
+}
+
 func (c *change) refuse(i int, err error) { c.results[i].Error = fault.Part(err) }
 
 // lookUp reads the tasks that aren't live from the history and gives each to fn; those that aren't there either are
@@ -223,7 +240,7 @@ func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest)
 	}
 	results := slices.Clone(c.results)
 	c.parentsFirst()
-	if err := c.propose(ctx, s.node, &task.Retry{IDs: c.ids}); err != nil {
+	if err := c.propose(c.auditLive(ctx, s.node, task.None), s.node, &task.Retry{IDs: c.ids}); err != nil {
 		return nil, err
 	}
 	var (
@@ -281,7 +298,7 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 	if !known && req.GetOnlyState() != pb.Task_unspecified || only == task.Running {
 		return nil, fault.Invalid("only_state must be scheduled, blocked, pending, completed, cancelled or dead_letter: running tasks aren't deleted")
 	}
-	if err := c.propose(ctx, s.node, &task.Delete{IDs: c.ids, Only: only}); err != nil {
+	if err := c.propose(c.auditLive(ctx, s.node, only), s.node, &task.Delete{IDs: c.ids, Only: only}); err != nil {
 		return nil, err
 	}
 	if len(c.gone) == 0 {
