@@ -102,7 +102,7 @@ func TestScopedViewer(t *testing.T) {
 		body := `{"tasks": [{"ref": "a", "queue": "` + queue + `", "kind": "kind-of-` + queue + `", "payload_json": "confidential"}]}`
 		return call(t, http.MethodPost, address+"v1/workflows", root, body, "workflow_id")
 	}
-	submit("billing.in")
+	other := submit("billing.in")
 	id := submit("mail.out")
 
 	b := open(t)
@@ -119,6 +119,24 @@ func TestScopedViewer(t *testing.T) {
 	b.see(t, "does not show payloads")
 	b.gone(t, "confidential")
 	b.quiet(t, "status of 401")
+	for what, id := range map[string]string{"queue": "billing.in", "workflow": other, "task": other} {
+		b.visit(t, "#/"+what+"s/"+id)
+		b.see(t, "You do not have access to this "+what)
+	}
+
+	// A new tab gets the token from this one, and signing out there signs out both.
+	ctx, closeTab := chromedp.NewContext(b.ctx)
+	defer closeTab()
+	must(t, chromedp.Do(ctx))
+	tab := &browser{ctx: ctx}
+	tab.do(t, chromedp.Navigate(address+"#/tasks/"+id))
+	tab.see(t, "does not show payloads")
+	tab.click(t, "Sign out")
+	tab.see(t, "You are signed out")
+	closeTab()
+	b.see(t, "You signed out in another tab")
+	b.fill(t, "Token", token+kb.Enter)
+
 	b.visit(t, "#/cluster") // backup times come from /metrics, which requires all queues
 	b.see(t, "Backup times are unavailable")
 	b.gone(t, "--backup-to")
@@ -140,7 +158,7 @@ func TestSignIn(t *testing.T) {
 	b.accessible(t)
 	b.picture(t, "sign-in")
 	b.press(t, "wrong"+kb.Enter)
-	b.see(t, "doesn't know this token")
+	b.see(t, "The token is invalid")
 	b.fill(t, "Token", reader+kb.Enter)
 	b.see(t, "No tasks yet")
 	b.visit(t, "#/tasks")
@@ -172,15 +190,15 @@ func TestAccess(t *testing.T) {
 	b.see(t, "No tokens yet")
 	b.click(t, "New token")
 	b.fill(t, "Name", "shop")
-	b.fill(t, "For", hostile)
+	b.fill(t, "Description", hostile)
 	b.accessible(t)
 	b.confirm(t, "Create")
-	b.see(t, "shown this once")
+	b.see(t, "shown only once")
 	b.press(t, kb.Escape)
 	shown := func() string { return ask[string](t, b, `document.querySelector("dialog .secret code").innerText`) }
 	first := shown()
 	b.accessible(t)
-	b.confirm(t, "I have it")
+	b.confirm(t, "Done")
 	b.until(t, "no dialog", `!document.querySelector("dialog")`)
 	if name := call(t, http.MethodGet, address+"v1/whoami", first, "", "name"); name != "shop" {
 		t.Errorf("the new token belongs to %q", name)
@@ -190,15 +208,15 @@ func TestAccess(t *testing.T) {
 
 	b.click(t, "Rotate shop")
 	b.confirm(t, "Rotate")
-	b.see(t, "shown this once")
+	b.see(t, "shown only once")
 	second := shown()
-	b.confirm(t, "I have it")
+	b.confirm(t, "Done")
 	for _, secret := range []string{first, second} { // the old one goes on for a day
 		if name := call(t, http.MethodGet, address+"v1/whoami", secret, "", "name"); name != "shop" {
 			t.Errorf("after the rotation a token belongs to %q", name)
 		}
 	}
-	b.click(t, "Change what shop may do")
+	b.click(t, "Edit the grants of shop")
 	b.clickOn(t, "the queues", `document.querySelector("dialog [aria-label^='Queues of']")`)
 	b.press(t, "mail, billing.*")
 	b.confirm(t, "Save")
@@ -216,7 +234,7 @@ func TestAccess(t *testing.T) {
 
 	b.click(t, "Audit log")
 	b.see(t, "Rotate token")
-	b.clickOn(t, "a field for what was done", `document.querySelector("[aria-label='Did what']")`)
+	b.clickOn(t, "a field for what was done", `document.querySelector("[aria-label='Action']")`)
 	b.press(t, "revoke")
 	b.until(t, "the filter in the address", `location.hash === "#/access/audit?action=revoke"`)
 	b.until(t, "one record", `document.querySelectorAll("table.audit tbody tr").length === 1`)

@@ -35,7 +35,7 @@ func TestDashboard(t *testing.T) {
 			{"queues", "queues", "No workers"},
 			{"queue", "queues/mail", "Dead letters"},
 			{"schedules", "schedules", "Monday through Friday"},
-			{"schedule", "schedules/nightly", "It hasn't fired yet"},
+			{"schedule", "schedules/nightly", "has not fired yet"},
 			{"workflows", "workflows", hostile},
 			{"workflow", "workflows/" + d.workflow, hostile},
 			{"batches", "batches", hostile},
@@ -43,7 +43,7 @@ func TestDashboard(t *testing.T) {
 			{"operations", "operations", "No operations"},
 			{"workers", "workers", hostile},
 			{"cluster", "cluster", "Leader"},
-			{"unknown", "nothing/here", "There is no such page"},
+			{"unknown", "nothing/here", "Page not found"},
 			{"unknown-task", "tasks/0000000000000", "All tasks"},
 			{"bad-filter", "tasks?where=color", "color"},
 		} {
@@ -138,7 +138,7 @@ func TestDashboard(t *testing.T) {
 		b.click(t, "Edit and run")
 		b.fill(t, "Payload", `{"to":"grace"}`)
 		b.confirm(t, "Run again")
-		b.see(t, "It runs again")
+		b.see(t, "Saved and retried")
 		b.see(t, `"to": "grace"`)
 		b.until(t, "the same task", "location.hash.includes("+quote(d.dead)+")")
 
@@ -152,7 +152,7 @@ func TestDashboard(t *testing.T) {
 		b.visit(t, "#/tasks/"+d.scheduled)
 		b.click(t, "Run now")
 		b.see(t, "Completed")
-		b.click(t, "Enqueue one like it")
+		b.click(t, "Enqueue a copy")
 		b.fill(t, "Kind", "other")
 		b.confirm(t, "Enqueue")
 		b.see(t, "other")
@@ -177,7 +177,7 @@ func TestDashboard(t *testing.T) {
 		must(t, err)
 		b.visit(t, "#/tasks/"+made.ID)
 		b.see(t, "s (ordered)")
-		b.click(t, "Enqueue one like it")
+		b.click(t, "Enqueue a copy")
 		b.confirm(t, "Enqueue")
 		b.until(t, "the copy", "!location.hash.includes("+quote(made.ID)+")")
 		got, err := d.client.Get(ctx, ask[string](t, b, `location.hash.split("/").at(-1)`))
@@ -223,14 +223,14 @@ func TestDashboard(t *testing.T) {
 		b.click(t, "Pause")
 		b.see(t, "Paused")
 		b.click(t, "Settings")
-		b.fill(t, "Tasks at a time", "7")
+		b.fill(t, "Concurrency limit", "7")
 		b.accessible(t)
 		b.confirm(t, "Save")
 		b.see(t, "7 tasks")
 		b.click(t, "Resume")
 		b.gone(t, "Paused")
-		b.click(t, "Delete what waits")
-		b.confirm(t, "Delete them")
+		b.click(t, "Purge the queue")
+		b.confirm(t, "Purge")
 		b.until(t, "an empty queue", `document.querySelector(".tile strong").textContent === "0"`)
 		b.quiet(t)
 	})
@@ -256,7 +256,7 @@ func TestDashboard(t *testing.T) {
 		b.see(t, "Enqueued "+want+" runs")
 		b.until(t, "them in the history", `[...document.querySelectorAll("tbody tr")].filter((r) => r.innerText.includes("backfill")).length === `+want)
 		b.click(t, "Pause")
-		b.see(t, "Nothing while it is paused")
+		b.see(t, "The schedule is paused")
 		b.quiet(t)
 	})
 
@@ -268,7 +268,7 @@ func TestDashboard(t *testing.T) {
 		b.fill(t, "Cron expression", "0 7 * *")
 		b.see(t, `Cron expression "0 7 * *" can't be read: it has 4 fields`)
 		b.press(t, " *")
-		b.see(t, `Name "nightly" is taken`)
+		b.see(t, `Name "nightly" is already in use`)
 		b.fill(t, "Name", "weekly")
 		b.fill(t, "Time zone", "Asia/Tokio")
 		b.see(t, `Time zone "Asia/Tokio" is unknown`)
@@ -287,7 +287,7 @@ func TestDashboard(t *testing.T) {
 		b.fill(t, "Queue", "no queue"+kb.Enter)
 		b.see(t, `Queue "no queue" is not a valid queue name`)
 		b.fill(t, "Queue", "mail"+kb.Enter)
-		b.see(t, "weekly is scheduled")
+		b.see(t, "Created weekly")
 		b.until(t, "its page", `location.hash === "#/schedules/weekly"`)
 		b.see(t, "report in mail")
 

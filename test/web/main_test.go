@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
@@ -83,6 +84,15 @@ func (s *site) cli(t *testing.T, args ...string) string {
 		t.Fatalf("rowlock %v: %v\n%s", args, err, out)
 	}
 	return string(out)
+}
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(patience); !ok(); <-time.After(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("not after %s: %s", patience, what)
+		}
+	}
 }
 
 // inspect checks the page's width and accessibility in every look, and takes its screenshots.

@@ -58,12 +58,16 @@ func findNginx(t *testing.T) string {
 	return ""
 }
 
-func freeAddr(t *testing.T) string {
+// freeAddrs returns different loopback addresses that were free a moment ago.
+func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	must(t, listener.Close())
-	return listener.Addr().String()
+	for range n {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		must(t, err)
+		defer listener.Close()
+		addrs = append(addrs, listener.Addr().String())
+	}
+	return addrs
 }
 
 // startNginx returns the address of a new nginx. It cannot listen on port 0, so it tries again if another process takes its port first.
@@ -78,7 +82,7 @@ func startNginx(t *testing.T, upstream string) string {
 	}
 	var log bytes.Buffer
 	for range 3 {
-		dir, addr := t.TempDir(), freeAddr(t)
+		dir, addr := t.TempDir(), freeAddrs(t, 1)[0]
 		must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, addr, prefix, upstream, static), 0o600))
 		cmd := exec.Command(findNginx(t), "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 		cmd.Stderr = &log

@@ -12,7 +12,7 @@ const inputs = new Set(["Selection", "NewTask", "Misfire"]);
 const alwaysSet = new Set(["Queue.settings", "Operation.selection", "Schedule.spec", "MemberState.member"]);
 
 /** Scalars that have explicit presence in the .proto files. */
-const optional = new Set(["redacted", "max_failed_percent", "failure_rate", "age_seconds", "dead_letters"]);
+const optional = new Set(["redacted", "max_failed_percent", "failure_rate", "age_seconds", "dead_letters", "summary"]);
 
 const referenced = (field) => (field.$ref ?? field.allOf?.[0]?.$ref)?.split("/").at(-1);
 const isMessage = (field) => field.format === "date-time" || schemas[referenced(field)]?.type === "object";

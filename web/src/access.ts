@@ -1,22 +1,23 @@
-// Who is signed in, and what it may do. The server decides; here it only keeps away what would be refused.
+// The signed-in user and their rights. The server enforces them; the dashboard only hides what would be refused.
 
 import { get, post } from "./api";
 import { Failure, send } from "./http";
-import type { WhoAmIResponse } from "./schema";
+import type { Grant, WhoAmIResponse } from "./schema";
 import { session } from "./session";
+import { announceSignOut } from "./share-token";
 
 export type Right = "produce" | "operate";
 
 const rights: Record<string, Right[]> = { producer: ["produce"], operator: ["produce", "operate"], admin: ["produce", "operate"] };
 
-let known: WhoAmIResponse | undefined; // not known: whatever the server lets pass
+let known: WhoAmIResponse | undefined; // while it is unknown, nothing is hidden
 
 export function know(who: WhoAmIResponse | undefined) {
   known = who;
   if (who) session.cookie = !session.token && who.access_control && who.token_id !== "";
 }
 
-/** Whether something may be done to a queue; to any, if none is named. */
+/** Whether the user has a right for a queue, or for any queue if none is named. */
 export function may(right: Right, queue?: string): boolean {
   if (!known?.access_control || known.grants.length === 0) return true;
   return known.grants.some(
@@ -24,26 +25,35 @@ export function may(right: Right, queue?: string): boolean {
   );
 }
 
-/** A queue to which something may be done. */
+const coversAll = (g: Grant) => g.queues.length === 0 || g.queues.includes("*");
+
+/** Whether the user may administer the whole cluster. */
+export const isAdmin = () =>
+  !known?.access_control || known.grants.length === 0 || known.grants.some((g) => g.role === "admin" && coversAll(g));
+
+/** Whether the user may see only some queues. */
+export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
+
+/** Returns the name of a queue for which the user has a right. */
 export function anyQueue(right: Right): string {
   const grants = known?.access_control ? known.grants.filter((g) => rights[g.role]?.includes(right)) : [];
   return grants.some((g) => g.queues.length === 0) ? "any" : (grants[0]?.queues[0]?.replaceAll("*", "x") ?? "any");
 }
 
-/** In a pattern each * stands for any characters. */
+/** In a pattern, * matches any characters. */
 function matches(pattern: string, queue: string): boolean {
   const text = pattern.split("*").map((part) => part.replace(/[.\\+^$()[\]{}|?]/g, "\\$&"));
   return new RegExp(`^${text.join(".*")}$`).test(queue);
 }
 
-// Signing in by one of the servers' issuers. It sends the browser back to this page, whose place behind the # is kept meanwhile.
+// Single sign-on. The issuer redirects back to this page; the URL fragment is saved until then.
 
 const placeKey = "rowlock.place";
 const triedKey = "rowlock.tried";
-const issuerKey = "rowlock.issuer"; // by whom somebody signed in last
+const issuerKey = "rowlock.issuer"; // the issuer that was used last
 const page = () => location.origin + location.pathname;
 
-/** The issuers by which people can sign in, the one of last time first. */
+/** Returns the issuers that support sign-in, the last one used first. */
 export async function issuers(): Promise<string[]> {
   try {
     const all = (await get("sign-in", {})).issuers ?? [];
@@ -55,7 +65,7 @@ export async function issuers(): Promise<string[]> {
   }
 }
 
-/** Leaves for an issuer. A silent attempt shows nothing there: it succeeds for who is still signed in. */
+/** Redirects to an issuer. A silent attempt shows no prompt, and succeeds if the user is still signed in there. */
 export async function beginSignIn(issuer: string, silent: boolean) {
   const { address = "" } = await post("sign-in", { address: page(), issuer, silent });
   sessionStorage.setItem(placeKey, location.hash);
@@ -64,34 +74,35 @@ export async function beginSignIn(issuer: string, silent: boolean) {
   location.assign(address);
 }
 
-/** Whether a session that has ended may be renewed without a question: once a minute, or a browser would go to and fro. */
+/** Whether an expired session may be renewed silently. This is limited to once a minute, to prevent a redirect loop. */
 export function mayRecover(): boolean {
   const ended = session.expired;
   session.expired = false;
   return ended && Date.now() - Number(sessionStorage.getItem(triedKey)) > 60_000;
 }
 
-/** Takes the issuer's answer out of the address. false: there is none. */
+/** Completes a sign-in with the issuer's response in the URL. It returns false if there is none. */
 export async function finishSignIn(): Promise<boolean> {
-  const answer = new URLSearchParams(location.search);
-  const state = answer.get("state");
+  const response = new URLSearchParams(location.search);
+  const state = response.get("state");
   if (!state) return false;
   history.replaceState(null, "", location.pathname + (sessionStorage.getItem(placeKey) ?? ""));
   dispatchEvent(new HashChangeEvent("hashchange"));
   session.signOut();
-  const code = answer.get("code");
-  const error = answer.get("error") ?? "";
+  const code = response.get("code");
+  const error = response.get("error") ?? "";
   if (!code && /_required$/.test(error)) return true; // of a silent attempt
-  if (!code) throw new Failure(`The sign-in failed: ${answer.get("error_description") ?? error}`, 0, error);
+  if (!code) throw new Failure(`The sign-in failed: ${response.get("error_description") ?? error}`, 0, error);
   await post("session", { address: page(), code, state });
   session.signIn("");
   return true;
 }
 
-/** Whether there is something to sign out of. */
+/** Whether the user can sign out. */
 export const signedIn = () => Boolean(session.token || session.cookie);
 
 export async function signOut() {
   if (!session.token) await send({ method: "DELETE", url: "v1/session", body: { address: page() } });
+  announceSignOut();
   session.signOut("You are signed out.");
 }

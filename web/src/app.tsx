@@ -1,6 +1,7 @@
-// The frame around every page: where one can go, and what concerns all of them.
+// The frame around every page: navigation, banners and dialogs.
 
 import {
+  Bell,
   Boxes,
   CalendarClock,
   Compass,
@@ -19,11 +20,12 @@ import {
   X,
 } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { know, signedIn, signOut } from "./access";
+import { isAdmin, know, signedIn, signOut } from "./access";
 import { Banners, useStatus } from "./banners";
 import { useCounted } from "./counted";
 import { count, num } from "./format";
-import { Access, administers } from "./pages/access";
+import { Access } from "./pages/access";
+import { Alerts } from "./pages/alerts";
 import { Batches } from "./pages/batches";
 import { Cluster } from "./pages/cluster";
 import { DeadLetters } from "./pages/dead-letters";
@@ -61,8 +63,9 @@ const places: Place[] = [
   { path: "batches", name: "Batches", icon: Boxes, page: Batches },
   { path: "operations", name: "Operations", icon: SquareStack, page: Operations },
   { path: "workers", name: "Workers", icon: Cpu, page: Workers },
+  { path: "alerts", name: "Alerts", icon: Bell, page: Alerts, open: isAdmin },
   { path: "cluster", name: "Cluster", icon: Server, page: Cluster },
-  { path: "access", name: "Access", icon: KeyRound, page: Access, open: administers },
+  { path: "access", name: "Access", icon: KeyRound, page: Access, open: isAdmin },
 ];
 
 export function App() {
@@ -77,9 +80,9 @@ function Frame({ route }: { route: Route }) {
   const here = route.path[0] ?? "";
   const who = useGet("whoami", {}, { every: 60_000 });
   know(who.data);
-  const seen = places.filter((p) => !p.open || p.open(who.data));
+  const seen = places.filter((p) => !p.open || p.open());
   const place = seen.find((p) => p.path === here);
-  const name = place?.name ?? "Nothing here";
+  const name = place?.name ?? "Page not found";
   const where = route.path.join("/");
   const first = useRef(true);
   useEffect(() => {
@@ -140,7 +143,7 @@ function Frame({ route }: { route: Route }) {
         {who.loading ? null : Shown ? (
           <Shown route={route} key={where} />
         ) : (
-          <Empty icon={Compass} title="There is no such page">
+          <Empty icon={Compass} title="Page not found">
             <a href={href("")}>Go to the overview</a>
           </Empty>
         )}
@@ -163,7 +166,7 @@ function Foot({ who }: { who: WhoAmIResponse | undefined }) {
   const { data } = useStatus();
   return (
     <div class="foot">
-      <span title={data && `This page comes from the member ${data.node_id}`}>
+      <span title={data && `Served by member ${data.node_id}`}>
         {data ? `${who?.access_control && who.name ? who.name : data.node_id} · ${data.version}` : "\u00a0"}
       </span>
       {signedIn() && (

@@ -8,7 +8,7 @@ export function ChooseQueue({ to }: { to: (queue: string) => string }) {
   if (!data) return <Pending error={error} rows={3} />;
   return (
     <Empty icon={Layers} title="Choose a queue">
-      <p>{data.queues.length ? "Your token may read these:" : "None of those that your token may read has been used yet."}</p>
+      <p>{data.queues.length ? "Your token can read these queues:" : "None of the queues that your token can read exists yet."}</p>
       {data.queues.map((q) => (
         <a key={q.name} href={to(q.name)}>
           {q.name}

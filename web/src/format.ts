@@ -1,5 +1,6 @@
 // Formatting of numbers, durations and stored bytes. For times, see time.ts.
 
+import { isJSON } from "./viewer/json";
 /** A 64-bit number of the API. */
 export const num = (value: string | number | undefined): number => Number(value ?? 0);
 
@@ -42,32 +43,26 @@ export function duration(seconds: number): string {
   return second && whole < 10 * 86400 ? `${first} ${second} ${rest[1]}` : first;
 }
 
-/** The same for where there is little room: one unit. */
+/** A duration with one unit, where space is limited. */
 export function brief(seconds: number): string {
   if (seconds < 10) return duration(seconds);
   const [size, unit] = units.find(([size]) => seconds >= size) ?? [1, "s"];
   return `${Math.floor(seconds / size)} ${unit}`;
 }
 
-/** What the bytes of a payload or a result say: text, if they are some. */
+export const fromBase64 = (base64: string) => Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
+
+/** Decodes a payload or a result. It returns null if the bytes are not UTF-8. */
 export function decode(base64: string): string | null {
-  const raw = Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(raw);
+    return new TextDecoder("utf-8", { fatal: true }).decode(fromBase64(base64));
   } catch {
     return null;
   }
 }
 
-// biome-ignore-start lint/suspicious/noControlCharactersInRegex: they are what is removed
-/** What a program wrote for a terminal, without what only that understands. */
-export function plainText(text: string): string {
-  return text
-    .replace(/\x1b(\[[0-?]*[ -/]*[@-~]|[\]P^_X][^\x07\x1b]*(\x07|\x1b\\)?|[^[\]])/g, "")
-    .replace(/\r\n?/g, "\n")
-    .replace(/[\x00-\x08\x0b-\x1f\x7f-\x9f]/g, "");
-}
-// biome-ignore-end lint/suspicious/noControlCharactersInRegex: see above
+/** Data that a client has encrypted begins with the byte F5 and "rowlock". */
+export const isEncrypted = (base64: string) => base64.startsWith("9XJvd2xvY2");
 
 export function encode(text: string): string {
   let raw = "";
@@ -75,44 +70,15 @@ export function encode(text: string): string {
   return btoa(raw);
 }
 
-export function isJSON(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-/** What is to be said of a payload that somebody types; "": nothing. */
+/** Returns a warning about a typed payload, or "". */
 export function aboutPayload(text: string): string {
   if (!text || isJSON(text)) return "";
   return /^\s*[[{]/.test(text)
-    ? "This begins like JSON, but isn't: names and texts stand in double quotes, and no comma is the last."
-    : "This is no JSON. The worker gets it as it is.";
+    ? "This looks like JSON but is invalid. Check for missing double quotes and trailing commas."
+    : "This is not JSON. The worker receives it unchanged.";
 }
 
-/** Indents JSON and changes nothing else: JSON.parse would round long numbers. */
-export function indent(text: string): string {
-  if (!isJSON(text)) return text;
-  let out = "";
-  let depth = 0;
-  const line = () => `\n${"  ".repeat(depth)}`;
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g)) {
-    if (token === "{" || token === "[") {
-      depth++;
-      out += token + line();
-    } else if (token === "}" || token === "]") {
-      depth--;
-      out = /[{[]\s*$/.test(out) ? out.trimEnd() + token : out + line() + token;
-    } else if (token === ",") out += token + line();
-    else if (token === ":") out += ": ";
-    else out += token;
-  }
-  return out;
-}
-
-/** Text within a CEL expression. */
+/** Quotes a string for a CEL expression. */
 export const quote = (text: string) => JSON.stringify(text);
 
 export const words: Record<string, string> = {
@@ -126,15 +92,18 @@ export const words: Record<string, string> = {
   failed: "Failed",
   attempts_exhausted: "All attempts failed",
   expired: "Expired before it started",
-  poison: "Its workers died",
-  dependency_failed: "A task that it waited for failed",
+  poison: "Its workers crashed",
+  dependency_failed: "A dependency failed",
   not_needed: "Not needed",
-  superseded: "Another took its place",
-  replaced: "Another took its place",
+  superseded: "Superseded by the next tick",
+  replaced: "Replaced by another task",
   waiting_canary: "Waiting for the canary",
   done: "Done",
   aborted: "Aborted",
   stopped: "Stopped",
+  incomplete: "Incomplete",
+  not_kept: "No longer kept",
+  unknown: "Unknown",
   open: "Open",
   closed: "Closed",
   ended: "Ended",

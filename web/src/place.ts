@@ -1,7 +1,6 @@
 import type { IconNode } from "lucide";
 import type { FunctionComponent } from "preact";
 import type { Route } from "./route";
-import type { WhoAmIResponse } from "./schema";
 
 /** An entry of the navigation menu. */
 export interface Place {
@@ -10,5 +9,5 @@ export interface Place {
   icon: IconNode;
   page: FunctionComponent<{ route: Route }>;
   /** Whether the user may see the page. By default everyone may. */
-  open?: (who: WhoAmIResponse | undefined) => boolean;
+  open?: () => boolean;
 }

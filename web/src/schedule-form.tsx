@@ -1,10 +1,10 @@
-// The form of a schedule: a new one, or one that is there. The server reads it while it is typed, and says when it would fire.
+// The dialog that creates or edits a schedule. The server validates the input as it is typed and returns the next run times.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { anyQueue } from "./access";
 import { get, put } from "./api";
 import { inWords } from "./cron";
-import { aboutPayload, decode, encode, indent } from "./format";
+import { aboutPayload, decode, encode } from "./format";
 import { useGet, usePoll } from "./query";
 import { go, href } from "./route";
 import type { Schedule } from "./schema";
@@ -12,19 +12,20 @@ import { dayTime } from "./time";
 import { When } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { about, Field } from "./ui/field";
+import { indent } from "./viewer/json";
 import "./schedule-form.css";
 
 export const newSchedule = () => show((close) => <ScheduleForm close={close} />);
 export const editSchedule = (schedule: Schedule) => show((close) => <ScheduleForm of={schedule} close={close} />);
 
 export const overlaps: Record<string, string> = {
-  skip: "Skip the new one",
+  skip: "Skip the new run",
   allow: "Run both",
-  queue_one: "Wait for the earlier one",
-  terminate: "Cancel the earlier one",
-  cancel: "Stop the earlier one, and wait for it",
+  queue_one: "Wait for the previous run",
+  terminate: "Cancel the previous run",
+  cancel: "Cancel the previous run and wait for it",
 };
-export const misfires: Record<string, string> = { fire_once: "The last one fires", skip: "Skipped", catch_up: "Caught up with" };
+export const misfires: Record<string, string> = { fire_once: "Run the latest", skip: "Skip them", catch_up: "Catch up" };
 
 const blank = {
   name: "",
@@ -36,7 +37,7 @@ const blank = {
   max_runs: 0,
 } as Schedule; // the server sets the other fields
 
-/** What the form shows, as it is typed. */
+/** The text of the form's fields. */
 const typed = (s: Schedule) => ({
   expression: s.spec.expression,
   zone: s.spec.time_zone,
@@ -54,7 +55,7 @@ const typed = (s: Schedule) => ({
 type Typed = ReturnType<typeof typed>;
 const text = (n: number | undefined) => (n ? String(n) : "");
 
-/** A schedule with what was changed in the form. All else stays as it is, also what the form doesn't show. */
+/** Applies the changed fields to a schedule. Everything else is kept, including fields that the form does not show. */
 function changed(s: Schedule, from: Typed, to: Typed): Schedule {
   const is = <T,>(key: keyof Typed, value: T, old: T): T => (to[key] === from[key] ? old : value);
   return {
@@ -85,7 +86,7 @@ function changed(s: Schedule, from: Typed, to: Typed): Schedule {
   };
 }
 
-/** A value once it has stayed the same for a moment. */
+/** Debounces a value. */
 function useSettled<T>(value: T): T {
   const [settled, set] = useState(value);
   useEffect(() => {
@@ -98,10 +99,10 @@ function useSettled<T>(value: T): T {
 const nameRule = "[A-Za-z0-9][A-Za-z0-9._\\-]*";
 const isName = (text: string) => new RegExp(`^${nameRule}$`).test(text);
 
-/** Why a new schedule can't have a name: the API would put it in the other one's place. */
+/** Returns an error message if the name is in use: the API would replace that schedule. */
 async function taken(name: string, signal?: AbortSignal): Promise<string> {
   const { schedules } = await get("schedules", { prefix: name, limit: 1 }, signal);
-  return schedules[0]?.name === name ? `name ${JSON.stringify(name)} is taken: choose another one, or edit that schedule` : "";
+  return schedules[0]?.name === name ? `name ${JSON.stringify(name)} is already in use` : "";
 }
 
 const examples = ["*/15 * * * *", "0 * * * *", "0 6 * * *", "30 9 * * mon-fri", "0 0 1 * *", "@every 90s"];
@@ -113,11 +114,11 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   const [name, setName] = useState(of?.name ?? "");
   const queues = useGet("queues", { limit: 1000 }, { every: 60_000 });
   const isTask = !of || of.task !== undefined;
-  const read = useReading(changed(of ?? blank, first, form), of ? "" : name);
+  const read = usePreview(changed(of ?? blank, first, form), of ? "" : name);
   const run = async (request: string) => {
     const refused = of ? "" : await taken(name);
     if (refused) throw new Error(refused);
-    const now = of ? (await get("schedules/{name}", { name })).schedule : blank; // somebody may have changed it meanwhile
+    const now = of ? (await get("schedules/{name}", { name })).schedule : blank; // it may have changed since the form opened
     await put("schedules/{name}", { name, schedule: changed(now, first, form), request_id: request });
     if (!of) go(href(["schedules", name]));
   };
@@ -141,7 +142,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
       action={of ? "Save" : "Create"}
       close={close}
       run={run}
-      done={of ? "Saved" : `${name} is scheduled`}
+      done={of ? "Saved" : `Created ${name}`}
       refused={read.refused}
     >
       {!of && (
@@ -195,8 +196,8 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
             name="task.payload"
             hint={
               binary && !form.payload
-                ? "It is no text. Left empty, it stays as it is."
-                : aboutPayload(form.payload) || "{{nominal_time}} becomes the time at which it fires"
+                ? "The payload is binary. Leave this empty to keep it."
+                : aboutPayload(form.payload) || "{{nominal_time}} expands to the time of the tick"
             }
           >
             <textarea rows={4} spellcheck={false} {...bind("payload")} />
@@ -204,39 +205,39 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         </>
       ) : (
         <p class="faint">
-          What it makes, {of.workflow ? "a workflow" : "a batch"}, stays as it is. <code>rowlock schedule put</code> changes it.
+          To change the {of.workflow ? "workflow" : "batch"} that it enqueues, use <code>rowlock schedule put</code>.
         </p>
       )}
       <div class="columns">
-        <Field label="If the one before still runs" name="overlap">
+        <Field label="If the previous run is unfinished" name="overlap">
           {choice("overlap", overlaps)}
         </Field>
-        <Field label="Times missed while no server ran" name="misfire.policy">
+        <Field label="Ticks missed during an outage" name="misfire.policy">
           {choice("misfire", misfires)}
         </Field>
         {form.misfire === "catch_up" && (
-          <Field label="At most so many of them" name="misfire.catch_up_ticks">
+          <Field label="Maximum ticks to catch up" name="misfire.catch_up_ticks">
             <input type="number" required min="1" max="1000" {...bind("catchUp")} />
           </Field>
         )}
       </div>
       <details open={Boolean(first.attempts || first.timeout || first.jitter || first.runs)}>
-        <summary>More</summary>
+        <summary>More options</summary>
         <div class="columns">
           {isTask && (
             <>
-              <Field label="Attempts" name="task.max_attempts" hint="Empty: the queue's">
+              <Field label="Attempts" name="task.max_attempts" hint="Default: the queue's setting">
                 <input type="number" min="0" max="65535" {...bind("attempts")} />
               </Field>
-              <Field label="Timeout in seconds" name="task.timeout_seconds" hint="Empty: the queue's, or none">
+              <Field label="Timeout (seconds)" name="task.timeout_seconds" hint="Default: the queue's setting">
                 <input type="number" min="0" step="any" {...bind("timeout")} />
               </Field>
             </>
           )}
-          <Field label="Spread over seconds" name="spec.jitter_seconds" hint="So that not all fire at once">
+          <Field label="Jitter (seconds)" name="spec.jitter_seconds" hint="Spreads out simultaneous schedules">
             <input type="number" min="0" max="86400" step="any" {...bind("jitter")} />
           </Field>
-          <Field label="End after so many runs" name="max_runs" hint="Empty: never">
+          <Field label="Maximum runs" name="max_runs" hint="Default: unlimited">
             <input type="number" min="0" {...bind("runs")} />
           </Field>
         </div>
@@ -260,20 +261,20 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   );
 }
 
-interface Reading {
-  times: string[]; // the last ones that are known
-  zone: string; // of the schedule that has them
-  refused: string; // why the server wouldn't take it
-  fresh: boolean; // it is about what is typed
+interface Preview {
+  times: string[]; // the latest that the server returned
+  zone: string; // of those times
+  refused: string; // the validation error
+  fresh: boolean; // whether the preview matches the current input
 }
 
-/** What the server makes of a schedule that isn't stored yet. What is still empty isn't wrong. */
-function useReading(s: Schedule, newName: string): Reading {
+/** Validates the schedule with a dry run. Fields that are still empty are not errors. */
+function usePreview(s: Schedule, newName: string): Preview {
   const name = isName(newName) ? newName : "";
   const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("operate") } } : s;
   const draft = s.spec.expression && JSON.stringify({ name, schedule });
   const settled = useSettled(draft);
-  const { data, error } = usePoll<Omit<Reading, "fresh">>(
+  const { data, error } = usePoll<Omit<Preview, "fresh">>(
     settled ? ["schedule preview", settled] : null,
     async (signal) => {
       const { name, schedule } = JSON.parse(settled) as { name: string; schedule: Schedule };
@@ -293,18 +294,18 @@ function useReading(s: Schedule, newName: string): Reading {
   };
 }
 
-function Times({ of: expression, read }: { of: string; read: Reading }) {
+function Times({ of: expression, read }: { of: string; read: Preview }) {
   const isAbout = (...fields: string[]) => fields.some((f) => about(read.refused, f) !== undefined);
   const bad = isAbout("spec.expression", "spec.time_zone");
   const elsewhere = read.refused && !bad && !isAbout("name", "task.queue", "task.kind", "task.payload", "misfire.catch_up_ticks");
   return (
     <div class={`preview firing ${read.fresh ? "" : "stale"}`} aria-live="polite">
       {!expression.trim() ? (
-        <p class="faint">The next times come here.</p>
+        <p class="faint">The next run times appear here.</p>
       ) : elsewhere ? (
         <p class="error">{read.refused}</p>
       ) : bad ? (
-        <p class="faint">It doesn't fire like this.</p>
+        <p class="faint">No preview: the expression or time zone is invalid.</p>
       ) : (
         <>
           <p>

@@ -1,20 +1,21 @@
-// The form of a task: a new one, one like another, or another one again with corrections.
+// The dialog that enqueues a new task or a copy, or edits a task and retries it.
 
 import { useState } from "preact/hooks";
 import { post } from "./api";
 import { finished } from "./filter";
-import { aboutPayload, decode, encode, indent } from "./format";
+import { aboutPayload, decode, encode } from "./format";
 import { go, href } from "./route";
 import type { Task } from "./schema";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
+import { indent } from "./viewer/json";
 
 type Use = "new" | "like" | "correct";
 
 const titles: Record<Use, [title: string, action: string]> = {
   new: ["Enqueue a task", "Enqueue"],
-  like: ["Enqueue one like it", "Enqueue"],
+  like: ["Enqueue a copy", "Enqueue"],
   correct: ["Edit and run again", "Run again"],
 };
 
@@ -34,12 +35,19 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
   const [uniqueKey, setUniqueKey] = useState(task?.unique_key ?? "");
   const [title, action] = titles[use];
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
-  // What wasn't touched goes back byte for byte: without the indentation, and binary payloads too.
+  // An unchanged payload is sent byte for byte: without indentation, and even if it is binary.
   const bytes = task && payload === shown ? task.payload : encode(payload);
 
   const run = async (request: string) => {
     if (use === "correct" && task) {
-      const correction = { id: task.id, payload: bytes, queue, priority: Number(priority), timeout_seconds: Number(timeout) || 0 };
+      // Only changed fields are sent, so that another user's edit is not undone.
+      const correction = {
+        id: task.id,
+        ...(payload !== shown && { payload: bytes }),
+        ...(queue !== (task.origin_queue || task.queue) && { queue }),
+        ...(Number(priority) !== task.priority && { priority: Number(priority) }),
+        ...(Number(timeout) !== task.timeout_seconds && { timeout_seconds: Number(timeout) }),
+      };
       const { results } = await post("tasks:correct", { corrections: [correction], request_id: request });
       open(results[0]?.error, results[0]?.new_id);
       return;
@@ -69,7 +77,7 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
       action={action}
       close={close}
       run={run}
-      done={use !== "correct" ? "Enqueued" : stays ? "It runs again" : "A new task takes its place"}
+      done={use !== "correct" ? "Enqueued" : stays ? "Saved and retried" : "Enqueued a new task"}
     >
       <div class="columns">
         <Field label="Queue">
@@ -95,19 +103,19 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
       </div>
       <Field
         label="Payload"
-        hint={stored === null && !payload ? "It is no text. Left empty, it stays as it is." : aboutPayload(payload) || undefined}
+        hint={stored === null && !payload ? "The payload is binary. Leave this empty to keep it." : aboutPayload(payload) || undefined}
       >
         <textarea rows={10} spellcheck={false} value={payload} onInput={(e) => setPayload(e.currentTarget.value)} />
       </Field>
       <div class="columns">
-        <Field label="Priority" hint="0 to 9; 9 goes first">
+        <Field label="Priority" hint="0 to 9; 9 runs first">
           <input type="number" min="0" max="9" required value={priority} onInput={(e) => setPriority(e.currentTarget.value)} />
         </Field>
-        <Field label="Timeout in seconds" hint="Empty: the queue's, or none">
+        <Field label="Timeout (seconds)" hint="Default: the queue's setting">
           <input type="number" min="0" step="any" value={timeout} onInput={(e) => setTimeout(e.currentTarget.value)} />
         </Field>
         {use !== "correct" && (
-          <Field label="Delay in seconds">
+          <Field label="Delay (seconds)">
             <input type="number" min="0" step="any" value={delay} onInput={(e) => setDelay(e.currentTarget.value)} />
           </Field>
         )}

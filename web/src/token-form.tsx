@@ -1,4 +1,4 @@
-// The dialogs that make and change tokens. A new token is shown once: nobody can read it again.
+// The dialogs that create and change tokens. A secret is shown only once.
 
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
@@ -23,22 +23,22 @@ const day = 86400;
 const lives: [seconds: number, name: string][] = [
   [30 * day, "30 days"],
   [90 * day, "90 days"],
-  [365 * day, "A year"],
-  [0, "No end"],
+  [365 * day, "1 year"],
+  [0, "Never"],
 ];
 const overlaps: [seconds: number, name: string][] = [
-  [0, "Ends at once"],
-  [3600, "Goes on for an hour"],
-  [day, "Goes on for a day"],
-  [7 * day, "Goes on for a week"],
+  [0, "Immediately"],
+  [3600, "After an hour"],
+  [day, "After a day"],
+  [7 * day, "After a week"],
 ];
 
-/** Closes a form, or shows the token that it has made in its place. */
+/** Closes a form, or replaces it with the secret that it created. */
 function useSecret(name: string, close: () => void) {
   const secret = useRef("");
   return {
-    keep: (answer: { secret: string }) => {
-      secret.current = answer.secret;
+    keep: (response: { secret: string }) => {
+      secret.current = response.secret;
     },
     close: () => (secret.current ? show((done) => <Once name={name} secret={secret.current} close={done} />, true) : close()),
   };
@@ -52,8 +52,8 @@ function Once({ name, secret, close }: { name: string; secret: string; close: ()
         close();
       }}
     >
-      <h2 id="dialog-title">The token of {name}</h2>
-      <p>Copy it now: it is shown this once, and the cluster keeps only its hash.</p>
+      <h2 id="dialog-title">Token for {name}</h2>
+      <p>Copy the token now. It is shown only once, and the cluster stores only its hash.</p>
       <div class="secret">
         <Command text={secret} />
       </div>
@@ -62,7 +62,7 @@ function Once({ name, secret, close }: { name: string; secret: string; close: ()
       </p>
       <footer>
         <Button type="submit" look="main">
-          I have it
+          Done
         </Button>
       </footer>
     </form>
@@ -95,11 +95,11 @@ function Create({ close }: { close: () => void }) {
             onInput={(e) => setName(e.currentTarget.value)}
           />
         </Field>
-        <Field label="For">
+        <Field label="Description">
           <input
             maxLength={256}
             autocomplete="off"
-            placeholder="The invoices of the shop"
+            placeholder="Invoice service"
             value={description}
             onInput={(e) => setDescription(e.currentTarget.value)}
           />
@@ -107,14 +107,14 @@ function Create({ close }: { close: () => void }) {
       </div>
       <Grants of={grants} change={setGrants} />
       <div class="columns">
-        <Choice label="Ends after" of={lives} at={life} choose={setLife} />
-        <Field label="Calls a second, at most">
+        <Choice label="Expires after" of={lives} at={life} choose={setLife} />
+        <Field label="Requests per second">
           <input
             type="number"
             min="0"
             max="1000000"
             step="any"
-            placeholder="Any number"
+            placeholder="Unlimited"
             value={rate}
             onInput={(e) => setRate(e.currentTarget.value)}
           />
@@ -130,8 +130,8 @@ function Rotate({ of: t, close }: { of: Named; close: () => void }) {
   const run = async () => made.keep(await post("tokens/{name}:rotate", { name: t.name, overlap_seconds: overlap }));
   return (
     <Form title={`Rotate ${t.name}`} action="Rotate" close={made.close} run={run}>
-      <p>A new token takes the place of the old one. It may do the same, and lives as long.</p>
-      <Choice label="The old token" of={overlaps} at={overlap} choose={setOverlap} />
+      <p>The new token has the same grants and lifetime as the old one.</p>
+      <Choice label="The old token expires" of={overlaps} at={overlap} choose={setOverlap} />
     </Form>
   );
 }
@@ -142,11 +142,11 @@ function Change({ of: t, close }: { of: Named; close: () => void }) {
   );
   return (
     <Form
-      title={`What ${t.name} may do`}
+      title={`Grants of ${t.name}`}
       action="Save"
       close={close}
       run={() => put("tokens/{name}/grants", { name: t.name, grants: grants.map(granted) })}
-      done="It holds from now on"
+      done="Saved"
     >
       <Grants of={grants} change={setGrants} />
     </Form>
@@ -164,17 +164,17 @@ const granted = (t: Typed): Grant => ({ role: t.role, queues: t.queues.split(/[\
 const roles: [name: string, may: string][] = [
   ["viewer", "sees tasks and queues, without payloads, results or output"],
   ["reader", "also sees payloads, results and output"],
-  ["producer", "enqueues, cancels, and sees what became of it"],
-  ["worker", "runs tasks, nothing else"],
+  ["producer", "enqueues and cancels tasks, and sees their outcomes"],
+  ["worker", "only runs tasks"],
   ["operator", "changes tasks, queues and schedules"],
-  ["admin", "does everything, tokens and backups included"],
+  ["admin", "has full access, including tokens and backups"],
 ];
 
 function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }) {
   const set = (i: number, next: Partial<Typed>) => change(of.map((g, at) => (at === i ? { ...g, ...next } : g)));
   return (
     <fieldset class="grant-list">
-      <legend>May</legend>
+      <legend>Grants</legend>
       {of.map((g, i) => (
         <div key={i}>
           <select aria-label="Role" value={g.role} onChange={(e) => set(i, { role: e.currentTarget.value })}>
@@ -185,7 +185,7 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
           <input
             aria-label={`Queues of the ${g.role}`}
             autocomplete="off"
-            placeholder="On all queues; or billing.*, mail"
+            placeholder="All queues, or billing.*, mail"
             value={g.queues}
             onInput={(e) => set(i, { queues: e.currentTarget.value })}
           />

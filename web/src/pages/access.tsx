@@ -1,11 +1,11 @@
-// Who may do what: the tokens. Beside them the audit log, which has a file of its own.
+// The tokens and their grants. The audit log tab is in audit.tsx.
 
 import { KeyRound, Pencil, Plus, RotateCw, Trash2 } from "lucide";
 import { del } from "../api";
 import { count, plural } from "../format";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
-import type { Grant, Token, TokenSecret, WhoAmIResponse } from "../schema";
+import type { Grant, Token, TokenSecret } from "../schema";
 import { unix, useNow } from "../time";
 import { changeGrants, newToken, rotateToken } from "../token-form";
 import { Button, Empty, Page, Panel, Pending, Tag, When } from "../ui/basics";
@@ -13,12 +13,6 @@ import { ask } from "../ui/dialog";
 import { Tabs } from "../ui/tabs";
 import { Audit } from "./audit";
 import "./access.css";
-
-/** Whether somebody may see this page at all. */
-export const administers = (who: WhoAmIResponse | undefined) =>
-  !who?.access_control ||
-  who.grants.length === 0 ||
-  who.grants.some((g) => g.role === "admin" && (g.queues.length === 0 || g.queues.includes("*")));
 
 const tabs = [
   { id: "", name: "Tokens" },
@@ -55,14 +49,14 @@ function Tokens() {
       {who && !who.access_control && (
         <div class="why">
           <div>
-            This cluster lets everybody in who reaches it. To have it ask for tokens, start its members with{" "}
-            <code>--bootstrap-token-file</code>.
+            Anyone who can reach this cluster has full access. To require tokens, start its members with <code>--bootstrap-token-file</code>
+            .
           </div>
         </div>
       )}
       {data.tokens.length === 0 ? (
         <Empty icon={KeyRound} title="No tokens yet">
-          <p>Each program and each person gets one, for what it needs on the queues that it needs.</p>
+          <p>Create a token for each program and person, with only the roles and queues that it needs.</p>
         </Empty>
       ) : (
         <Panel flush>
@@ -71,9 +65,9 @@ function Tokens() {
               <thead>
                 <tr>
                   <th>Name</th>
-                  <th>May</th>
+                  <th>Grants</th>
                   <th class="n">Last used</th>
-                  <th class="n">Ends</th>
+                  <th class="n">Expires</th>
                   <th>
                     <span class="hidden">Actions</span>
                   </th>
@@ -86,7 +80,7 @@ function Tokens() {
               </tbody>
             </table>
           </div>
-          {data.next_cursor && <p class="none">The first {count(data.tokens.length)} by name.</p>}
+          {data.next_cursor && <p class="none">Showing the first {count(data.tokens.length)} by name.</p>}
         </Panel>
       )}
     </>
@@ -97,7 +91,7 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
   return (
     <tr>
       <th scope="row">
-        <a href={href(["access", "audit"], { who: t.name })} title={`What ${t.name} did`}>
+        <a href={href(["access", "audit"], { who: t.name })} title={`Audit log of ${t.name}`}>
           {t.name}
         </a>{" "}
         {own && <Tag tone="accent">You</Tag>}
@@ -112,7 +106,7 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
               <Tag tone={g.role === "admin" ? "warn" : ""}>{g.role}</Tag> <span class="faint">{queuesOf(g)}</span>
             </li>
           ))}
-          {t.max_rate > 0 && <li class="faint">At most {plural(t.max_rate, "call")} a second</li>}
+          {t.max_rate > 0 && <li class="faint">At most {plural(t.max_rate, "request")} per second</li>}
         </ul>
       </td>
       <td class="n">
@@ -129,13 +123,7 @@ function Row({ of: t, own }: { of: Token; own: boolean }) {
         ))}
       </td>
       <td class="n">
-        <Button
-          small
-          icon={Pencil}
-          aria-label={`Change what ${t.name} may do`}
-          title="Change what it may do"
-          onClick={() => changeGrants(t)}
-        />{" "}
+        <Button small icon={Pencil} aria-label={`Edit the grants of ${t.name}`} title="Edit grants" onClick={() => changeGrants(t)} />{" "}
         {!t.subject && !t.group && (
           <Button small icon={RotateCw} aria-label={`Rotate ${t.name}`} title="Rotate" onClick={() => rotateToken(t)} />
         )}{" "}
@@ -153,15 +141,15 @@ function End({ of: s }: { of: Pick<TokenSecret, "expires_at"> }) {
   const now = useNow();
   if (!s.expires_at)
     return (
-      <div class="faint" data-is="Ends">
+      <div class="faint" data-is="Expires">
         Never
       </div>
     );
   const left = unix(s.expires_at) - now;
   return (
-    <div data-is="Ends">
+    <div data-is="Expires">
       {left < 0 ? (
-        <Tag tone="bad">Ended</Tag>
+        <Tag tone="bad">Expired</Tag>
       ) : left < week ? (
         <Tag tone="warn">
           <When at={s.expires_at} />
@@ -178,13 +166,12 @@ const revoke = (t: Token, own: boolean) =>
     title: `Revoke ${t.name}?`,
     text: (
       <>
-        {own ? "This is the token that you are signed in with: you will be signed out. " : ""}
-        {t.secrets.length > 1 ? "Its tokens end" : "It ends"} at once, on all members, with the connections of whoever uses{" "}
-        {t.secrets.length > 1 ? "them" : "it"}.
+        {own && "You are signed in with this token and will be signed out. "}The token stops working immediately on all members, and its
+        connections are closed.
       </>
     ),
     action: "Revoke",
     danger: true,
     run: () => del("tokens/{name}", { name: t.name }),
-    done: `${t.name} is revoked`,
+    done: `Revoked ${t.name}`,
   });

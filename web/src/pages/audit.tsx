@@ -1,7 +1,7 @@
-// Who changed what, the newest first. What is looked for is in the page's address.
+// The audit log, newest first. Its filter is in the URL.
 
 import { ScrollText } from "lucide";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { get } from "../api";
 import { count, num } from "../format";
 import type { Failure } from "../http";
@@ -9,6 +9,7 @@ import { usePoll } from "../query";
 import { go, href, type Route } from "../route";
 import type { AuditRecord, ListAuditResponse } from "../schema";
 import { Button, Empty, Panel, Pending, Problem, Tag, When } from "../ui/basics";
+import { SearchField } from "../ui/listing";
 import "./audit.css";
 
 type AuditPage = Pick<ListAuditResponse, "records" | "next">;
@@ -21,31 +22,31 @@ const spans: [id: string, name: string, seconds: number][] = [
   ["30d", "Last 30 days", 30 * 86400],
 ];
 
-type Sought = Record<"who" | "action" | "target" | "since", string>;
+type AuditFilter = Record<"who" | "action" | "target" | "since", string>;
 
-const read = ({ query }: Route): Sought => ({
+const read = ({ query }: Route): AuditFilter => ({
   who: query.get("who") ?? "",
   action: query.get("action") ?? "",
   target: query.get("target") ?? "",
   since: spans.some(([id]) => id === query.get("since")) ? (query.get("since") ?? "") : "",
 });
 
-const page = (s: Sought, before: string, signal?: AbortSignal) => {
+const page = (s: AuditFilter, before: string, signal?: AbortSignal) => {
   const seconds = spans.find(([id]) => id === s.since)?.[2];
   const since = seconds ? new Date(Date.now() - seconds * 1000).toISOString() : "";
   return get("audit", { ...s, since, before, limit: 100 }, signal);
 };
 
 export function Audit({ route }: { route: Route }) {
-  const sought = read(route);
-  const look = (next: Partial<Sought>) => go(href(["access", "audit"], { ...sought, ...next }), true);
+  const filter = read(route);
+  const setFilter = (next: Partial<AuditFilter>) => go(href(["access", "audit"], { ...filter, ...next }), true);
   return (
     <>
       <div class="search-bar" role="search">
-        <Search label="Who" value={sought.who} search={(who) => look({ who })} />
-        <Search label="Did what" value={sought.action} search={(action) => look({ action })} />
-        <Search label="To what" value={sought.target} search={(target) => look({ target })} />
-        <select aria-label="When" value={sought.since} onChange={(e) => look({ since: e.currentTarget.value })}>
+        <SearchField route={route} label="User" param="who" />
+        <SearchField route={route} label="Action" param="action" />
+        <SearchField route={route} label="Target" param="target" />
+        <select aria-label="Time" value={filter.since} onChange={(e) => setFilter({ since: e.currentTarget.value })}>
           {spans.map(([id, name]) => (
             <option key={id} value={id}>
               {name}
@@ -53,52 +54,28 @@ export function Audit({ route }: { route: Route }) {
           ))}
         </select>
       </div>
-      <Records key={JSON.stringify(sought)} of={sought} look={look} />
+      <Records key={JSON.stringify(filter)} of={filter} setFilter={setFilter} />
     </>
   );
 }
 
-/** A field that searches when nothing was typed for a moment. */
-function Search({ label, value, search }: { label: string; value: string; search: (text: string) => void }) {
-  const [text, setText] = useState(value);
-  const latest = useRef(search);
-  latest.current = search;
-  useEffect(() => setText(value), [value]);
-  useEffect(() => {
-    if (text === value) return;
-    const timer = setTimeout(() => latest.current(text), 250);
-    return () => clearTimeout(timer);
-  }, [text, value]);
-  return (
-    <input
-      type="search"
-      aria-label={label}
-      placeholder={label}
-      autocomplete="off"
-      spellcheck={false}
-      value={text}
-      onInput={(e) => setText(e.currentTarget.value)}
-    />
-  );
-}
-
-function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought>) => void }) {
-  const [older, setOlder] = useState<AuditPage | null>(null); // once there is a second page, the list stands still
-  const first = usePoll(older ? null : ["audit", sought], (signal) => page(sought, "", signal));
+function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next: Partial<AuditFilter>) => void }) {
+  const [older, setOlder] = useState<AuditPage | null>(null); // the list stops updating once a second page is loaded
+  const first = usePoll(older ? null : ["audit", filter], (signal) => page(filter, "", signal));
   const [more, setMore] = useState<{ busy: boolean; error?: Failure }>({ busy: false });
   const list = older ?? first.data;
   if (!list) return <Pending error={first.error} rows={10} />;
   if (list.records.length === 0)
     return (
-      <Empty icon={ScrollText} title={Object.values(sought).some(Boolean) ? "Nothing like that was done" : "Nothing has been changed yet"}>
-        <p>Each change of queues, schedules, members and tokens is recorded here, and of tasks by those who may change others'.</p>
-        {Object.values(sought).some(Boolean) && <a href={href(["access", "audit"])}>Show everything</a>}
+      <Empty icon={ScrollText} title={Object.values(filter).some(Boolean) ? "No records match" : "No changes yet"}>
+        <p>The audit log records changes to queues, schedules, members and tokens, and operators' changes to tasks.</p>
+        {Object.values(filter).some(Boolean) && <a href={href(["access", "audit"])}>Clear the filter</a>}
       </Empty>
     );
   const load = async () => {
     setMore({ busy: true });
     try {
-      const next = await page(sought, list.next);
+      const next = await page(filter, list.next);
       setOlder({ records: [...list.records, ...next.records], next: next.next });
       setMore({ busy: false });
     } catch (e) {
@@ -112,10 +89,10 @@ function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought
           <table class="audit stacked">
             <thead>
               <tr>
-                <th>When</th>
-                <th>Who</th>
-                <th>Did what</th>
-                <th>To what</th>
+                <th>Time</th>
+                <th>User</th>
+                <th>Action</th>
+                <th>Target</th>
                 <th class="n">Changed</th>
               </tr>
             </thead>
@@ -129,8 +106,8 @@ function Records({ of: sought, look }: { of: Sought; look: (next: Partial<Sought
                     <button
                       type="button"
                       class="link"
-                      title={`Only what ${r.who || "nobody by name"} did`}
-                      onClick={() => look({ who: r.who })}
+                      title={`Show only ${r.who || "anonymous users"}`}
+                      onClick={() => setFilter({ who: r.who })}
                     >
                       {r.who || "–"}
                     </button>{" "}
@@ -173,7 +150,7 @@ const pages: Record<string, string> = {
   schedule: "schedules",
 };
 
-/** What was changed, with links to what has a page. Such as: schedule nightly, reports. */
+/** Links the names in a target, such as "schedule nightly, reports", to their pages. */
 function Target({ of: r }: { of: AuditRecord }) {
   if (r.action.startsWith("delete ")) return <>{r.target}</>;
   return (

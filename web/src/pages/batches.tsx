@@ -1,14 +1,18 @@
-import { Ban, Boxes, Lock, SearchX } from "lucide";
+import { Ban, Boxes, Lock } from "lucide";
 import { post } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, num, quote, word } from "../format";
+import { matchesWords, useListing } from "../listing";
+import { batchOutcome } from "../outcome";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Batch, BatchCallback, TaskState } from "../schema";
 import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, Tag, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
+import { ListFooter, SearchField } from "../ui/listing";
 import { Share } from "../ui/share";
+import { Unavailable } from "../ui/unavailable";
 
 const counts = (b: Batch) => ({
   waiting: num(b.waiting),
@@ -21,18 +25,22 @@ const counts = (b: Batch) => ({
 
 export function Batches({ route }: { route: Route }) {
   const id = route.path[1];
-  return id ? <One id={id} /> : <All />;
+  return id ? <One id={id} /> : <All route={route} />;
 }
 
-function All() {
-  const { data, error } = useGet("batches", { limit: 1000 });
+function All({ route }: { route: Route }) {
+  const query = route.query.get("q") ?? "";
+  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, batchOutcome(b)) : undefined;
+  const { items, error, ...footer } = useListing("batches", (page) => page.batches, { match, reversed: true });
   return (
-    <Page title="Batches">
-      {!data ? (
+    <Page title="Batches" actions={<SearchField route={route} label="Find a batch" />}>
+      {!items ? (
         <Pending error={error} />
-      ) : data.batches.length === 0 ? (
+      ) : items.length === 0 && match ? (
+        <p class="none">No batches match.</p>
+      ) : items.length === 0 ? (
         <Empty icon={Boxes} title="No batches">
-          <p>A batch counts tasks that belong together, and enqueues another one when they have ended.</p>
+          <p>A batch tracks a group of tasks and enqueues a callback when they have finished.</p>
         </Empty>
       ) : (
         <Panel flush>
@@ -47,13 +55,13 @@ function All() {
                 </tr>
               </thead>
               <tbody>
-                {data.batches.toReversed().map((b) => (
+                {items.map((b) => (
                   <tr key={b.id}>
                     <th scope="row">
                       <a href={href(["batches", b.id])}>{b.name || b.id}</a>
                     </th>
                     <td>
-                      <State of={b.state} />
+                      <State of={batchOutcome(b)} />
                     </td>
                     <td>
                       <Share counts={counts(b)} total={num(b.total)} />
@@ -66,27 +74,21 @@ function All() {
               </tbody>
             </table>
           </div>
-          {data.next_cursor && (
-            <p class="none">
-              The first {count(data.batches.length)} that were created. The command line lists them all: rowlock batch list.
-            </p>
-          )}
         </Panel>
       )}
+      <ListFooter {...footer} />
     </Page>
   );
 }
 
 function One({ id }: { id: string }) {
   const { data, error } = useGet("batches/{id}", { id }, { every: 2000 });
-  if (error && !error.transient && !data)
+  if (!data)
     return (
-      <Empty icon={SearchX} title="This batch isn't there">
-        <p>It is kept for a day after it has ended.</p>
-        <a href={href("batches")}>All batches</a>
-      </Empty>
+      <Unavailable error={error} what="batch" list="batches">
+        A batch is kept for a day after it has ended.
+      </Unavailable>
     );
-  if (!data) return <Pending error={error} />;
   const b = data.batch;
   const show = (state: TaskState) => showTasks({ state, where: [`batch_id == ${quote(b.id)}`] });
   return (
@@ -94,7 +96,7 @@ function One({ id }: { id: string }) {
       above={<a href={href("batches")}>Batches</a>}
       title={
         <>
-          {b.name || b.id} <State of={b.state} />
+          {b.name || b.id} <State of={batchOutcome(b)} />
         </>
       }
       actions={
@@ -116,11 +118,11 @@ function One({ id }: { id: string }) {
               onClick={() =>
                 ask({
                   title: "Cancel this batch?",
-                  text: "It is closed, and its tasks that wait or run are cancelled. Dead letters stay.",
+                  text: "The batch will be closed and its unfinished tasks cancelled. Dead letters are kept.",
                   action: "Cancel the batch",
                   danger: true,
                   run: (request_id) => post("batches/{id}:cancel", { id, request_id }),
-                  done: "Its tasks are being cancelled",
+                  done: "Cancelling the batch",
                 })
               }
             >
@@ -136,7 +138,7 @@ function One({ id }: { id: string }) {
       <div class="columns panels">
         <Panel title="Tasks">
           <Facts>
-            <Fact name="Waiting">{count(b.waiting)}</Fact>
+            <Fact name="Not started">{count(b.waiting)}</Fact>
             <Fact name="Running">
               <a href={show("running")}>{count(b.running)}</a>
             </Fact>
@@ -152,16 +154,16 @@ function One({ id }: { id: string }) {
             <Fact name="Deleted">{num(b.deleted) > 0 && count(b.deleted)}</Fact>
           </Facts>
         </Panel>
-        <Panel title="Then">
+        <Panel title="Details">
           <Facts>
-            <Then name="When all have completed" of={b.on_success} />
-            <Then name="At the first dead letter" of={b.on_death} />
-            <Then name="When all have ended" of={b.on_complete} />
+            <Callback name="On success" of={b.on_success} />
+            <Callback name="On first dead letter" of={b.on_death} />
+            <Callback name="On completion" of={b.on_complete} />
             <Fact name="Created">
               <When at={b.created_at} />
             </Fact>
             <Fact name="Ended">{b.ended_at && <When at={b.ended_at} />}</Fact>
-            <Fact name="Closes by itself">{b.state === "open" && `after ${duration(b.idle_timeout_seconds)} without a task`}</Fact>
+            <Fact name="Idle timeout">{b.state === "open" && duration(b.idle_timeout_seconds)}</Fact>
           </Facts>
         </Panel>
       </div>
@@ -169,7 +171,7 @@ function One({ id }: { id: string }) {
   );
 }
 
-function Then({ name, of }: { name: string; of: BatchCallback | undefined }) {
+function Callback({ name, of }: { name: string; of: BatchCallback | undefined }) {
   if (!of) return null;
   return (
     <Fact name={name}>

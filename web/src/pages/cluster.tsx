@@ -64,15 +64,15 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
         ) : (
           <Tag>{m.member.role === "standby" ? "Standby" : "Voter"}</Tag>
         )}
-        {!m.reachable ? <Tag tone="bad">Doesn't answer</Tag> : m.healthy ? <Tag tone="good">Healthy</Tag> : <Tag tone="warn">Lags</Tag>}
+        {!m.reachable ? <Tag tone="bad">Unreachable</Tag> : m.healthy ? <Tag tone="good">Healthy</Tag> : <Tag tone="warn">Lagging</Tag>}
       </header>
       {trouble && <p class="error">{trouble}</p>}
       <Facts>
         <Fact name="Address">{m.api_address || m.member.address}</Fact>
         <Fact name="Version">{m.version}</Fact>
-        <Fact name="Silent for">{m.silent_seconds > 0 && duration(m.silent_seconds)}</Fact>
-        <Fact name="Behind">
-          {m.reachable && (c && c.behind_seconds > 1 ? duration(c.behind_seconds) : behind > 1000 ? `${count(behind)} entries` : "Nothing")}
+        <Fact name="No contact for">{m.silent_seconds > 0 && duration(m.silent_seconds)}</Fact>
+        <Fact name="Replication lag">
+          {m.reachable && (c && c.behind_seconds > 1 ? duration(c.behind_seconds) : behind > 1000 ? `${count(behind)} entries` : "None")}
         </Fact>
         <Fact name="Disk">
           {size > 0 && (
@@ -87,7 +87,7 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
   );
 }
 
-/** What the member that answers knows of the backups: as metrics, in seconds since 1970. */
+/** Reads backup times, in seconds since 1970, from the member's metrics. */
 async function readBackups(signal: AbortSignal): Promise<Record<string, number>> {
   const text = await sendForText({ method: "GET", url: "metrics" }, signal);
   return Object.fromEntries(
@@ -106,17 +106,17 @@ function Backups({ archive: a }: { archive: GetStatusResponse["archive"] }) {
   return (
     <>
       <Facts>
-        <Fact name="Last good one">{time("last_success")}</Fact>
-        <Fact name="Last restored to test">{time("last_verified")}</Fact>
-        <Fact name="Any moment since">{time("restorable_since")}</Fact>
+        <Fact name="Last backup">{time("last_success")}</Fact>
+        <Fact name="Last verified">{time("last_verified")}</Fact>
+        <Fact name="Restorable since">{time("restorable_since")}</Fact>
         <Fact name="Log archived up to">{a?.time && (now - unix(a.time) < 15 ? "now" : <When at={a.time} />)}</Fact>
-        <Fact name="Log goes to">{a?.destination}</Fact>
+        <Fact name="Archive destination">{a?.destination}</Fact>
         <Fact name="Problem">{a?.problem}</Fact>
       </Facts>
       {error && !data && <p>Backup times are unavailable: {error.message}</p>}
       {none && !a && (
         <>
-          <p>This member makes none. Give all members a place for backups and for the log, and any moment can be restored:</p>
+          <p>This member does not take backups. For point-in-time recovery, give all members a backup and an archive destination:</p>
           <Command text="rowlock server --backup-to PLACE --archive-to PLACE …" />
         </>
       )}

@@ -1,54 +1,41 @@
-import { Eraser, Layers, Pause, Play, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
-import { useState } from "preact/hooks";
+import { Eraser, Layers, Pause, Play, Plus, SlidersHorizontal, Trash2 } from "lucide";
 import { QueueCharts } from "../activity";
-import { del, post, put } from "../api";
+import { del, post } from "../api";
 import { showTasks } from "../filter";
 import { brief, bytes, count, duration, num, plural } from "../format";
 import { useGet } from "../query";
-import { QueueMarks } from "../queue-marks";
+import { editQueue } from "../queue-form";
+import { QueueMarks, rateText } from "../queue-marks";
 import { go, href, type Route } from "../route";
-import type { Queue, QueueSettings, Rate } from "../schema";
+import type { Queue, Rate } from "../schema";
 import { newTask } from "../task-form";
 import { Newest } from "../task-rows";
 import { unix, useNow } from "../time";
 import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending } from "../ui/basics";
 import { Command } from "../ui/command";
-import { ask, Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { ask } from "../ui/dialog";
+import { SearchField } from "../ui/listing";
+import { Unavailable } from "../ui/unavailable";
 import { WhatFails } from "./dead-letters";
 
 export function Queues({ route }: { route: Route }) {
   const name = route.path[1];
-  return name ? <One name={name} /> : <All />;
+  return name ? <One name={name} /> : <All route={route} />;
 }
 
-function All() {
+function All({ route }: { route: Route }) {
   const now = useNow();
-  const [find, setFind] = useState("");
+  const find = route.query.get("q") ?? "";
   const { data, error } = useGet("queues", { limit: 1000 }, { every: 3000 });
   const shown = (data?.queues ?? []).filter((q) => q.name.toLowerCase().includes(find.toLowerCase()));
   return (
-    <Page
-      title="Queues"
-      actions={
-        (data?.queues.length ?? 0) > 8 && (
-          <input
-            class="find-in"
-            type="search"
-            aria-label="Find a queue"
-            placeholder="Find a queue"
-            value={find}
-            onInput={(e) => setFind(e.currentTarget.value)}
-          />
-        )
-      }
-    >
+    <Page title="Queues" actions={<SearchField route={route} label="Find a queue" />}>
       {!data ? (
         <Pending error={error} />
       ) : data.queues.length === 0 ? (
         <Empty icon={Layers} title="No queues yet">
-          <p>A queue comes into being with its first task or setting.</p>
+          <p>A queue is created by its first task or setting.</p>
           <Command text={`rowlock enqueue hello --payload '{"name":"ada"}'`} />
         </Empty>
       ) : (
@@ -58,7 +45,7 @@ function All() {
               <thead>
                 <tr>
                   <th>Queue</th>
-                  <th class="n">Waiting</th>
+                  <th class="n">Pending</th>
                   <th class="n">Oldest</th>
                   <th class="n">Running</th>
                   <th class="n">Scheduled</th>
@@ -97,11 +84,9 @@ function All() {
                 ))}
               </tbody>
             </table>
-            {shown.length === 0 && <p class="none">No queue has “{find}” in its name.</p>}
+            {shown.length === 0 && <p class="none">No queues match.</p>}
           </div>
-          {data.next_cursor && (
-            <p class="none">The first {count(data.queues.length)} by name. Find others with Ctrl K, or by their address.</p>
-          )}
+          {data.next_cursor && <p class="none">Showing the first {count(data.queues.length)} by name. Open others by their URL.</p>}
         </Panel>
       )}
     </Page>
@@ -128,20 +113,17 @@ function PauseButton({ of: { name, paused, draining }, small = false }: { of: Qu
   );
 }
 
-const rateText = (r: Rate | undefined) =>
-  r && r.tasks > 0 && `${count(r.tasks)} in ${duration(r.per_seconds || 1)}${r.burst > r.tasks ? `, ${count(r.burst)} at once` : ""}`;
+const describeRate = (r: Rate | undefined) => r && r.tasks > 0 && `${rateText(r)}${r.burst > r.tasks ? `, burst ${count(r.burst)}` : ""}`;
 
 function One({ name }: { name: string }) {
   const now = useNow();
   const { data, error } = useGet("queues/{name}", { name }, { every: 2000 });
-  if (error && !error.transient && !data)
+  if (!data)
     return (
-      <Empty icon={SearchX} title={`There is no queue ${name}`}>
-        <p>A queue comes into being with its first task or setting.</p>
-        <a href={href("queues")}>All queues</a>
-      </Empty>
+      <Unavailable error={error} what="queue" list="queues">
+        A queue is created by its first task or setting.
+      </Unavailable>
     );
-  if (!data) return <Pending error={error} />;
   const q = data.queue;
   const s = q.settings;
   const tile = (label: string, value: string, to: string, text = "\u00a0", tone = "") => (
@@ -153,24 +135,24 @@ function One({ name }: { name: string }) {
   );
   const purge = () =>
     ask({
-      title: `Delete all that waits in ${q.name}?`,
-      text: `${plural(num(q.pending) + num(q.scheduled) + num(q.blocked), "task")} are gone for good. Those that run go on; dead letters stay.`,
-      action: "Delete them",
+      title: `Purge ${q.name}?`,
+      text: `This permanently deletes all pending, scheduled and blocked tasks: currently ${count(q.pending)} pending, ${count(q.scheduled)} scheduled and ${count(q.blocked)} blocked. Running tasks and dead letters are kept.`,
+      action: "Purge",
       danger: true,
       run: (request_id) => post("queues/{name}:purge", { name, request_id }),
-      done: "The waiting tasks are being deleted",
+      done: "Purging the queue",
     });
   const remove = () =>
     ask({
       title: `Delete the queue ${q.name}?`,
-      text: "Its settings and its finished tasks are gone for good. The next task of its name makes a new one.",
+      text: "This permanently deletes its settings and finished tasks. Enqueueing to this name creates the queue again.",
       action: "Delete the queue",
       danger: true,
       run: async (request_id) => {
         await del("queues/{name}", { name, request_id });
         go(href("queues"));
       },
-      done: `${q.name} is deleted`,
+      done: `Deleted ${q.name}`,
     });
   const unfinished = num(q.pending) + num(q.scheduled) + num(q.blocked) + num(q.running) + num(q.dead_letter);
   return (
@@ -184,19 +166,14 @@ function One({ name }: { name: string }) {
       actions={
         <>
           <PauseButton of={q} />
-          <Button
-            needs="operate"
-            queue={q.name}
-            icon={SlidersHorizontal}
-            onClick={() => show((close) => <Limits queue={q} close={close} />)}
-          >
+          <Button needs="operate" queue={q.name} icon={SlidersHorizontal} onClick={() => editQueue(q)}>
             Settings
           </Button>
           <Button needs="produce" queue={q.name} icon={Plus} onClick={() => newTask(q.name)}>
             New task
           </Button>
           {num(q.pending) + num(q.scheduled) + num(q.blocked) > 0 && (
-            <Button needs="operate" queue={q.name} icon={Eraser} aria-label="Delete what waits" title="Delete what waits" onClick={purge} />
+            <Button needs="operate" queue={q.name} icon={Eraser} aria-label="Purge the queue" title="Purge the queue" onClick={purge} />
           )}
           {unfinished === 0 && (
             <Button needs="operate" queue={q.name} icon={Trash2} aria-label="Delete the queue" title="Delete the queue" onClick={remove} />
@@ -206,7 +183,7 @@ function One({ name }: { name: string }) {
     >
       <div class="tiles">
         {tile(
-          "Waiting",
+          "Pending",
           q.pending,
           showTasks({ queue: name, state: "pending" }),
           q.oldest_pending_at && `Oldest ${brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at))))}`,
@@ -216,7 +193,7 @@ function One({ name }: { name: string }) {
           "Scheduled",
           q.scheduled,
           showTasks({ queue: name, state: "scheduled" }),
-          num(q.blocked) ? `${count(q.blocked)} wait for others` : undefined,
+          num(q.blocked) ? `${count(q.blocked)} blocked` : undefined,
         )}
         {tile("Dead letters", q.dead_letter, href("dead-letters", { queue: name }), undefined, num(q.dead_letter) ? "bad" : "")}
         {tile(
@@ -234,79 +211,24 @@ function One({ name }: { name: string }) {
         </div>
         <Panel title="Settings">
           <Facts>
-            <Fact name="At a time">{s.max_running ? plural(s.max_running, "task") : "Any number"}</Fact>
-            <Fact name="Rate">{rateText(s.rate) || "No limit"}</Fact>
-            <Fact name="At a time by fair key">{s.key_max_running > 0 && count(s.key_max_running)}</Fact>
-            <Fact name="Rate by fair key">{rateText(s.key_rate)}</Fact>
-            <Fact name="Attempts">{s.max_attempts || 25}</Fact>
+            <Fact name="Concurrency limit">{s.max_running ? plural(s.max_running, "task") : "None"}</Fact>
+            <Fact name="Rate limit">{describeRate(s.rate) || "None"}</Fact>
+            <Fact name="Concurrency per key">{s.key_max_running > 0 && count(s.key_max_running)}</Fact>
+            <Fact name="Rate per key">{describeRate(s.key_rate)}</Fact>
+            <Fact name="Maximum attempts">{s.max_attempts || 25}</Fact>
             <Fact name="Timeout">{s.timeout_seconds ? duration(s.timeout_seconds) : "None"}</Fact>
-            <Fact name="Tasks expire">{s.ttl_seconds > 0 && `after ${duration(s.ttl_seconds)}`}</Fact>
-            <Fact name="Full with">{num(s.max_tasks) > 0 && plural(s.max_tasks, "task")}</Fact>
-            <Fact name="Dead letters go to">
+            <Fact name="Time to live">{s.ttl_seconds > 0 && duration(s.ttl_seconds)}</Fact>
+            <Fact name="Size limit">{num(s.max_tasks) > 0 && plural(s.max_tasks, "task")}</Fact>
+            <Fact name="Dead-letter queue">
               {s.dead_letter_queue && <a href={href(["queues", s.dead_letter_queue])}>{s.dead_letter_queue}</a>}
             </Fact>
-            <Fact name="Finished tasks">
-              kept for {duration(s.retention_seconds || 86400)}: {count(q.history_tasks)}, {bytes(q.history_bytes)}
+            <Fact name="Retention">{duration(s.retention_seconds || 86400)}</Fact>
+            <Fact name="History">
+              {plural(q.history_tasks, "task")} ({bytes(q.history_bytes)})
             </Fact>
           </Facts>
         </Panel>
       </div>
     </Page>
-  );
-}
-
-/** The settings that people change most; the command line has them all. */
-function Limits({ queue: q, close }: { queue: Queue; close: () => void }) {
-  const s = q.settings;
-  const text = (n: number) => (n ? String(n) : "");
-  const [form, set] = useState({
-    max_running: text(s.max_running),
-    tasks: text(s.rate?.tasks ?? 0),
-    per: text(s.rate?.per_seconds ?? 0),
-    max_attempts: text(s.max_attempts),
-    timeout_seconds: text(s.timeout_seconds),
-    retention_seconds: text(s.retention_seconds / 3600),
-  });
-  const number = (key: keyof typeof form, label: string, hint: string, step = "1") => (
-    <Field label={label} hint={hint}>
-      <input
-        type="number"
-        min="0"
-        step={step}
-        value={form[key]}
-        onInput={({ currentTarget: { value } }) => set((now) => ({ ...now, [key]: value }))}
-      />
-    </Field>
-  );
-  const run = (request_id: string) => {
-    const settings: Partial<QueueSettings> = {
-      max_running: Number(form.max_running),
-      max_attempts: Number(form.max_attempts),
-      timeout_seconds: Number(form.timeout_seconds),
-      retention_seconds: Number(form.retention_seconds) * 3600,
-    };
-    const fields = Object.keys(settings);
-    const tasks = Number(form.tasks);
-    if (tasks) settings.rate = { tasks, per_seconds: Number(form.per) || 1, burst: s.rate?.tasks === tasks ? s.rate.burst : 0 };
-    return put("queues/{name}", { name: q.name, settings, fields: [...fields, "rate"], request_id });
-  };
-  return (
-    <Form title={`Settings of ${q.name}`} action="Save" close={close} run={run} done="Saved">
-      <div class="columns">
-        {number("max_running", "Tasks at a time", "Empty: any number")}
-        {number("max_attempts", "Attempts", "Empty: 25")}
-      </div>
-      <div class="columns">
-        {number("tasks", "Start at most so many tasks", "Empty: no limit")}
-        {number("per", "in so many seconds", "Empty: 1", "any")}
-      </div>
-      <div class="columns">
-        {number("timeout_seconds", "Timeout of an attempt in seconds", "Empty: none", "any")}
-        {number("retention_seconds", "Keep finished tasks for hours", "Empty: 24", "any")}
-      </div>
-      <p class="faint">
-        Attempts and timeout are for tasks that come from now on. For all settings, run <code>rowlock queue set {q.name} --help</code>.
-      </p>
-    </Form>
   );
 }

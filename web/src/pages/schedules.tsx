@@ -1,38 +1,35 @@
-import { CalendarClock, History, Pause, Pencil, Play, Plus, SearchX, Trash2, Zap } from "lucide";
-import { may } from "../access";
-import { del, get, post } from "../api";
+import { CalendarClock, History, Pause, Pencil, Play, Plus, Trash2, Zap } from "lucide";
+import { del, post } from "../api";
 import { backfill } from "../backfill";
 import { inWords } from "../cron";
 import { showTasks } from "../filter";
-import { duration, plural, quote, word } from "../format";
-import { useGet, usePoll } from "../query";
+import { duration, plural, quote } from "../format";
+import { matchesWords, useListing } from "../listing";
+import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule-form";
-import type { Schedule, ScheduleTick, Task } from "../schema";
+import { ScheduleHistory, targetOf } from "../schedule-history";
+import type { Schedule } from "../schema";
 import { dateTime, dayTime } from "../time";
 import { ActionButton } from "../ui/action";
-import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, Stored, Tag, When } from "../ui/basics";
+import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
+import { ListFooter, SearchField } from "../ui/listing";
+import { Unavailable } from "../ui/unavailable";
+import { Stored } from "../viewer/stored";
 
 export function Schedules({ route }: { route: Route }) {
   const name = route.path[1];
-  return name ? <One name={name} /> : <All />;
+  return name ? <One name={name} /> : <All route={route} />;
 }
 
-/** In which its times are shown, as its expression means them. */
+/** A schedule's times are shown in the zone of its expression. */
 const zoneOf = (s: Schedule) => s.spec.time_zone || "UTC";
 
-const madeBy = (schedule: string) => `schedule == ${quote(schedule)}`;
+const enqueuedBy = (schedule: string) => `schedule == ${quote(schedule)}`;
 
-/** The page of what a tick has made, and its ID. */
-function made(of: { task_id: string; workflow_id?: string; batch_id?: string }): [page: string, id: string] | null {
-  if (of.task_id) return ["tasks", of.task_id];
-  if (of.workflow_id) return ["workflows", of.workflow_id];
-  return of.batch_id ? ["batches", of.batch_id] : null;
-}
-
-function What({ of: s }: { of: Schedule }) {
+function Template({ of: s }: { of: Schedule }) {
   const group = s.workflow ?? s.batch;
   if (group)
     return (
@@ -55,8 +52,12 @@ function Marks({ of: s }: { of: Schedule }) {
   );
 }
 
-function All() {
-  const { data, error } = useGet("schedules", { limit: 1000 });
+function All({ route }: { route: Route }) {
+  const query = route.query.get("q") ?? "";
+  const match = query
+    ? (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, s.workflow?.name, s.batch?.name)
+    : undefined;
+  const { items, error, ...footer } = useListing("schedules", (page) => page.schedules, { match });
   const dead = useGet(
     "tasks",
     { states: ["dead_letter"], where: 'schedule != ""', newest_first: true, omit_payload: true, limit: 200 },
@@ -67,16 +68,21 @@ function All() {
     <Page
       title="Schedules"
       actions={
-        <Button needs="operate" look="main" icon={Plus} onClick={newSchedule}>
-          New schedule
-        </Button>
+        <>
+          <SearchField route={route} label="Find a schedule" />
+          <Button needs="operate" look="main" icon={Plus} onClick={newSchedule}>
+            New schedule
+          </Button>
+        </>
       }
     >
-      {!data ? (
+      {!items ? (
         <Pending error={error} />
-      ) : data.schedules.length === 0 ? (
+      ) : items.length === 0 && match ? (
+        <p class="none">No schedules match.</p>
+      ) : items.length === 0 ? (
         <Empty icon={CalendarClock} title="No schedules yet">
-          <p>A schedule enqueues a task at each of its times, once, whichever member leads.</p>
+          <p>A schedule enqueues a task at the times that you specify.</p>
           <Command text="rowlock schedule put report reports --cron '0 6 * * mon-fri'" />
         </Empty>
       ) : (
@@ -96,12 +102,12 @@ function All() {
                 </tr>
               </thead>
               <tbody>
-                {data.schedules.map((s) => (
+                {items.map((s) => (
                   <tr key={s.name}>
                     <th scope="row">
                       <a href={href(["schedules", s.name])}>{s.name}</a> <Marks of={s} />{" "}
                       {failing.has(s.name) && (
-                        <a href={showTasks({ state: "dead_letter", where: [madeBy(s.name)] })}>
+                        <a href={showTasks({ state: "dead_letter", where: [enqueuedBy(s.name)] })}>
                           <Tag tone="bad">Dead letters</Tag>
                         </a>
                       )}
@@ -111,7 +117,7 @@ function All() {
                       {s.spec.time_zone && <span class="faint"> {s.spec.time_zone}</span>}
                     </td>
                     <td class="prose">
-                      <What of={s} />
+                      <Template of={s} />
                     </td>
                     <td class="n" data-is="Next">
                       {s.paused ? "–" : <When at={s.next_at} />}
@@ -125,9 +131,9 @@ function All() {
               </tbody>
             </table>
           </div>
-          {data.next_cursor && <p class="none">The first {data.schedules.length} by name.</p>}
         </Panel>
       )}
+      <ListFooter {...footer} />
     </Page>
   );
 }
@@ -154,18 +160,15 @@ function PauseButton({ of: { name, paused, ended, task }, small = false }: { of:
 
 function One({ name }: { name: string }) {
   const { data, error } = useGet("schedules/{name}", { name });
-  const history = useGet("schedules/{name}/history", { name, limit: 100 });
-  const tasks = usePoll(["schedule tasks", name], (signal) => madeTasks(name, data?.schedule.task?.queue, signal));
-  if (error && !error.transient && !data)
+  if (!data)
     return (
-      <Empty icon={SearchX} title={`There is no schedule ${name}`}>
-        <a href={href("schedules")}>All schedules</a>
-      </Empty>
+      <Unavailable error={error} what="schedule" list="schedules">
+        It may have been deleted.
+      </Unavailable>
     );
-  if (!data) return <Pending error={error} />;
   const s = data.schedule;
   const trigger = async (request_id: string) => {
-    const to = made(await post("schedules/{name}:trigger", { name, request_id }));
+    const to = targetOf(await post("schedules/{name}:trigger", { name, request_id }));
     if (to) go(href(to));
   };
   const remove = async (request_id: string) => {
@@ -185,7 +188,7 @@ function One({ name }: { name: string }) {
           <ActionButton needs="operate" queue={s.task?.queue} icon={Zap} run={trigger} done="Triggered">
             Trigger now
           </ActionButton>
-          <Button needs="operate" queue={s.task?.queue} icon={History} onClick={() => backfill(s.name)}>
+          <Button needs="operate" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill
           </Button>
           <PauseButton of={s} />
@@ -201,11 +204,11 @@ function One({ name }: { name: string }) {
             onClick={() =>
               ask({
                 title: `Delete the schedule ${s.name}?`,
-                text: "Its history goes too. Tasks that it has made go on.",
+                text: "Its history will be deleted too. Tasks that it has already enqueued are not affected.",
                 action: "Delete",
                 danger: true,
                 run: remove,
-                done: `${s.name} is deleted`,
+                done: `Deleted ${s.name}`,
               })
             }
           />
@@ -218,18 +221,12 @@ function One({ name }: { name: string }) {
       </p>
       <div class="split">
         <Panel title="History" flush>
-          {!history.data ? (
-            <Pending error={history.error} rows={4} />
-          ) : history.data.ticks.length === 0 ? (
-            <p class="none">It hasn't fired yet.</p>
-          ) : (
-            <Ledger ticks={history.data.ticks} schedule={s} tasks={tasks.data} />
-          )}
+          <ScheduleHistory schedule={s} />
         </Panel>
         <div>
           <Panel title="Next">
             {s.paused || s.next_times.length === 0 ? (
-              <p class="faint">{s.paused ? "Nothing while it is paused." : "It doesn't fire any more."}</p>
+              <p class="faint">{s.paused ? "The schedule is paused." : "The schedule will not fire again."}</p>
             ) : (
               <ol class="times">
                 {s.next_times.map((t) => (
@@ -246,11 +243,11 @@ function One({ name }: { name: string }) {
                 <code>{s.spec.expression}</code>
               </Fact>
               <Fact name="Enqueues">
-                <What of={s} />
+                <Template of={s} />
               </Fact>
-              <Fact name="If one still runs">{overlaps[s.overlap]}</Fact>
-              <Fact name="Missed times">{misfires[s.misfire?.policy ?? "fire_once"]}</Fact>
-              <Fact name="Spread over">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>
+              <Fact name="On overlap">{overlaps[s.overlap]}</Fact>
+              <Fact name="Missed ticks">{misfires[s.misfire?.policy ?? "fire_once"]}</Fact>
+              <Fact name="Jitter">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>
               <Fact name="Ends">{s.spec.end_at && dateTime(s.spec.end_at)}</Fact>
               <Fact name="Runs">{s.max_runs > 0 && `${s.runs} of ${s.max_runs}`}</Fact>
               <Fact name="Unfinished">
@@ -262,19 +259,12 @@ function One({ name }: { name: string }) {
                   ].slice(0, 10)}
               </Fact>
             </Facts>
-            {s.task?.payload && <Stored base64={s.task.payload} what="Payload" />}
+            {s.task?.payload && <Stored base64={s.task.payload} what="payload" owner={name} />}
           </Panel>
         </div>
       </div>
     </Page>
   );
-}
-
-/** The tasks that a schedule has made, by ID, as far as they are still known. */
-async function madeTasks(schedule: string, queue: string | undefined, signal: AbortSignal): Promise<Map<string, Task>> {
-  const query = { where: madeBy(schedule), newest_first: true, omit_payload: true, limit: 100 };
-  const lists = [get("tasks", query, signal), get("tasks", { ...query, queue, states: ["completed", "cancelled"] }, signal)];
-  return new Map((await Promise.all(lists)).flatMap((l) => l.tasks.map((t) => [t.id, t])));
 }
 
 const links = (page: string, ids: string[] = []) =>
@@ -283,56 +273,3 @@ const links = (page: string, ids: string[] = []) =>
       <a href={href([page, id])}>{id}</a>
     </div>
   ));
-
-function Made({ of }: { of: ScheduleTick }) {
-  const to = made(of);
-  return to && <a href={href(to)}>{to[1]}</a>;
-}
-
-const tones: Record<string, "good" | "warn" | "bad" | ""> = { fired: "good", skipped: "warn", missed: "bad", queued: "" };
-
-function Ledger({ ticks, schedule: s, tasks }: { ticks: ScheduleTick[]; schedule: Schedule; tasks: Map<string, Task> | undefined }) {
-  return (
-    <div class="scroll">
-      <table class="stacked">
-        <thead>
-          <tr>
-            <th>Time</th>
-            <th>Outcome</th>
-            <th>Task</th>
-            <th>Made</th>
-          </tr>
-        </thead>
-        <tbody>
-          {ticks.map((t, i) => {
-            const fired = t.outcome === "fired"; // else its task is an earlier one, which was in the way
-            return (
-              <tr key={i}>
-                <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
-                <td class="prose">
-                  <Tag tone={tones[t.outcome] ?? ""}>{word(t.outcome)}</Tag> {t.origin !== "tick" && <span class="faint">{t.origin}</span>}
-                  {t.message && (
-                    <div class="faint">
-                      {t.message} {!fired && <Made of={t} />}
-                    </div>
-                  )}
-                  {t.missed_ticks > 1 && <div class="faint">{plural(t.missed_ticks, "time")} in a row</div>}
-                  {fired && t.late_seconds >= 1 && <span class="faint"> {duration(t.late_seconds)} late</span>}
-                </td>
-                <td>{fired && tasks?.has(t.task_id) && <State of={tasks.get(t.task_id)?.state ?? ""} />}</td>
-                <td>
-                  {fired && <Made of={t} />}
-                  {t.nominal_at && (t.outcome === "missed" || t.outcome === "skipped") && may("operate", s.task?.queue) && (
-                    <Button small icon={History} onClick={() => backfill(s.name, t.nominal_at, t.last_nominal_at)}>
-                      Backfill
-                    </Button>
-                  )}
-                </td>
-              </tr>
-            );
-          })}
-        </tbody>
-      </table>
-    </div>
-  );
-}

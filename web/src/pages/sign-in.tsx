@@ -1,33 +1,33 @@
 import { useEffect, useState } from "preact/hooks";
 import { beginSignIn, finishSignIn, issuers, mayRecover } from "../access";
 import { get } from "../api";
-import { Failure } from "../http";
+import { Failure, toFailure } from "../http";
 import { session } from "../session";
+import { requestToken } from "../share-token";
 import { Button } from "../ui/basics";
 import { Field } from "../ui/field";
 import { Mark } from "../ui/mark";
 import "./sign-in.css";
 
-const tell = (e: unknown) => (e instanceof Error ? e.message : String(e));
-
 export function SignIn({ why }: { why: string }) {
-  const [by, setBy] = useState<string[]>([]); // who else signs people in
+  const [providers, setProviders] = useState<string[]>([]);
   const [token, set] = useState("");
-  const [busy, setBusy] = useState(location.search !== ""); // the issuer has sent the browser back
+  const [busy, setBusy] = useState(location.search !== ""); // the issuer has redirected here
   const [error, setError] = useState("");
   useEffect(() => {
+    if (!location.search) requestToken();
     const recover = mayRecover();
     const start = async () => {
       const finished = await finishSignIn();
       const found = await issuers();
-      setBy(found);
-      if (!finished && found[0] && recover) return beginSignIn(found[0], true); // whoever is signed in there still comes back at once
+      setProviders(found);
+      if (!finished && found[0] && recover) return beginSignIn(found[0], true); // returns at once if the user is still signed in there
       setBusy(false);
     };
     start().catch(async (e) => {
-      setError(tell(e));
+      setError(toFailure(e).message);
       setBusy(false);
-      setBy(await issuers().catch(() => []));
+      setProviders(await issuers().catch(() => []));
     });
   }, []);
   const submit = async (e: Event) => {
@@ -42,7 +42,7 @@ export function SignIn({ why }: { why: string }) {
     } catch (e) {
       session.token = before;
       const refused = e instanceof Failure && e.status === 401;
-      setError(refused ? "The server doesn't know this token." : tell(e));
+      setError(refused ? "The token is invalid." : toFailure(e).message);
       setBusy(false);
     }
   };
@@ -50,7 +50,7 @@ export function SignIn({ why }: { why: string }) {
     setBusy(true);
     setError("");
     beginSignIn(issuer, false).catch((e) => {
-      setError(tell(e));
+      setError(toFailure(e).message);
       setBusy(false);
     });
   };
@@ -65,24 +65,24 @@ export function SignIn({ why }: { why: string }) {
             {error}
           </p>
         )}
-        {by.map((issuer, i) => (
+        {providers.map((issuer, i) => (
           <Button key={issuer} look={i === 0 ? "main" : "quiet"} disabled={busy} onClick={() => leave(issuer)}>
             Sign in with {new URL(issuer).host}
           </Button>
         ))}
-        {by.length > 0 && <p class="faint">Or with a token:</p>}
-        <Field label="Token" hint="It is kept until you close this tab.">
+        {providers.length > 0 && <p class="faint">Or use a token:</p>}
+        <Field label="Token" hint="The browser keeps it until you close the dashboard's tabs.">
           <input
             type="password"
             autocomplete="off"
             spellcheck={false}
             required
-            autofocus={by.length === 0}
+            autofocus={providers.length === 0}
             value={token}
             onInput={(e) => set(e.currentTarget.value)}
           />
         </Field>
-        <Button type="submit" look={by.length > 0 ? "quiet" : "main"} disabled={busy || !token.trim()}>
+        <Button type="submit" look={providers.length > 0 ? "quiet" : "main"} disabled={busy || !token.trim()}>
           Sign in
         </Button>
       </form>

@@ -1,4 +1,4 @@
-import { Cpu, LogOut, PlugZap, SearchX } from "lucide";
+import { Cpu, LogOut, PlugZap } from "lucide";
 import { post } from "../api";
 import { count, duration } from "../format";
 import { useGet } from "../query";
@@ -8,6 +8,7 @@ import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
+import { Unavailable } from "../ui/unavailable";
 
 export function Workers({ route }: { route: Route }) {
   const id = route.path[1];
@@ -17,7 +18,7 @@ export function Workers({ route }: { route: Route }) {
 function Marks({ of: w }: { of: Worker }) {
   return (
     <>
-      {w.draining && <Tag tone="warn">Draining</Tag>} {w.silent_since && <Tag tone="bad">Silent</Tag>}
+      {w.draining && <Tag tone="warn">Draining</Tag>} {w.silent_since && <Tag tone="bad">Unresponsive</Tag>}
     </>
   );
 }
@@ -32,7 +33,7 @@ function All() {
         <Pending error={error} />
       ) : data.workers.length === 0 ? (
         <Empty icon={Cpu} title="No workers are connected">
-          <p>A worker runs the tasks of its queues: a program, a URL or a handler in your language.</p>
+          <p>A worker runs tasks by starting a program, requesting a URL or calling a handler in your code.</p>
           <Command text="rowlock worker --queues hello --exec 'tr a-z A-Z'" />
         </Empty>
       ) : (
@@ -45,7 +46,7 @@ function All() {
                   <th>Queues</th>
                   <th class="n">Running</th>
                   <th class="n">Connected</th>
-                  <th class="n">Heard of</th>
+                  <th class="n">Last heartbeat</th>
                 </tr>
               </thead>
               <tbody>
@@ -76,14 +77,12 @@ function All() {
 function One({ id }: { id: string }) {
   const now = useNow();
   const { data, error } = useGet("workers/{worker}", { worker: id }, { every: 2000 });
-  if (error && !error.transient)
+  if (!data)
     return (
-      <Empty icon={SearchX} title="This worker has gone">
-        <p>Workers that come back have a new session.</p>
-        <a href={href("workers")}>All workers</a>
-      </Empty>
+      <Unavailable error={error} what="worker" list="workers">
+        It has disconnected. A worker that reconnects has a new session.
+      </Unavailable>
     );
-  if (!data) return <Pending error={error} />;
   const w = data.worker;
   const name = w.info?.worker_id || w.session_id;
   return (
@@ -103,10 +102,10 @@ function One({ id }: { id: string }) {
               onClick={() =>
                 ask({
                   title: `Drain ${name}?`,
-                  text: "It takes no more tasks, finishes what it runs, and leaves.",
+                  text: "The worker will stop leasing tasks, finish its running tasks and exit.",
                   action: "Drain",
                   run: () => post("workers/{worker}:drain", { worker: id }),
-                  done: `${name} takes no more tasks`,
+                  done: `Draining ${name}`,
                 })
               }
             >
@@ -119,11 +118,11 @@ function One({ id }: { id: string }) {
             onClick={() =>
               ask({
                 title: `Evict ${name}?`,
-                text: "For a worker that is known to be dead. Its tasks go back to their queues at once; if it still lives, they may run twice.",
+                text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive.",
                 action: "Evict",
                 danger: true,
                 run: () => post("workers/{worker}:evict", { worker: id }),
-                done: `${name} is evicted`,
+                done: `Evicted ${name}`,
               })
             }
           >
@@ -133,9 +132,9 @@ function One({ id }: { id: string }) {
       }
     >
       <div class="split">
-        <Panel title={`Runs ${count(w.running)}`} flush>
+        <Panel title={`Running tasks (${count(w.running)})`} flush>
           {data.tasks.length === 0 ? (
-            <p class="none">Nothing right now.</p>
+            <p class="none">No tasks are running.</p>
           ) : (
             <div class="scroll">
               <table>
@@ -144,7 +143,7 @@ function One({ id }: { id: string }) {
                     <th>Task</th>
                     <th>Queue</th>
                     <th>Progress</th>
-                    <th class="n">For</th>
+                    <th class="n">Duration</th>
                   </tr>
                 </thead>
                 <tbody>
@@ -191,7 +190,7 @@ function One({ id }: { id: string }) {
             <Fact name="Connected">
               <When at={w.opened_at} />
             </Fact>
-            <Fact name="Heard of">
+            <Fact name="Last heartbeat">
               <When at={w.heartbeat_at} />
             </Fact>
           </Facts>

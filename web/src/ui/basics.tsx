@@ -1,10 +1,10 @@
-// The small parts that all pages are made of.
+// Basic components that all pages use.
 
 import { Check, Copy, type IconNode, TriangleAlert } from "lucide";
 import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { may, type Right } from "../access";
-import { decode, indent, word } from "../format";
+import { word } from "../format";
 import type { Failure } from "../http";
 import { dateTime, relative, useNow } from "../time";
 import { Icon } from "./icon";
@@ -39,8 +39,8 @@ export type ButtonProps = Omit<ButtonHTMLAttributes, "icon"> & {
   icon?: IconNode;
   look?: "main" | "danger" | "quiet";
   small?: boolean;
-  needs?: Right; // who may not do that has no such button
-  queue?: string | undefined; // to what it is done; none: to any
+  needs?: Right; // without this right the button is hidden
+  queue?: string | undefined; // the queue that the right must cover; by default, any
 };
 
 export function Button({ icon, look, small, needs, queue, children, ...rest }: ButtonProps) {
@@ -66,7 +66,7 @@ export function Tag({ children, tone = "" }: { children: ComponentChildren; tone
   return <span class={`tag ${tone}`}>{children}</span>;
 }
 
-/** A time as people say it; the exact one is in its title. */
+/** A relative time. Its tooltip has the exact one. */
 export function When({ at }: { at: string | undefined }) {
   const now = useNow();
   if (!at) return <span class="faint">–</span>;
@@ -111,20 +111,20 @@ export function Empty({ icon, title, children }: { icon: IconNode; title: string
   );
 }
 
-/** Says what went wrong; the call is repeated meanwhile. */
+/** Shows why a request failed. */
 export function Problem({ error }: { error: Failure }) {
   return (
     <div class="problem" role="alert">
       <Icon of={TriangleAlert} />
       <div>
         <strong>{error.message}</strong>
-        {error.transient && <div class="faint">Trying again automatically.</div>}
+        {error.transient && <div class="faint">Retrying automatically.</div>}
       </div>
     </div>
   );
 }
 
-/** What a page shows until its data is there: an error, or room that keeps the layout still. */
+/** Shown until data arrives: an error, or a placeholder that keeps the layout stable. */
 export function Pending({ error, rows = 6 }: { error?: Failure | undefined; rows?: number }) {
   if (error) return <Problem error={error} />;
   return (
@@ -137,7 +137,7 @@ export function Pending({ error, rows = 6 }: { error?: Failure | undefined; rows
   );
 }
 
-export function CopyButton({ text, what }: { text: string; what: string }) {
+export function CopyButton({ text, what }: { text: string | (() => string); what: string }) {
   const [done, set] = useState(false);
   useEffect(() => {
     if (!done) return;
@@ -151,12 +151,12 @@ export function CopyButton({ text, what }: { text: string; what: string }) {
       icon={done ? Check : Copy}
       aria-label={done ? "Copied" : `Copy ${what}`}
       title={`Copy ${what}`}
-      onClick={async () => set(await copy(text))}
+      onClick={async () => set(await copy(typeof text === "string" ? text : text()))}
     />
   );
 }
 
-/** Without TLS browsers have no clipboard but this old way. */
+/** Without TLS there is no clipboard API, so this falls back to execCommand. */
 async function copy(text: string): Promise<boolean> {
   if (navigator.clipboard) {
     await navigator.clipboard.writeText(text);
@@ -171,39 +171,11 @@ async function copy(text: string): Promise<boolean> {
   return done;
 }
 
-/** What clients encrypt begins so: the byte F5 and "rowlock". */
-export const encrypted = "9XJvd2xvY2";
-
-/** Bytes that somebody stored, as text; JSON is indented. */
-export function Stored({ base64, what }: { base64: string; what: string }) {
-  const text = decode(base64);
-  if (base64.startsWith(encrypted))
-    return (
-      <p class="faint">
-        It is encrypted. <code>rowlock task get</code> shows it with <code>--payload-keys</code>.
-      </p>
-    );
-  if (text === null)
-    return (
-      <p class="faint">
-        {what} is no text: {Math.floor((base64.length * 3) / 4)} bytes. <CopyButton text={base64} what="base64" />
-      </p>
-    );
-  return (
-    <div class="stored">
-      <pre role="group" tabIndex={0} aria-label={what}>
-        {indent(text)}
-      </pre>
-      <CopyButton text={text} what={what.toLowerCase()} />
-    </div>
-  );
-}
-
 export function Facts({ children }: { children: ComponentChildren }) {
   return <dl class="facts">{children}</dl>;
 }
 
-/** A line of Facts; nothing where there is no value. */
+/** A row of Facts. It is omitted if it has no value. */
 export function Fact({ name, children }: { name: string; children?: ComponentChildren }) {
   if (
     children === undefined ||

@@ -1,24 +1,24 @@
-// A labelled field of a form, and what the API says is wrong with it.
+// A labelled form field that shows its validation error.
 
 import { type ComponentChildren, createContext } from "preact";
 import { useContext, useLayoutEffect, useRef } from "preact/hooks";
 import "./field.css";
 
-/** What the API refuses. Its message begins with the field's name: spec.time_zone "Berln" is unknown. */
+/** A validation error. It begins with the field's name: spec.time_zone "Berln" is unknown. */
 export interface Refusal {
   text: string;
-  fields: Set<string>; // those that can show it
+  fields: Set<string>; // the fields that can show it
 }
 
 export const Refused = createContext<Refusal>({ text: "", fields: new Set() });
 
-/** What a message says about a field, after its name; undefined: it is about something else. */
+/** Returns the message without the field's name, or undefined if it is about another field. */
 export const about = (message: string, field: string) =>
   message.startsWith(field) && !/^[\w.]/.test(message.slice(field.length)) ? message.slice(field.length) : undefined;
 
 interface Props {
   label: string;
-  name?: string; // the API's
+  name?: string; // the field's name in the API
   hint?: ComponentChildren;
   children: ComponentChildren;
 }

@@ -3,12 +3,12 @@ import "./share.css";
 
 const order = ["completed", "running", "waiting", "dead_letter", "cancelled", "deleted"];
 
-/** How many of some tasks are in which state, as a bar. */
+/** A bar that shows how many tasks are in each state. */
 export function Share({ counts, total }: { counts: Record<string, number>; total: number }) {
   const parts = order.filter((state) => counts[state]).map((state) => ({ state, n: counts[state] ?? 0 }));
   const text = parts.map((p) => `${count(p.n)} ${word(p.state).toLowerCase()}`).join(", ");
   return (
-    <div class="share" title={text}>
+    <div class={`share ${counts.dead_letter ? "failing" : ""}`} title={text}>
       <div aria-hidden="true">
         {parts.map((p) => (
           <i key={p.state} class={`is-${p.state}`} style={{ flexGrow: p.n }} />
@@ -17,6 +17,7 @@ export function Share({ counts, total }: { counts: Record<string, number>; total
       <span>
         {count(counts.completed ?? 0)} / {count(total)}
         <span class="hidden"> completed: {text}</span>
+        {Boolean(counts.dead_letter) && <span class="error"> · {count(counts.dead_letter)} failed</span>}
       </span>
     </div>
   );

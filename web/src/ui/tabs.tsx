@@ -8,11 +8,11 @@ export interface Tab {
   count?: ComponentChildren;
 }
 
-/** A choice of one. The arrow keys go through it, as with radio buttons: that is what they are. */
+/** A single choice. The tabs are radio buttons, so the arrow keys work. */
 export function Tabs({ label, of, at, choose }: { label: string; of: Tab[]; at: string; choose: (id: string) => void }) {
   const box = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    const frame = box.current?.parentElement; // where there is little room, it scrolls
+    const frame = box.current?.parentElement; // it scrolls on small screens
     const chosen = box.current?.querySelector<HTMLElement>("label:has(:checked)");
     if (frame && chosen && frame.scrollWidth > frame.clientWidth)
       frame.scrollLeft = chosen.offsetLeft + chosen.offsetWidth / 2 - frame.clientWidth / 2;

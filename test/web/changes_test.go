@@ -1,0 +1,153 @@
+package web
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/rowlock/rowlock/client"
+)
+
+// api evaluates a JavaScript expression on r, the response to a GET request, and returns it as a string.
+func (b *browser) api(t *testing.T, path, expression string) string {
+	t.Helper()
+	return ask[string](t, b, `fetch(`+quote("v1/"+path)+`).then((r) => r.json()).then((r) => String(`+expression+`))`)
+}
+
+func (b *browser) expectAPI(t *testing.T, path, expression, want string) {
+	t.Helper()
+	if got := b.api(t, path, expression); got != want {
+		t.Errorf("%s: %s is %q, want %q", path, expression, got, want)
+	}
+}
+
+func (b *browser) closed(t *testing.T) {
+	t.Helper()
+	b.until(t, "no dialog", `!document.querySelector("dialog")`)
+}
+
+// TestChanges checks that an action does what the page showed, once.
+func TestChanges(t *testing.T) {
+	s := newSite(t)
+	finished := func(t *testing.T, queue string) {
+		t.Helper()
+		receipt, err := s.client.Enqueue(t.Context(), args("send"), client.Queue(queue))
+		must(t, err)
+		_, err = s.client.Cancel(t.Context(), receipt.ID)
+		must(t, err)
+		s.visit(t, "#/tasks/"+receipt.ID)
+		s.see(t, receipt.ID)
+	}
+
+	t.Run("double click", func(t *testing.T) {
+		finished(t, "twice")
+		ask[chromedp.Void](t, s.browser, `{ const button = document.querySelector(".actions .main"); button.click(); button.click() }`)
+		s.see(t, "Enqueued to repeat task")
+		s.expectAPI(t, "queues/twice", "r.queue.pending", "1")
+		s.expectAPI(t, "audit?action=retry", "r.records.map((a) => a.error || a.changed)", "1")
+
+		// The first click may finish before the second, which then lands on Resume.
+		s.visit(t, "#/queues/twice")
+		s.click(t, "Pause")
+		s.see(t, "Resume")
+		if ask[bool](t, s.browser, `{
+			const button = document.querySelector(".actions .button"), real = fetch;
+			let sent = false;
+			window.fetch = (...request) => (sent = true, real(...request));
+			button.dispatchEvent(new MouseEvent("click", {detail: 2}));
+			window.fetch = real;
+			sent;
+		}`) {
+			t.Error("the second click of a double click resumed the queue")
+		}
+	})
+
+	t.Run("lost response", func(t *testing.T) {
+		finished(t, "lost")
+		ask[chromedp.Void](t, s.browser, `{
+			const real = fetch;
+			window.fetch = async (url, init) => {
+				const response = await real(url, init);
+				if (!url.endsWith(":retry")) return response;
+				window.fetch = real;
+				return new Response("<h1>Gateway Time-out</h1>", {status: 504});
+			};
+			void 0;
+		}`)
+		s.click(t, "Run again")
+		s.see(t, "a proxy returned status 504")
+		s.click(t, "Run again")
+		s.see(t, "Enqueued to repeat task")
+		s.expectAPI(t, "queues/lost", "r.queue.pending", "1")
+	})
+
+	t.Run("queue settings", func(t *testing.T) {
+		s.cli(t, "queue", "set", "shipping", "--max-attempts", "3")
+		s.visit(t, "#/queues/shipping")
+		s.click(t, "Settings")
+		s.fill(t, "Concurrency limit", "7")
+		s.cli(t, "queue", "set", "shipping", "--rate", "5/s", "--retention", "168h", "--max-attempts", "4")
+		s.do(t, chromedp.MouseClickXY(5, 5)) // the backdrop does not discard the input
+		s.confirm(t, "Save")
+		s.closed(t)
+		s.expectAPI(t, "queues/shipping", `["max_running", "max_attempts", "retention_seconds"].map((k) => r.queue.settings[k])`, "7,4,604800")
+		s.expectAPI(t, "queues/shipping", "r.queue.settings.rate.tasks", "5")
+	})
+
+	t.Run("alert", func(t *testing.T) {
+		webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		defer webhook.Close()
+		s.click(t, "Alerts")
+		s.click(t, "New alert")
+		s.fill(t, "Name", "slow")
+		s.fill(t, "Failure rate (%)", "7")
+		s.fill(t, "Webhook URL", webhook.URL+"/confidential")
+		s.inspect(t, "alert-form")
+		s.confirm(t, "Create")
+		s.see(t, "Failure rate above 7%")
+		s.click(t, "Test slow")
+		s.see(t, "was delivered")
+		s.click(t, "Edit slow")
+		s.fill(t, "Wait time (minutes)", "15")
+		call(t, http.MethodPut, s.url+"v1/alerts/slow", "", `{"failure_rate": 0.5, "dead_letters": 0}`, "")
+		s.confirm(t, "Save")
+		s.see(t, "Failure rate above 50%\nA task pending for over 15 min\nAny dead letter")
+		s.gone(t, "confidential")
+		s.inspect(t, "alerts")
+		s.click(t, "Delete slow")
+		s.confirm(t, "Delete")
+		s.see(t, "No alerts yet")
+	})
+
+	t.Run("time zones", func(t *testing.T) {
+		_, err := chromedp.Call(s.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "America/Los_Angeles"})
+		must(t, err)
+		s.cli(t, "schedule", "put", "digest", "mail", "--cron", "0 8 * * *", "--zone", "Asia/Tokyo", "--paused")
+		s.visit(t, "#/schedules/digest")
+		s.do(t, chromedp.Reload())
+		s.click(t, "Backfill")
+		s.see(t, "Times are in Asia/Tokyo")
+		day := ask[string](t, s.browser, `{
+			const day = new Date(Date.now() - 3 * 86400e3).toISOString().slice(0, 10);
+			document.querySelectorAll("dialog input").forEach((input, i) => {
+				input.value = day + ["T00:00", "T23:59"][i];
+				input.dispatchEvent(new Event("input", {bubbles: true}));
+			});
+			day;
+		}`)
+		s.until(t, "the preview of that day", `document.querySelector("dialog li")?.innerText.includes(" `+strings.TrimLeft(day[8:], "0")+`, 08:00")`)
+		s.confirm(t, "Enqueue 1 run")
+		s.closed(t)
+		s.expectAPI(t, "schedules/digest/history", `new Date(Date.parse(r.ticks[0].nominal_at) + 9 * 3600e3).toISOString()`, day+"T08:00:00.000Z")
+
+		s.clickOn(t, "the task", `document.querySelector("tbody a")`)
+		s.until(t, "a local time with its zone", `/\d\d:\d\d:\d\d P[SD]T$/.test(document.querySelector(".timeline time")?.innerText)`)
+		s.click(t, "Times in UTC")
+		s.until(t, "a time in UTC", `/\d\d:\d\d:\d\d UTC$/.test(document.querySelector(".timeline time").innerText)`)
+	})
+	s.quiet(t)
+}

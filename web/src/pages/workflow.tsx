@@ -1,0 +1,146 @@
+import { Ban, Pencil, RotateCcw } from "lucide";
+import { get, post } from "../api";
+import { died, duration, plural, quote, word } from "../format";
+import { operate } from "../operate";
+import { useGet } from "../query";
+import { href, type Route } from "../route";
+import type { Task, Workflow } from "../schema";
+import { Message } from "../task/timeline";
+import { correctTask } from "../task-form";
+import { unix } from "../time";
+import { Button, Page, Panel, State, When } from "../ui/basics";
+import { ask } from "../ui/dialog";
+import { SearchField, setParams } from "../ui/listing";
+import { note } from "../ui/notes";
+import { Tabs } from "../ui/tabs";
+import { Unavailable } from "../ui/unavailable";
+import { Graph } from "../workflow/graph";
+import { filterSteps, groupOf, isRootFailure, nameOf } from "../workflow/steps";
+import { Waterfall } from "../workflow/waterfall";
+import "./workflow.css";
+
+const groups = ["dead_letter", "running", "waiting", "completed", "cancelled"];
+
+export function WorkflowPage({ id, route }: { id: string; route: Route }) {
+  const { data, error } = useGet("workflows/{id}", { id, with_tasks: true }, { every: 2000 });
+  if (!data)
+    return (
+      <Unavailable error={error} what="workflow" list="workflows">
+        A workflow is kept for a day after its last task has finished.
+      </Unavailable>
+    );
+  const { workflow: w, tasks: steps } = data;
+  const group = route.query.get("state") ?? "";
+  const matches = filterSteps(steps, route.query.get("q") ?? "", group);
+  const tabs = groups
+    .map((id) => ({ id, name: id === "waiting" ? "Not started" : word(id), count: steps.filter((t) => groupOf(t) === id).length }))
+    .filter((tab) => tab.count > 0 || tab.id === group);
+  return (
+    <Page
+      above={<a href={href("workflows")}>Workflows</a>}
+      title={
+        <>
+          {w.name || w.id} <State of={w.state} />
+        </>
+      }
+      actions={<Actions workflow={w} />}
+    >
+      <p class="lead">
+        {plural(w.tasks, "step")}, enqueued <When at={w.created_at} />
+        {w.ended_at && `, took ${duration(unix(w.ended_at) - unix(w.created_at))}`}
+      </p>
+      <FailedSteps steps={steps} />
+      <div class="step-filter">
+        <SearchField route={route} label="Filter steps" />
+        <div class="bar">
+          <Tabs
+            label="State"
+            at={group}
+            choose={(state) => setParams(route, { state })}
+            of={[{ id: "", name: "All", count: steps.length }, ...tabs]}
+          />
+        </div>
+      </div>
+      {matches.length === 0 ? (
+        <p class="none">{steps.length ? "No steps match." : "The steps were deleted, or their retention period has ended."}</p>
+      ) : (
+        <>
+          <Panel flush>
+            <Graph steps={steps} matches={matches} />
+          </Panel>
+          <Panel title="Timeline" flush>
+            <Waterfall steps={steps} matches={matches} />
+          </Panel>
+        </>
+      )}
+    </Page>
+  );
+}
+
+function Actions({ workflow: w }: { workflow: Workflow }) {
+  const retry = () =>
+    operate({
+      action: "retry",
+      selection: { states: ["dead_letter"], where: `workflow_id == ${quote(w.id)}` },
+      what: `the failed steps of ${w.name || "this workflow"}`,
+    });
+  const cancel = () =>
+    ask({
+      title: "Cancel this workflow?",
+      text: "All its unfinished tasks will be cancelled. Dead letters are kept.",
+      action: "Cancel the workflow",
+      danger: true,
+      run: (request_id) => post("workflows/{id}:cancel", { id: w.id, request_id }),
+      done: "Cancelling the workflow",
+    });
+  return (
+    <>
+      {Boolean(w.counts?.dead_letter) && (
+        <Button needs="operate" icon={RotateCcw} onClick={retry}>
+          Retry
+        </Button>
+      )}
+      {w.state === "running" && (
+        <Button needs="produce" icon={Ban} onClick={cancel} disabled={w.cancelling}>
+          {w.cancelling ? "Cancelling" : "Cancel"}
+        </Button>
+      )}
+    </>
+  );
+}
+
+const maxFailures = 5;
+
+function FailedSteps({ steps }: { steps: Task[] }) {
+  const failed = steps.filter(isRootFailure);
+  const notRun = steps.filter((t) => t.reason === "dependency_failed").length;
+  if (failed.length === 0) return null;
+  // A workflow lists its steps without payloads.
+  const edit = (id: string) =>
+    get("tasks/{id}", { id }).then(
+      ({ task }) => correctTask(task),
+      (e: Error) => note(e.message, true),
+    );
+  return (
+    <section class="problem failed-steps" aria-label="Failed steps">
+      {failed.slice(0, maxFailures).map((t) => {
+        const error = t.errors.at(-1);
+        return (
+          <div key={t.id}>
+            <div class="grow">
+              <strong>
+                Step <a href={href(["tasks", t.id])}>{nameOf(t)}</a> failed
+              </strong>
+              <Message summary={error?.summary ?? (error?.message || died(t.reason))} text={error?.message || undefined} />
+            </div>
+            <Button needs="operate" queue={t.queue} small icon={Pencil} onClick={() => edit(t.id)}>
+              Edit and run
+            </Button>
+          </div>
+        );
+      })}
+      {failed.length > maxFailures && <p>{plural(failed.length - maxFailures, "more step")} failed.</p>}
+      {notRun > 0 && <p>{plural(notRun, "dependent step")} did not run.</p>}
+    </section>
+  );
+}

@@ -1,0 +1,112 @@
+// The ticks of a schedule, and the outcome of what each one enqueued.
+
+import { History } from "lucide";
+import { useRef, useState } from "preact/hooks";
+import { get } from "./api";
+import { backfill } from "./backfill";
+import { duration, plural, word } from "./format";
+import { Failure } from "./http";
+import { batchOutcome } from "./outcome";
+import { useGet, usePoll } from "./query";
+import { href } from "./route";
+import type { Schedule, ScheduleTick } from "./schema";
+import { dateTime, dayTime } from "./time";
+import { Button, Pending, State, Tag } from "./ui/basics";
+import { ListFooter } from "./ui/listing";
+
+type Target = [page: "tasks" | "workflows" | "batches", id: string];
+
+/** The task, workflow or batch that a tick refers to. */
+export function targetOf(tick: Pick<ScheduleTick, "task_id" | "workflow_id" | "batch_id">): Target | null {
+  if (tick.task_id) return ["tasks", tick.task_id];
+  if (tick.workflow_id) return ["workflows", tick.workflow_id];
+  return tick.batch_id ? ["batches", tick.batch_id] : null;
+}
+
+async function readOutcome([page, id]: Target, signal: AbortSignal): Promise<string> {
+  try {
+    if (page === "tasks") return (await get("tasks/{id}", { id, omit_payload: true }, signal)).task.state;
+    if (page === "workflows") return (await get("workflows/{id}", { id }, signal)).workflow.state;
+    return batchOutcome((await get("batches/{id}", { id }, signal)).batch);
+  } catch (e) {
+    if (!(e instanceof Failure) || e.transient) throw e;
+    return e.status === 404 ? "not_kept" : "unknown";
+  }
+}
+
+const final = ["completed", "cancelled", "not_kept", "unknown"];
+
+/** Returns the outcomes by ID. Final ones are requested only once. */
+function useOutcomes(targets: Target[]): Record<string, string> {
+  const known = useRef<Record<string, string>>({});
+  const load = async (signal: AbortSignal) => {
+    const open = targets.filter(([, id]) => !final.includes(known.current[id] ?? ""));
+    const read = await Promise.all(open.map(async (target) => [target[1], await readOutcome(target, signal)]));
+    known.current = { ...known.current, ...Object.fromEntries(read) };
+    return known.current;
+  };
+  return usePoll(["outcomes", targets], load).data ?? known.current;
+}
+
+const pageSize = 20;
+const tones: Record<string, "warn" | "bad"> = { skipped: "warn", missed: "bad" };
+
+export function ScheduleHistory({ schedule }: { schedule: Schedule }) {
+  const [limit, setLimit] = useState(pageSize);
+  const { data, error } = useGet("schedules/{name}/history", { name: schedule.name, limit: limit < 100 ? 100 : 1000 });
+  const ticks = data?.ticks.slice(0, limit) ?? [];
+  const outcomes = useOutcomes(ticks.map((t) => (t.outcome === "fired" ? targetOf(t) : null)).filter((target) => target !== null));
+  if (!data) return <Pending error={error} rows={4} />;
+  if (ticks.length === 0) return <p class="none">This schedule has not fired yet.</p>;
+  return (
+    <div class="scroll">
+      <table class="stacked">
+        <thead>
+          <tr>
+            <th>Time</th>
+            <th>Tick</th>
+            <th>Result</th>
+            <th>Enqueued</th>
+          </tr>
+        </thead>
+        <tbody>
+          {ticks.map((t, i) => (
+            <Row key={i} tick={t} schedule={schedule} outcomes={outcomes} />
+          ))}
+        </tbody>
+      </table>
+      <ListFooter showMore={data.ticks.length > limit ? () => setLimit(limit + pageSize) : undefined} />
+    </div>
+  );
+}
+
+function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule: Schedule; outcomes: Record<string, string> }) {
+  const fired = t.outcome === "fired"; // otherwise the target is an earlier run that blocked the tick
+  const target = targetOf(t);
+  const link = target && <a href={href(target)}>{target[1]}</a>;
+  const outcome = fired && target && outcomes[target[1]];
+  return (
+    <tr>
+      <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, s.spec.time_zone || "UTC")}</span>}</td>
+      <td class="prose">
+        <Tag tone={tones[t.outcome]}>{word(t.outcome)}</Tag> {t.origin !== "tick" && <span class="faint">{t.origin}</span>}
+        {t.message && (
+          <div class="faint">
+            {t.message} {!fired && link}
+          </div>
+        )}
+        {t.missed_ticks > 1 && <div class="faint">{plural(t.missed_ticks, "consecutive tick")}</div>}
+        {fired && t.late_seconds >= 1 && <span class="faint"> {duration(t.late_seconds)} late</span>}
+      </td>
+      <td>{outcome && <State of={outcome} />}</td>
+      <td>
+        {fired && link}
+        {t.nominal_at && (t.outcome === "missed" || t.outcome === "skipped") && (
+          <Button needs="operate" queue={s.task?.queue} small icon={History} onClick={() => backfill(s, t.nominal_at, t.last_nominal_at)}>
+            Backfill
+          </Button>
+        )}
+      </td>
+    </tr>
+  );
+}

@@ -1,0 +1,91 @@
+// The buttons of a task's page.
+
+import { Ban, CopyPlus, Pencil, Play, RotateCcw, Trash2, Undo2 } from "lucide";
+import { post } from "../api";
+import { finished } from "../filter";
+import { go, href } from "../route";
+import type { Task } from "../schema";
+import { correctTask, taskLike } from "../task-form";
+import { ActionButton } from "../ui/action";
+import { Button } from "../ui/basics";
+import { ask } from "../ui/dialog";
+
+async function change(action: "retry" | "reset" | "cancel" | "delete", id: string, request_id: string) {
+  const [result] = (await post(`tasks:${action}`, { ids: [id], request_id })).results;
+  if (result?.error) throw new Error(result.error.message);
+  if (action === "delete") go(href("tasks"));
+  else if (result?.new_id) go(href(["tasks", result.new_id]));
+}
+
+export function TaskActions({ task }: { task: Task }) {
+  const { id, state, queue } = task;
+  const operator = { needs: "operate", queue } as const;
+  const producer = { needs: "produce", queue } as const;
+  const [retry, retried] = finished(state)
+    ? ["Run again", "Enqueued a new task"]
+    : [state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
+  const requeue = () =>
+    ask({
+      title: "Requeue this task?",
+      text: "Its worker loses the lease, and the task runs again. This does not count as an attempt.",
+      action: "Requeue",
+      run: (request) => change("reset", id, request),
+      done: "Requeued the task",
+    });
+  const cancel = () =>
+    ask({
+      title: "Cancel this task?",
+      text:
+        state === "running"
+          ? `Worker ${task.worker_id} will be told to stop.`
+          : "The task will not run, nor will tasks that require it to complete.",
+      action: "Cancel the task",
+      danger: true,
+      run: (request) => change("cancel", id, request),
+      done: "Cancelled the task",
+    });
+  const remove = () =>
+    ask({
+      title: "Delete this task?",
+      text: "The task, its payload and its errors will be deleted permanently.",
+      action: "Delete",
+      danger: true,
+      run: (request) => change("delete", id, request),
+      done: "Deleted the task",
+    });
+  return (
+    <>
+      {(state === "scheduled" || state === "dead_letter" || finished(state)) && (
+        <ActionButton
+          key={retry}
+          {...operator}
+          icon={state === "scheduled" ? Play : RotateCcw}
+          look="main"
+          run={(request) => change("retry", id, request)}
+          done={retried}
+        >
+          {retry}
+        </ActionButton>
+      )}
+      {state !== "running" && (
+        <Button {...operator} icon={Pencil} onClick={() => correctTask(task)}>
+          Edit and run
+        </Button>
+      )}
+      <Button {...producer} icon={CopyPlus} onClick={() => taskLike(task)}>
+        Enqueue a copy
+      </Button>
+      {state === "running" && (
+        <Button {...operator} icon={Undo2} onClick={requeue}>
+          Requeue
+        </Button>
+      )}
+      {!finished(state) && (
+        <Button {...producer} icon={Ban} onClick={cancel}>
+          Cancel
+        </Button>
+      )}
+      {state !== "running" && <Button {...operator} icon={Trash2} aria-label="Delete" title="Delete" onClick={remove} />}
+    </>
+  );
+}

@@ -1,0 +1,78 @@
+// A task's options and the objects that it is related to.
+
+import { get } from "../api";
+import { showTasks } from "../filter";
+import { duration, quote } from "../format";
+import type { Failure } from "../http";
+import { useGet, usePoll } from "../query";
+import { href } from "../route";
+import type { Task } from "../schema";
+import { Fact, Facts, State, Tag, When } from "../ui/basics";
+
+/** Returns the tasks that a task depends on. One that was deleted, or that the user may not see, has only its ID. */
+function useParents(task: Task): { task_id: string; task: Task | undefined }[] {
+  const ids = task.dependencies.length ? task.dependencies.map((d) => d.task_id) : task.depends_on;
+  const load = (id: string, signal: AbortSignal) =>
+    get("tasks/{id}", { id, omit_payload: true }, signal).then(
+      (response) => response.task,
+      (error: Failure) => (error.transient ? Promise.reject(error) : undefined),
+    );
+  const known = usePoll(ids.length ? ["parents", ids] : null, (signal) => Promise.all(ids.slice(0, 20).map((id) => load(id, signal)))).data;
+  return ids.map((task_id, i) => ({ task_id, task: known?.[i] }));
+}
+
+const pairs = (map: Record<string, string>) => Object.entries(map).map(([k, v]) => <Tag key={k}>{`${k}=${v}`}</Tag>);
+
+export function TaskDetails({ task: t }: { task: Task }) {
+  const workflow = useGet("workflows/{id}", t.workflow_id ? { id: t.workflow_id } : null).data?.workflow.name;
+  const parents = useParents(t);
+  return (
+    <Facts>
+      <Fact name="Queue">
+        <a href={href(["queues", t.queue])}>{t.queue}</a>
+      </Fact>
+      <Fact name="Kind">{t.kind && <a href={showTasks({ kind: t.kind, queue: t.queue })}>{t.kind}</a>}</Fact>
+      <Fact name="Attempts">
+        {t.attempt} of {t.max_attempts}
+      </Fact>
+      <Fact name="Priority">{t.priority}</Fact>
+      <Fact name="Worker">{t.worker_id && <a href={showTasks({ worker: t.worker_id, state: "running" })}>{t.worker_id}</a>}</Fact>
+      <Fact name="Enqueued">
+        <When at={t.enqueued_at} />
+      </Fact>
+      <Fact name="Timeout">{t.timeout_seconds > 0 && duration(t.timeout_seconds)}</Fact>
+      <Fact name="Expires">{t.expires_at && <When at={t.expires_at} />}</Fact>
+      <Fact name="Labels">{Object.keys(t.labels).length > 0 && pairs(t.labels)}</Fact>
+      <Fact name="Requires">{Object.keys(t.require).length > 0 && pairs(t.require)}</Fact>
+      <Fact name="Unique key">{t.unique_key}</Fact>
+      <Fact name="Fair key">{t.fair_key}</Fact>
+      <Fact name="Singleton key">{t.ordered ? `${t.singleton_key} (ordered)` : t.singleton_key}</Fact>
+      <Fact name="Sticky key">{t.sticky_key}</Fact>
+      <Fact name="Schedule">{t.schedule && <a href={href(["schedules", t.schedule])}>{t.schedule}</a>}</Fact>
+      <Fact name="Workflow">{t.workflow_id && <a href={href(["workflows", t.workflow_id])}>{workflow || t.workflow_id}</a>}</Fact>
+      <Fact name="Step">{t.ref}</Fact>
+      <Fact name="Batch">{t.batch_id && <a href={href(["batches", t.batch_id])}>{t.batch_id}</a>}</Fact>
+      <Fact name="Repeats">{t.retry_of && <a href={href(["tasks", t.retry_of])}>{t.retry_of}</a>}</Fact>
+      <Fact name={t.state === "blocked" ? "Waits for" : "Runs after"}>
+        {parents.length > 0 &&
+          parents.map((p) => (
+            <div key={p.task_id}>
+              <a href={href(["tasks", p.task_id])}>{p.task?.ref || p.task?.kind || p.task_id}</a> {p.task && <State of={p.task.state} />}
+            </div>
+          ))}
+      </Fact>
+      <Fact name="Replaced by">
+        {t.reason === "replaced" && (
+          <a href={showTasks({ where: [`retry_of == ${quote(t.id)}${t.unique_key && ` || unique_key == ${quote(t.unique_key)}`}`] })}>
+            Find the new task
+          </a>
+        )}
+      </Fact>
+      <Fact name="Same error">
+        {t.fingerprint && t.state === "dead_letter" && (
+          <a href={showTasks({ state: "dead_letter", where: [`fingerprint == ${quote(t.fingerprint)}`] })}>View the tasks</a>
+        )}
+      </Fact>
+    </Facts>
+  );
+}

@@ -1,0 +1,72 @@
+import { expect, test } from "vitest";
+import type { AuditRecord, Task } from "../schema";
+import { type Sources, taskEvents } from "./events";
+
+const at = (seconds: number) => new Date(1.8e12 + seconds * 1000).toISOString();
+const error = (seconds: number, attempt: number, message = "boom", cause = "failed") => ({
+  at: at(seconds),
+  attempt,
+  message,
+  cause,
+  worker_id: "",
+});
+const base = { enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const titles = (task: Partial<Task>, more: Partial<Sources> = {}) =>
+  taskEvents({ task: { ...base, ...task } as Task, ...more }, 1.8e9 + 1000)
+    .slice(1)
+    .map((e) => e.title);
+
+const twice: Partial<Task> = {
+  state: "dead_letter",
+  reason: "attempts_exhausted",
+  attempt: 3,
+  started_at: at(59),
+  errors: [error(10, 1), error(20, 2), error(30, 3), error(40, 1), error(50, 2), error(60, 3, "other")],
+};
+
+test("equal attempts are folded, and a manual retry separates the rounds", () => {
+  expect(titles(twice)).toEqual([
+    "Attempts 1–3 failed",
+    "Retried manually",
+    "Attempts 1–2 failed",
+    "Attempt 3 failed",
+    "Dead-lettered: all attempts failed",
+  ]);
+});
+
+test("the audit log says who retried", () => {
+  const changes = [{ at: at(35), action: "correct tasks", who: "ada", changed: 1, error: "" } as AuditRecord];
+  expect(titles(twice, { changes }).slice(0, 3)).toEqual(["Attempts 1–3 failed", "Edited and retried by ada", "Attempts 1–2 failed"]);
+});
+
+test("a retry shows before the task has started again, but a backoff is no retry", () => {
+  const failed = { errors: [error(10, 1)], started_at: at(9) };
+  expect(titles({ ...failed, state: "pending", attempt: 0 })).toContain("Retried manually");
+  expect(titles({ ...failed, state: "scheduled", attempt: 1 })).toEqual(["Attempt 1 failed", "Next attempt"]);
+});
+
+test("a lost worker is no manual retry", () => {
+  const errors = [error(10, 1, "", "worker_lost")];
+  expect(titles({ errors, state: "completed", attempt: 1, started_at: at(20) })).toEqual([
+    "Attempt 1 lost its worker",
+    "Attempt 1 started",
+    "Completed",
+  ]);
+});
+
+test("a run that was interrupted by a restart is shown", () => {
+  const runs = [
+    { token: "1", attempt: 1, firstAt: at(1), lastAt: at(900) },
+    { token: "2", attempt: 1, firstAt: at(961), lastAt: at(999) },
+  ];
+  for (const known of [runs, runs.slice(0, 1)])
+    expect(titles({ state: "running", attempt: 1, started_at: at(960) }, { runs: known })).toEqual([
+      "Attempt 1 ran",
+      "Attempt 1 started",
+      "Running for 40 s",
+    ]);
+});
+
+test("a cancellation says why", () => {
+  expect(titles({ state: "cancelled", reason: "replaced" })).toEqual(["Cancelled: replaced by another task"]);
+});

@@ -1,0 +1,153 @@
+// Reconstructs a task's history from the task, its output and the audit log. timeline.tsx renders it.
+
+import { died, duration, plural, word } from "../format";
+import type { AuditRecord, Task, TaskError } from "../schema";
+import { unix } from "../time";
+import type { Run } from "../viewer/log";
+
+export interface TaskEvent {
+  at?: string;
+  /** The task state whose color the event has. */
+  tone?: string;
+  /** Whether this is what the task is doing now. */
+  current?: boolean;
+  title: string;
+  /** A short remark next to the title. */
+  remark?: string;
+  /** One line of detail, and the full text that it unfolds to. */
+  summary?: string;
+  text?: string;
+}
+
+export interface Sources {
+  task: Task;
+  /** The leases that wrote output. */
+  runs?: Pick<Run, "token" | "attempt" | "firstAt" | "lastAt">[];
+  /** The audit records that name the task, if the user may read them. */
+  changes?: AuditRecord[];
+}
+
+export function taskEvents({ task, runs = [], changes = [] }: Sources, now: number): TaskEvent[] {
+  const audited = changes.filter((c) => !c.error && c.changed > 0);
+  const past = [...failures(task, audited), ...interruptions(task, runs), ...audited.map(change), ...lastStart(task, audited)];
+  return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now)];
+}
+
+function enqueued({ enqueued_at: at, schedule, retry_of }: Task): TaskEvent {
+  return { at, title: schedule ? `Enqueued by schedule ${schedule}` : retry_of ? `Enqueued to repeat task ${retry_of}` : "Enqueued" };
+}
+
+function omitted({ retry_count, errors }: Task): TaskEvent[] {
+  const n = retry_count - errors.length;
+  return n > 0 ? [{ title: `${plural(n, "earlier failed attempt")} (details are not kept)` }] : [];
+}
+
+const causes: Record<string, string> = { permanent: "failed permanently", timeout: "timed out", worker_lost: "lost its worker" };
+
+/** Whether the attempts were reset between an error and a later attempt. A lost worker does not use up an attempt. */
+const wasReset = (before: TaskError, attempt: number) => attempt < before.attempt + (before.cause === "worker_lost" ? 0 : 1);
+
+/** A reset that the audit log does not show has no known time: it is placed directly after the preceding error. */
+function reset(before: TaskError, until: string | undefined, changes: AuditRecord[]): TaskEvent[] {
+  const known = changes.some((c) => unix(c.at) >= unix(before.at) && unix(c.at) <= unix(until));
+  return known ? [] : [{ at: before.at, title: retried, remark: "attempts start again at 1" }];
+}
+
+/** The title of an event whose time only orders it. */
+export const retried = "Retried manually";
+
+/** Consecutive attempts with the same error are one event. */
+function failures({ errors }: Task, changes: AuditRecord[]): TaskEvent[] {
+  const groups: { first: TaskError; last: TaskError; workers: Set<string>; before: TaskEvent[] }[] = [];
+  for (const e of errors) {
+    const group = groups.at(-1);
+    const restarted = group && wasReset(group.last, e.attempt);
+    if (group && !restarted && e.attempt > group.last.attempt && e.message === group.last.message && e.cause === group.last.cause) {
+      group.last = e;
+      group.workers.add(e.worker_id);
+    } else groups.push({ first: e, last: e, workers: new Set([e.worker_id]), before: restarted ? reset(group.last, e.at, changes) : [] });
+  }
+  return groups.flatMap(({ first, last, workers, before }) => [
+    ...before,
+    {
+      at: last.at,
+      tone: "dead_letter",
+      title: `${first === last ? `Attempt ${last.attempt}` : `Attempts ${first.attempt}–${last.attempt}`} ${causes[last.cause] ?? "failed"}${on([...workers].join(", "))}`,
+      remark: first === last ? undefined : `same error, over ${duration(unix(last.at) - unix(first.at))}`,
+      summary: last.summary ?? last.message,
+      text: last.message,
+    },
+  ]);
+}
+
+const on = (worker: string) => worker && ` on ${worker}`;
+
+/** A lease that ended without an error, as after a restart, a snooze or a requeue, leaves a trace only in the output. */
+function interruptions({ errors, started_at }: Task, runs: NonNullable<Sources["runs"]>): TaskEvent[] {
+  return runs.flatMap((run, i) => {
+    const next = runs[i + 1];
+    if (!next && unix(run.lastAt) >= unix(started_at) - maxClockSkew) return []; // the latest lease
+    const until = unix(next?.firstAt ?? started_at) + maxClockSkew;
+    const from = unix(run.firstAt) - maxClockSkew;
+    if (errors.some((e) => e.attempt === run.attempt && unix(e.at) >= from && unix(e.at) <= until)) return [];
+    if (from < unix(errors[0]?.at) && run.attempt < (errors[0]?.attempt ?? 0)) return []; // its error is no longer kept
+    const remark = `wrote output for ${duration(unix(run.lastAt) - unix(run.firstAt))}, then returned to the queue`;
+    return [{ at: run.firstAt, tone: "running", title: `Attempt ${run.attempt} ran`, remark }];
+  });
+}
+
+/** Output has the worker's clock. In seconds. */
+const maxClockSkew = 2;
+
+const actions: Record<string, string> = {
+  "retry tasks": "Retried",
+  "correct tasks": "Edited and retried",
+  "edit tasks": "Edited",
+  "move tasks": "Moved",
+  "reschedule task": "Rescheduled",
+  "reset tasks": "Requeued",
+  "cancel tasks": "Cancellation requested",
+};
+
+const change = (c: AuditRecord): TaskEvent => ({
+  at: c.at,
+  title: (actions[c.action] ?? c.action) + (c.who && ` by ${c.who}`),
+  remark: c.reason || undefined,
+});
+
+/** Whether the last lease has not ended in an error. */
+const startedAfterErrors = (t: Task) => unix(t.started_at) > unix(t.errors.at(-1)?.at);
+
+function lastStart(t: Task, changes: AuditRecord[]): TaskEvent[] {
+  const last = t.errors.at(-1);
+  if (!startedAfterErrors(t)) return last && t.state !== "dead_letter" && wasReset(last, t.attempt + 1) ? reset(last, "9999", changes) : [];
+  const start: TaskEvent = {
+    at: t.started_at,
+    tone: "running",
+    title: `Attempt ${t.attempt} started${on(t.worker_id)}`,
+    // The task may have run before, so this is not necessarily time spent waiting.
+    remark: `${duration(Math.max(0, unix(t.started_at) - unix(t.enqueued_at)))} after enqueueing`,
+    summary: t.state === "running" && t.progress?.at ? `${t.progress.percent}% ${t.progress.message}` : undefined,
+  };
+  return [...(last && wasReset(last, t.attempt) ? reset(last, t.started_at, changes) : []), start];
+}
+
+function present(t: Task, now: number): TaskEvent {
+  const ran = t.finished_at && startedAfterErrors(t) ? `ran for ${duration(unix(t.finished_at) - unix(t.started_at))}` : undefined;
+  const end = { at: t.finished_at, tone: t.state, remark: ran };
+  const current = { tone: t.state, current: true };
+  switch (t.state) {
+    case "completed":
+      return { ...end, title: "Completed" };
+    case "cancelled":
+      return { ...end, title: t.reason && t.reason !== "cancelled" ? `Cancelled: ${word(t.reason).toLowerCase()}` : "Cancelled" };
+    case "dead_letter":
+      return { ...end, title: `Dead-lettered: ${died(t.reason).toLowerCase()}` };
+    case "running":
+      return { ...current, title: `Running for ${duration(Math.max(0, Math.floor(now - unix(t.started_at))))}` };
+    case "scheduled":
+      return { ...current, at: t.run_at, title: t.attempt ? "Next attempt" : "Scheduled to run" };
+    default:
+      return { ...current, title: t.state === "blocked" ? "Waiting for other tasks" : "Waiting for a worker" };
+  }
+}

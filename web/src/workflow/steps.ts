@@ -1,0 +1,42 @@
+// The steps of a workflow: their order, their filter, and which of them are drawn.
+
+import { matchesWords } from "../listing";
+import type { Task } from "../schema";
+
+export const nameOf = (t: Task) => t.ref || t.kind || t.id;
+
+export const parentsOf = (t: Task): { task_id: string; when?: string }[] =>
+  t.dependencies.length ? t.dependencies : t.depends_on.map((task_id) => ({ task_id }));
+
+/** Whether a step failed itself, rather than because of a dependency. */
+export const isRootFailure = (t: Task) => t.state === "dead_letter" && t.reason !== "dependency_failed";
+
+/** The step on which the page opens. */
+export const focusOf = (steps: Task[]) =>
+  steps.find(isRootFailure) ?? steps.find((t) => t.state === "dead_letter") ?? steps.find((t) => t.state === "running") ?? steps[0];
+
+/** The tab under which a step is listed. */
+export const groupOf = (t: Task) => (t.state === "scheduled" || t.state === "blocked" || t.state === "pending" ? "waiting" : t.state);
+
+export const filterSteps = (steps: Task[], query: string, group: string) =>
+  steps.filter((t) => (!group || groupOf(t) === group) && matchesWords(query, t.ref, t.kind, t.queue, t.id, t.errors.at(-1)?.message));
+
+/** Returns at most limit steps to draw, in their original order: first the focus, then the matches, then their direct neighbors. */
+export function drawnSteps(steps: Task[], matches: Task[], limit: number): Task[] {
+  const focus = focusOf(matches);
+  const around = (center: Task[]) => {
+    const ids = new Set(center.map((t) => t.id));
+    const children = steps.filter((t) => parentsOf(t).some((p) => ids.has(p.task_id))).map((t) => t.id);
+    return [...ids, ...center.flatMap((t) => parentsOf(t).map((p) => p.task_id)), ...children];
+  };
+  const drawn = new Set([...new Set([...around(focus ? [focus] : []), ...around(matches)])].slice(0, limit));
+  return steps.filter((t) => drawn.has(t.id));
+}
+
+/** Returns a distance between axis ticks, in seconds, that divides the span into at most four parts. */
+export function tickInterval(span: number): number {
+  const round = [
+    0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200,
+  ];
+  return round.find((step) => span / step <= 4) ?? 86400 * Math.ceil(span / 4 / 86400);
+}
