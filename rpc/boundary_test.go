@@ -48,6 +48,11 @@ var boundaryTemplates = [][2]string{
 	{"WorkerService.Exchange", `{"session_id":$SESSION,"outcomes":[{$LEASE,"crashed":"m"}]}`},
 	{"WorkerService.Complete", `{$LEASE}`},
 	{"WorkerService.Fail", `{$LEASE,"failure":{"message":"m"}}`},
+	{"StepService.WriteJournal", `{"writes":[{$LEASE,"kind":"checkpoint","name":"n"}]}`},
+	{"StepService.WriteJournal", `{"writes":[{$LEASE,"kind":"sleep","name":"n","seconds":9}]}`},
+	{"StepService.WriteJournal", `{"writes":[{$LEASE,"kind":"child","name":"n","child":$TASK}]}`},
+	{"StepService.Suspend", `{$LEASE,"suspension":{}}`},
+	{"StepService.SignalTask", `{"task_id":$ID,"name":"n"}`},
 	{"WorkerService.Snooze", `{$LEASE,"delay_seconds":1}`},
 }
 

@@ -10,6 +10,7 @@ import (
 func (m *Machine) Tighten() {
 	m.bounds = bounds{transitions: 5, callbacks: 2, scan: 4, requests: 1, queues: maxQueues, documents: 3, documentBytes: 40, audits: 3, auditBytes: 400}
 	m.bounds.producers, m.bounds.finished, m.bounds.finishedBytes, m.bounds.heldBytes = 2, 1, batchBaseSize+100, 100
+	m.TightenJournals(8, 2000)
 }
 
 // TightenEviction limits the number of producers, finished workflows and finished batches.
@@ -168,4 +169,9 @@ func (m *Machine) Stored() []string {
 	})
 	slices.Sort(all)
 	return all
+}
+
+// TightenJournals limits the entries and the bytes of values of each journal.
+func (m *Machine) TightenJournals(entries, valueBytes int) {
+	m.bounds.journalEntries, m.bounds.journalValueBytes = entries, valueBytes
 }

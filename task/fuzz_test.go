@@ -58,6 +58,12 @@ func sampleCommands() []task.Command {
 		&task.Request{ID: "x", Owner: "o", SkipShared: true, Command: &task.Enqueue{Producer: 1, Owner: "o", Tasks: []task.NewTask{full}}},
 		&task.Correct{ID: 2, Queue: "r", Priority: 3, SetPayload: true, Payload: []byte("p"), SetTimeout: true, Timeout: second, Retry: true},
 		&task.Replace{ID: 2, Task: full},
+		&task.WriteJournal{Writes: []task.JournalWrite{{
+			ID: 3, Token: 3, Kind: task.EntryChild, Name: "c", Value: []byte("v"), Failed: true, Duration: second, Revision: 1,
+			Child: &task.NewTask{Queue: "q"}, Forget: []uint32{1}, Cancel: []uint32{2},
+		}}},
+		&task.Signal{ID: 2, Queue: "q", UniqueKey: "k", Name: "s", Payload: []byte("p")},
+		&task.Rewind{ID: 2, Name: "s"},
 		&task.Retry{IDs: []task.ID{2}},
 		&task.Delete{IDs: []task.ID{9}, Only: task.DeadLetter},
 		&task.DeleteFinished{Refs: []task.FinishedRef{{ID: 1, Queue: 1, Sequence: 1}}},
