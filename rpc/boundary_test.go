@@ -83,7 +83,7 @@ func boundariesOf(f protoreflect.FieldDescriptor) []protoreflect.Value {
 	case protoreflect.StringKind:
 		return protoValues("", "k", "\x00", strings.Repeat("q", 128), strings.Repeat("q", 256), strings.Repeat("é", 1<<15), "FZZZZZZZZZZZZ")
 	case protoreflect.BytesKind:
-		return protoValues([]byte{0xff}, make([]byte, 64<<10), make([]byte, 256<<10))
+		return protoValues([]byte{0xff}, make([]byte, 64<<10), make([]byte, 1<<20))
 	default:
 		return nil
 	}

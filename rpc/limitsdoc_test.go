@@ -20,8 +20,10 @@ func TestLimitsAreDocumented(t *testing.T) {
 	}
 	l, r := message.Limits{}.WithDefaults(), standardRoom()
 	for _, row := range []string{
-		fmt.Sprintf("| payload | %d KiB;", l.PayloadBytes>>10),
-		fmt.Sprintf("| result | %d KiB |", l.ResultBytes>>10),
+		fmt.Sprintf("| payload | %d MiB;", l.PayloadBytes>>20),
+		fmt.Sprintf("| result | %d MiB |", l.ResultBytes>>20),
+		fmt.Sprintf("| step value, checkpoint or signal payload | %d MiB |", task.MaxEntryValue>>20),
+		fmt.Sprintf("| [journal](guides/steps.md) | %s entries, ", thousands(task.MaxJournalEntries)),
 		fmt.Sprintf("| error text | %d KiB, ", message.MaxErrorText>>10),
 		fmt.Sprintf("| progress text | %d KiB, ", message.MaxProgressText>>10),
 		fmt.Sprintf("| kind | %d bytes |", message.MaxKind),
@@ -34,7 +36,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| task IDs per change | %s |", thousands(message.MaxIDs)),
 		fmt.Sprintf("| tasks per page | %s, ", thousands(message.MaxPage)),
 		fmt.Sprintf("| `request_id` | %d bytes |", message.MaxRequestID),
-		fmt.Sprintf("| workflow size | %s tasks, %d KiB of payloads, ", thousands(task.MaxGraphTasks), message.MaxGraphPayload>>10),
+		fmt.Sprintf("| workflow size | %s tasks, %d MiB of payloads, ", thousands(task.MaxGraphTasks), message.MaxGraphPayload>>20),
 		fmt.Sprintf("| [schedules](guides/schedules.md) | %s, with %d MiB of task templates in total; each fires at most once a second and has up to %s live tasks |",
 			thousands(task.MaxSchedules), task.MaxScheduleBytes>>20, thousands(task.MaxScheduleLive)),
 		fmt.Sprintf("| unfinished [bulk operations](guides/operations.md) | %d |", task.MaxOperations),

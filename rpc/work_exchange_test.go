@@ -91,7 +91,7 @@ func TestExchangeOutcomes(t *testing.T) {
 	list[1].Result = &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no", Permanent: true}}
 	list[2].Result = &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}
 	list[3].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
-	list[4].Result = &pb.Outcome_Completed{Completed: make([]byte, 65<<10)}
+	list[4].Result = &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}
 	list[5].Token += 100
 	for range 2 {
 		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list})

@@ -225,7 +225,7 @@ func TestBadOutcomes(t *testing.T) {
 		"no task ID":     {Token: token, Result: &pb.Outcome_Released{}},
 		"bad task ID":    {TaskId: "x", Token: token, Result: &pb.Outcome_Released{}},
 		"no result":      {TaskId: ids[0], Token: token},
-		"large result":   {TaskId: ids[0], Token: token, Result: &pb.Outcome_Completed{Completed: make([]byte, 64<<10+1)}},
+		"large result":   {TaskId: ids[0], Token: token, Result: &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}},
 		"negative delay": {TaskId: ids[0], Token: token, Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: -1}},
 	} {
 		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{o}})

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"slices"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -29,6 +30,15 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 	tasks, err := s.limits.NewGraph(req.GetTasks())
 	if err != nil {
 		return nil, err
+	}
+	for i := range tasks { // NewGraph has reordered them
+		if tasks[i].Batch == 0 {
+			continue
+		}
+		at := slices.IndexFunc(req.GetTasks(), func(t *pb.NewTask) bool { return t.GetRef() == tasks[i].Ref })
+		if err := message.SetAddedBy(tasks[i:i+1], req.GetTasks()[at:at+1], func() uint32 { return featureLevel(s.node) }); err != nil {
+			return nil, err
+		}
 	}
 	cmd := &task.EnqueueGraph{Name: req.GetName(), Tasks: tasks}
 	if n := len(task.AppendCommand(nil, cmd)); n > message.MaxGraphBytes {

@@ -58,7 +58,7 @@ func TestBadGraphs(t *testing.T) {
 		labels[fmt.Sprintf("label-%d", i)] = strings.Repeat("x", 250)
 	}
 	heavy := func() (list []*pb.NewTask) {
-		for i := range 100 {
+		for i := range 300 {
 			list = append(list, with(step(fmt.Sprint("t", i)), func(t *pb.NewTask) { t.Labels = labels }))
 		}
 		return list
@@ -70,8 +70,8 @@ func TestBadGraphs(t *testing.T) {
 	}{
 		"empty":         {codes.InvalidArgument, "tasks is required", nil},
 		"too many":      {codes.InvalidArgument, "tasks has 1001 tasks, but a graph may have at most 1000", many},
-		"payloads":      {codes.InvalidArgument, "a graph may have at most 262144 in total", []*pb.NewTask{large("a", 200_000), large("b", 100_000)}},
-		"bytes":         {codes.InvalidArgument, "a graph may take at most 409600", heavy()},
+		"payloads":      {codes.InvalidArgument, "a graph may have at most 1048576 in total", []*pb.NewTask{large("a", 1e6), large("b", 100_000)}},
+		"bytes":         {codes.InvalidArgument, "a graph may take at most 1228800", heavy()},
 		"no ref":        {codes.InvalidArgument, "tasks[1].ref is required", []*pb.NewTask{step("a"), step("")}},
 		"nil":           {codes.InvalidArgument, "tasks[0].ref is required", []*pb.NewTask{nil}},
 		"bad ref":       {codes.InvalidArgument, `tasks[0].ref "a b" is not a valid name`, []*pb.NewTask{step("a b")}},

@@ -45,8 +45,8 @@ func TestBadTasks(t *testing.T) {
 		"queue with space":     {&pb.NewTask{Queue: "a b"}, `queue "a b" is not a valid queue name: 1 to 128 letters`},
 		"queue begins badly":   {&pb.NewTask{Queue: "-a"}, `queue "-a" is not a valid queue name`},
 		"long queue":           {&pb.NewTask{Queue: long(129)}, "queue \"xxx"},
-		"large payload":        {&pb.NewTask{Queue: "q", Payload: make([]byte, 256<<10+1)}, "262145 bytes, but may have at most 262144: store"},
-		"large JSON payload":   {&pb.NewTask{Queue: "q", PayloadJson: structpb.NewStringValue(long(256 << 10))}, "payload has 262146 bytes"},
+		"large payload":        {&pb.NewTask{Queue: "q", Payload: make([]byte, 1<<20+1)}, "1048577 bytes, but may have at most 1048576: store"},
+		"large JSON payload":   {&pb.NewTask{Queue: "q", PayloadJson: structpb.NewStringValue(long(1 << 20))}, "payload has 1048578 bytes"},
 		"two payloads":         {&pb.NewTask{Queue: "q", Payload: []byte("x"), PayloadJson: structpb.NewBoolValue(true)}, "payload and payload_json are mutually exclusive"},
 		"JSON without value":   {&pb.NewTask{Queue: "q", PayloadJson: &structpb.Value{}}, "payload_json is not valid JSON"},
 		"JSON not a number":    {&pb.NewTask{Queue: "q", PayloadJson: structpb.NewNumberValue(math.NaN())}, "payload_json is not valid JSON"},
@@ -155,7 +155,7 @@ func TestNewTask(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	for name, l := range map[string]Limits{
-		"payload":  {PayloadBytes: MaxTaskBytes + 1},
+		"payload":  {PayloadBytes: MaxValueBytes + 1},
 		"negative": {ResultBytes: -1},
 		"batch":    {BatchTasks: 10_001},
 		"held":     {Held: 5000},

@@ -112,7 +112,7 @@ func TestAsynq(t *testing.T) {
 		asynq.MaxRetry(2), asynq.Unique(time.Hour))
 	put(t, c, asynq.NewTask("later", nil), asynq.Queue("mail"), asynq.TaskID("later"), asynq.ProcessAt(due), asynq.Deadline(due.Add(time.Minute)))
 	put(t, c, asynq.NewTask("grouped", nil), asynq.Queue("mail"), asynq.Group("g"))
-	put(t, c, asynq.NewTask("big", make([]byte, 300<<10)), asynq.Queue("mail"), asynq.TaskID("big"))
+	put(t, c, asynq.NewTask("big", make([]byte, 1<<20+1)), asynq.Queue("mail"), asynq.TaskID("big"))
 	put(t, c, asynq.NewTask("urgent", nil), asynq.Queue("mail:urgent"), asynq.TaskID("urgent"))
 
 	s, here := serve(t)
@@ -256,7 +256,7 @@ func TestAsynqRefused(t *testing.T) {
 	addr := startRedis(t)
 	c := fill(t, addr, 20)
 	put(t, c, asynq.NewTaskWithHeaders("long", nil, map[string]string{"baggage": strings.Repeat("x", 300)}), asynq.Queue("mail"), asynq.TaskID("long"))
-	put(t, c, asynq.NewTask("full", make([]byte, 256<<10)), asynq.Queue("mail"), asynq.TaskID("full")) // encrypted it is larger
+	put(t, c, asynq.NewTask("full", make([]byte, 1<<20)), asynq.Queue("mail"), asynq.TaskID("full")) // encrypted it is larger
 	s, here := serve(t)
 	keys := filepath.Join(t.TempDir(), "payload.keys")
 	if code, _, problem := run(t, s, "key", "create", keys); code != 0 {
