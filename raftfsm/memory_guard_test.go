@@ -70,7 +70,7 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 	for i, c := range []task.Command{
 		&task.Request{ID: "b", Command: enqueue("q", 1)}, &task.Enqueue{Producer: producer, Sequence: 2, Tasks: tasks}, &task.OpenProducer{},
 		&task.EnqueueGraph{Tasks: tasks}, &task.CreateBatch{}, &task.ImportTasks{}, &task.PutSchedule{}, &task.FireSchedules{},
-		&task.TriggerSchedule{}, &task.BackfillSchedule{},
+		&task.TriggerSchedule{}, &task.BackfillSchedule{}, &task.WriteJournal{Writes: []task.JournalWrite{{Child: &tasks[0]}}},
 	} {
 		if err := g.proposalError(c); !errors.Is(err, ErrNoMemory) {
 			t.Errorf("command %d, %T: %v, want ErrNoMemory", i, c, err)
@@ -80,6 +80,7 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 		named, sequenced, &task.Audited{Command: named}, // retries, and the remaining parts of their requests
 		&task.Request{ID: "a#1", Command: &task.Enqueue{Part: 1, Tasks: tasks}},
 		&task.Enqueue{Producer: producer, Sequence: 1, Part: 1, Tasks: tasks},
+		&task.WriteJournal{}, &task.Signal{ID: 1, Name: "s"},
 		&task.Finish{}, &task.Cancel{}, &task.CloseBatch{}, &task.SetQueueMode{Queue: "q"}, &task.PurgeQueue{Queue: "heavy"},
 	} {
 		if err := g.proposalError(c); err != nil {
@@ -88,6 +89,24 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 	}
 	g.insist(heavyTasks())
 	eventually(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
+}
+
+func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
+	g := newGroup(t, 1, smallMemory)
+	g.awaitSupportedLevel()
+	g.fillMemory()
+	for i := range 1000 {
+		signals := make([]task.Command, 100)
+		for k := range signals {
+			signals[k] = &task.Signal{ID: task.ID(1 + k), Name: fmt.Sprint(i), Payload: make([]byte, 256)}
+		}
+		done := make(chan error, 1)
+		g.leader().Submit(signals, false, func(_ []task.Result, err error) { done <- err })
+		if errors.Is(<-done, ErrNoMemory) {
+			return
+		}
+	}
+	t.Error("100,000 signals were accepted while memory was full")
 }
 
 // TestSmallestMemberLimitsTheCluster also checks that the limit holds while that member is down, under a new leader too.

@@ -24,7 +24,7 @@ import (
 var guides = []string{
 	"backup", "batches", "command-line", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
 	"queues", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
-	"single-sign-on", "tokens",
+	"single-sign-on", "steps", "tokens",
 }
 
 // guidePrelude stands for what a reader has at hand: several terminals, and a yes for what asks.

@@ -124,7 +124,7 @@ func TestAsynq(t *testing.T) {
 			t.Errorf("%q: exit code %d, %s, %s; want %d, %s, %s", args, gotCode, out, problem, code, stdout, stderr)
 		}
 	}
-	const tooLarge = "task big of queue mail: a payload of 307200 bytes exceeds the limit"
+	const tooLarge = "task big of queue mail: a payload of 1048577 bytes exceeds the limit"
 	expect(4, "", `asynq queue "mail:urgent" is not a valid Rowlock queue name`)
 	expect(4, "", `asynq has no queue "post"; its queues are ["mail" "mail:urgent"]`, "--from", "post")
 	expect(4, `"tasks":5,"enqueued":0,"dead_letters":0,"existing":0,"refused":1`, tooLarge, "--from", "mail", "--dry-run")
