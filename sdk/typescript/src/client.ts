@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { fromApi, part, query } from "./api.js";
 import { Batches } from "./batches.js";
-import { type Codec, outputSubject } from "./codec.js";
+import { type Codec, entrySubject, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
 import { type Duration, milliseconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask, snapshot } from "./encode.js";
@@ -13,11 +13,15 @@ import { type TaskOptions, timestamp } from "./options.js";
 import { Producer, type Receipt } from "./producer.js";
 import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
+import { type StepInfo, stepInfo } from "./steps/info.js";
+import type { Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import { checkCallOptions, optionCheck } from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
+import { checkSize } from "./values/size.js";
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
+import { currentTask } from "./worker/running.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
 import { Workflows } from "./workflows.js";
 
@@ -211,7 +215,7 @@ export class Client {
     const type = typeof what === "string" ? task<unknown>(what) : what;
     const added =
       "type" in type ? { ...type, options: { ...type.options, ...options } } : { type, payload: args[0], options };
-    const receipt = await this.#producer.one(await encodeTask(this.encoding, added), { signal, requestId });
+    const receipt = await this.#producer.one(asMember(await encodeTask(this.encoding, added)), { signal, requestId });
     if (added.type.result) resultSchemas.set(receipt, added.type.result);
     return receipt;
   }
@@ -225,7 +229,9 @@ export class Client {
   async enqueueMany<Result>(tasks: readonly NewTask<Result>[], options: CallOptions = {}): Promise<Receipt<Result>[]> {
     checkCallOptions(options, this.link.logger);
     const schemas = tasks.map((t) => t?.type?.result);
-    const list = await Promise.all(tasks.map(async (t) => JSON.stringify(await encodeTask(this.encoding, t))));
+    const list = await Promise.all(
+      tasks.map(async (t) => JSON.stringify(asMember(await encodeTask(this.encoding, t)))),
+    );
     const receipts = (await this.#producer.many(list, options)) as Receipt<Result>[];
     for (const [i, schema] of schemas.entries()) if (schema) resultSchemas.set(receipts[i] as Receipt, schema);
     const refused = receipts.flatMap((r) => r.error ?? []);
@@ -374,6 +380,50 @@ export class Client {
   watch(q: WatchQuery = {}, options: { signal?: AbortSignal } = {}): AsyncGenerator<TaskEvent, void, undefined> {
     checkWatch(q, this.link.logger);
     return watch(this.link, q, options.signal);
+  }
+
+  /**
+   * Sends a named signal to a task, given by its ID or its unique key. The task keeps the first signal of a name, even if it does not wait
+   * for it yet; later ones are duplicates. It throws `signal_too_late` if the wait has timed out or the task has finished.
+   */
+  async signal(
+    to: TaskRef | { queue?: string | undefined; unique: string },
+    name: string,
+    payload?: unknown,
+    options: CallOptions = {},
+  ): Promise<{ id: string; duplicate: boolean }> {
+    const byKey = typeof to === "object" && to !== null && "unique" in to;
+    const target = byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
+    const what = `the payload of signal ${JSON.stringify(name)}`;
+    let { bytes } = snapshot(this.encoding, payload, what);
+    if (bytes.length > 0) bytes = await this.codec.encode(entrySubject("signal", name), bytes);
+    checkSize(bytes, what);
+    const body = { ...target, name, payload: Buffer.from(bytes).toString("base64") };
+    const response = await this.change<{ task_id: string; duplicate?: boolean }>(
+      "POST",
+      "/tasks:signal",
+      body,
+      options,
+    );
+    return { id: response.task_id, duplicate: response.duplicate === true };
+  }
+
+  /** Returns the journal of a live or finished task: its steps, checkpoints, sleeps, signals and children. */
+  async steps(id: TaskRef, options: { omitValues?: boolean; signal?: AbortSignal } = {}): Promise<StepInfo[]> {
+    const list: StepInfo[] = [];
+    for (;;) {
+      const path = `/tasks/${part(idOf(id))}/steps${query({ after: list.at(-1)?.number, omit_values: options.omitValues })}`;
+      const { journal } = await this.call<{ journal?: Page | null }>("GET", path, undefined, options);
+      for (const entry of journal?.entries ?? []) list.push(await stepInfo(this.codec, entry));
+      if (!journal?.more) return list;
+    }
+  }
+
+  /** Removes a step and all later ones from a task's journal, and retries the task. A finished task is enqueued again as `newId`. */
+  async retryFromStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    const id = idOf(ref);
+    const { task_id } = await this.change<{ task_id: string }>("POST", `/tasks/${part(id)}:rewind`, { name }, options);
+    return task_id === id ? { id } : { id, newId: task_id };
   }
 
   /** Cancels unfinished tasks and tells running handlers to stop. */
@@ -525,6 +575,13 @@ async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promi
   const raw = rawResults.get(t);
   if (schema && raw) t.result = await decodeResult(schema, raw);
   return t as TaskInfo<Result>;
+}
+
+/** Adds the current lease to a task that joins the current task's batch, which then accepts it even after it is closed. */
+function asMember(task: Record<string, unknown>): object {
+  const running = task.batch_id ? currentTask() : undefined;
+  if (running && running.batchId === task.batch_id) task.added_by = { task_id: running.id, token: running.token };
+  return task;
 }
 
 function patienceOf({ retryFor, attemptTimeout }: ClientConfig): Patience {

@@ -21,3 +21,11 @@ export function resultSubject(taskId: string): string {
 export function outputSubject(taskId: string): string {
   return `output:${taskId}`;
 }
+
+/** Returns the subject of a step's value, a checkpoint or a signal. It has no task ID, because a retry can copy a journal to a new task. */
+export function entrySubject(kind: string, name: string): string {
+  return `${kind}:${name}`;
+}
+
+/** Leaves data unchanged. */
+export const PLAIN: Codec = { encode: (_, data) => data, decode: (_, data) => data };

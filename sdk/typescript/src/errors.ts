@@ -12,6 +12,7 @@ import type { Receipt } from "./producer.js";
  * | `stale_lease` (`state`) | the lease of a task is no longer held |
  * | `draining` (`state`) | the queue takes no new tasks |
  * | `batch_closed` (`state`) | the batch takes no more tasks |
+ * | `signal_too_late` (`state`) | the task no longer waits for the signal |
  * | `overloaded` | the servers are overloaded |
  * | `no_space` | the servers take no new tasks because their disks are full |
  * | `no_memory` | the servers refuse new tasks because the backlog fills their memory; see `retryAfter` |
@@ -33,6 +34,7 @@ export type ErrorCode =
   | "stale_lease"
   | "draining"
   | "batch_closed"
+  | "signal_too_late"
   | "overloaded"
   | "no_space"
   | "no_memory"
@@ -59,7 +61,7 @@ export interface ErrorDetails {
 
 /** The codes that `RowlockError.is` accepts for a code. */
 type Matching<Code extends ErrorCode> = Code extends "state"
-  ? Code | "stale_lease" | "draining" | "batch_closed"
+  ? Code | "stale_lease" | "draining" | "batch_closed" | "signal_too_late"
   : Code;
 
 const brand = Symbol.for("rowlock.error");
@@ -121,7 +123,7 @@ export class PartialError extends RowlockError {
   }
 }
 
-const STATE_CODES = new Set<ErrorCode>(["stale_lease", "draining", "batch_closed"]);
+const STATE_CODES = new Set<ErrorCode>(["stale_lease", "draining", "batch_closed", "signal_too_late"]);
 
 /** An error response of the API. */
 export interface ApiError {
@@ -137,6 +139,7 @@ const REASONS: Record<string, ErrorCode> = {
   stale_token: "stale_lease",
   draining: "draining",
   batch_closed: "batch_closed",
+  signal_too_late: "signal_too_late",
   no_space: "no_space",
   no_memory: "no_memory",
   queue_full: "queue_full",

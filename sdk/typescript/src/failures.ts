@@ -33,7 +33,16 @@ export function isForgotten({ reason = "" }: RowlockError): boolean {
 
 /** Reports whether a server's error proves that no earlier attempt was applied: it would have replayed that response. */
 export function isFinal(e: RowlockError): boolean {
-  const final = ["invalid", "not_found", "conflict", "state", "stale_lease", "draining", "batch_closed"];
+  const final = [
+    "invalid",
+    "not_found",
+    "conflict",
+    "state",
+    "stale_lease",
+    "draining",
+    "batch_closed",
+    "signal_too_late",
+  ];
   return final.includes(e.code) && !isForgotten(e);
 }
 

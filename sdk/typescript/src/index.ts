@@ -30,6 +30,10 @@ export {
   type ScheduleTick,
   schedule,
 } from "./schedules.js";
+export { ChildFailed, SignalTimeout, StepFailed, Suspended } from "./steps/errors.js";
+export type { Child, Handle } from "./steps/handles.js";
+export type { StepInfo } from "./steps/info.js";
+export { type Checkpoint, type SignalOptions, type Steps, steps } from "./steps/steps.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
 export type { StandardSchema } from "./values/schema.js";
 export type { TaskEvent, WatchQuery } from "./watch.js";

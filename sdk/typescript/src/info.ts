@@ -62,12 +62,15 @@ export interface TaskInfo<Result = unknown> {
   errors: TaskError[];
   /**
    * Why it is a dead letter: `failed`, `attempts_exhausted`, `expired`, `poison`, `dependency_failed`. Why it was cancelled: `cancelled`,
-   * `replaced`, `superseded`, `dependency_failed`, `not_needed`.
+   * `replaced`, `superseded`, `dependency_failed`, `not_needed`, `parent_cancelled`. Why it is suspended: `sleeping`,
+   * `waiting_for_signal`, `waiting_for_children`.
    */
   reason?: string;
   progress?: Progress;
   /** The finished task that this one retries. */
   retryOf?: string;
+  /** The task that spawned it as a child. */
+  spawnedBy?: string;
   /** The lease's fencing token, a 64-bit integer. */
   token?: string;
   fairKey?: string;
@@ -100,11 +103,12 @@ export interface ApiTask {
   payload?: string;
   result?: string;
   labels?: Record<string, string>;
+  journal?: unknown;
 }
 
 /** Converts the API's task. Data that the codec cannot decode is returned as bytes. */
 export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
-  const { payload, result, ...rest } = t;
+  const { payload, result, journal: _, ...rest } = t;
   const { labels, hints } = splitLabels(t.labels);
   const info = { kind: "", errors: [], ...fromApi(rest), labels } as unknown as TaskInfo;
   if (payload) info.payload = (await read(codec, payloadSubject(t.kind), payload, hints)).value;

@@ -6,6 +6,7 @@ import type { Call, Caller } from "./link.js";
 
 /** How many requests use request IDs before a session is opened. */
 const FEW = 8;
+const ADDED_BY = /,"added_by":\{[^}]*\}/g;
 
 /** A producer's registration with the servers. */
 interface Session {
@@ -52,15 +53,18 @@ export class Numbering {
     return this.#send(`"request_id":"${randomUUID()}"`, tasks, bounds);
   }
 
-  #send<T>(head: string, tasks: string, { signal, since }: Bounds): Promise<T> {
-    return this.link.call<T>({
-      method: "POST",
-      path: "/tasks",
-      text: `{${head},"tasks":${tasks}}`,
-      once: true,
-      signal,
-      since,
-    });
+  async #send<T>(head: string, tasks: string, bounds: Bounds): Promise<T> {
+    const { signal, since } = bounds;
+    const text = `{${head},"tasks":${tasks}}`;
+    try {
+      return await this.link.call<T>({ method: "POST", path: "/tasks", text, once: true, signal, since });
+    } catch (e) {
+      // Earlier servers reject the field, which an open batch does not need.
+      const without =
+        RowlockError.is(e, "invalid") && e.message.includes("added_by") ? tasks.replace(ADDED_BY, "") : tasks;
+      if (without === tasks) throw e;
+      return this.#send(head, without, bounds);
+    }
   }
 
   async #open(bounds: Bounds): Promise<void> {

@@ -72,7 +72,7 @@ export interface TaskOptions {
   afterEnd?: readonly string[] | undefined;
   /** Cancels the task instead of dead-lettering it if a required dependency fails. */
   cancelOnParentFailure?: boolean | undefined;
-  /** The ID of an open batch to add it to. */
+  /** The ID of a batch to add it to. The batch must be open, unless the handler of one of its tasks is calling. */
   inBatch?: string | undefined;
 }
 

@@ -1,17 +1,13 @@
 // How a worker batches its requests, on current servers and on those without the exchange route.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer, request } from "node:http";
-import type { AddressInfo } from "node:net";
 import type { Readable } from "node:stream";
-import { buffer, text } from "node:stream/consumers";
+import { text } from "node:stream/consumers";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { Client, Permanent, Snooze, task } from "@rowlock/sdk";
+import { type Client, Permanent, Snooze, task } from "@rowlock/sdk";
 import { startProgram, until } from "./programs.js";
+import { type Rule, throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
-
-type Rule = (path: string, body: Buffer) => { status: number; body?: object } | "lose the response" | undefined;
 
 describe("a worker's requests", { timeout: 240_000 }, () => {
   let server: Server;
@@ -25,22 +21,7 @@ describe("a worker's requests", { timeout: 240_000 }, () => {
     await server?.stop();
   });
 
-  /** Returns a client whose requests pass through a proxy. */
-  async function proxied(t: TestContext, rule: Rule): Promise<Client> {
-    const proxy = createServer(async (req, res) => {
-      const body = await buffer(req).catch(() => Buffer.alloc(0));
-      const verdict = rule(req.url ?? "", body);
-      if (typeof verdict === "object") return void res.writeHead(verdict.status).end(JSON.stringify(verdict.body));
-      const upstream = request(server.url + req.url, { method: req.method, headers: req.headers }, (r) =>
-        verdict ? res.destroy() : r.pipe(res.writeHead(r.statusCode ?? 502, r.headers)),
-      );
-      res.on("close", () => res.writableEnded || upstream.destroy());
-      upstream.on("error", () => res.destroy()).end(body);
-    }).listen(0, "127.0.0.1");
-    await once(proxy, "listening");
-    t.after(() => proxy.close().closeAllConnections());
-    return new Client({ addrs: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`, logger: null });
-  }
+  const proxied = (t: TestContext, rule: Rule) => throughProxy(t, server, rule);
 
   it("carry many quick tasks each, without exceeding the concurrency or maxTasks", async (t) => {
     let [requests, running, most] = [0, 0, 0];

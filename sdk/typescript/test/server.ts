@@ -19,6 +19,7 @@ export class Server {
   private constructor(
     private readonly ports: number[],
     private readonly flags: string[],
+    private readonly command = "dev",
   ) {}
 
   static async start(...flags: string[]): Promise<Server> {
@@ -31,6 +32,25 @@ export class Server {
         await server.stop();
         if (!String(e).includes("address already in use")) throw e; // taken by a concurrent test
       }
+    }
+  }
+
+  /** Starts the members of a cluster. */
+  static async cluster(size: number, ...flags: string[]): Promise<Server[]> {
+    const free = new Set<number>();
+    while (free.size < 3 * size) free.add(await freePort());
+    const ports = Array.from({ length: size }, (_, i) => [...free].slice(3 * i, 3 * i + 3));
+    const join = ["--join", ports.map(([api]) => `127.0.0.1:${api}`).join(), "--bootstrap-expect", String(size)];
+    const members = ports.map(
+      (own, i) => new Server(own, ["--node-id", `n${i}`, "--advertise-host", "127.0.0.1", ...join, ...flags], "server"),
+    );
+    try {
+      await Promise.all(members.map((m) => m.start()));
+      return members;
+    } catch (e) {
+      await Promise.all(members.map((m) => m.stop()));
+      if (!String(e).includes("address already in use")) throw e;
+      return Server.cluster(size, ...flags);
     }
   }
 
@@ -51,7 +71,7 @@ export class Server {
     const [api, http, raft] = this.ports.map((port) => `127.0.0.1:${port}`);
     const log = openSync(join(this.dir, "log"), "a");
     const args = [
-      "dev",
+      this.command,
       "--data-dir",
       join(this.dir, "data"),
       "--api-addr",
@@ -71,7 +91,7 @@ export class Server {
         .filter((line) => line.includes('"msg":"ready"'));
       if (ready.some((line) => line.includes(`"http":"${http}"`)) && ready.length > this.#starts) break;
       const end = await Promise.race([pause(10), failure]);
-      if (end || child.exitCode !== null)
+      if (end || child.exitCode !== null || child.signalCode !== null)
         throw new Error(`${binary} doesn't start: ${end ?? readFileSync(join(this.dir, "log"), "utf8")}`);
     }
     this.#starts++;

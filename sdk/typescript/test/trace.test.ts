@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { context, propagation, trace } from "@opentelemetry/api";
+import { context, propagation, type Tracer, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
-import { task } from "@rowlock/sdk";
+import { steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 
 describe("OpenTelemetry", () => {
@@ -36,6 +36,24 @@ describe("OpenTelemetry", () => {
       assert.equal((await client.get(receipt)).traceContext, `00-${span.traceId}-${span.spanId}-01`);
       await client.run(where);
       assert.equal(await client.result(receipt), span.traceId);
+    });
+
+    it("has a span for each step that runs, and passes the trace on to children", async (t) => {
+      const spans: string[] = [];
+      const startActiveSpan = (name: string, run: (span: object) => unknown) =>
+        run({ setStatus: () => spans.push(`failed ${name}`), end: () => spans.push(name) });
+      trace.setGlobalTracerProvider({ getTracer: () => ({ startActiveSpan }) as unknown as Tracer });
+      t.after(() => trace.disable());
+      const parent = task("parent", async () => {
+        await steps.step("a", () => 1);
+        await steps.step("b", () => Promise.reject(new Error("no"))).catch(() => {});
+        return (await steps.spawn("child", where)).result();
+      });
+      const client = new TestClient();
+      const receipt = await context.with(trace.setSpanContext(context.active(), span), () => client.enqueue(parent));
+      await client.run([parent, where]);
+      assert.equal(await client.result(receipt), span.traceId);
+      assert.deepEqual(spans, ["step a", "failed step b", "step b"]);
     });
   });
 });

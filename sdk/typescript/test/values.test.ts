@@ -54,9 +54,9 @@ describe("payloads", () => {
   });
 
   it("make a result that is too large a permanent failure", async () => {
-    const large = await runTask(task("large", () => "x".repeat(70_000)));
+    const large = await runTask(task("large", () => "x".repeat(1 << 20)));
     assert.equal(large.outcome, "permanent");
-    assert.match(String(large.error), /70002 bytes/);
+    assert.match(String(large.error), /1048578 bytes/);
   });
 });
 

@@ -3,19 +3,23 @@
 import { AssertionError } from "node:assert";
 import { isDeepStrictEqual } from "node:util";
 import { Client, type ClientConfig, loggerOf } from "../client.js";
+import { PLAIN } from "../codec.js";
 import { type Duration, milliseconds } from "../duration.js";
 import { snapshot } from "../encode.js";
 import { RowlockError } from "../errors.js";
 import { type TaskInfo, taskInfo } from "../info.js";
+import type { StepInfo } from "../steps/info.js";
 import type { AnyHandledTask, AnyTaskType, HandledTask, TaskType } from "../task.js";
 import { hintLabels } from "../values/hints.js";
 import { stringify } from "../values/json.js";
 import { decodePayload, encodePayload } from "../values/payload.js";
 import { decodeResult } from "../values/schema.js";
-import { attempt, type WorkerMiddleware } from "../worker/attempt.js";
+import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
 import { type RunningTask, runningTask } from "../worker/running.js";
-import { Memory } from "./memory.js";
+import { Memory, type Stored } from "./memory.js";
+
+const MAX_RESUMES = 10_000;
 
 /** An enqueued task with a typed payload. */
 export type Enqueued<Payload = unknown> = TaskInfo & { payload: Payload };
@@ -81,14 +85,14 @@ export class TestClient extends Client {
 
   /**
    * Runs the due tasks and any that they enqueue, one at a time, and returns their final states. With `scheduled`, it advances
-   * the clock to run delayed tasks and retries too.
+   * the clock to run delayed tasks and retries too, and to end sleeps and time out waits.
    */
   async run(
     tasks: AnyHandledTask | readonly AnyHandledTask[],
     { scheduled = false, middleware = [] }: { scheduled?: boolean; middleware?: readonly WorkerMiddleware[] } = {},
   ): Promise<TaskInfo[]> {
     const list = (Array.isArray(tasks) ? tasks : [tasks]) as AnyHandledTask[];
-    const ran = await this.#memory.run(this.codec, list, scheduled, middleware);
+    const ran = await this.#memory.run(this.encoding, list, scheduled, middleware);
     return Promise.all([...new Set(ran)].map((id) => this.get(id)));
   }
 
@@ -109,7 +113,8 @@ export class TestClient extends Client {
 
 /** What a handler did. */
 export interface Attempt<Result> {
-  outcome: "completed" | "failed" | "permanent" | "snoozed" | "released";
+  /** It is `suspended` if the handler waits without a timeout for a signal, or for a child, that the options do not provide. */
+  outcome: "completed" | "failed" | "permanent" | "snoozed" | "released" | "suspended";
   /** Its result, as a reader would decode it. */
   result?: Result;
   /** What it threw. */
@@ -121,6 +126,8 @@ export interface Attempt<Result> {
   output: string[];
   /** What it wrote to `task.log`. */
   log: { level: "debug" | "info" | "warn" | "error"; message: string }[];
+  /** Its journal, if it used steps. */
+  steps?: StepInfo[];
 }
 
 /** Overrides for the task that a handler receives. */
@@ -129,9 +136,16 @@ export type AttemptOptions = Partial<
 > & {
   /** Aborts the task's signal before the handler starts. */
   stop?: StopCause;
+  /** The payloads of signals that have arrived, by name. Waits for other signals time out. */
+  signals?: Readonly<Record<string, unknown>>;
+  /** The handlers of its children, if they are of other kinds. */
+  children?: readonly AnyHandledTask[];
 };
 
-/** Runs a handler once, as a worker would: the payload is encoded, decoded and validated, and errors become outcomes. */
+/**
+ * Runs a handler once, as a worker would: the payload is encoded, decoded and validated, and errors become outcomes. When the handler
+ * waits, its children run, time is skipped, and it resumes from the top.
+ */
 export async function runTask<Input, Payload, Result>(
   type: HandledTask<Input, Payload, Result>,
   ...[payload, options = {}]: undefined extends Input
@@ -139,12 +153,16 @@ export async function runTask<Input, Payload, Result>(
     : [payload: Input, options?: AttemptOptions]
 ): Promise<Attempt<Result>> {
   if (typeof type?.handler !== "function") throw new RowlockError("invalid", "runTask takes a task with a handler");
-  const { stop, ...changes } = options;
+  const { stop, signals = {}, children = [], ...changes } = options;
   const done: Attempt<Result> = { outcome: "completed", progress: [], log: [], output: [] };
   const { bytes, hints } = encodePayload(payload, "the payload");
-  const plain = { encode: (_: string, data: Uint8Array) => data, decode: (_: string, data: Uint8Array) => data };
+  const memory = new Memory(loggerOf({ logger: null }));
+  const client = new Client({}, memory);
+  const { id } = await client.enqueue(type.kind, undefined, { queue: changes.queue });
+  const stored = memory.tasks.get(id) as Stored;
+  for (const [name, value] of Object.entries(signals)) await client.signal(id, name, value);
   const given = {
-    id: "0000000000001",
+    id,
     queue: "default",
     kind: type.kind,
     token: "1",
@@ -157,16 +175,30 @@ export async function runTask<Input, Payload, Result>(
     payload: Buffer.from(bytes).toString("base64"),
     labels: (hints && hintLabels(hints)) ?? {},
   };
-  const task = await runningTask(plain, given, {
-    signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
-    log: (level, message) => void done.log.push({ level, message }),
-    output: (text) => void done.output.push(typeof text === "string" ? text : Buffer.from(text).toString()),
-    progress: (percent, message) => void done.progress.push({ percent, message }),
-  });
-  const o = await attempt(plain, type, Object.assign(task, changes));
+  const run = async (): Promise<Settled> => {
+    const journal = memory.start(stored, client.encoding, stop);
+    const task = await runningTask(PLAIN, given, {
+      signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
+      log: (level, message) => void done.log.push({ level, message }),
+      output: (text) => void done.output.push(typeof text === "string" ? text : Buffer.from(text).toString()),
+      progress: (percent, message) => void done.progress.push({ percent, message }),
+      journal: () => journal,
+    });
+    return attempt(PLAIN, type, Object.assign(task, changes));
+  };
+  let o = await run();
+  for (let resumes = 0; o.kind === "suspended"; resumes++) {
+    if (resumes >= MAX_RESUMES) throw new Error(`stopped after 10,000 resumes: does ${type.kind} loop endlessly?`);
+    memory.settle(stored, o);
+    await memory.run(client.encoding, [...children, type], true, [], stored);
+    if (stored.state !== "pending") break;
+    o = await run();
+  }
+  const steps = await client.steps(id);
+  if (steps.length > 0) done.steps = steps;
   if (o.kind === "completed") return { ...done, result: (await decodeResult(type.result, o.bytes)) as Result };
   if (o.kind === "snoozed") return { ...done, outcome: "snoozed", delay: o.delay };
-  if (o.kind === "released") return { ...done, outcome: "released" };
+  if (o.kind === "released" || o.kind === "suspended") return { ...done, outcome: o.kind };
   return {
     ...done,
     outcome: o.permanent ? "permanent" : "failed",

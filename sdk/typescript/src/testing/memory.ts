@@ -1,12 +1,17 @@
-import type { Codec } from "../codec.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
+import type { Encoding } from "../encode.js";
 import { errorOf, RowlockError } from "../errors.js";
 import { hasEnded, type State } from "../info.js";
 import type { Call, Caller, Logger } from "../link.js";
+import { LeaseStore } from "../steps/lease-store.js";
+import type { JournalStore } from "../steps/store.js";
+import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
-import { runningTask } from "../worker/running.js";
+import type { StopCause } from "../worker/outcome.js";
+import { type LeasedTask, runningTask } from "../worker/running.js";
+import { type ApiWrite, Journals } from "./journals.js";
 
 /** A new task in the API's form. */
 export interface ApiNewTask {
@@ -24,6 +29,7 @@ export interface ApiNewTask {
   dependencies?: { task_id?: string; ref?: string; when: string }[];
   on_parent_failure?: string;
   batch_id?: string;
+  added_by?: { task_id: string };
   ref?: string;
   schedule?: string;
   nominal_at?: string;
@@ -32,8 +38,9 @@ export interface ApiNewTask {
 }
 
 /** A stored task in the API's form. */
-export interface Stored extends Omit<ApiNewTask, "dependencies"> {
+export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   id: string;
+  spawned_by?: string;
   state: State;
   payload: string;
   priority: number;
@@ -69,6 +76,18 @@ export class Memory implements Caller {
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
   readonly #batches = new Map<string, Batch>();
   readonly #answers = new Map<string, unknown>(); // by request_id
+  readonly #journals = new Journals({
+    now: () => this.now,
+    task: (id) => this.#task(id),
+    spawn: (child) => {
+      const there = child.unique_key ? this.#holder(child) : undefined;
+      if (there && child.unique_mode !== "replace") return undefined;
+      if (there) this.#end(there, "cancelled", "replaced");
+      return this.#add(child, true);
+    },
+    cancel: (t, reason) => this.#end(t, "cancelled", reason),
+    retry: (t) => this.#retry(t),
+  });
   #waiting: (() => void)[] = [];
   #last = 0;
   #ahead = 0; // the clock's offset, in milliseconds
@@ -112,12 +131,14 @@ export class Memory implements Caller {
   }
 
   clear(): void {
-    for (const map of [this.tasks, this.schedules, this.#workflows, this.#batches, this.#answers]) map.clear();
+    for (const map of [this.tasks, this.schedules, this.#workflows, this.#batches, this.#answers, this.#journals])
+      map.clear();
     this.#ahead = 0;
   }
 
   advance(ms: number): void {
     this.#ahead += ms;
+    this.#journals.expire();
   }
 
   readonly #routes: [string, Answer][] = [
@@ -128,7 +149,14 @@ export class Memory implements Caller {
     ["GET /tasks/([^/:]+):wait", ([id], _, query, call) => this.#wait(id, query.get("leaves_state"), call)],
     ["POST /tasks:cancel", (_, { ids }) => this.#each(ids, (t) => this.#end(t, "cancelled", "cancelled"))],
     ["POST /tasks:retry", (_, { ids }) => this.#each(ids, (t) => this.#retry(t))],
-    ["POST /tasks:delete", (_, { ids }) => this.#each(ids, (t) => this.tasks.delete(t.id) && "")],
+    ["POST /tasks:delete", (_, { ids }) => this.#each(ids, (t) => this.#delete(t))],
+    ["POST /tasks:signal", (_, body) => this.#signal(body as Record<string, string | undefined>)],
+    ["GET /tasks/([^/:]+)/steps", ([id]) => ({ journal: this.#journals.page(this.#task(id).id) })],
+    ["POST /tasks/([^/:]+):rewind", ([id], { name }) => this.#rewind(this.#task(id), name as string)],
+    [
+      "POST /journals:write",
+      (_, { writes }) => ({ results: (writes as ApiWrite[]).map((w) => this.#journals.write(w)) }),
+    ],
     ["POST /workflows", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
     ["GET /workflows/([^/:]+)", ([id]) => this.#workflow(id)],
     ["POST /batches", (_, body) => this.#createBatch(body as Record<string, ApiNewTask | undefined>)],
@@ -181,18 +209,19 @@ export class Memory implements Caller {
     return given.run_at ?? new Date(this.now + (given.delay_seconds ?? 0) * 1000).toISOString();
   }
 
-  #add(given: ApiNewTask): Stored {
+  /** `byMember` allows a closed batch. */
+  #add(given: ApiNewTask, byMember = this.tasks.get(given.added_by?.task_id ?? "")?.state === "running"): Stored {
     const { priority = 5 } = given;
     if (!Number.isInteger(priority) || priority < 0 || priority > 9)
       throw refuse(3, `priority must be 0 to 9, not ${priority}`, "invalid");
-    if (given.batch_id && this.#batch(given.batch_id).state !== "open")
+    if (given.batch_id && this.#batch(given.batch_id).state !== "open" && !byMember)
       throw refuse(9, `batch ${given.batch_id} is closed`, "batch_closed");
     const dependencies = [
       ...(given.depends_on ?? []).map((task_id) => ({ task_id, when: "success" })),
       ...(given.dependencies ?? []).map(({ task_id = "", when }) => ({ task_id, when })),
     ];
     for (const { task_id } of dependencies) this.#task(task_id);
-    const { delay_seconds: _, ...rest } = given;
+    const { delay_seconds: _, added_by: __, ...rest } = given;
     const t: Stored = {
       ...rest,
       id: this.#id(),
@@ -218,7 +247,7 @@ export class Memory implements Caller {
 
   /** Updates a waiting task's state from its dependencies and run time. */
   #place(t: Stored): void {
-    if (hasEnded(t.state)) return;
+    if (hasEnded(t.state) || this.#journals.isSuspended(t.id)) return;
     let blocked = false;
     for (const { task_id, when } of t.dependencies) {
       const parent = this.tasks.get(task_id)?.state ?? "cancelled";
@@ -237,6 +266,7 @@ export class Memory implements Caller {
   #end(t: Stored, state: State, reason: string): void {
     if (hasEnded(t.state)) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
+    this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
     if (t.batch_id) this.#callBack(this.#batch(t.batch_id));
     for (const look of this.#waiting.splice(0)) look();
@@ -244,8 +274,25 @@ export class Memory implements Caller {
 
   #retry(t: Stored): string | undefined {
     if (t.state === "completed" || t.state === "cancelled") return this.#add(t.given).id;
+    this.#journals.retry(t);
     Object.assign(t, { state: "pending", reason: "", retry_count: 0, run_at: new Date(this.now).toISOString() });
     return undefined;
+  }
+
+  #delete(t: Stored): void {
+    if (t.spawned_by && !hasEnded(t.state)) this.#end(t, "cancelled", "cancelled");
+    this.tasks.delete(t.id);
+    this.#journals.delete(t.id);
+  }
+
+  #signal({ task_id, queue = "", unique_key = "", name = "", payload }: Record<string, string | undefined>): object {
+    const t = task_id ? this.#task(task_id) : this.#holder({ queue, kind: "", unique_key });
+    if (!t) throw refuse(5, `no task in queue ${queue} has the unique key ${unique_key}`, "not_found");
+    return { task_id: t.id, duplicate: this.#journals.signal(t, name, payload) };
+  }
+
+  #rewind(t: Stored, name: string): object {
+    return { task_id: this.#journals.rewind(t, name, () => this.#retry(t) ?? t.id) };
   }
 
   #task(id = ""): Stored {
@@ -433,40 +480,48 @@ export class Memory implements Caller {
 
   /** Returns the next task to run. With `later`, it advances the clock to that task. */
   #due(kinds: (kind: string) => boolean, later: boolean): Stored | undefined {
+    this.#journals.expire();
     const waiting = [...this.tasks.values()].filter(
-      (t) => (t.state === "pending" || t.state === "scheduled") && kinds(t.kind),
+      (t) => (t.state === "pending" || t.state === "scheduled") && kinds(t.kind) && !this.#journals.isSuspended(t.id),
     );
+    const deadline = this.#journals.nextDeadline((t) => kinds(t.kind));
+    const ahead = waiting.reduce((first, t) => Math.min(first, Date.parse(t.run_at)), deadline) - this.now;
+    if (ahead === Number.POSITIVE_INFINITY || (ahead > 0 && !later)) return undefined;
+    if (ahead > 0) this.advance(ahead);
     waiting.sort((a, b) => Date.parse(a.run_at) - Date.parse(b.run_at));
-    const first = waiting[0];
-    if (!first) return undefined;
-    const ahead = Date.parse(first.run_at) - this.now;
-    if (ahead > 0) {
-      if (!later) return undefined;
-      this.advance(ahead);
-    }
     const due = waiting.filter((t) => Date.parse(t.run_at) <= this.now);
-    return due.sort((a, b) => b.priority - a.priority || (a.id < b.id ? -1 : 1))[0];
+    return due.sort((a, b) => b.priority - a.priority || (a.id < b.id ? -1 : 1))[0] ?? this.#due(kinds, later);
   }
 
-  /** Runs the due tasks and any that they enqueue, one at a time. */
+  /** Starts an attempt of a task, and returns its journal. */
+  start(t: Stored, encoding: Encoding, stopped?: StopCause): JournalStore {
+    Object.assign(t, { state: "running", attempt: t.attempt + 1 });
+    const given = { id: t.id, token: "1", journal: this.#journals.lease(t.id) } as LeasedTask;
+    const access = { link: this, writer: new JournalWriter(this), encoding, refusePlain: false };
+    return new LeaseStore(access, { given, stopped, isHeld: false, revoke: async () => {} });
+  }
+
+  /** Runs the due tasks and any that they enqueue, one at a time. It stops when it is the turn of the task `until`. */
   async run(
-    codec: Codec,
+    encoding: Encoding,
     types: readonly AnyHandledTask[],
     later: boolean,
     middleware: readonly WorkerMiddleware[],
+    until?: Stored,
   ): Promise<string[]> {
+    const { codec } = encoding;
     const type = (kind: string): AnyHandledTask | undefined =>
       types.find((t) => t.kind === kind) ?? types.find((t) => t.kind === "");
     const ran: string[] = [];
     for (
       let t = this.#due((k) => type(k) !== undefined, later);
-      t;
+      t && t !== until;
       t = this.#due((k) => type(k) !== undefined, later)
     ) {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
-      Object.assign(t, { state: "running", attempt: t.attempt + 1 });
+      const journal = this.start(t, encoding);
       const parents = t.dependencies.map(({ task_id }) => {
         const { ref = "", state, result } = this.#task(task_id);
         return { task_id, ref, state, result, result_omitted: false };
@@ -485,15 +540,17 @@ export class Memory implements Caller {
           signal: new AbortController().signal,
           log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
           output: () => {},
+          journal: () => journal,
           progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
         },
       );
-      this.#settle(t, await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware));
+      this.settle(t, await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware));
     }
     return ran;
   }
 
-  #settle(t: Stored, o: Settled): void {
+  /** Records the outcome of an attempt. */
+  settle(t: Stored, o: Settled): void {
     if (hasEnded(t.state)) return; // it was cancelled while it ran
     const later = (ms: number): void =>
       void Object.assign(t, { run_at: new Date(this.now + ms).toISOString(), state: ms > 0 ? "scheduled" : "pending" });
@@ -513,7 +570,8 @@ export class Memory implements Caller {
       else later(Math.max(o.retryAfter, backoff(t)));
     } else {
       t.attempt--;
-      later(o.kind === "snoozed" ? o.delay : 0);
+      if (o.kind === "suspended") this.#journals.suspend(t, o);
+      else later(o.kind === "snoozed" ? o.delay : 0);
     }
   }
 }

@@ -1,15 +1,15 @@
 import { type Codec, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
+import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
 import { bytesOf } from "../values/json.js";
 import { decodePayload } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
+import { checkSize } from "../values/size.js";
 import { failed, type Outcome, Permanent, returned } from "./outcome.js";
 import { asCurrent, hintsOf, type RunningTask, stoppedBy } from "./running.js";
 
-/** The server's limit. */
-const MAX_RESULT = 64 << 10;
 const EMPTY = new Uint8Array();
 
 /** An outcome whose result is encoded. */
@@ -18,7 +18,7 @@ export type Settled =
 
 /**
  * Wraps every handler of a worker. `next` runs the remaining middleware and the handler, and returns the result or throws the error.
- * What the middleware returns or throws is the outcome.
+ * What the middleware returns or throws is the outcome, unless the task is suspended: then `next` returns a `Suspended`.
  */
 export type WorkerMiddleware = (payload: unknown, task: RunningTask, next: () => Promise<unknown>) => unknown;
 
@@ -36,14 +36,23 @@ export async function attempt(
         throw new Permanent(e);
       });
     }
-    const call = (i: number): unknown => {
+    const scope = new Scope(task);
+    const call = (i: number): Promise<unknown> => {
       const layer = middleware[i];
-      return layer ? layer(payload, task, async () => call(i + 1)) : type.handler(payload, task);
+      return scope.call(() => (layer ? layer(payload, task, () => call(i + 1)) : type.handler(payload, task)));
     };
-    // Resolved inside the context, because some thenables, such as query builders, only start working when they are awaited.
-    const outcome = returned(
-      await asCurrent(task, () => inTrace(task.traceContext ?? "", () => Promise.resolve(call(0)))),
-    );
+    let value: unknown;
+    let thrown: { error: unknown } | undefined;
+    try {
+      // Resolved inside the context, because some thenables, such as query builders, only start working when they are awaited.
+      value = await asCurrent(task, () => inTrace(task.traceContext ?? "", () => call(0)));
+    } catch (error) {
+      thrown = { error };
+    }
+    if (scope.flow) await scope.flow.close(thrown);
+    if (scope.flow?.interruption) return scope.flow.interruption;
+    if (thrown) throw thrown.error;
+    const outcome = returned(value);
     if (outcome.kind !== "completed") return outcome;
     const { result } = outcome;
     const bytes = result === undefined && !type.result ? EMPTY : await encodeResult(codec, type, task, result);
@@ -64,12 +73,8 @@ async function encodeResult(
     const plain = bytesOf(result, "the result");
     if (type.result) await validate(type.result, result, "the result");
     const bytes = plain.length > 0 ? await codec.encode(resultSubject(task.id), plain) : plain;
-    if (bytes.length <= MAX_RESULT) return bytes;
-    const advice = "store it elsewhere and return its location";
-    throw new RowlockError(
-      "invalid",
-      `the result has ${bytes.length} bytes, but the limit is ${MAX_RESULT}: ${advice}`,
-    );
+    checkSize(bytes, "the result");
+    return bytes;
   } catch (e) {
     throw new Permanent(RowlockError.is(e) ? e : new Error(messageOf(e), { cause: e }));
   }

@@ -3,6 +3,7 @@ import { part } from "../api.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import type { Caller } from "../link.js";
+import type { Suspension } from "../steps/store.js";
 import type { LeasedTask } from "./running.js";
 
 /** The outcome of an attempt in the API's form. It has exactly one of the optional fields. */
@@ -14,6 +15,7 @@ export interface ApiOutcome {
   snoozed_seconds?: number;
   released?: boolean;
   crashed?: string;
+  suspended?: Suspension;
 }
 
 export interface ExchangeRequest {
@@ -150,6 +152,7 @@ function endsSession(e: RowlockError): boolean {
 function separateRequest(o: ApiOutcome): [verb: string, body: object] {
   if (o.completed !== undefined) return ["complete", { result: o.completed }];
   if (o.snoozed_seconds !== undefined) return ["snooze", { delay_seconds: o.snoozed_seconds }];
+  if (o.suspended) return ["suspend", { suspension: o.suspended }];
   if (o.released) return ["release", {}];
   return ["fail", { failure: o.failed ?? { message: o.crashed } }];
 }

@@ -2,6 +2,9 @@ import type { Client } from "../client.js";
 import { outputSubject } from "../codec.js";
 import { sleep } from "../duration.js";
 import { messageOf, RowlockError } from "../errors.js";
+import { type JournalAccess, LeaseStore } from "../steps/lease-store.js";
+import type { JournalStore } from "../steps/store.js";
+import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { contentOf } from "../values/json.js";
 import { encodePayload } from "../values/payload.js";
@@ -34,6 +37,7 @@ export class Executor {
   readonly #withSchema = new Set<string>();
   /** The types whose results have been reported as lossy. */
   readonly #lossy = new Set<AnyHandledTask>();
+  readonly #journals: JournalAccess;
 
   constructor(
     private readonly client: Client,
@@ -41,6 +45,8 @@ export class Executor {
     private readonly config: WorkerConfig,
     private readonly listener: ExecutorListener,
   ) {
+    const { link, encoding } = client;
+    this.#journals = { link, encoding, writer: new JournalWriter(link), refusePlain: config.refusePlain === true };
     for (const type of tasks) {
       if (type.result) this.#withSchema.add(type.kind);
       const sandbox = sandboxOf(type);
@@ -64,7 +70,7 @@ export class Executor {
   async execute(lease: Lease): Promise<Settled> {
     const { given } = lease;
     const type = this.#types.get(given.kind) ?? this.#types.get("");
-    const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.config.refusePlain);
+    const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals);
     try {
       if (!type) throw new Error(`this worker has no handler for kind ${JSON.stringify(given.kind)}`);
       lease.task = await runningTask(this.client.codec, given, surroundings);
@@ -110,8 +116,16 @@ class LeaseSurroundings implements Surroundings {
     private readonly client: Client,
     private readonly lease: Lease,
     private readonly listener: ExecutorListener,
-    readonly refusePlain: boolean | undefined,
+    private readonly journals: JournalAccess,
   ) {}
+
+  get refusePlain(): boolean {
+    return this.journals.refusePlain;
+  }
+
+  journal(): JournalStore {
+    return new LeaseStore(this.journals, this.lease);
+  }
 
   get signal(): AbortSignal {
     return this.lease.signal;

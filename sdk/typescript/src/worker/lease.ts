@@ -38,6 +38,16 @@ export class Lease {
     return this.#controller.signal;
   }
 
+  /** Whether the server may still accept its token. */
+  get isHeld(): boolean {
+    return !this.outcome && (!this.stopped || this.stopped === "shutdown" || this.stopped === "superseded");
+  }
+
+  /** Stops the handler, because the server has refused the token. */
+  async revoke(): Promise<void> {
+    if (!this.stopped) await this.session.revoke(this.given.token, "unknown");
+  }
+
   /** Tells the handler to stop. Only the first cause counts. */
   stop(why: StopCause): void {
     if (this.stopped || this.outcome) return;

@@ -93,7 +93,8 @@ export interface Failure {
 type Incomplete = Failure | { kind: "snoozed"; delay: number } | { kind: "released" };
 
 /** How an attempt ended. */
-export type Outcome = { kind: "completed"; result: unknown } | Incomplete;
+export type Outcome =
+  { kind: "completed"; result: unknown } | { kind: "suspended"; entries: number[]; first: boolean } | Incomplete;
 
 /** Returns an error followed by its causes. */
 export function chainOf(error: unknown): unknown[] {

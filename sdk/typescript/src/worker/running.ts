@@ -4,6 +4,7 @@ import { fromApi } from "../api.js";
 import { type Codec, payloadSubject, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
 import type { State } from "../info.js";
+import type { JournalStore, Page } from "../steps/store.js";
 import { type Hints, splitLabels } from "../values/hints.js";
 import { contentOf } from "../values/json.js";
 import { type StopCause, Stopped } from "./outcome.js";
@@ -40,7 +41,7 @@ export interface RunningTask {
    * `BigInt`, and rejects smaller ones is safe from a handler that has lost its lease.
    */
   readonly token: string;
-  /** Starts at 1. Snoozed and released attempts are not counted. */
+  /** Starts at 1. Snoozed, suspended and released attempts are not counted. */
   readonly attempt: number;
   readonly maxAttempts: number;
   readonly priority: number;
@@ -56,7 +57,7 @@ export interface RunningTask {
   readonly nominalAt?: Date;
   /** Its dependencies, with their results. */
   readonly parents: readonly Parent[];
-  /** Its batch. While the batch is open, the handler can add tasks with `inBatch`. */
+  /** Its batch. The handler can add tasks with `inBatch`, even after the batch is closed. */
   readonly batchId?: string;
   /** The batch whose callback it is, and which callback. */
   readonly callbackOf?: string;
@@ -128,6 +129,7 @@ export interface LeasedTask {
   worker_deaths?: number;
   /** The task has been leased before. */
   redelivered?: boolean;
+  journal?: Page | null;
   related?: { parents?: { task_id: string; result?: string; result_json?: unknown }[] } | null;
 }
 
@@ -139,6 +141,8 @@ export interface Surroundings {
   log(level: keyof TaskLog, message: string): void;
   output(text: string | Uint8Array): void;
   progress(percent: number, message: string): void;
+  /** Opens the task's journal. */
+  journal(): JournalStore;
 }
 
 /** The fields of a running task that are data. */
@@ -161,7 +165,7 @@ export async function runningTask(codec: Codec, given: LeasedTask, surroundings:
     queue: given.queue,
     kind: given.kind,
     bytes: given.payload
-      ? await decode(codec, payloadSubject(given.kind), given.payload, "the payload", refusePlain)
+      ? await decodeStored(codec, payloadSubject(given.kind), given.payload, "the payload", refusePlain)
       : new Uint8Array(),
     token: given.token,
     attempt: given.attempt ?? 0,
@@ -182,7 +186,7 @@ export async function runningTask(codec: Codec, given: LeasedTask, surroundings:
     for (const { result, result_json: _, ...p } of list) {
       const what = `the result of its dependency ${p.task_id}`;
       const value = result
-        ? contentOf(await decode(codec, resultSubject(p.task_id), result, what, refusePlain))
+        ? contentOf(await decodeStored(codec, resultSubject(p.task_id), result, what, refusePlain))
         : undefined;
       parents.push({ resultOmitted: false, ...fromApi(p), ...(value !== undefined && { result: value }) } as Parent);
     }
@@ -226,7 +230,13 @@ const LAZY_SIGNAL: PropertyDescriptor = {
   },
 };
 
-async function decode(
+/** Returns what connects a task to its worker. */
+export function surroundingsOf(task: RunningTask): Surroundings {
+  return (task as unknown as Connected)[SURROUNDINGS];
+}
+
+/** Decodes base64 from the server with the codec. */
+export async function decodeStored(
   codec: Codec,
   subject: string,
   base64: string,

@@ -2,10 +2,12 @@
 import type { Hints } from "../values/hints.js";
 import type { StopCause } from "./outcome.js";
 import type { TaskData, TaskLog } from "./running.js";
+import type { JournalData, JournalRequest, JournalResponse } from "./sandbox-journal.js";
 
 export type ToSandbox =
   | { load: { module: string; kind: string; needsSchemas: boolean; captureConsole: boolean } }
-  | { run: TaskData; hints: Hints | undefined }
+  | { run: TaskData; hints: Hints | undefined; journal: JournalData }
+  | { response: JournalResponse }
   | { stop: StopCause };
 
 /** An error's essentials, outermost first. Structured clone would drop the name of a custom error. */
@@ -14,6 +16,7 @@ export type ErrorChain = { name: string; message: string; stack: string }[];
 export type SandboxOutcome =
   | { kind: "completed"; bytes: Uint8Array; raw: boolean }
   | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
+  | { kind: "suspended"; entries: number[]; first: boolean }
   | { kind: "snoozed"; delay: number };
 
 export type FromSandbox =
@@ -21,6 +24,7 @@ export type FromSandbox =
   /** The process is about to exit because of this error. */
   | { fatal: ErrorChain }
   | { log: keyof TaskLog; message: string }
+  | { request: JournalRequest }
   | { output: string | Uint8Array }
   | { percent: number; message: string }
   /** `memory` is the resident set size in bytes. */

@@ -1,9 +1,11 @@
 // The process that runs a sandboxed handler, one task at a time. See programs.ts.
 import { Worker as Thread } from "node:worker_threads";
+import { PLAIN } from "../codec.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
 import { chainOf, type Failure, failed, Stopped, textOf } from "./outcome.js";
 import { captureConsole, connect } from "./running.js";
+import { SandboxStore } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
 import { findHandler } from "./sandbox-module.js";
 
@@ -16,13 +18,13 @@ const WATCHDOG = `
   }, 250);
 `;
 
-const plain = { encode: (_: string, data: Uint8Array) => data, decode: (_: string, data: Uint8Array) => data };
 const send = (process.send as NonNullable<typeof process.send>).bind(process) as (
   m: FromSandbox,
   sent?: () => void,
 ) => void;
 let type: AnyHandledTask;
 let controller: AbortController | undefined;
+let store: SandboxStore | undefined;
 
 function describe(error: unknown): ErrorChain {
   return chainOf(error).map((e) => ({
@@ -36,12 +38,15 @@ function die(error: unknown): void {
   send({ fatal: describe(error) }, () => process.exit(1));
 }
 
-async function run({ run: data, hints }: Extract<ToSandbox, { run: unknown }>): Promise<void> {
+async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unknown }>): Promise<void> {
   const own = new AbortController();
   controller = own;
   // Callbacks that outlive their task must not write to the next one.
   const report = (m: FromSandbox): void => void (controller === own && send(m));
+  const ownStore = new SandboxStore(journal, own.signal, (request) => report({ request }));
+  store = ownStore;
   const task = connect(data, hints, {
+    journal: () => ownStore,
     signal: own.signal,
     log: (log, message) => report({ log, message }),
     output: (output) => report({ output }),
@@ -51,23 +56,26 @@ async function run({ run: data, hints }: Extract<ToSandbox, { run: unknown }>): 
   const noteError = (_: unknown, __: unknown, next: () => Promise<unknown>): Promise<unknown> =>
     next().catch((error) => {
       thrown = { error };
+      throw error;
     });
-  const settled = await attempt(plain, type, task, [noteError]);
+  const settled = await attempt(PLAIN, type, task, [noteError]);
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.
-  const o = thrown ? failed(thrown.error) : settled;
+  const o = thrown && settled.kind !== "suspended" ? failed(thrown.error) : settled;
   let outcome: SandboxOutcome;
   if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: o.result instanceof Uint8Array };
-  else if (o.kind === "snoozed") outcome = o;
+  else if (o.kind === "snoozed" || o.kind === "suspended") outcome = o;
   else {
-    const { error, permanent, retryAfter } = o as Failure;
+    // A handler that was told to stop is released by the worker, which needs an error for that.
+    const { error, permanent, retryAfter } = (o.kind === "released" ? failed(own.signal.reason) : o) as Failure;
     outcome = { kind: "failed", chain: describe(error), permanent, retryAfter };
   }
-  controller = undefined;
+  controller = store = undefined;
   send({ outcome, memory: process.memoryUsage.rss() });
 }
 
 async function receive(m: ToSandbox): Promise<void> {
   if ("run" in m) await run(m);
+  else if ("response" in m) store?.receive(m.response);
   else if ("stop" in m) controller?.abort(new Stopped(m.stop));
   else {
     if (m.load.captureConsole) captureConsole();

@@ -3,13 +3,16 @@ import { isAbsolute } from "node:path";
 import { pathToFileURL } from "node:url";
 import { RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
+import { flowOf } from "../steps/scope.js";
+import type { JournalStore } from "../steps/store.js";
 import type { AnyHandledTask, HandledTask, TaskType } from "../task.js";
 import { optionCheck } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
 import { integer } from "./config.js";
 import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
 import { sandboxProgram } from "./programs.js";
-import { hintsOf, type RunningTask, stoppedBy } from "./running.js";
+import { hintsOf, type RunningTask, stoppedBy, surroundingsOf } from "./running.js";
+import { serveJournal } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
 import { findHandler, SANDBOX } from "./sandbox-module.js";
 
@@ -119,7 +122,8 @@ export class SandboxPool {
     const sandbox = [...this.#idle.keys()].at(-1) ?? this.#spawn();
     this.#take(sandbox);
     try {
-      return resultOf(await sandbox.run(task));
+      const outcome = await sandbox.run(task);
+      return outcome.kind === "suspended" ? flowOf(task).interrupt(outcome) : resultOf(outcome);
     } finally {
       if (sandbox.reusable) this.#putBack(sandbox);
       else {
@@ -169,7 +173,7 @@ class Sandbox {
   readonly exited: Promise<Error>;
   reusable = true;
   readonly #process: ChildProcess;
-  #current: { task: RunningTask; resolve: (end: SandboxOutcome | Error) => void } | undefined;
+  #current: { task: RunningTask; store: JournalStore; resolve: (end: SandboxOutcome | Error) => void } | undefined;
   #exit: Error | undefined;
   #tasks = 0;
 
@@ -236,8 +240,10 @@ class Sandbox {
         timer = setTimeout(() => this.kill(), why === "timeout" || why === "lease_lost" ? 0 : CLEANUP_TIME);
       });
       const end = await new Promise<SandboxOutcome | Error>((resolve) => {
-        this.#current = { task, resolve };
-        this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task) });
+        const store = surroundingsOf(task).journal();
+        const journal = { page: store.page, strictValues: store.strictValues };
+        this.#current = { task, store, resolve };
+        this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task), journal });
       });
       if (!(end instanceof Error)) return end;
       throw signal.aborted ? new Error("the sandbox process was killed", { cause: signal.reason }) : end;
@@ -261,8 +267,9 @@ class Sandbox {
 
   #receive(m: Exclude<FromSandbox, { loaded: true } | { fatal: ErrorChain }>): void {
     if (!this.#current) return;
-    const { task, resolve } = this.#current;
+    const { task, store, resolve } = this.#current;
     if ("log" in m) task.log[m.log]("%s", m.message);
+    else if ("request" in m) void serveJournal(store, m.request).then((response) => this.#send({ response }));
     else if ("output" in m) task.output(m.output);
     else if ("percent" in m) task.progress(m.percent, m.message);
     else if ("outcome" in m) {
@@ -293,7 +300,7 @@ function errorOf([first, ...causes]: ErrorChain): Error {
   return Object.assign(new Error(first?.message, causes.length > 0 ? { cause: errorOf(causes) } : undefined), first);
 }
 
-function resultOf(o: SandboxOutcome): unknown {
+function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" }>): unknown {
   if (o.kind === "completed") return o.raw ? o.bytes : contentOf(o.bytes);
   if (o.kind === "snoozed") throw new Snooze(o.delay);
   const error = errorOf(o.chain);

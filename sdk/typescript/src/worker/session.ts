@@ -92,7 +92,7 @@ export class Session {
     };
     session.heartbeats = await Heartbeats.start(data, {
       revoked: (leases) => {
-        for (const { token, reason } of leases) void session.#revoke(token, reason);
+        for (const { token, reason } of leases) void session.revoke(token, reason);
       },
       stopping: (tokens) => {
         for (const lease of tokens.flatMap((token) => session.leases.get(token) ?? [])) owner.stop(lease, "superseded");
@@ -183,10 +183,7 @@ export class Session {
   #takeOutcomes(): Lease[] {
     let count = 0;
     for (let bytes = 0; count < this.#outcomes.length && count < MAX_OUTCOMES && bytes < MAX_BYTES; count++) {
-      const outcome = this.#outcomes[count]?.outcome as Settled;
-      bytes +=
-        100 +
-        (outcome.kind === "completed" ? (outcome.bytes.length * 4) / 3 : outcome.kind === "failed" ? MAX_MESSAGE : 0);
+      bytes += 100 + sizeOf(this.#outcomes[count]?.outcome as Settled);
     }
     return this.#outcomes.splice(0, count);
   }
@@ -259,7 +256,7 @@ export class Session {
   }
 
   /** Stops the handler of a revoked lease. If the server gave no reason, it is read from the task. */
-  async #revoke(token: string, reason: string): Promise<void> {
+  async revoke(token: string, reason: string): Promise<void> {
     const lease = this.leases.get(token);
     if (!lease || lease.outcome) return;
     let why = reason;
@@ -294,6 +291,13 @@ export class Session {
   }
 }
 
+/** Estimates an outcome's size in a request. */
+function sizeOf(outcome: Settled): number {
+  if (outcome.kind === "completed") return (outcome.bytes.length * 4) / 3;
+  if (outcome.kind === "suspended") return outcome.entries.length * 6;
+  return outcome.kind === "failed" ? MAX_MESSAGE : 0;
+}
+
 function apiOutcome({ given: { id: task_id, token }, outcome }: Lease): ApiOutcome {
   switch (outcome?.kind) {
     case "completed":
@@ -311,6 +315,8 @@ function apiOutcome({ given: { id: task_id, token }, outcome }: Lease): ApiOutco
         failed: { message, permanent: outcome.permanent, retry_after_seconds: outcome.retryAfter / 1000 },
       };
     }
+    case "suspended":
+      return { task_id, token, suspended: { entries: outcome.entries, first: outcome.first } };
     case "snoozed":
       return { task_id, token, snoozed_seconds: outcome.delay / 1000 };
     default:

@@ -23,6 +23,8 @@ export interface WorkerStats {
   completed: number;
   failed: number;
   snoozed: number;
+  /** Attempts that ended to wait for a sleep, a signal or children. */
+  suspended: number;
   /** Interrupted tasks that were returned without counting an attempt. */
   released: number;
   /** Outcomes that arrived after the lease was gone. */
@@ -40,6 +42,8 @@ export interface WorkerEvents {
   failed: [task: RunningTask, error: unknown, final: boolean];
   /** `delay` is in milliseconds. */
   snoozed: [task: RunningTask, delay: number];
+  /** The task waits for a sleep, a signal or children. */
+  suspended: [task: RunningTask];
   /** A handler is still running after its timeout. The worker is unhealthy until it returns. */
   stuck: [task: RunningTask];
 }
@@ -50,6 +54,7 @@ const EVENTS: Record<keyof WorkerEvents, true> = {
   completed: true,
   failed: true,
   snoozed: true,
+  suspended: true,
   stuck: true,
 };
 /** Node.js itself listens to these, for example in `events.once`. */
@@ -73,7 +78,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   readonly #board = new LeaseBoard();
   readonly #executor: Executor;
   readonly #dispatcher: Dispatcher;
-  readonly #stats = { completed: 0, failed: 0, snoozed: 0, released: 0, refused: 0 };
+  readonly #stats = { completed: 0, failed: 0, snoozed: 0, suspended: 0, released: 0, refused: 0 };
   /** Aborted when the worker takes no more tasks. */
   readonly #ending = new AbortController();
   /** Aborted when the grace period starts. A drained worker has none, unless it is stopped as well. */
@@ -339,6 +344,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
       if (stopped === "timeout") this.#notify("failed", task, new Stopped("timeout"), last);
     } else if (outcome.kind === "completed") this.#notify("completed", task, outcome.result);
     else if (outcome.kind === "snoozed") this.#notify("snoozed", task, outcome.delay);
+    else if (outcome.kind === "suspended") this.#notify("suspended", task);
     else if (outcome.kind === "failed" && outcome.crashed) {
       const report = this.#crashed(task, outcome.error).finally(() => this.#crashReports.delete(report));
       this.#crashReports.add(report);

@@ -1,0 +1,46 @@
+import { fromApi } from "../api.js";
+import { type Codec, entrySubject, resultSubject } from "../codec.js";
+import { contentOf } from "../values/json.js";
+import { decodeRecorded } from "../values/recorded.js";
+import type { Entry, StepKind, StepState } from "./store.js";
+
+/** An entry of a task's journal. Fields that do not apply are omitted. */
+export interface StepInfo {
+  /** Increases in the order in which entries were written. */
+  number: number;
+  kind: StepKind;
+  name: string;
+  state: StepState;
+  /** The step's value, the checkpoint, the signal's payload or the child's result. */
+  value?: unknown;
+  valueBytes: number;
+  /** The value is not included, for example because the task has finished and the value was large. */
+  valueOmitted: boolean;
+  error?: string;
+  startedAt?: Date;
+  finishedAt?: Date;
+  /** When the sleep ends or the wait times out. */
+  deadline?: Date;
+  childId?: string;
+  /** How often the checkpoint was saved. */
+  revision?: number;
+  /** The task is suspended and waits for this entry. */
+  awaited: boolean;
+}
+
+/** Converts the API's entry. A value that the codec cannot decode is returned as bytes. */
+export async function stepInfo(codec: Codec, { value, deadline, revision, ...entry }: Entry): Promise<StepInfo> {
+  const { kind, name, child_id = "" } = entry;
+  const info = { valueBytes: 0, valueOmitted: false, awaited: false, ...fromApi(entry) } as StepInfo;
+  if (deadline) info.deadline = new Date(deadline);
+  if (kind === "checkpoint") info.revision = Number(revision);
+  if (!value) return info;
+  const data = new Uint8Array(Buffer.from(value, "base64"));
+  try {
+    const bytes = await codec.decode(kind === "child" ? resultSubject(child_id) : entrySubject(kind, name), data);
+    info.value = kind === "step" || kind === "checkpoint" ? decodeRecorded(bytes) : contentOf(bytes);
+  } catch {
+    info.value = data;
+  }
+  return info;
+}

@@ -1,0 +1,172 @@
+import { sleep } from "../duration.js";
+import { type ApiError, errorOf, RowlockError } from "../errors.js";
+import type { Caller } from "../link.js";
+import type { Entry, Page } from "./store.js";
+
+/** A lease, as its journal's requests see it. */
+export interface Holder {
+  /** Requests are retried while this is true. */
+  readonly isHeld: boolean;
+}
+
+interface Queued {
+  /** JSON. */
+  text: string;
+  holder: Holder;
+  resolve(entry: Entry | undefined): void;
+  reject(error: unknown): void;
+}
+
+interface WriteResponse {
+  results?: { entry?: Entry | null; error?: ApiError | null }[];
+}
+
+/** The limits of one request. The size leaves room under the 1 MiB that nginx accepts by default. */
+const MAX_WRITES = 1_000;
+const MAX_BYTES = 512 << 10;
+/** Writes accumulate while this many requests are in flight, which is what batches them. */
+const MAX_IN_FLIGHT = 2;
+const FIRST_PAUSE = 20;
+const LONGEST_PAUSE = 250;
+/** A maintenance page may ask for hours. */
+const LONGEST_REQUESTED_PAUSE = 5_000;
+/** A new leader may need a moment to raise the feature level. */
+const FEATURE_LEVEL_TRIES = 5;
+
+/** Sends the journal requests of a worker's tasks. Concurrent writes share a request; no timer delays them. */
+export class JournalWriter {
+  readonly #queue: Queued[] = [];
+  #scheduled = false;
+  #inFlight = 0;
+
+  constructor(private readonly link: Caller) {}
+
+  /** Sends a JournalWrite message. */
+  write(write: object, holder: Holder): Promise<Entry | undefined> {
+    return new Promise((resolve, reject) => {
+      this.#queue.push({ text: JSON.stringify(write), holder, resolve, reject });
+      this.#flushSoon();
+    });
+  }
+
+  async read(path: string, holder: Holder): Promise<Page> {
+    for (let failures = 1; ; failures++) {
+      try {
+        return (await this.link.call<{ journal?: Page }>({ method: "GET", path, retryFor: 0 })).journal ?? {};
+      } catch (e) {
+        if (!isTransient(e, failures)) throw e;
+        await pause(e, failures);
+        if (!holder.isHeld) throw leaseLost();
+      }
+    }
+  }
+
+  /** Flushes after all promise callbacks, by when the handlers that one response resumed have made their next writes. */
+  #flushSoon(): void {
+    if (this.#scheduled || this.#inFlight >= MAX_IN_FLIGHT) return;
+    this.#scheduled = true;
+    process.nextTick(() => {
+      this.#scheduled = false;
+      while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) void this.#fly(this.#take());
+    });
+  }
+
+  #take(): Queued[] {
+    let count = 0;
+    let bytes = 0;
+    for (const { text } of this.#queue) {
+      bytes += text.length;
+      if (count === MAX_WRITES || (count > 0 && bytes > MAX_BYTES)) break;
+      count++;
+    }
+    return this.#queue.splice(0, count);
+  }
+
+  async #fly(batch: Queued[]): Promise<void> {
+    this.#inFlight++;
+    await this.#deliver(batch);
+    this.#inFlight--;
+    if (this.#queue.length > 0) this.#flushSoon();
+  }
+
+  /** Settles every write of a batch. */
+  async #deliver(all: Queued[]): Promise<void> {
+    for (let batch = all, failures = 1; batch.length > 0; failures++) {
+      try {
+        const { repeat, error } = await this.#send(batch);
+        if (!error) return;
+        batch = repeat;
+        throw error;
+      } catch (e) {
+        if (isTransient(e, failures)) {
+          await pause(e, failures);
+          // Writes that are still queued wait for the same servers.
+          this.#queue.push(...held(this.#queue.splice(0)));
+          batch = held(batch);
+        } else if (batch.length > 1 && RowlockError.is(e, "invalid") && !isUnsupported(e)) {
+          // The request is too large for a proxy, or one write is malformed.
+          await this.#deliver(batch.slice(0, batch.length >> 1));
+          return this.#deliver(batch.slice(batch.length >> 1));
+        } else {
+          for (const w of batch) w.reject(isUnsupported(e) ? unsupported(e) : e);
+          return;
+        }
+      }
+    }
+  }
+
+  /** Returns the writes that the server could not apply yet, with the reason. */
+  async #send(batch: Queued[]): Promise<{ repeat: Queued[]; error: RowlockError | undefined }> {
+    const text = `{"writes":[${batch.map((w) => w.text).join()}]}`;
+    // The link makes one attempt and fails over, because only the leases can tell how long to retry.
+    const call = { method: "POST", path: "/journals:write", text, once: true, retryFor: 0 } as const;
+    const { results } = await this.link.call<WriteResponse>(call);
+    if (results?.length !== batch.length) {
+      throw new RowlockError("unknown_outcome", "the response does not have a result for each write");
+    }
+    const repeat: Queued[] = [];
+    let reason: RowlockError | undefined;
+    results.forEach(({ entry, error }, i) => {
+      const w = batch[i] as Queued;
+      const refusal = error?.code ? errorOf(error) : undefined;
+      if (!refusal) w.resolve(entry ?? undefined);
+      else if (refusal.code !== "unavailable") w.reject(refusal);
+      else {
+        repeat.push(w);
+        reason = refusal;
+      }
+    });
+    return { repeat, error: reason };
+  }
+}
+
+/** Rejects the writes whose leases are gone, and returns the others. */
+function held(writes: Queued[]): Queued[] {
+  return writes.filter((w) => w.holder.isHeld || void w.reject(leaseLost()));
+}
+
+function leaseLost(): RowlockError {
+  return new RowlockError("stale_lease", "the lease is lost");
+}
+
+function isTransient(e: unknown, failures: number): e is RowlockError {
+  if (!RowlockError.is(e)) return false;
+  if (e.reason === "feature_level") return failures < FEATURE_LEVEL_TRIES;
+  return e.code === "unavailable" || e.code === "unknown_outcome" || e.code === "overloaded";
+}
+
+function isUnsupported(e: unknown): e is RowlockError {
+  if (!RowlockError.is(e)) return false;
+  // The last case is a member that forwards the request to a leader of an earlier version.
+  return e.code === "not_found" || e.reason === "feature_level" || e.message.includes("unknown service");
+}
+
+function unsupported(cause: RowlockError): RowlockError {
+  const message = `the cluster does not support durable steps: upgrade all of its members (${cause.message})`;
+  return new RowlockError("unavailable", message, { reason: "feature_level" });
+}
+
+function pause({ retryAfter = 0 }: RowlockError, failures: number): Promise<void> {
+  const backoff = Math.min(FIRST_PAUSE * 2 ** Math.min(failures - 1, 10), LONGEST_PAUSE) * (0.5 + Math.random() / 2);
+  return sleep(Math.max(backoff, Math.min(retryAfter, LONGEST_REQUESTED_PAUSE)));
+}

@@ -1,0 +1,104 @@
+// A sandboxed handler's journal. The steps run in the sandbox, and the worker, which has the keys and the connections, stores them.
+
+import { PLAIN } from "../codec.js";
+import { encodeTask, snapshot } from "../encode.js";
+import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
+import type { TaskOptions } from "../options.js";
+import type { Entry, JournalStore, Page, Write } from "../steps/store.js";
+import { type NewTask, task } from "../task.js";
+import { decodePayload, type Encoded } from "../values/payload.js";
+import type { StopCause } from "./outcome.js";
+import { stoppedBy } from "./running.js";
+
+type Call =
+  | { read: number }
+  | { write: Write }
+  | { open: Entry }
+  | { child: { kind: string; payload: Encoded; options: TaskOptions } };
+
+export interface JournalRequest {
+  id: number;
+  call: Call;
+}
+
+export interface JournalResponse {
+  id: number;
+  value?: unknown;
+  error?: { code: ErrorCode; message: string; reason: string | undefined };
+}
+
+/** The part of a store that is sent with the task. */
+export type JournalData = Pick<JournalStore, "page" | "strictValues">;
+
+let lastId = 0;
+
+/** The sandbox's side. */
+export class SandboxStore implements JournalStore {
+  readonly page: Page | null | undefined;
+  readonly strictValues: boolean;
+  readonly #calls = new Map<number, (response: JournalResponse) => void>();
+
+  constructor(
+    data: JournalData,
+    private readonly signal: AbortSignal,
+    private readonly send: (request: JournalRequest) => void,
+  ) {
+    this.page = data.page;
+    this.strictValues = data.strictValues;
+  }
+
+  get stopped(): StopCause | undefined {
+    return stoppedBy(this.signal);
+  }
+
+  read(after: number): Promise<Page> {
+    return this.#call({ read: after });
+  }
+
+  write(write: Write): Promise<Entry | undefined> {
+    return this.#call({ write });
+  }
+
+  open(entry: Entry): Promise<Uint8Array> {
+    return this.#call({ open: entry });
+  }
+
+  async encodeChild(child: NewTask): Promise<object> {
+    const encoding = { codec: PLAIN, strictValues: this.strictValues, middleware: [] };
+    const { kind } = child.type;
+    const payload = snapshot(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
+    const given = Object.entries(child.options).filter(([, value]) => value !== undefined);
+    const options = structuredClone({ ...child.type.options, ...Object.fromEntries(given) });
+    await encodeTask(encoding, child); // applies the schema, which cannot be sent
+    return this.#call({ child: { kind, payload, options } });
+  }
+
+  receive(response: JournalResponse): void {
+    this.#calls.get(response.id)?.(response);
+    this.#calls.delete(response.id);
+  }
+
+  #call<T>(call: Call): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const id = ++lastId;
+      this.#calls.set(id, ({ value, error }) =>
+        error ? reject(new RowlockError(error.code, error.message, { reason: error.reason })) : resolve(value as T),
+      );
+      this.send({ id, call });
+    });
+  }
+}
+
+/** The worker's side. It never rejects. */
+export async function serveJournal(store: JournalStore, { id, call }: JournalRequest): Promise<JournalResponse> {
+  try {
+    if ("read" in call) return { id, value: await store.read(call.read) };
+    if ("write" in call) return { id, value: await store.write(call.write) };
+    if ("open" in call) return { id, value: await store.open(call.open) };
+    const { kind, payload, options } = call.child;
+    return { id, value: await store.encodeChild(task<unknown>(kind).of(decodePayload(payload), options)) };
+  } catch (e) {
+    const { code, reason } = RowlockError.is(e) ? e : { code: "internal" as const, reason: undefined };
+    return { id, error: { code, message: messageOf(e), reason } };
+  }
+}

@@ -1,0 +1,105 @@
+// Runs the scenarios of durable steps in every execution mode.
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, it, type TestContext } from "node:test";
+import { type Client, keyringOf, sandboxed } from "@rowlock/sdk";
+import { TestClient } from "@rowlock/sdk/testing";
+import { until } from "./programs.js";
+import { throughProxy } from "./proxy.js";
+import { Server } from "./server.js";
+import handler, { scenarios, type } from "./step-scenarios.js";
+
+const codec = keyringOf(
+  "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
+);
+const dir = mkdtempSync(join(tmpdir(), "rowlock-steps-"));
+after(() => rmSync(dir, { recursive: true }));
+let logs = 0;
+
+/** Enqueues a scenario with its early signals. */
+async function begin(client: Client, scenario: string, queue: string): Promise<{ id: string; log: string }> {
+  const log = join(dir, String(++logs));
+  writeFileSync(log, "");
+  const { id } = await client.enqueue(type, { scenario, log }, { queue });
+  for (const [name, payload] of Object.entries(scenarios[scenario]?.early ?? {}))
+    await client.signal(id, name, payload);
+  return { id, log };
+}
+
+async function check(client: Client, scenario: string, id: string, log: string): Promise<void> {
+  const { result, error, ran = [], failures = error ? 1 : 0, journal } = scenarios[scenario] ?? assert.fail();
+  const t = await client.wait(id);
+  const messages = t.errors.map((e) => e.message).join("\n");
+  assert.deepEqual(
+    [t.state, t.errors.length, t.result],
+    [error ? "dead_letter" : "completed", failures, result],
+    messages || undefined,
+  );
+  if (error) assert.match(messages, error);
+  assert.deepEqual(readFileSync(log, "utf8").split("\n").slice(0, -1), ran);
+  if (journal) assert.deepEqual((await client.steps(id)).map((e) => `${e.kind} ${e.name} ${e.state}`).sort(), journal);
+}
+
+describe("steps in the test client", () => {
+  for (const [scenario, { late = {} }] of Object.entries(scenarios)) {
+    it(scenario, async () => {
+      const client = new TestClient();
+      const { id, log } = await begin(client, scenario, "q");
+      await client.run(handler);
+      for (const [name, payload] of Object.entries(late)) await client.signal(id, name, payload);
+      await client.run(handler, { scheduled: true });
+      assert.match((await client.get(id)).state, /completed|dead_letter/);
+      await check(client, scenario, id, log);
+    });
+  }
+});
+
+describe("steps on a server", { timeout: 240_000 }, () => {
+  let server: Server;
+  before(async () => {
+    server = await Server.start();
+  });
+  after(() => server?.stop());
+
+  async function runAll(t: TestContext, client: Client, queue: string, tasks = handler): Promise<void> {
+    const runs = await Promise.all(
+      Object.entries(scenarios).map(async ([name, { late }]) => ({
+        name,
+        late,
+        ...(await begin(client, name, queue)),
+      })),
+    );
+    const working = client.work(tasks, { queues: queue, concurrency: 2, stopOn: [], refusePlain: queue === "sandbox" });
+    try {
+      for (const { name, late, id, log } of runs) {
+        await t.test(name, { timeout: 60_000 }, async () => {
+          if (late) await until(async () => (await client.get(id)).reason);
+          for (const [signal, payload] of Object.entries(late ?? {})) await client.signal(id, signal, payload);
+          await check(client, name, id, log);
+        });
+      }
+    } finally {
+      client.close();
+      await working;
+    }
+  }
+
+  it("in the worker's process", (t) => runAll(t, server.client(), "process"));
+
+  it("in a sandbox, with encryption", (t) =>
+    runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));
+
+  it("without the exchange route, when responses are lost", async (t) => {
+    const seen = new Set<string>();
+    const client = await throughProxy(t, server, (path, body) => {
+      if (path.endsWith(":exchange"))
+        return { status: 404, body: { code: 5, status: "NOT_FOUND", message: "no route" } };
+      const key = path + body.subarray(0, 200);
+      const lose = path.includes("/journals") && !seen.has(key) && seen.add(key).size % 3 === 0;
+      return lose ? "lose the response" : undefined;
+    });
+    await runAll(t, client, "separate");
+  });
+});
