@@ -211,7 +211,14 @@ bench-failover: build ## Measure the downtime after a leader fails (FAILOVER_FLA
 .PHONY: bench-peers
 bench-peers: peers ## Compare Rowlock with other systems and update bench/README.md (PEERS_FLAGS='-only nats,rowlock')
 	-bench/peers/sdks/install
-	bin/peers/peers -programs 'bin:bin/peers:.bin/peers/bin' -out bench $(PEERS_FLAGS)
+	-bench/peers/steps/install
+	bin/peers/peers -programs 'bin:bin/peers:.bin/peers/bin:.bin/peers-node/bin' -out bench $(PEERS_FLAGS)
+
+.PHONY: bench-steps
+bench-steps: build ## Compare only durable steps, with Restate and DBOS, and update bench/README.md
+	bench/peers/steps/install
+	cd bench/peers && go build -o ../../bin/peers/ .
+	bin/peers/peers -programs 'bin:.bin/peers/bin:.bin/peers-node/bin' -out bench -only steps $(PEERS_FLAGS)
 
 .PHONY: figures
 figures: bench-peers ## Regenerate all performance tables of bench/README.md; needs an idle machine

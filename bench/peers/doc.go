@@ -4,7 +4,8 @@
 // Each peer has a file that starts its servers on loopback and defines how to enqueue and process tasks. measure.go runs the same workload
 // against all of them. Tasks are numbered, and a run fails if one is lost or runs twice. The command requires Linux.
 //
-// sdk.go compares the Python and TypeScript SDKs with Celery and BullMQ, using the scripts in the sdks directory.
+// sdk.go compares the Python and TypeScript SDKs with Celery and BullMQ, using the scripts in the sdks directory. steps.go compares
+// durable steps with Restate and DBOS, using those in the steps directory.
 //
 // `make bench-peers` writes [the results] to bench/README.md.
 //

@@ -25,13 +25,16 @@ type config struct {
 	out      string
 	scripts  string
 	python   string
+
+	stepScripts string
 }
 
 const defaultTime = 2 * time.Second
 
 func main() {
 	var c config
-	flag.StringVar(&c.only, "only", "", "measure only those whose names contain one of these, separated by commas; sdks runs only the SDK comparison")
+	flag.StringVar(&c.only, "only", "", "measure only those whose names contain one of these, separated by commas; "+
+		"sdks runs only the SDK comparison, and steps only that of durable steps")
 	flag.IntVar(&c.rounds, "rounds", 3, "how often to measure each, in turn")
 	flag.DurationVar(&c.each, "time", defaultTime, "how long each measurement takes")
 	flag.StringVar(&c.dir, "dir", "", "put the servers' data below this directory, which must be on a disk (default: the system's for temporary files)")
@@ -39,6 +42,7 @@ func main() {
 	flag.IntVar(&c.port, "port", 27000, "the first port to use on loopback; those that are taken are passed over")
 	flag.StringVar(&c.out, "out", "", "write the results into the README.md of this directory and the charts into its images, too, unless -only leaves some out")
 	flag.StringVar(&c.scripts, "scripts", "bench/peers/sdks", "directory of the scripts of the SDK comparison")
+	flag.StringVar(&c.stepScripts, "step-scripts", "bench/peers/steps", "directory of the scripts of the comparison of durable steps")
 	flag.StringVar(&c.python, "python", ".bin/peers-python/bin/python", "Python interpreter that has Celery and the SDK's dependencies")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -59,12 +63,24 @@ func run(ctx context.Context, c config) error {
 	if err := onDisk(c.dir); err != nil {
 		return err
 	}
-	if c.only != sdkComparison {
-		if err := compareServers(ctx, c); err != nil || c.only != "" {
-			return err
-		}
+	switch c.only {
+	case sdkComparison:
+		return compareSDKs(ctx, c)
+	case stepsComparison:
+		return compareSteps(ctx, c)
 	}
-	return compareSDKs(ctx, c)
+	if err := compareServers(ctx, c); err != nil || c.only != "" {
+		return err
+	}
+	if err := compareSDKs(ctx, c); err != nil {
+		return err
+	}
+	err := compareSteps(ctx, c)
+	if missing := (*missingError)(nil); errors.As(err, &missing) {
+		fmt.Fprintf(os.Stderr, "skipped: %s\n", missing)
+		return nil
+	}
+	return err
 }
 
 // compareServers measures the peers through their Go clients.

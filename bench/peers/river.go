@@ -5,10 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -49,39 +45,12 @@ func riverPeer() peer {
 }
 
 func startRiver(ctx context.Context, h *host) (_ system, err error) {
-	const install, debian = "apt-get install postgresql, or conda-forge's postgresql", "/usr/lib/postgresql/*/bin"
-	initdb, err := h.program("initdb", install, debian)
+	addr, release, err := servePostgres(ctx, h)
 	if err != nil {
-		return nil, err
-	}
-	program := filepath.Join(filepath.Dir(initdb), "postgres")
-	data := filepath.Join(h.dir, "data")
-	if err := os.Mkdir(data, 0o700); err != nil {
-		return nil, err
-	}
-	create := exec.CommandContext(ctx, initdb, "-D", data, "-U", "bench", "-A", "trust", "-E", "UTF8", "--locale", "C")
-	create.Dir = data
-	if err := unprivileged(create, data); err != nil {
-		return nil, err
-	}
-	if out, err := create.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("initdb: %w: %s", err, out)
-	}
-	ports, err := h.ports(1)
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command(program, "-D", data, "-p", fmt.Sprint(ports[0]), "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=",
-		"-c", "shared_buffers=1GB", "-c", "max_wal_size=8GB", "-c", "max_connections=200")
-	cmd.Dir = data
-	if err := unprivileged(cmd, data); err != nil {
-		return nil, err
-	}
-	if err := h.run(cmd, syscall.SIGQUIT); err != nil { // it lets go of shared memory
 		return nil, err
 	}
 	s := &riverPostgres{}
-	s.pool, err = pgxpool.New(ctx, fmt.Sprintf("postgres://bench@%s/postgres?pool_max_conns=%d", address(ports[0]), manyCallers+10))
+	s.pool, err = pgxpool.New(ctx, fmt.Sprintf("postgres://bench@%s/postgres?pool_max_conns=%d", addr, manyCallers+10))
 	if err != nil {
 		return nil, err
 	}
@@ -90,12 +59,7 @@ func startRiver(ctx context.Context, h *host) (_ system, err error) {
 			s.close()
 		}
 	}()
-	var release string
-	err = h.await(ctx, func(ctx context.Context) error { return s.pool.QueryRow(ctx, "SHOW server_version").Scan(&release) })
-	if err != nil {
-		return nil, err
-	}
-	s.release = fmt.Sprintf("River %s, PostgreSQL %s", moduleVersion("github.com/riverqueue/river"), release)
+	s.release = fmt.Sprintf("River %s, %s", moduleVersion("github.com/riverqueue/river"), release)
 	driver := riverpgxv5.New(s.pool)
 	migrator, err := rivermigrate.New(driver, &rivermigrate.Config{Logger: silent()})
 	if err != nil {
