@@ -109,7 +109,7 @@ func TestScopedViewer(t *testing.T) {
 	b.do(t, chromedp.Navigate(address))
 	b.see(t, "Sign in to Rowlock")
 	b.fill(t, "Token", token+kb.Enter)
-	b.see(t, "Took to run")
+	b.see(t, "Run time")
 	b.visit(t, "#/tasks")
 	b.see(t, "kind-of-mail.out")
 	b.gone(t, "billing.in")

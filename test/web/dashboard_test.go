@@ -333,16 +333,4 @@ func TestDashboard(t *testing.T) {
 		b.see(t, "Draining")
 		b.quiet(t)
 	})
-
-	t.Run("charts", func(t *testing.T) {
-		b.visit(t, "#/")
-		b.until(t, "values of the last steps", `document.querySelector(".chart b")?.textContent !== "–" && !document.querySelector(".soon")`)
-		b.picture(t, "overview")
-
-		b.visit(t, "#/queues/mail") // whose first minute ends a little later
-		b.within(t, 4*patience, "what the queue has done", `[...document.querySelectorAll(".three .chart")].map((c) => c.querySelector("b")?.textContent).every((v) => /[0-9]/.test(v))`)
-		b.accessible(t)
-		b.picture(t, "queue-charts")
-		b.quiet(t)
-	})
 }

@@ -15,6 +15,7 @@ import {
   Menu,
   Search,
   Server,
+  Shapes,
   SquareStack,
   Workflow,
   X,
@@ -29,6 +30,7 @@ import { Alerts } from "./pages/alerts";
 import { Batches } from "./pages/batches";
 import { Cluster } from "./pages/cluster";
 import { DeadLetters } from "./pages/dead-letters";
+import { Kinds } from "./pages/kinds";
 import { Operations } from "./pages/operations";
 import { Overview } from "./pages/overview";
 import { Queues } from "./pages/queues";
@@ -58,6 +60,7 @@ const places: Place[] = [
   { path: "tasks", name: "Tasks", icon: ListChecks, page: Tasks },
   { path: "dead-letters", name: "Dead letters", icon: Inbox, page: DeadLetters },
   { path: "queues", name: "Queues", icon: Layers, page: Queues },
+  { path: "kinds", name: "Kinds", icon: Shapes, page: Kinds },
   { path: "schedules", name: "Schedules", icon: CalendarClock, page: Schedules },
   { path: "workflows", name: "Workflows", icon: Workflow, page: Workflows },
   { path: "batches", name: "Batches", icon: Boxes, page: Batches },

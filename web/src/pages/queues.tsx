@@ -1,5 +1,5 @@
 import { Eraser, Layers, Pause, Play, Plus, SlidersHorizontal, Trash2 } from "lucide";
-import { QueueCharts } from "../activity";
+import { ActivitySection } from "../activity/section";
 import { del, post } from "../api";
 import { showTasks } from "../filter";
 import { brief, bytes, count, duration, num, plural } from "../format";
@@ -203,7 +203,7 @@ function One({ name }: { name: string }) {
           `${count(q.failed_attempts_total)} failed attempts`,
         )}
       </div>
-      <QueueCharts queue={name} />
+      <ActivitySection subject={{ queue: name }} />
       <div class="split">
         <div>
           <Newest queue={name} />

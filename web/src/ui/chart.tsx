@@ -1,137 +1,188 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
-import { duration } from "../format";
-import { hour } from "../time";
+import { go } from "../route";
+import { day, dayTime, displayZone, hour } from "../time";
+import { findPeak, type Peak, timeTicks, units } from "./chart-scale";
 import "./chart.css";
 
 export interface Line {
   name: string;
-  color: string; // of the style sheet: --blue
+  /** A CSS variable, such as --blue. */
+  color: string;
   values: (number | null)[];
-  area?: boolean;
+  shape?: "area" | "bars";
 }
 
-interface Props {
+export interface ChartSpec {
   title: string;
-  at: number[]; // seconds since 1970
+  unit: keyof typeof units;
   lines: Line[];
-  format: (value: number) => string;
-  step: number; // seconds between two values
-  span: number; // seconds that are shown, if there are values for them
-  whole?: boolean; // there are no halves of what is counted
+  /** The URL that a click on a value opens. */
+  link: (index: number, line: number) => string;
+}
+
+/** Times are in seconds since 1970. */
+interface Props extends ChartSpec {
+  /** The end of each step. */
+  at: number[];
+  step: number;
+  /** The visible period. The time before the first step is left out. */
+  from: number;
+  to: number;
 }
 
 const dark = matchMedia("(prefers-color-scheme: dark)");
 
 function useDark(): boolean {
-  const [is, set] = useState(dark.matches);
+  const [isDark, setDark] = useState(dark.matches);
   useEffect(() => {
-    const changed = () => set(dark.matches);
-    dark.addEventListener("change", changed);
-    return () => dark.removeEventListener("change", changed);
+    const update = () => setDark(dark.matches);
+    dark.addEventListener("change", update);
+    return () => dark.removeEventListener("change", update);
   }, []);
-  return is;
+  return isDark;
 }
 
 const height = 148;
+/** The pointer selects the highest value within this many pixels, because a step may be narrower than one. */
+const reach = 6;
 
-/** How far the times on the axis may be apart, in seconds. */
-const times = [1, 2, 5, 10, 15, 30, 60, 120, 180, 240, 360].map((minutes) => minutes * 60);
-const counts = Array.from({ length: 12 }, (_, i) => [1, 2, 5].map((n) => n * 10 ** i)).flat();
-
-/** A value between two gaps has no line: it is a dot. */
-const alone: uPlot.Series.Points.Filter = (u, series) => {
+/** A value between two gaps has no line, so it is drawn as a dot. */
+const isolatedPoints: uPlot.Series.Points.Filter = (u, series) => {
   const values = u.data[series] ?? [];
   const dots = [];
   for (let i = 0; i < values.length; i++) if (values[i] != null && values[i - 1] == null && values[i + 1] == null) dots.push(i);
   return dots.length ? dots : null;
 };
 
-/** A chart over time. Its legend has the values under the pointer, else the last ones. */
-export function Chart({ title, at, lines, format, step, span, whole }: Props) {
+const peakNear = (u: uPlot, lines: Line[], x: number) => findPeak(lines, u.posToIdx(x - reach), u.posToIdx(x + reach));
+
+function visiblePeriod({ at, step, from, to }: Props): [number, number] {
+  const end = Math.max(to, at.at(-1) ?? 0);
+  return [Math.max(from, Math.min((at[0] ?? end) - step, end - 180)), end];
+}
+
+function plotOptions(parent: HTMLElement, props: { current: Props }, hover: (index: number | null) => void): uPlot.Options {
+  const style = getComputedStyle(parent);
+  // A canvas cannot use CSS variables, so the browser resolves them on the parent.
+  const color = (name: string, opacity = 1) => {
+    parent.style.color = `rgb(from var(${name}) r g b / ${opacity})`;
+    return style.color;
+  };
+  const grid = { stroke: color("--line"), width: 1 };
+  const axis = { stroke: color("--faint"), font: `11px ${style.fontFamily}`, ticks: { show: false }, grid };
+  const unit = units[props.current.unit];
+  const timeLabel = (at: number, interval: number) => (interval >= 86400 || hour(at) === "00:00" ? day(at) : hour(at));
+  return {
+    width: parent.clientWidth || 300,
+    height,
+    padding: [8, 16, 0, 0], // the last label extends beyond the last value
+    legend: { show: false },
+    tzDate: (at) => uPlot.tzDate(new Date(at * 1000), displayZone()),
+    cursor: {
+      y: false,
+      sync: { key: "charts" },
+      drag: { x: false, y: false },
+      points: { size: 7 },
+      dataIdx: (u, _series, nearest) => peakNear(u, props.current.lines, u.cursor.left ?? 0)?.index ?? nearest,
+    },
+    scales: {
+      x: { range: () => visiblePeriod(props.current) },
+      y: { range: (_u, _min, max) => [0, Math.max((max ?? 0) * 1.08, unit.least)] },
+    },
+    axes: [
+      {
+        ...axis,
+        grid: { show: false },
+        size: 24,
+        space: 60,
+        incrs: timeTicks,
+        values: (_u, splits, _axis, _space, interval) => splits.map((at) => timeLabel(at, interval)),
+      },
+      {
+        ...axis,
+        size: props.current.unit === "seconds" ? 68 : 52,
+        space: 28,
+        incrs: unit.ticks,
+        values: (_u, splits) => splits.map((v) => (v ? unit.format(v) : "0")),
+      },
+    ],
+    series: [
+      {},
+      ...props.current.lines.map((l): uPlot.Series => {
+        const stroke = color(l.color);
+        if (l.shape === "bars") {
+          const paths = uPlot.paths.bars?.({ size: [0.5, 6, 2] });
+          return { stroke, fill: stroke, width: 0, points: { show: false }, ...(paths && { paths }) };
+        }
+        const points = { show: false, size: 4, fill: stroke, filter: isolatedPoints };
+        return { stroke, width: 1.5, points, ...(l.shape === "area" && { fill: color(l.color, 0.13) }) };
+      }),
+    ],
+    hooks: { setCursor: [(u) => hover(u.cursor.idxs?.[1] ?? null)] },
+  };
+}
+
+/** A chart over time. Its legend shows the values under the pointer, or else the latest ones. A click opens the nearest peak's link. */
+export function Chart(props: Props) {
+  const { title, at, lines, step, link } = props;
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const [hovered, hover] = useState<number | null>(null);
   const isDark = useDark();
-  const shape = lines.map((l) => l.name).join();
   const data = useMemo(() => [at, ...lines.map((l) => l.values)] as uPlot.AlignedData, [at, lines]);
-  const latest = useRef(format);
-  latest.current = format;
-  const until = at.at(-1) ?? Date.now() / 1000;
-  const window = useRef<[number, number]>([0, 0]);
-  window.current = [Math.max(until - span, Math.min(at[0] ?? until, until - 180)), until];
+  const latest = useRef(props);
+  latest.current = props;
+  const linkOf = (peak: Peak) => link(peak.index, peak.line);
 
   useEffect(() => {
     const parent = box.current;
     if (!parent) return;
-    const style = getComputedStyle(parent);
-    // A canvas knows no variables: the browser works them out.
-    const color = (name: string, opacity = 1) => {
-      parent.style.color = `rgb(from var(${name}) r g b / ${opacity})`;
-      return style.color;
-    };
-    const grid = { stroke: color("--line"), width: 1 };
-    const axis = { stroke: color("--faint"), font: `11px ${style.fontFamily}`, ticks: { show: false }, grid };
-    const made = new uPlot(
-      {
-        width: parent.clientWidth || 300,
-        height,
-        padding: [8, 16, 0, 0], // the last time is written beyond the last value
-        legend: { show: false },
-        cursor: { y: false, sync: { key: "overview" }, drag: { x: false, y: false }, points: { size: 7 } },
-        scales: { x: { range: () => window.current }, y: { range: (_u, _min, max) => [0, max > 0 ? max * 1.08 : 1] } },
-        axes: [
-          { ...axis, grid: { show: false }, size: 24, space: 70, incrs: times, values: (_u, splits) => splits.map((s) => hour(s)) },
-          { ...axis, size: 52, space: 34, ...(whole && { incrs: counts }), values: (_u, splits) => splits.map((v) => latest.current(v)) },
-        ],
-        series: [
-          {},
-          ...lines.map((l) => ({
-            label: l.name,
-            stroke: color(l.color),
-            width: 1.5,
-            points: { show: false, size: 4, fill: color(l.color), filter: alone },
-            ...(l.area && { fill: color(l.color, 0.13) }),
-          })),
-        ],
-        hooks: { setCursor: [(u) => hover(u.cursor.idx ?? null)] },
-      },
-      data,
-      parent,
-    );
-    plot.current = made;
-    const resized = new ResizeObserver(() => made.setSize({ width: parent.clientWidth, height }));
+    const u = new uPlot(plotOptions(parent, latest, hover), data, parent);
+    plot.current = u;
+    // uPlot may stop the click event, in the capture phase, if the pointer has moved.
+    u.over.addEventListener("mouseup", (e) => {
+      const peak = e.button === 0 && peakNear(u, latest.current.lines, e.clientX - u.over.getBoundingClientRect().left);
+      if (peak) go(latest.current.link(peak.index, peak.line));
+    });
+    const resized = new ResizeObserver(() => u.setSize({ width: parent.clientWidth, height }));
     resized.observe(parent);
     return () => {
       resized.disconnect();
-      made.destroy();
+      u.destroy();
     };
-  }, [shape, isDark]);
+  }, [isDark, displayZone()]);
 
   useEffect(() => plot.current?.setData(data), [data]);
 
-  const index = hovered !== null && hovered < at.length ? hovered : at.length - 1;
-  const shown = (l: Line) => {
-    const value = l.values[index];
-    return value === null || value === undefined ? "–" : format(value);
+  const pointed = hovered === null ? undefined : at[hovered];
+  const legend = ({ values }: Line) => {
+    const value = pointed === undefined ? (values.at(-1) ?? values.at(-2)) : values[hovered ?? 0]; // the last step may have just begun
+    return value == null ? "–" : units[props.unit].format(value);
   };
+  const peak = findPeak(lines, 0, at.length - 1);
   return (
     <figure class="chart">
       <figcaption>
         <h2>{title}</h2>
+        {pointed !== undefined && <span class="faint">{dayTime(pointed - step)}</span>}
+        {pointed === undefined && peak && (
+          <a href={linkOf(peak)} aria-label={`Tasks at the peak of ${title}`}>
+            Tasks at the peak
+          </a>
+        )}
         <ul>
           {lines.map((l) => (
-            <li key={l.name} class={`key${l.color}`}>
+            <li key={l.name} class={`key${l.color} ${l.shape ?? ""}`}>
               <i />
-              {l.name} <b>{shown(l)}</b>
+              {l.name} <b>{legend(l)}</b>
             </li>
           ))}
-          {hovered !== null && at[index] !== undefined && <li class="faint">{hour(at[index])}</li>}
         </ul>
       </figcaption>
       <div ref={box} class={`plot ${at.length ? "" : "bare"}`} aria-hidden="true" />
-      {at.length === 0 && <p class="soon">The first values come within {duration(step * 2)}.</p>}
+      {at.length === 0 && <p class="no-data">No data was recorded in this range.</p>}
     </figure>
   );
 }
