@@ -29,7 +29,8 @@
 //
 // -single selects a short run, which test/linearizability repeats. Clients enqueue, lease, finish, cancel, retry, delete, reset and read
 // single tasks under two concurrent faults (faults.go). Every response is recorded, and test/history checks that the history is
-// linearizable. After each leader change, every acknowledged task is looked up.
+// linearizable. After each leader change, every acknowledged task is looked up. Other tasks record steps, spawn children, sleep and wait
+// for signals: no acknowledged entry may change or vanish, no child may be created twice, no stale lease may write, and all must complete.
 //
 // A seed determines the steps, their order, and the members, pauses and faults involved, but not process timing, so reproducing a violation
 // may take several runs. After a violation, the data directories, archives and logs are kept at the printed location.

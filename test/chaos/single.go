@@ -23,9 +23,10 @@ const lanes = 2
 // all.
 type single struct {
 	*run
-	history *history.History
-	load    singleLoad
-	report  report
+	history  *history.History
+	load     singleLoad
+	journals journalLoad
+	report   report
 }
 
 // report is what a run of single tasks tells test/linearizability.
@@ -78,6 +79,7 @@ func (s *single) play() (err error) {
 	}
 	s.load.begin(s)
 	defer s.load.end()
+	s.journals.begin(s)
 	events := &follower{caller: s.caller(0), states: map[string]rowlockv1.Task_State{}}
 	watching, unwatch := context.WithCancel(s.ctx)
 	var follows, troubles sync.WaitGroup
@@ -126,6 +128,9 @@ func (s *single) possible(f *fault) bool {
 // finish has the group come to rest and looks at everything.
 func (s *single) finish(events *follower) error {
 	if err := s.group.whole(s.ctx); err != nil {
+		return err
+	}
+	if err := s.journals.finish(s.caller(0)); err != nil {
 		return err
 	}
 	s.load.end()

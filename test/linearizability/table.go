@@ -97,6 +97,11 @@ func (t *table) print(w io.Writer) {
 		fmt.Fprintf(w, "\nNOT ALL FAULTS WERE TRIED: %s\n", t.leftOut)
 	}
 	total := 0
+	counts := map[string]int{}
+	for _, what := range []string{"tasks corrected", "journal entries acknowledged", "signals acknowledged"} { // tallied with the faults
+		counts[what] = t.faults[what]
+		delete(t.faults, what)
+	}
 	for _, n := range t.faults {
 		total += n
 	}
@@ -110,6 +115,9 @@ func (t *table) print(w io.Writer) {
 	row("changes of the leader, after each of which every acknowledged task was looked for", t.leaderChanges)
 	row("tasks", t.tasks)
 	row("operations checked", t.operations)
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		row(what, counts[what])
+	}
 	row("violations", t.violations)
 }
 
