@@ -41,8 +41,16 @@ function inMilliseconds(value: unknown): unknown {
   return Array.isArray(value) ? value.map(inMilliseconds) : Math.round(Number(value) * 1e6) / 1e3;
 }
 
+/** The names of the API's fields in the SDK's form. */
+const camelNames = new Map<string, string>();
+
 function camel(key: string): string {
-  return key.replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
+  let name = camelNames.get(key);
+  if (name === undefined) {
+    name = key.replace(/_([a-z0-9])/g, (_, letter: string) => letter.toUpperCase());
+    if (camelNames.size < 1_000) camelNames.set(key, name);
+  }
+  return name;
 }
 
 /** Encodes query parameters, omitting undefined ones. */

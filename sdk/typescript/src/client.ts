@@ -6,7 +6,7 @@ import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connectio
 import { type Duration, milliseconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask, snapshot } from "./encode.js";
 import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
-import { type ApiTask, hasEnded, rawResults, type State, type TaskInfo, taskInfo } from "./info.js";
+import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { type Call, type Caller, type CallOptions, Link, type Logger, type Patience } from "./link.js";
 import { type TaskOptions, timestamp } from "./options.js";
@@ -283,7 +283,7 @@ export class Client {
     id: TaskRef<Result>,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo<Result>> {
-    return withTypedResult(id, await this.#wait(idOf(id), undefined, options));
+    return withTypedResult(id, await taskInfo(this.codec, await this.#wait(idOf(id), undefined, options)));
   }
 
   /** Waits until a task leaves a state, even briefly: for example, until a pending task has been leased. */
@@ -292,14 +292,14 @@ export class Client {
     state: State,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo> {
-    return this.#wait(idOf(id), state, options);
+    return taskInfo(this.codec, await this.#wait(idOf(id), state, options));
   }
 
   async #wait(
     id: string,
     leaves: State | undefined,
     options: { signal?: AbortSignal; timeout?: Duration },
-  ): Promise<TaskInfo> {
+  ): Promise<ApiTask> {
     checkWait(options, this.link.logger);
     const { signal, timeout } = options;
     const until =
@@ -316,7 +316,7 @@ export class Client {
           wait: wait * 1000,
           retryFor: Math.min(left * 1000, 3_600_000),
         });
-        if (answer.done) return taskInfo(this.codec, answer.task);
+        if (answer.done) return answer.task;
       } catch (e) {
         if (!RowlockError.is(e, "overloaded") && !RowlockError.is(e, "unavailable")) throw e;
         await sleep(1000, signal);
@@ -338,8 +338,9 @@ export class Client {
       type?: { readonly result: StandardSchema<unknown, Result> | undefined };
     } = {},
   ): Promise<Result> {
-    const t = await this.wait(options.type?.result ? idOf(id) : id, options); // so that only one schema is applied
-    if (t.state !== "completed") {
+    const ended = await this.#wait(idOf(id), undefined, options);
+    if (ended.state !== "completed") {
+      const t = await taskInfo(this.codec, ended);
       const last = t.errors.at(-1)?.message;
       const why = last ? `: ${last}` : "";
       throw new RowlockError("task_failed", `task ${t.id} is ${t.state} (${t.reason ?? "no reason"})${why}`, {
@@ -347,12 +348,11 @@ export class Client {
         cause: t,
       });
     }
-    return (await validateDecoded(
-      options.type?.result,
-      t.result,
-      `the result of task ${t.id}`,
-      rawResults.get(t),
-    )) as Result;
+    const { value, bytes } = await resultOf(this.codec, ended);
+    const given = options.type?.result;
+    if (given) return (await validateDecoded(given, value, `the result of task ${ended.id}`, bytes)) as Result;
+    const schema = typeof id === "string" ? undefined : resultSchemas.get(id);
+    return (schema && bytes ? await decodeResult(schema, bytes) : value) as Result;
   }
 
   /** Reads a task's output in order. With `follow`, it continues until the task finishes. */

@@ -100,6 +100,7 @@ export interface TaskInfo<Result = unknown> {
 export interface ApiTask {
   id: string;
   kind: string;
+  state?: State;
   payload?: string;
   result?: string;
   labels?: Record<string, string>;
@@ -118,6 +119,11 @@ export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
     rawResults.set(info, bytes);
   }
   return info;
+}
+
+/** Decodes only the result of the API's task, which costs a fraction of `taskInfo`. */
+export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unknown; bytes?: Uint8Array }> {
+  return t.result ? read(codec, resultSubject(t.id), t.result) : {};
 }
 
 /** The results of tasks before they were parsed, for schemas that expect bytes. */

@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { setImmediate } from "node:timers";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { ProxyLimitError } from "./failures.js";
 import type { Caller, CallOptions } from "./link.js";
@@ -85,10 +86,7 @@ export class Producer {
       forget = onAbort(signal, () => this.#abort(waiting, signal?.reason));
       this.#queue.push(waiting);
     });
-    if (!this.#scheduled) {
-      this.#scheduled = true;
-      void Promise.resolve().then(() => this.#flush());
-    }
+    this.#flushSoon();
     return signal ? receipt.finally(forget) : receipt;
   }
 
@@ -117,6 +115,14 @@ export class Producer {
       const message = "the call was aborted after the task was sent: it may or may not be enqueued";
       waiting.reject(new RowlockError("unknown_outcome", message, { cause }));
     }
+  }
+
+  /** While the producer is busy, it waits for the end of this turn of the event loop, whose other responses may bring more tasks. */
+  #flushSoon(): void {
+    if (this.#scheduled) return;
+    this.#scheduled = true;
+    if (this.#inFlight > 0) setImmediate(() => this.#flush());
+    else void Promise.resolve().then(() => this.#flush());
   }
 
   #flush(): void {

@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import type { Caller } from "../link.js";
@@ -61,11 +62,11 @@ export class JournalWriter {
     }
   }
 
-  /** Flushes after all promise callbacks, by when the handlers that one response resumed have made their next writes. */
+  /** Flushes after this turn of the event loop, by when the handlers that its responses resumed have made their next writes. */
   #flushSoon(): void {
     if (this.#scheduled || this.#inFlight >= MAX_IN_FLIGHT) return;
     this.#scheduled = true;
-    process.nextTick(() => {
+    setImmediate(() => {
       this.#scheduled = false;
       while (this.#queue.length > 0 && this.#inFlight < MAX_IN_FLIGHT) void this.#fly(this.#take());
     });
