@@ -43,7 +43,8 @@ type member struct {
 func newCluster(t testing.TB, size int) *cluster {
 	c := &cluster{t: t, now: time.Unix(epoch, 0), leader: task.NewMachine(), session: map[string]uint64{}}
 	for i := range size {
-		c.members = append(c.members, &member{cluster: c, id: strconv.Itoa(i), path: filepath.Join(t.TempDir(), "activity.log"), diskFree: 1 << 40})
+		path := filepath.Join(t.TempDir(), "activity.log")
+		c.members = append(c.members, &member{cluster: c, id: strconv.Itoa(i), path: path, diskFree: 1 << 40})
 	}
 	for _, m := range c.members {
 		m.start(0)

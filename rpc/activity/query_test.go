@@ -53,7 +53,8 @@ func TestGroupedStepsAreLengthened(t *testing.T) {
 	c.enqueue("q", "k", 3)
 	c.pass(30 * time.Minute)
 	a := c.members[0].get(&pb.GetActivityRequest{GroupBy: byKind})
-	wantText(t, "30 60 60 30 3", a.GetStepSeconds(), len(a.GetAt()), len(a.GetGroups()[0].GetEnded()), a.GetObservedSeconds()[0], a.GetPending()[0])
+	wantText(t, "30 60 60 30 3",
+		a.GetStepSeconds(), len(a.GetAt()), len(a.GetGroups()[0].GetEnded()), a.GetObservedSeconds()[0], a.GetPending()[0])
 }
 
 // TestScope checks that a team gets the figures that it would get on a cluster of its own.

@@ -117,7 +117,8 @@ func TestMembersConverge(t *testing.T) {
 		load := func() {
 			for range 6 + random.IntN(5) {
 				n, outcome := 1+random.IntN(5), []task.OutcomeKind{task.OutcomeComplete, task.OutcomeFailPermanent}[random.IntN(2)]
-				c.work(fmt.Sprint("q", random.IntN(3)), fmt.Sprint("k", random.IntN(3)), n, time.Duration(2000+random.IntN(2000))*time.Millisecond, outcome)
+				took := time.Duration(2000+random.IntN(2000)) * time.Millisecond
+				c.work(fmt.Sprint("q", random.IntN(3)), fmt.Sprint("k", random.IntN(3)), n, took, outcome)
 				total += n
 			}
 		}

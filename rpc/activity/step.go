@@ -50,8 +50,8 @@ func (v version) exceeds(o version) bool {
 
 // step is the immutable record of an interval. It stays encoded in memory.
 //
-// The encoding is stepFormat, the header's fields as varints, and the rows in order. A row is a byte of flags followed by the parts that the
-// flags announce. Strings and histograms are prefixed with their lengths.
+// The encoding is stepFormat, the header's fields as varints, and the rows in order. A row is a byte of flags followed by the parts that
+// the flags announce. Strings and histograms are prefixed with their lengths.
 type step struct {
 	header
 	version version

@@ -32,7 +32,7 @@ test("rates use the observed time, and unknown values are not zero", () => {
 
 test.each([
   [[100], [5], ""],
-  [[100, 100], [0, 0], "no tasks are starting"],
+  [[100, 100], [0, 0], "none starting"],
   [[100, 101], [5, 5], "steady"],
   [[100, 200], [5, 5], "growing"],
   [[100, 80], [5, 5], "done in ~40 s"],

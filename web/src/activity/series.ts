@@ -62,7 +62,7 @@ export function backlogTrend(activity: GetActivityResponse): string {
   const known = activity.pending.flatMap((pending, i) => (activity.backlog_known[i] ? [{ pending, at: unix(activity.at[i]) }] : []));
   const [first, last] = [known[0], known.at(-1)];
   if (!first || !last || first === last) return "";
-  if (rate(activity, activity.started) === 0) return "no tasks are starting";
+  if (rate(activity, activity.started) === 0) return "none starting";
   const noise = 1 + first.pending / 50;
   if (last.pending > first.pending + noise) return "growing";
   if (last.pending >= first.pending - noise) return "steady";
