@@ -23,6 +23,7 @@ type Client struct {
 	schedules rowlockv1.ScheduleServiceClient
 	watch     rowlockv1.WatchServiceClient
 	output    rowlockv1.OutputServiceClient
+	journals  rowlockv1.StepServiceClient
 }
 
 // New validates the configuration and returns a Client. The Client connects on first use.
@@ -52,6 +53,7 @@ func New(config Config) (*Client, error) {
 		schedules: rowlockv1.NewScheduleServiceClient(full),
 		watch:     rowlockv1.NewWatchServiceClient(own),
 		output:    rowlockv1.NewOutputServiceClient(own),
+		journals:  rowlockv1.NewStepServiceClient(own),
 	}
 	c.producer = newProducer(config, p)
 	c.enqueue = around(config.Middleware, c.enqueueMany)

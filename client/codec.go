@@ -12,8 +12,9 @@ import (
 // provides a Codec that encrypts. All programs that enqueue, run or read a cluster's tasks must use the same codec. It must be safe for
 // concurrent use, and is not called for empty data.
 //
-// The subject identifies the data as payload:KIND, result:TASK-ID or output:TASK-ID, and is the same for Encode and Decode. A codec can
-// detect swapped data by binding it to the subject, for example as a cipher's associated data or a key service's encryption context.
+// The subject identifies the data as payload:KIND, result:TASK-ID, output:TASK-ID, step:NAME, checkpoint:NAME or signal:NAME, and is the
+// same for Encode and Decode. A codec can detect swapped data by binding it to the subject, for example as a cipher's associated data or a
+// key service's encryption context.
 //
 // Decode also receives data that was sent without a codec, and should return it unchanged. Its errors are treated like handler errors:
 // worker.Snooze postpones the task, worker.Permanent dead-letters it, and any other error causes a retry.
@@ -38,7 +39,7 @@ func OutputSubject(taskID string) string { return "output:" + taskID }
 type asStored struct{}
 
 // AsStored returns a context in which reads bypass Config.Codec and return payloads and results as stored. Use it to export or compare
-// stored data.
+// stored data. WriteJournal requests on Conn also bypass the codec.
 func AsStored(ctx context.Context) context.Context { return context.WithValue(ctx, asStored{}, true) }
 
 func isAsStored(ctx context.Context) bool { return ctx.Value(asStored{}) != nil }
@@ -75,6 +76,7 @@ func decodeData(ctx context.Context, codec Codec, subject string, data []byte) (
 // task makes a TaskInfo of what the servers sent.
 func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	t := taskOf(p)
+	t.Steps = c.steps(ctx, p.GetJournal())
 	if isAsStored(ctx) {
 		return t
 	}

@@ -80,6 +80,15 @@ func (c *coding) request(ctx context.Context, args any) (any, error) {
 			}
 		}
 		return r, nil
+	case *rowlockv1.SignalTaskRequest:
+		r = proto.CloneOf(r)
+		return r, c.signal(ctx, r)
+	case *rowlockv1.WriteJournalRequest:
+		if isAsStored(ctx) {
+			break
+		}
+		r = proto.CloneOf(r)
+		return r, c.journalWrites(ctx, r.GetWrites())
 	case *rowlockv1.ExchangeRequest:
 		r = proto.CloneOf(r)
 		return r, c.outcomes(ctx, r.GetOutcomes())
@@ -238,6 +247,9 @@ func (c *coding) corrections(ctx context.Context, list []*rowlockv1.Correction) 
 // imports encodes what isn't encoded yet: a task may come from a file with what the servers had, or from a client that decoded it.
 func (c *coding) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	for _, t := range tasks {
+		if err := c.importedJournal(ctx, t); err != nil {
+			return err
+		}
 		for _, x := range []struct {
 			subject string
 			data    *[]byte
@@ -280,6 +292,14 @@ func (c *coding) answer(ctx context.Context, reply any) {
 		for _, chunk := range r.GetChunks() {
 			chunk.Data, _ = decodeData(ctx, c.codec, OutputSubject(chunk.GetTaskId()), chunk.GetData())
 		}
+	case *rowlockv1.ListStepsResponse:
+		c.entries(ctx, r.GetJournal().GetEntries()...)
+	case *rowlockv1.ReadJournalResponse:
+		c.entries(ctx, r.GetJournal().GetEntries()...)
+	case *rowlockv1.WriteJournalResponse:
+		for _, result := range r.GetResults() {
+			c.entries(ctx, result.GetEntry())
+		}
 	case *rowlockv1.LeaseResponse:
 		c.leased(ctx, r.GetTasks())
 	case *rowlockv1.ExchangeResponse:
@@ -298,6 +318,7 @@ func (c *coding) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 		if t != nil {
 			t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
 			t.Result, _ = decodeData(ctx, c.codec, ResultSubject(t.GetId()), t.GetResult())
+			c.entries(ctx, t.GetJournal().GetEntries()...)
 		}
 	}
 }
@@ -305,6 +326,7 @@ func (c *coding) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 func (c *coding) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
 	for _, t := range tasks {
 		t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
+		c.entries(ctx, t.GetJournal().GetEntries()...)
 		for _, p := range t.GetRelated().GetParents() {
 			p.Result, _ = decodeData(ctx, c.codec, ResultSubject(p.GetTaskId()), p.GetResult())
 		}

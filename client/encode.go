@@ -28,6 +28,7 @@ func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (e
 	if err := buildInto(&t, args, options); err != nil {
 		return nil, err
 	}
+	setAddedBy(ctx, &t)
 	if err := encodePayload(ctx, codec, &t); err != nil {
 		return nil, err
 	}
@@ -44,6 +45,7 @@ func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) ([]encoded, er
 		built.Reset()
 		err := buildInto(&built, tasks[i].Args, tasks[i].Options)
 		if err == nil {
+			setAddedBy(ctx, &built)
 			err = encodePayload(ctx, codec, &built)
 		}
 		if err == nil {

@@ -166,11 +166,16 @@ func build(args Args, options []Option) (*rowlockv1.NewTask, error) {
 
 // buildInto makes an empty task of the API the one that is asked for.
 func buildInto(t *rowlockv1.NewTask, args Args, options []Option) error {
+	return buildIn(DefaultQueue, t, args, options)
+}
+
+// buildIn is buildInto with another default queue.
+func buildIn(queue string, t *rowlockv1.NewTask, args Args, options []Option) error {
 	payload, err := marshal(args)
 	if err != nil {
 		return err
 	}
-	t.Queue, t.Kind, t.Payload = DefaultQueue, args.Kind(), payload
+	t.Queue, t.Kind, t.Payload = queue, args.Kind(), payload
 	if w, ok := args.(WithOptions); ok {
 		for _, o := range w.EnqueueOptions() {
 			o(t)

@@ -29,6 +29,8 @@ var (
 	ErrDraining = errors.New("the queue is being drained")
 	// ErrBatchClosed means that the batch accepts no new tasks.
 	ErrBatchClosed = errors.New("the batch is closed")
+	// ErrSignalTooLate means that the task will not receive a signal: its wait has timed out or was cancelled, or the task has finished.
+	ErrSignalTooLate = errors.New("the signal came too late")
 	// ErrOverloaded means that the servers are overloaded. [Error].RetryAfter may suggest when to retry.
 	ErrOverloaded = errors.New("overloaded")
 	// ErrNoSpace means that the servers refuse new tasks because their disks are full.
@@ -72,6 +74,7 @@ const (
 	reasonTooManyWaiters    = "too_many_waiters"
 	reasonTooManyWatchers   = "too_many_watchers"
 	reasonBatchClosed       = "batch_closed"
+	reasonSignalTooLate     = "signal_too_late"
 	metadataLeader          = "leader"
 	metadataExisting        = "task_id"
 )
@@ -123,6 +126,8 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == reasonDraining
 	case ErrBatchClosed:
 		return e.Reason == reasonBatchClosed
+	case ErrSignalTooLate:
+		return e.Reason == reasonSignalTooLate
 	case ErrNoSpace:
 		return e.Reason == reasonNoSpace
 	case ErrNoMemory:

@@ -94,7 +94,7 @@ func named(t *rowlockv1.Task) []string {
 }
 
 // Import restores tasks under their original IDs. The tasks come from Get or List and must include their payloads. Pass parents before or
-// together with their children.
+// together with their children. If a task has fewer Steps than StepCount, complete them with Client.Steps, or it is refused.
 //
 // A task that is live or in the history is refused, so an import is safe to repeat. A task from another cluster whose ID belongs to a
 // different task gets a new ID. Import returns one Imported per task, in order, and a PartialError if any was refused.
@@ -157,7 +157,7 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 		Attempt:             bounded(t.Attempt), MaxAttempts: bounded(t.MaxAttempts), RetryCount: bounded(t.RetryCount),
 		WorkerDeaths: bounded(t.WorkerDeaths), MaxWorkerDeaths: bounded(t.MaxWorkerDeaths), EnqueuedAt: stampOf(t.EnqueuedAt),
 		RunAt: stampOf(t.RunAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt), TimeoutSeconds: t.Timeout.Seconds(),
-		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue,
+		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue, SpawnedBy: t.SpawnedBy, Journal: t.journal(),
 	}
 	optionsToProto(p, t)
 	if b := t.Backoff; !b.IsZero() {

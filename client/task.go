@@ -77,7 +77,8 @@ type TaskInfo struct {
 	Result      []byte        `json:"result,omitempty"`
 	Errors      []TaskError   `json:"errors,omitempty"` // oldest first
 	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter. For a cancelled task, it is cancelled,
-	// replaced, superseded (by the next tick of its schedule), or dependency_failed or not_needed (by the outcome of a parent).
+	// replaced, superseded (by the next tick of its schedule), dependency_failed or not_needed (by the outcome of a parent), or
+	// parent_cancelled. For a suspended task, it is sleeping, waiting_for_signal or waiting_for_children.
 	Reason    string        `json:"reason,omitempty"`
 	Progress  *Progress     `json:"progress,omitempty"`
 	RetryOf   string        `json:"retry_of,omitempty"`
@@ -102,6 +103,12 @@ type TaskInfo struct {
 	BatchID    string `json:"batch_id,omitempty"`
 	CallbackOf string `json:"callback_of,omitempty"`
 	Callback   string `json:"callback,omitempty"`
+	// SpawnedBy is the task that spawned this one as a child.
+	SpawnedBy string `json:"spawned_by,omitempty"`
+	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them, unless the payload is omitted.
+	// Client.Steps returns all.
+	StepCount int    `json:"step_count,omitempty"`
+	Steps     []Step `json:"steps,omitempty"`
 	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error messages are then withheld.
 	Redacted bool `json:"redacted,omitempty"`
 
@@ -193,6 +200,8 @@ func taskOf(p *rowlockv1.Task) *TaskInfo {
 		CallbackOf:      p.GetCallbackOf(),
 		Callback:        p.GetCallback(),
 		Ref:             p.GetRef(),
+		SpawnedBy:       p.GetSpawnedBy(),
+		StepCount:       int(p.GetJournal().GetTotal()),
 	}
 	optionsFromProto(t, p)
 	if len(t.Dependencies) > 0 {

@@ -177,7 +177,8 @@ func DependsOn(ids ...string) Option {
 	return func(t *rowlockv1.NewTask) { t.DependsOn = append(t.DependsOn, ids...) }
 }
 
-// InBatch adds the task to a batch. The task is refused with ErrBatchClosed unless the batch is open. See Client.Batches.
+// InBatch adds the task to a batch. The task is refused with ErrBatchClosed unless the batch is open, or the context is that of a
+// running task in the batch. See Client.Batches.
 func InBatch(id string) Option {
 	return func(t *rowlockv1.NewTask) { t.BatchId = id }
 }

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -137,6 +139,12 @@ func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) 
 }
 
 func (w Workflows) enqueue(ctx context.Context, name string, tasks []*rowlockv1.NewTask) (GraphReceipt, error) {
+	for i, t := range tasks {
+		if t.GetBatchId() != "" {
+			tasks[i] = proto.CloneOf(t) // the graph may be enqueued again
+			setAddedBy(ctx, tasks[i])
+		}
+	}
 	resp, err := w.service.EnqueueGraph(ctx, &rowlockv1.EnqueueGraphRequest{Name: name, Tasks: tasks, RequestId: requestID(ctx)})
 	if err != nil {
 		return GraphReceipt{}, inOptions(err)

@@ -22,9 +22,9 @@ type TB interface {
 	Context() context.Context
 }
 
-// Memory is an in-memory server that records enqueued tasks, graphs and batches for a test to inspect. It does not run them. It honors
-// unique keys and request IDs, but not cluster limits or queue settings. Other requests return an error; use Start to test them against a
-// real server.
+// Memory is an in-memory server that records enqueued tasks, graphs, batches and signals for a test to inspect. It does not run them. It
+// honors unique keys and request IDs, but not cluster limits or queue settings. Other requests return an error; use Start to test them
+// against a real server.
 type Memory struct {
 	tb       TB
 	listener *bufconn.Listener
@@ -46,6 +46,7 @@ func NewMemory(tb TB) *Memory {
 	rowlockv1.RegisterTaskServiceServer(server, taskService{store: m.store})
 	rowlockv1.RegisterWorkflowServiceServer(server, workflowService{store: m.store})
 	rowlockv1.RegisterBatchServiceServer(server, batchService{store: m.store})
+	rowlockv1.RegisterStepServiceServer(server, stepService{store: m.store})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

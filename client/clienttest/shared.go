@@ -36,6 +36,16 @@ func (s *Shared) Addr() (string, error) {
 	return s.server.Addr, nil
 }
 
+// HTTPAddr returns the address of the server's JSON API.
+func (s *Shared) HTTPAddr() (string, error) {
+	if _, err := s.Addr(); err != nil {
+		return "", err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.server.HTTPAddr, nil
+}
+
 func (s *Shared) start() (err error) {
 	if s.dir, err = os.MkdirTemp("", "rowlock-test-*"); err != nil {
 		return fmt.Errorf("clienttest: %w", err)

@@ -1,0 +1,63 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// signal encodes a signal's payload.
+func (c *coding) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) error {
+	plain, err := plainBytes("payload", r.GetPayload(), r.GetPayloadJson())
+	if err != nil {
+		return err
+	}
+	r.PayloadJson = nil
+	r.Payload, err = encodeData(ctx, c.codec, EntrySubject(&rowlockv1.JournalEntry{Kind: rowlockv1.JournalEntry_signal, Name: r.GetName()}), plain)
+	return err
+}
+
+// journalWrites encodes values and the payloads of children.
+func (c *coding) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
+	for _, w := range writes {
+		plain, err := plainBytes("value", w.GetValue(), w.GetValueJson())
+		if err != nil {
+			return err
+		}
+		w.ValueJson = nil
+		if w.Value, err = encodeData(ctx, c.codec, EntrySubject(&rowlockv1.JournalEntry{Kind: w.GetKind(), Name: w.GetName()}), plain); err != nil {
+			return err
+		}
+		if err := c.newTasks(ctx, w.GetChild()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// importedJournal encodes the values that are not encoded yet.
+func (c *coding) importedJournal(ctx context.Context, t *rowlockv1.Task) error {
+	for _, e := range t.GetJournal().GetEntries() {
+		if len(e.GetValue()) == 0 {
+			continue
+		}
+		encoded, err := isEncoded(ctx, c.codec, EntrySubject(e), e.GetValue())
+		if err == nil && !encoded {
+			e.Value, err = encodeData(ctx, c.codec, EntrySubject(e), e.GetValue())
+		}
+		if err != nil {
+			return fmt.Errorf("task %s: %w", t.GetId(), err)
+		}
+	}
+	return nil
+}
+
+// entries decodes the values of journal entries.
+func (c *coding) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
+	for _, e := range entries {
+		if len(e.GetValue()) > 0 {
+			e.Value, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetValue())
+		}
+	}
+}
