@@ -193,7 +193,7 @@ func TestEncodedResultFits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole := bytes.Repeat([]byte("x"), worker.MaxResultBytes)
+	whole := bytes.Repeat([]byte("x"), worker.ResultLimit)
 	w.HandleFunc(worker.AnyKind, func(_ context.Context, task *worker.RawTask) error {
 		if err := task.SetResult(whole); !errors.Is(err, worker.ErrResultTooLarge) {
 			t.Errorf("a result of %d bytes: %v", len(whole), err)
@@ -211,7 +211,7 @@ func TestEncodedResultFits(t *testing.T) {
 		t.Errorf("the result has %d bytes", len(got))
 	}
 	cut := post(t, c, "fits", "cut", client.MaxAttempts(1))
-	if got := result(t, c, cut); !strings.HasSuffix(got, "of 65536 bytes]") || !(worker.Parent{Result: []byte(got)}).ResultCut() {
+	if got := result(t, c, cut); !strings.HasSuffix(got, "of 1048576 bytes]") || !(worker.Parent{Result: []byte(got)}).ResultCut() {
 		t.Errorf("the cut result has %d bytes and ends in %q", len(got), got[max(0, len(got)-50):])
 	}
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"regexp"
 	"unicode/utf8"
@@ -16,10 +17,36 @@ var cutMark = regexp.MustCompile(`\n\[cut: the first \d+ of (\d+|more) bytes\]$`
 // markBytes is more than the mark ever takes.
 const markBytes = 100
 
-// SetCutResult stores the beginning of a result that exceeds MaxResultBytes, and marks it as truncated. total is the original size, or 0 or
-// less if it is unknown.
+// SetCutResult stores the beginning of a result that exceeds ResultLimit, and marks it as truncated. total is the original size, or 0 or
+// less if it is unknown. Servers below feature level 5 get the first MaxResultBytes.
 func (t *RawTask) SetCutResult(beginning []byte, total int64) {
-	room := MaxResultBytes - markBytes
+	t.keepWithFallback(t.cutResult(beginning, total, ResultLimit), beginning, total)
+}
+
+// SetResultOrCut stores a result whole if the servers accept it, and otherwise truncates it as SetCutResult does.
+func (t *RawTask) SetResultOrCut(result []byte) {
+	total := int64(len(result))
+	if len(result) <= ResultLimit {
+		if t.keepWithFallback(bytes.Clone(result), result, total); !errors.Is(t.broken, ErrResultTooLarge) {
+			return
+		}
+	}
+	t.SetCutResult(result, total)
+}
+
+// keepWithFallback stores a result, and a short one if servers below feature level 5 would refuse it.
+func (t *RawTask) keepWithFallback(result, beginning []byte, total int64) {
+	if t.broken = t.keep(result); t.broken != nil || len(t.result) <= MaxResultBytes {
+		return
+	}
+	long := t.result
+	t.broken = t.keep(t.cutResult(beginning, total, MaxResultBytes))
+	t.result, t.shortResult = long, t.result
+}
+
+// cutResult returns the beginning of a result with the mark, within limit bytes when it is encoded.
+func (t *RawTask) cutResult(beginning []byte, total int64, limit int) []byte {
+	room := limit - markBytes
 	if t.encode != nil {
 		room -= keyring.Overhead
 	}
@@ -36,10 +63,10 @@ func (t *RawTask) SetCutResult(beginning []byte, total int64) {
 	if total > 0 {
 		of = fmt.Sprint(total)
 	}
-	t.broken = t.keep(fmt.Appendf(bytes.Clone(kept), "\n[cut: the first %d of %s bytes]", len(kept), of))
+	return fmt.Appendf(bytes.Clone(kept), "\n[cut: the first %d of %s bytes]", len(kept), of)
 }
 
-// ResultCut reports whether the parent's result was truncated because a program or webhook returned more than MaxResultBytes.
+// ResultCut reports whether the parent's result was truncated because a program or webhook returned more than the servers store.
 func (p Parent) ResultCut() bool {
 	return len(p.Result) > MaxResultBytes-2*markBytes && cutMark.Match(p.Result[len(p.Result)-markBytes:])
 }

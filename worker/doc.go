@@ -11,6 +11,7 @@
 //
 // A handler that returns nil completes its task. After an error, the servers retry the task with backoff until it runs out of attempts and
 // is dead-lettered. Permanent dead-letters it immediately. Snooze postpones it without counting an attempt. A panic is a failure.
+// With package steps, a handler can also record its progress and suspend the task until a time, a signal or the end of its children.
 //
 // # Leases
 //

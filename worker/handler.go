@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // HandlerFunc runs one attempt of a task. See the package documentation for the meaning of its error.
@@ -106,6 +107,9 @@ func (h handlers) wrap(middleware []Middleware) handlers {
 func Try(ctx context.Context, handler HandlerFunc, t *RawTask, progress func(percent int, message string)) Outcome {
 	if progress != nil {
 		t.sink = progressFunc(progress)
+	}
+	if j := journal.From(ctx); j != nil && j.Task().GetId() == t.ID {
+		t.journal = j
 	}
 	return try(ctx, handler, t)
 }

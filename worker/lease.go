@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // leaseState is where a lease is on its way through the worker.
@@ -40,6 +41,9 @@ type lease struct {
 	message  string
 	progress bool // percent and message wait to be sent
 
+	journal     journal.Journal // has its own mutex
+	shortResult []byte          // see RawTask; set before the lease ends
+
 	outcome rowlockv1.Outcome // of an ended lease, as it is sent
 }
 
@@ -52,6 +56,8 @@ func (l *lease) end(o Outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
 	case Snoozed:
 		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: o.Delay.Seconds()}
+	case Suspended:
+		l.outcome.Result = &rowlockv1.Outcome_Suspended{Suspended: l.journal.Suspension()}
 	case Released:
 		l.outcome.Result = &rowlockv1.Outcome_Released{Released: true}
 	case Failed, FailedForGood:

@@ -252,6 +252,8 @@ func (g *ledger) count(k OutcomeKind) {
 		g.stats.Failed++
 	case Snoozed:
 		g.stats.Snoozed++
+	case Suspended:
+		g.stats.Suspended++
 	case Released:
 		g.stats.Released++
 	}
@@ -290,6 +292,12 @@ func (g *ledger) refuse(refusals []*rowlockv1.Refusal) {
 			g.out.outcomes = append(g.out.outcomes, l) // goes with the next message, after a glance at the latest
 			continue
 		case codes.InvalidArgument:
+			if short := l.shortResult; short != nil && len(l.outcome.GetCompleted()) > MaxResultBytes {
+				l.shortResult = nil
+				g.settle(l, Outcome{Kind: Completed, Result: short})
+				g.nudge()
+				continue
+			}
 			if !l.reworded {
 				l.reworded = true
 				g.tell(func() {

@@ -53,7 +53,7 @@ func (g *ledger) fillOutcomes(m *rowlockv1.WorkRequest) {
 	for ; n < len(g.out.outcomes) && n < maxMessageItems && bytes < maxMessageBytes; n++ {
 		l := g.out.outcomes[n]
 		m.Outcomes = append(m.Outcomes, &l.outcome)
-		bytes += len(l.outcome.GetCompleted()) + len(l.outcome.GetFailed().GetMessage())
+		bytes += len(l.outcome.GetCompleted()) + len(l.outcome.GetFailed().GetMessage()) + 5*len(l.outcome.GetSuspended().GetEntries())
 	}
 	g.out.outcomes = g.rest(g.out.outcomes, n)
 }

@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // Causes for the cancellation of a handler's context, as returned by context.Cause.
 var (
 	// ErrLeaseLost means that another worker may be running the task: the servers revoked the lease, or were unreachable for the session
 	// TTL.
-	ErrLeaseLost = errors.New("worker: the lease is lost")
+	ErrLeaseLost = journal.ErrLeaseLost
 	// ErrCancelled means that the task was cancelled.
 	ErrCancelled = errors.New("worker: the task was cancelled")
 	// ErrTimeout means that the attempt exceeded the task's timeout.
@@ -82,9 +84,11 @@ const (
 	Snoozed
 	// Released means that the task is requeued immediately, without counting an attempt.
 	Released
+	// Suspended means that the task waits for a sleep, signal or child, without counting an attempt. See package steps.
+	Suspended
 )
 
-var outcomeNames = [...]string{"completed", "failed", "failed for good", "snoozed", "released"}
+var outcomeNames = [...]string{"completed", "failed", "failed for good", "snoozed", "released", "suspended"}
 
 // String returns a human-readable name.
 func (k OutcomeKind) String() string { return outcomeNames[k] }
@@ -99,6 +103,11 @@ type Outcome struct {
 
 // OutcomeOf converts a handler's return value to an Outcome, for use in middleware. ctx is the handler's context.
 func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
+	if verdict := t.journal.Verdict(); errors.Is(verdict, journal.ErrSuspended) {
+		return Outcome{Kind: Suspended}
+	} else if verdict != nil {
+		err = verdict
+	}
 	if err == nil {
 		return Outcome{Kind: Completed, Result: t.result}
 	}
@@ -115,7 +124,7 @@ func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
 	if errors.As(err, &later) {
 		o.Delay = later.delay
 	}
-	isPermanent := errors.As(err, &permanent)
+	isPermanent := errors.As(err, &permanent) || journal.IsPermanent(err)
 	if isPermanent {
 		o.Kind = FailedForGood
 	}

@@ -17,6 +17,14 @@ import (
 func try(ctx context.Context, handler HandlerFunc, t *RawTask) Outcome {
 	err := protect(ctx, handler, t)
 	if err == nil {
+		t.journal.Finish(nil)
+	} else {
+		t.journal.Finish(stemsFrom(err))
+	}
+	if verdict := t.journal.Verdict(); verdict != nil {
+		err = verdict
+	}
+	if err == nil {
 		return Outcome{Kind: Completed, Result: t.result}
 	}
 	return judge(ctx, t, err)

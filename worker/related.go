@@ -15,7 +15,7 @@ type Related struct {
 	NominalAt time.Time
 	// Parents are the tasks that this one depends on, in the order of its dependencies, with their results.
 	Parents []Parent
-	// BatchID is the task's batch. While the batch is open, the handler can add tasks with client.InBatch.
+	// BatchID is the task's batch. The handler can add tasks with client.InBatch and its own context, even after the batch is closed.
 	BatchID string
 	// CallbackOf is the batch that enqueued this callback task, and Callback is on_success, on_death or on_complete.
 	CallbackOf string

@@ -11,16 +11,21 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // Size limits for what a handler reports. The servers store no more than this.
 const (
+	// ResultLimit is the size limit of an encoded result.
+	ResultLimit = 1 << 20
+	// MaxResultBytes is the size that servers of every version accept. If an older server refuses a larger result, the task fails
+	// permanently.
 	MaxResultBytes   = 64 << 10
 	maxErrorBytes    = 4 << 10
 	maxProgressBytes = 1 << 10
 )
 
-// ErrResultTooLarge is returned for a result that exceeds MaxResultBytes.
+// ErrResultTooLarge is returned for a result that exceeds ResultLimit.
 var ErrResultTooLarge = errors.New("worker: the result is too large")
 
 // RawTask is the task passed to a handler. It must not be used after the handler returns.
@@ -43,6 +48,10 @@ type RawTask struct {
 	WorkerDeaths int
 	// Related provides t.Schedule, t.BatchID and similar fields. It is zero for a standalone task.
 	Related
+
+	journal *journal.Journal // nil: the handler cannot use steps
+	// shortResult is the encoded result cut to MaxResultBytes, for servers that refuse the whole. It is nil if the result must not be cut.
+	shortResult []byte
 
 	result []byte
 	encode func(result []byte) ([]byte, error) // for the servers; nil: the result travels as it is
@@ -86,7 +95,7 @@ func (t *RawTask) SetResult(value any) error {
 		}
 		own = true
 	}
-	if len(result) > MaxResultBytes {
+	if len(result) > ResultLimit {
 		return fmt.Errorf("%w: %d bytes", ErrResultTooLarge, len(result))
 	}
 	if !own {
@@ -103,11 +112,11 @@ func (t *RawTask) keep(result []byte) error {
 		if result, err = t.encode(result); err != nil {
 			return fmt.Errorf("worker: encoding the result: %w", err)
 		}
-		if len(result) > MaxResultBytes {
+		if len(result) > ResultLimit {
 			return fmt.Errorf("%w: %d bytes, encoded %d", ErrResultTooLarge, plain, len(result))
 		}
 	}
-	t.result = result
+	t.result, t.shortResult = result, nil
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // Worker leases tasks from the servers and runs their handlers.
@@ -20,6 +21,7 @@ type Worker struct {
 	handlers     handlers
 	middleware   []Middleware
 	coder        coder
+	journals     *journal.Remote
 	outputSender *outputSender // nil: handlers write to nobody
 
 	ran      atomic.Bool
@@ -48,6 +50,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		service:  rowlockv1.NewWorkerServiceClient(c.Conn()),
 		handlers: make(handlers),
 		coder:    coder{c.Codec(), config.RefusePlain},
+		journals: journal.NewRemote(c.Conn()),
 		wake:     make(chan struct{}, 1),
 		welcomed: make(chan struct{}, 1),
 		ready:    make(chan struct{}),
@@ -144,6 +147,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.ledger.close() {
 		w.pool.Wait()
 	}
+	w.journals.Close()
 	if errors.Is(context.Cause(stopping), ErrStuck) {
 		err = errors.Join(ErrStuck, err)
 	}
@@ -214,7 +218,8 @@ func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, ha
 		defer w.enforceTimeout(l, cancel)()
 	}
 	defer w.logged(l)()
-	outcome = try(ctx, handler, &l.task).settled()
+	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).settled()
+	l.shortResult = l.task.shortResult
 }
 
 func sortedKeys(m map[string]int) []string { return slices.Sorted(maps.Keys(m)) }
@@ -224,6 +229,8 @@ type Stats struct {
 	Completed uint64
 	Failed    uint64
 	Snoozed   uint64
+	// Suspended counts attempts that ended to wait for a sleep, signal or child.
+	Suspended uint64
 	// Released counts tasks that were released without counting an attempt.
 	Released uint64
 	// Refused counts outcomes that were rejected because the lease was already lost.

@@ -42,7 +42,7 @@ func TestOutcomes(t *testing.T) {
 		"panic":  func(context.Context, *worker.RawTask) error { panic("oh dear") },
 		"goexit": func(context.Context, *worker.RawTask) error { runtime.Goexit(); return nil },
 		"toolong": func(_ context.Context, t *worker.RawTask) error {
-			return t.SetResult(make([]byte, worker.MaxResultBytes+1))
+			return t.SetResult(make([]byte, worker.ResultLimit+1))
 		},
 	}
 	failed := func(o *rowlockv1.Outcome) *rowlockv1.Failure { return o.GetFailed() }
@@ -306,6 +306,25 @@ func TestRefusalKinds(t *testing.T) {
 			}
 		}
 		return n == 2
+	})
+}
+
+// TestResultIsCutForOlderServers: the output of a program, which released servers stored truncated, must not become a failure there.
+func TestResultIsCutForOlderServers(t *testing.T) {
+	f := startFake(t)
+	run(t, f, worker.Config{}, func(w *worker.Worker) {
+		w.HandleFunc("large", func(_ context.Context, t *worker.RawTask) error { t.SetResultOrCut(make([]byte, 100_000)); return nil })
+	})
+	s := f.accept(t)
+	s.welcome(session, time.Minute, false)
+	s.give("large", 1)
+	if n := len(s.outcome(1).GetCompleted()); n != 100_000 {
+		t.Fatalf("the result has %d bytes", n)
+	}
+	s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 1, Status: &rowlockv1.Status{Code: int32(codes.InvalidArgument)}}}})
+	s.await("a truncated result", func(seen *seen) bool {
+		result := seen.outcomes[1].GetCompleted()
+		return len(result) <= worker.MaxResultBytes && strings.HasSuffix(string(result), " of 100000 bytes]")
 	})
 }
 

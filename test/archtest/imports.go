@@ -51,6 +51,9 @@ func room(rel string) string {
 	if rel == "internal/outbound" { // a leaf that store and rpc share
 		return "outbound"
 	}
+	if rel == "internal/stepsocket" { // the protocol between worker/exec and the command line
+		return "worker"
+	}
 	top, _, _ := strings.Cut(rel, "/")
 	return top
 }

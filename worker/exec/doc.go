@@ -10,11 +10,12 @@
 //   - ROWLOCK_PARENTS_FILE is set for a task with dependencies. It names a temporary JSON file with their outcomes and results.
 //   - ROWLOCK_BATCH_ID is set for a batch's tasks and callbacks. Callbacks also get ROWLOCK_BATCH_CALLBACK: on_success, on_death or
 //     on_complete.
+//   - ROWLOCK_STEP_SOCKET is a private Unix socket through which 'rowlock step' uses the task's journal.
 //   - TRACEPARENT is the task's W3C trace context, or empty.
 //
 // The exit code determines the outcome:
 //
-//	0     completed; standard output is the result. Beyond 64 KiB it is truncated and marked as such, and a warning is logged
+//	0     completed; standard output is the result. Beyond 1 MiB it is truncated and marked as such, and a warning is logged
 //	100   failed permanently; the task moves to the dead letter queue
 //	75    snoozed (EX_TEMPFAIL); the task runs again later, and the attempt is not counted
 //	other failed; the task is retried after its backoff, and the end of standard error is the error message
@@ -24,4 +25,5 @@
 //
 // Each program runs in its own process group. When the task's context is cancelled, the group receives SIGTERM and, after a grace
 // period, SIGKILL. Processes that remain in the group when the program exits are killed, and named in the log and the task's output.
+// When a 'rowlock step' command suspends the task, the group receives SIGKILL as soon as no step is running.
 package exec

@@ -12,10 +12,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
+	"github.com/rowlock/rowlock/internal/stepsocket"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
 )
 
 // Exit codes with a special meaning.
@@ -75,11 +78,23 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 		config.Logger.Warn("cannot run the program; attempts will fail until this is fixed", "program", config.program(), "why", why)
 	}
 	snooze := &snoozeFile{config: config}
-	return func(ctx context.Context, t *worker.RawTask) error { return config.run(ctx, t, snooze) }, nil
+	var warned sync.Once
+	return func(ctx context.Context, t *worker.RawTask) error {
+		group, suspend := context.WithCancelCause(ctx)
+		defer suspend(nil)
+		socket, err := listenForSteps(ctx, func() { suspend(steps.ErrSuspended) })
+		if err != nil {
+			warned.Do(func() {
+				config.Logger.Warn("cannot create ROWLOCK_STEP_SOCKET; programs cannot use 'rowlock step'", "error", err)
+			})
+		}
+		defer socket.close()
+		return config.run(group, t, snooze, socket)
+	}, nil
 }
 
-// run is one attempt.
-func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile) error {
+// run is one attempt. socket may be nil.
+func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, socket *stepSocket) error {
 	parents, remove, err := writeParents(t)
 	if err != nil {
 		return err
@@ -89,13 +104,17 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile) 
 			c.Logger.Warn("cannot remove the file of parent results", "path", parents, "error", err)
 		}
 	}()
-	stdout := head{limit: worker.MaxResultBytes}
+	stdout := head{limit: worker.ResultLimit}
 	stderr := tail{limit: errorTail}
 	cmd := exec.Command("/bin/sh", "-c", c.Command)
 	cmd.Dir = c.Dir
 	cmd.Env = c.env(t)
 	if parents != "" {
 		cmd.Env = append(cmd.Env, "ROWLOCK_PARENTS_FILE="+parents)
+	}
+	cmd.Env = append(cmd.Env, stepsocket.EnvSocket+"=", stepsocket.EnvStep+"=") // the worker may itself run inside a task
+	if socket != nil {
+		cmd.Env = append(cmd.Env, stepsocket.EnvSocket+"="+socket.path)
 	}
 	waits := snooze.create()
 	if waits != "" {
@@ -117,7 +136,11 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile) 
 		c.Logger.Warn("the output is too large for a result and was truncated",
 			"task", t.ID, "kind", t.Kind, "kept_bytes", len(stdout.bytes), "lost_bytes", stdout.lost)
 	}
-	return c.outcome(t, err, &stdout, &stderr, wait)
+	failure := c.outcome(t, err, &stdout, &stderr, wait)
+	if failure != nil && socket != nil {
+		return socket.script.blame(failure, cmd.ProcessState.ExitCode())
+	}
+	return failure
 }
 
 // reportKilled names the background processes that were killed, in the worker's log and in the task's output.
@@ -189,7 +212,8 @@ func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail
 			t.SetCutResult(stdout.bytes, int64(len(stdout.bytes)+stdout.lost))
 			return nil
 		}
-		return keepResult(t, stdout.bytes)
+		t.SetResultOrCut(stdout.bytes)
+		return nil
 	case !errors.As(err, &exit):
 		return fmt.Errorf("exec: %w", err)
 	case exit.ExitCode() == ExitSnooze:
@@ -213,16 +237,6 @@ func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail
 		return worker.RetryAfter(failure, wait)
 	}
 	return failure
-}
-
-// keepResult cuts a result that is too large only when it is encoded.
-func keepResult(t *worker.RawTask, result []byte) error {
-	err := t.SetResult(result)
-	if errors.Is(err, worker.ErrResultTooLarge) {
-		t.SetCutResult(result, int64(len(result)))
-		return nil
-	}
-	return err
 }
 
 // remark logs what a program that didn't fail wrote to standard error: no attempt keeps it as its error.

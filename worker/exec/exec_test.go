@@ -84,12 +84,12 @@ func TestBatch(t *testing.T) {
 // failure.
 func TestBounds(t *testing.T) {
 	var log bytes.Buffer
-	h := handler(t, exec.Config{Command: "head -c 1000000 /dev/zero", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	h := handler(t, exec.Config{Command: "head -c 2000000 /dev/zero", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	r := workertest.RunRaw(t, h, "job", bytes.Repeat([]byte("x"), 1<<20))
-	if !strings.Contains(log.String(), "level=WARN") || !strings.Contains(log.String(), "lost_bytes=934464") {
+	if !strings.Contains(log.String(), "level=WARN") || !strings.Contains(log.String(), "lost_bytes=951424") {
 		t.Errorf("cut, and logged %q", &log)
 	}
-	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.MaxResultBytes || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 65436 of 1000000 bytes]") {
+	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.ResultLimit || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 1048476 of 2000000 bytes]") {
 		t.Errorf("%v with %d bytes, %v", r.Kind, len(r.Outcome.Result), r.Err)
 	}
 	h = handler(t, exec.Config{Command: "seq 1 100000 >&2; echo the end >&2; exit 1"})

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/rowlock/rowlock/worker/steps"
 )
 
 // runGroup runs a command in a process group of its own, which it leaves empty. When ctx ends, the group gets SIGTERM
@@ -37,6 +39,9 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 	case <-exited:
 		killed = groupMembers(pid)
 	case <-ctx.Done():
+		if errors.Is(context.Cause(ctx), steps.ErrSuspended) {
+			break // a script could trap SIGTERM and continue
+		}
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // can't fail: the leader is there, if only as a zombie
 		timer := time.NewTimer(killAfter)
 		defer timer.Stop()

@@ -50,7 +50,7 @@ func TestCutResult(t *testing.T) {
 	for _, c := range []struct {
 		command string
 		cut     bool
-	}{{"seq 1 20000", true}, {"printf 'ü%.0s' $(seq 50000)", true}, {"head -c 65536 /dev/zero | tr '\\0' x", false}} {
+	}{{"seq 1 200000", true}, {"yes ü | tr -d '\\n' | head -c 1100000", true}, {"head -c 1048576 /dev/zero | tr '\\0' x", false}} {
 		parent := workertest.RunRaw(t, handler(t, exec.Config{Command: c.command}), "job", nil)
 		task := &worker.RawTask{Related: worker.Related{Parents: []worker.Parent{{ID: "0000000000001", State: "completed", Result: parent.Outcome.Result}}}}
 		child := worker.Try(t.Context(), handler(t, exec.Config{Command: `tail -c 200 "$ROWLOCK_PARENTS_FILE"`}), task, nil)

@@ -18,10 +18,10 @@ import (
 func Register(r prometheus.Registerer, w *worker.Worker) error {
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "rowlock_worker_attempt_seconds",
-		Help:    "Handler duration by outcome: `completed`, `failed`, `snoozed` or `released`, which does not count as an attempt.",
+		Help:    "Handler duration by outcome: `completed`, `failed`, `snoozed`, `suspended` or `released`. The last three are not attempts.",
 		Buckets: []float64{.005, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300, 900, 3600},
 	}, []string{"outcome"})
-	for _, kind := range []worker.OutcomeKind{worker.Completed, worker.Failed, worker.Snoozed, worker.Released} {
+	for _, kind := range []worker.OutcomeKind{worker.Completed, worker.Failed, worker.Snoozed, worker.Suspended, worker.Released} {
 		seconds.WithLabelValues(kind.String())
 	}
 	if err := errors.Join(r.Register(seconds), r.Register(newStats(w))); err != nil {

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // scope names this library in traces.
@@ -23,12 +24,13 @@ const scope = "github.com/rowlock/rowlock/worker/tracing"
 // nil, the global provider is used.
 //
 // The span is set in the handler's context and in the task's TraceContext. Package exec passes it to programs as TRACEPARENT, and package
-// webhook sends it as a header.
+// webhook sends it as a header. Each durable step that runs gets a child span; replayed steps get none.
 func Middleware(provider trace.TracerProvider) worker.Middleware {
 	if provider == nil {
 		provider = otel.GetTracerProvider()
 	}
 	tracer := provider.Tracer(scope)
+	stepSpans := traceSteps(tracer)
 	return func(next worker.HandlerFunc) worker.HandlerFunc {
 		return func(ctx context.Context, t *worker.RawTask) error {
 			context := propagation.TraceContext{}
@@ -54,7 +56,7 @@ func Middleware(provider trace.TracerProvider) worker.Middleware {
 			if context.Inject(ctx, carrier); carrier["traceparent"] != "" {
 				t.TraceContext = carrier["traceparent"]
 			}
-			err := next(ctx, t)
+			err := next(journal.WithInterceptor(ctx, stepSpans), t)
 			returned = true
 			outcome := worker.OutcomeOf(ctx, t, err)
 			span.SetAttributes(attribute.String("rowlock.task.outcome", outcome.Kind.String()))
@@ -63,6 +65,18 @@ func Middleware(provider trace.TracerProvider) worker.Middleware {
 			}
 			return err
 		}
+	}
+}
+
+func traceSteps(tracer trace.Tracer) journal.Interceptor {
+	return func(ctx context.Context, name string, run func(context.Context) error) error {
+		ctx, span := tracer.Start(ctx, "step "+name, trace.WithAttributes(attribute.String("rowlock.step.name", name)))
+		defer span.End()
+		err := run(ctx)
+		if err != nil {
+			fail(span, "_OTHER", err.Error())
+		}
+		return err
 	}
 }
 

@@ -13,7 +13,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/tracing"
 	"github.com/rowlock/rowlock/worker/workertest"
 )
@@ -51,6 +53,25 @@ func TestMiddleware(t *testing.T) {
 		if failed := i == 1; failed != (span.Status().Code == codes.Error) {
 			t.Errorf("%v: the status is %v", result, span.Status())
 		}
+	}
+}
+
+// TestSteps: only a step that runs has a span, a suspension is not an error, and a child continues the trace.
+func TestSteps(t *testing.T) {
+	spans := tracetest.NewSpanRecorder()
+	workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
+		_ = steps.Do(ctx, "a", func(context.Context) error { return nil })
+		child, _ := steps.Spawn[int](ctx, "child", client.Raw("child", nil))
+		_, err := child.Result(ctx)
+		return err
+	}, "parent", nil, workertest.Use(tracing.Middleware(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans)))),
+		workertest.ChildFunc("child", func(context.Context, *worker.RawTask) error { return nil }))
+	all := spans.Ended() // the step, the parent, the child, and the parent again
+	if len(all) != 4 || all[0].Name() != "step a" || all[1].Status().Code == codes.Error {
+		t.Fatalf("%d spans: %v", len(all), all)
+	}
+	if attempt := all[1].SpanContext().SpanID(); all[0].Parent().SpanID() != attempt || all[2].Parent().SpanID() != attempt {
+		t.Errorf("the step is below %v and the child below %v, want %v", all[0].Parent(), all[2].Parent(), attempt)
 	}
 }
 

@@ -4,9 +4,12 @@
 // X-Rowlock-Attempt and X-Rowlock-Token (the fencing token). A schedule's task also has X-Rowlock-Schedule and X-Rowlock-Nominal-Time, and
 // a task with a trace context has traceparent. The response status determines the outcome:
 //
-//	2xx       completed; the body is the result. Beyond 64 KiB it is truncated and marked as such
+//	2xx       completed; the body is the result. Beyond 1 MiB it is truncated and marked as such
 //	429, 503  snoozed according to Retry-After, without counting an attempt; failed once the task is a day old
 //	408       failed; the task is retried after its backoff
 //	other 4xx failed permanently; the task moves to the dead letter queue
 //	other     failed; the task is retried after its backoff. Redirects are not followed
+//
+// With the task ID and the token, a handler can use the HTTP routes of durable steps. After it has suspended the task, its response is
+// ignored.
 package webhook

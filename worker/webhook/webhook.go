@@ -99,7 +99,7 @@ func (c Config) call(ctx context.Context, t *worker.RawTask) error {
 		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // only to use the connection again
 		_ = resp.Body.Close()
 	}()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, worker.MaxResultBytes+1))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, worker.ResultLimit+1))
 	if err != nil {
 		return fmt.Errorf("webhook: reading the answer: %w", err)
 	}
@@ -144,16 +144,12 @@ func headerValue(s string) string {
 func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte) error {
 	code := resp.StatusCode
 	switch {
-	case code >= 200 && code < 300 && len(body) > worker.MaxResultBytes:
+	case code >= 200 && code < 300 && len(body) > worker.ResultLimit:
 		t.SetCutResult(body, resp.ContentLength)
 		return nil
 	case code >= 200 && code < 300:
-		err := t.SetResult(body)
-		if errors.Is(err, worker.ErrResultTooLarge) { // only when it is encoded
-			t.SetCutResult(body, int64(len(body)))
-			return nil
-		}
-		return err
+		t.SetResultOrCut(body)
+		return nil
 	case isBusy(code) && (c.Patience < 0 || time.Since(t.EnqueuedAt) < c.Patience):
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
 		fmt.Fprintf(t.Output(), "put back for %s: the URL answered %s\n", pause, resp.Status)

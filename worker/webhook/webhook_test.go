@@ -168,7 +168,7 @@ func TestBounds(t *testing.T) {
 		_, _ = w.Write(make([]byte, 4<<20)) // the receiver hangs up
 	}
 	r = workertest.RunRaw(t, serve(t, webhook.Config{}, flood), "job", nil)
-	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.MaxResultBytes || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 65436 of more bytes]") {
+	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.ResultLimit || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 1048476 of more bytes]") {
 		t.Errorf("flood: %v with %d bytes", r.Kind, len(r.Outcome.Result))
 	}
 }

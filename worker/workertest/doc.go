@@ -2,4 +2,8 @@
 //
 //	r := workertest.Run(t, sendEmail, SendEmail{To: "ada@example.com"})
 //	if r.Kind != worker.Completed { ... }
+//
+// For durable steps, Run skips time, and options send signals and run children:
+//
+//	r := workertest.Run(t, refund, Refund{Order: 7}, workertest.SignalAfter(48*time.Hour, "approval", true))
 package workertest

@@ -3,7 +3,6 @@ package workertest
 import (
 	"context"
 	"encoding/json"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,6 +22,9 @@ type Result struct {
 	worker.Outcome
 	// Progress lists the calls to Task.Progress, in order.
 	Progress []Progress
+	// Steps is the task's journal, and Elapsed is the time that was skipped.
+	Steps   []client.Step
+	Elapsed time.Duration
 }
 
 // Progress is one call to Task.Progress.
@@ -39,6 +41,10 @@ type attempt struct {
 	ctx        context.Context
 	task       worker.RawTask
 	middleware []worker.Middleware
+	journal    *Journal
+	signals    []signal
+	children   map[string]worker.HandlerFunc
+	once       bool
 }
 
 // Option changes the attempt that a handler runs.
@@ -60,6 +66,9 @@ func Use(middleware ...worker.Middleware) Option {
 }
 
 // Run runs a handler once, as a Worker does: arguments are encoded as JSON, errors become outcomes, and a panic is a failure.
+//
+// If the handler suspends, Run skips time until the task can continue, and runs the handler again. A wait whose signal is not sent
+// therefore times out. The outcome is worker.Suspended only if nothing could ever resume the task.
 func Run[A client.Args](tb TB, handler func(context.Context, *worker.Task[A]) error, args A, options ...Option) Result {
 	tb.Helper()
 	payload, err := json.Marshal(args)
@@ -73,7 +82,17 @@ func Run[A client.Args](tb TB, handler func(context.Context, *worker.Task[A]) er
 func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, options ...Option) Result {
 	tb.Helper()
 	var record recorder
-	a := attempt{ctx: tb.Context(), task: worker.RawTask{
+	a := attempt{ctx: tb.Context(), task: newTask(kind, payload), journal: &Journal{}}
+	for _, o := range options {
+		o(&a)
+	}
+	a.sendSignals(tb)
+	outcome := a.run(tb, handler, a.task, a.journal, record.take)
+	return Result{Outcome: outcome, Progress: record.taken(), Steps: a.journal.Steps(), Elapsed: a.journal.Elapsed()}
+}
+
+func newTask(kind string, payload []byte) worker.RawTask {
+	return worker.RawTask{
 		ID:          "0000000000001",
 		Queue:       client.DefaultQueue,
 		Kind:        kind,
@@ -83,15 +102,7 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 		MaxAttempts: 25,
 		Priority:    5,
 		EnqueuedAt:  time.Now(),
-	}}
-	for _, o := range options {
-		o(&a)
 	}
-	for _, m := range slices.Backward(a.middleware) {
-		handler = m(handler)
-	}
-	outcome := worker.Try(a.ctx, handler, &a.task, record.take)
-	return Result{Outcome: outcome, Progress: record.taken()}
 }
 
 // recorder keeps signs of progress.

@@ -1,0 +1,69 @@
+// Package stepsocket defines the messages between 'rowlock step' and the worker that runs its script.
+//
+// Each command opens a connection to the attempt's Unix socket, sends a Request as JSON and receives a Response. For a step that has to
+// run, the worker first sends a Response with Run set, and the command sends the Outcome. A command that suspends the task gets no
+// response: the worker kills the script.
+package stepsocket
+
+import "time"
+
+// Environment variables.
+const (
+	// EnvSocket names the socket of the current attempt.
+	EnvSocket = "ROWLOCK_STEP_SOCKET"
+	// EnvStep and EnvKey give a step's command the step's name and idempotency key.
+	EnvStep = "ROWLOCK_STEP"
+	EnvKey  = "ROWLOCK_IDEMPOTENCY_KEY"
+)
+
+// Exit codes of 'rowlock step'. Like those of timeout(1), they avoid the codes that commands commonly use.
+const (
+	ExitChildFailed = 123
+	ExitTimeout     = 124
+	ExitError       = 125
+)
+
+// Op is an operation.
+type Op string
+
+// The operations. All but Save are named after their commands.
+const (
+	Run        Op = "run"
+	Checkpoint Op = "checkpoint"
+	Save       Op = "save"
+	Sleep      Op = "sleep"
+	Wait       Op = "wait"
+	Timer      Op = "timer"
+	Signal     Op = "signal"
+	Spawn      Op = "spawn"
+	All        Op = "all"
+	First      Op = "first"
+)
+
+// Request is one command.
+type Request struct {
+	Op       Op            `json:"op"`
+	Name     string        `json:"name,omitempty"`
+	Inside   string        `json:"inside,omitempty"` // the step whose command sent the request
+	Duration time.Duration `json:"duration,omitempty"`
+	Value    []byte        `json:"value,omitempty"` // a checkpoint's initial or new value, or a child as a protobuf NewTask
+	Forget   []string      `json:"forget,omitempty"`
+	Handles  []string      `json:"handles,omitempty"`
+	Keep     bool          `json:"keep,omitempty"`
+}
+
+// Response is what the command prints, and its exit code.
+type Response struct {
+	Run    bool   `json:"run,omitempty"`
+	Key    string `json:"key,omitempty"` // with Run
+	Output []byte `json:"output,omitempty"`
+	Code   int    `json:"code,omitempty"`
+	Error  string `json:"error,omitempty"`
+}
+
+// Outcome is how a step's command ended.
+type Outcome struct {
+	Output  []byte `json:"output,omitempty"`
+	Code    int    `json:"code,omitempty"`
+	Program string `json:"program,omitempty"`
+}

@@ -1,0 +1,147 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/client"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// lastWriteTimeout bounds a write that starts after the attempt was cancelled. At a shutdown the lease is still held, so finished work
+// can be recorded.
+const lastWriteTimeout = 2 * time.Second
+
+// send sends writes under the lease, and applies the accepted ones to the local view.
+func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, error) {
+	if len(writes) == 0 {
+		return nil, nil
+	}
+	for _, w := range writes {
+		w.TaskId, w.Token = j.attempt.Task.GetId(), j.attempt.Task.GetToken()
+	}
+	ctx := j.ctx
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastWriteTimeout)
+		defer cancel()
+	}
+	results, err := j.attempt.Store.Write(ctx, writes)
+	if err != nil {
+		return nil, err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, r := range results {
+		if e := r.GetEntry(); e != nil {
+			j.entries[keyOf(e)] = e
+		}
+	}
+	return results, nil
+}
+
+// write is send for writes that must all succeed.
+func (j *Journal) write(writes ...*pb.JournalWrite) ([]*pb.JournalWriteResult, error) {
+	results, err := j.send(writes)
+	if err != nil {
+		return nil, j.fail(j.explain("writing the journal", err))
+	}
+	for i, r := range results {
+		if err := refusalOf(r); err != nil {
+			return nil, j.fail(j.explain("recording "+key{writes[i].GetKind(), writes[i].GetName()}.String(), err))
+		}
+	}
+	return results, nil
+}
+
+func refusalOf(r *pb.JournalWriteResult) error {
+	s := r.GetError()
+	if s.GetCode() == int32(codes.OK) {
+		return nil
+	}
+	return &client.Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: s.GetMessage()}
+}
+
+// explain classifies the error of a request under the lease. If the lease is lost, it cancels the attempt.
+func (j *Journal) explain(action string, err error) error {
+	refusal := &client.Error{}
+	errors.As(err, &refusal)
+	if refusal.Reason == "stale_token" || refusal.Reason == "not_found" {
+		j.attempt.Cancel(ErrLeaseLost)
+	}
+	switch {
+	case j.ctx.Err() != nil:
+		return interruption(j.ctx)
+	case refusal.Code == codes.Unimplemented || refusal.Reason == "feature_level":
+		return fmt.Errorf("durable steps require feature level 5: upgrade all servers (%w)", err)
+	case refusal.Reason == "journal_full", errors.Is(err, client.ErrInvalid), refusal.Code == codes.PermissionDenied:
+		return permanentf("%s: %w", action, err)
+	}
+	return fmt.Errorf("%s: %w", action, err)
+}
+
+// read returns the page after an entry number.
+func (j *Journal) read(after uint32) (*pb.Journal, error) {
+	task := j.attempt.Task
+	page, err := j.attempt.Store.Read(j.ctx, &pb.ReadJournalRequest{TaskId: task.GetId(), Token: task.GetToken(), After: after})
+	if err != nil {
+		return nil, j.fail(j.explain("reading the journal", err))
+	}
+	return page, nil
+}
+
+// value returns the decoded value of an entry, and fetches it if it was omitted.
+func (j *Journal) value(e *pb.JournalEntry) ([]byte, error) {
+	stored := e.GetValue()
+	switch {
+	case !e.GetValueOmitted():
+	case e.GetKind() == pb.JournalEntry_child:
+		var err error
+		if stored, err = j.attempt.Store.Result(j.ctx, e.GetChildId()); err != nil {
+			return nil, j.fail(fmt.Errorf("reading the result of %s (task %s): %w", keyOf(e), e.GetChildId(), err))
+		}
+	default:
+		page, err := j.read(e.GetNumber() - 1)
+		if err != nil {
+			return nil, err
+		}
+		found := page.GetEntries()
+		if len(found) == 0 || found[0].GetNumber() != e.GetNumber() || found[0].GetValueOmitted() {
+			return nil, j.fail(permanentf("the value of %s is no longer stored: retry the task from that step", keyOf(e)))
+		}
+		stored = found[0].GetValue()
+	}
+	if len(stored) == 0 {
+		return nil, nil
+	}
+	plain, err := j.attempt.Codec.Decode(j.ctx, client.EntrySubject(e), stored)
+	if err != nil {
+		return nil, j.fail(fmt.Errorf("the value of %s can't be decoded: %w", keyOf(e), err))
+	}
+	return plain, nil
+}
+
+// encode returns the stored form of an entry's value, or of a child's payload.
+func (j *Journal) encode(k key, subject string, plain []byte) ([]byte, error) {
+	if len(plain) == 0 {
+		return nil, nil
+	}
+	stored, err := j.attempt.Codec.Encode(context.WithoutCancel(j.ctx), subject, plain)
+	if err != nil {
+		return nil, j.fail(fmt.Errorf("encoding the value of %s: %w", k, err))
+	}
+	if len(stored) > MaxValueBytes {
+		return nil, j.fail(permanentf("the value of %s exceeds the limit of 1 MiB: store it elsewhere and use a reference", k))
+	}
+	return stored, nil
+}
+
+// valueWrite returns the write of a step's or checkpoint's value.
+func (j *Journal) valueWrite(k key, plain []byte) (*pb.JournalWrite, error) {
+	stored, err := j.encode(k, client.EntrySubject(&pb.JournalEntry{Kind: k.kind, Name: k.name}), plain)
+	return &pb.JournalWrite{Kind: k.kind, Name: k.name, Value: stored}, err
+}

@@ -1,0 +1,59 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// Errors that packages steps and worker export.
+var (
+	ErrSuspended     = errors.New("steps: the task is suspended")
+	ErrSignalTimeout = errors.New("timed out")
+	ErrLoser         = errors.New("cancelled because another handle was first")
+	ErrLeaseLost     = errors.New("worker: the lease is lost")
+)
+
+var (
+	errNoTask   = errors.New("steps: the context does not belong to a task: pass the handler's context")
+	errFinished = errors.New("steps: the handler has already returned")
+)
+
+// StepFailedError is the replay of a step's recorded error.
+type StepFailedError struct{ Name, Message string }
+
+func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }
+
+// ChildFailedError is the result of a child that was dead-lettered, cancelled or deleted.
+type ChildFailedError struct{ Name, ID, Message string }
+
+func (e *ChildFailedError) Error() string {
+	if e.ID == "" {
+		return fmt.Sprintf("child %q was not enqueued: %s", e.Name, e.Message)
+	}
+	return fmt.Sprintf("child %q (task %s) failed: %s", e.Name, e.ID, e.Message)
+}
+
+// permanentError is an error that every retry would get too.
+type permanentError struct{ error }
+
+func (e *permanentError) Unwrap() error { return e.error }
+
+func permanentf(format string, args ...any) error {
+	return &permanentError{fmt.Errorf(format, args...)}
+}
+
+// IsPermanent reports whether err wraps an error of this package that every retry would get too.
+func IsPermanent(err error) bool {
+	var permanent *permanentError
+	return errors.As(err, &permanent)
+}
+
+// interruption returns the error of an operation whose context is done. It matches both the context's error and its cause.
+func interruption(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, ctx.Err()) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", cause, ctx.Err())
+}

@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/worker/internal/journal"
+)
+
+// handlerContext returns the context in which a handler can use durable steps and add tasks to its batch.
+func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseFunc, l *lease) context.Context {
+	if batch := l.given.GetRelated().GetBatchId(); batch != "" {
+		ctx = client.AsBatchMember(ctx, batch, l.given.GetId(), l.given.GetToken())
+	}
+	l.task.journal = &l.journal
+	return l.journal.Start(ctx, journal.Attempt{
+		Task: l.given, Store: w.journals, Codec: (*journalCodec)(&w.coder), TraceContext: &l.task.TraceContext, Cancel: cancel,
+	})
+}
+
+// journalCodec treats a value that can't be decoded as coder treats such a payload.
+type journalCodec coder
+
+func (c *journalCodec) Decode(ctx context.Context, subject string, data []byte) ([]byte, error) {
+	plain, err := coder(*c).plain(ctx, subject, data)
+	var missing *keyring.MissingKeyError
+	switch {
+	case errors.As(err, &missing), errors.Is(err, keyring.ErrFormat):
+		return nil, &snoozeError{delay: firstKeyWait, why: err}
+	case errors.Is(err, keyring.ErrAltered), errors.Is(err, ErrPlain):
+		return nil, Permanent(err)
+	}
+	return plain, err
+}
+
+// stemsFrom returns a function that reports whether a handler's error wraps a step's. Comparing the texts also covers wrapping with %v,
+// and errors that are not comparable.
+func stemsFrom(handlerErr error) func(stepErr error) bool {
+	return func(stepErr error) (escaped bool) {
+		defer func() { _ = recover() }() // the errors' methods are the program's code
+		if endless(handlerErr) {
+			return false
+		}
+		text := stepErr.Error()
+		return errors.Is(handlerErr, stepErr) || text != "" && strings.Contains(handlerErr.Error(), text)
+	}
+}

@@ -1,0 +1,37 @@
+// Package steps lets a task resume where it stopped, wait without holding a worker, and fan out to children.
+//
+//	func refund(ctx context.Context, t *worker.Task[Refund]) error {
+//		if err := steps.Do(ctx, "ask", askManager); err != nil {
+//			return err
+//		}
+//		approved, err := steps.Wait[bool](ctx, "approval", 72*time.Hour)
+//		if err != nil || !approved {
+//			return err
+//		}
+//		return steps.Do(ctx, "pay", pay)
+//	}
+//
+// A task has a journal of named entries. Each attempt runs the handler from the top, and calls whose entry exists return the recorded
+// value. Code outside steps runs again every time. Entries are found by kind and name, so a deploy may add, remove or reorder steps.
+// Using a name twice in one attempt is a permanent error. All functions need the handler's context, and servers at feature level 5.
+//
+// # Values
+//
+// Values are encoded as JSON, except that a []byte is stored unchanged, and are limited to 1 MiB. An empty value decodes to the zero
+// value. The client's codec applies to them as it does to payloads.
+//
+// # Suspension
+//
+// A call that has to wait returns [ErrSuspended], which the handler should return. The task then holds no lease, and the attempt is not
+// counted. Ignoring the error does not help: all later calls return it too, and the task suspends whatever the handler returns.
+//
+// Steps can run in concurrent goroutines. Use [Parallel] if any of the goroutines waits.
+//
+// # Errors
+//
+// A step's error is returned unchanged. If the handler returns it, even wrapped, the retry runs the step again. If the handler continues
+// instead, the failure is recorded, and later attempts get a [StepFailedError]. A failed step may be tried again under the same name.
+//
+// Problems with the journal itself, such as a duplicate name or a value that is too large, fail the attempt even if the handler ignores
+// the error.
+package steps

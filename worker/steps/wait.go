@@ -1,0 +1,156 @@
+package steps
+
+import (
+	"context"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/journal"
+)
+
+// Handle is a Future of any type.
+type Handle interface {
+	// Name returns the name of the journal entry.
+	Name() string
+	handle() journal.Handle
+}
+
+// Future is a timer, signal or child that has been started. It is valid for one attempt.
+type Future[T any] struct{ entry journal.Handle }
+
+func future[T any](entry journal.Handle, err error) (*Future[T], error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Future[T]{entry}, nil
+}
+
+func (f *Future[T]) handle() journal.Handle { return f.entry }
+
+// Name returns the name of the journal entry.
+func (f *Future[T]) Name() string { return f.entry.GetName() }
+
+// ID returns the task ID of a child, and "" for a timer or signal.
+func (f *Future[T]) ID() string { return f.entry.GetChildId() }
+
+// Result returns the signal's payload or the child's result, or ErrSuspended if it is not ready. The error is ErrSignalTimeout,
+// ErrCancelled or a *ChildFailedError if there will be none.
+func (f *Future[T]) Result(ctx context.Context) (result T, err error) {
+	results, err := All(ctx, f)
+	if err != nil {
+		return result, err
+	}
+	return results[0], nil
+}
+
+// Sleep suspends the task until d has passed since the first call with this name.
+func Sleep(ctx context.Context, name string, d time.Duration) error {
+	timer, err := Timer(ctx, name, d)
+	if err == nil {
+		_, err = timer.Result(ctx)
+	}
+	return err
+}
+
+// Wait returns the payload of the named signal, which may have arrived earlier, or suspends the task until it arrives. After timeout, it
+// returns ErrSignalTimeout, and so does every replay. A timeout of 0 is unlimited. See client.Client.Signal.
+func Wait[T any](ctx context.Context, name string, timeout time.Duration) (payload T, err error) {
+	signal, err := Signal[T](ctx, name, timeout)
+	if err != nil {
+		return payload, err
+	}
+	return signal.Result(ctx)
+}
+
+// Timer starts a sleep without waiting for it.
+func Timer(ctx context.Context, name string, d time.Duration) (*Future[struct{}], error) {
+	return future[struct{}](journal.Start(ctx, rowlockv1.JournalEntry_sleep, name, d))
+}
+
+// Signal starts the timeout of a signal without waiting for it.
+func Signal[T any](ctx context.Context, name string, timeout time.Duration) (*Future[T], error) {
+	return future[T](journal.Start(ctx, rowlockv1.JournalEntry_signal, name, timeout))
+}
+
+// Spawn enqueues a child exactly once, without waiting for it. R is the type of its result. The child runs in the parent's queue unless
+// its arguments or options name another, and continues the parent's trace. Cancelling the parent cancels it. The client's middleware does
+// not apply.
+func Spawn[R any](ctx context.Context, name string, args client.Args, options ...client.Option) (*Future[R], error) {
+	futures, err := SpawnAll[R](ctx, []Child{{Name: name, Args: args, Options: options}})
+	if err != nil {
+		return nil, err
+	}
+	return futures[0], nil
+}
+
+// Child is a task for SpawnAll.
+type Child struct {
+	Name    string
+	Args    client.Args
+	Options []client.Option
+}
+
+// SpawnAll is Spawn for many children, with up to 1,000 in one request. A task can have 10,000. After an error, some may be enqueued; a
+// retry enqueues the rest.
+func SpawnAll[R any](ctx context.Context, children []Child) ([]*Future[R], error) {
+	list := make([]journal.Child, len(children))
+	for i, c := range children {
+		list[i] = journal.Child{Name: c.Name, Task: client.NewTask{Args: c.Args, Options: c.Options}}
+	}
+	entries, err := journal.Spawn(ctx, list)
+	if err != nil {
+		return nil, err
+	}
+	futures := make([]*Future[R], len(entries))
+	for i, e := range entries {
+		futures[i] = &Future[R]{e}
+	}
+	return futures, nil
+}
+
+// All suspends the task until all futures are ready, and returns their results in order. If any failed, it returns the first error in
+// that order, and Result tells the outcome of each.
+func All[T any](ctx context.Context, futures ...*Future[T]) ([]T, error) {
+	values, err := journal.All(ctx, entries(futures)...)
+	if err != nil {
+		return nil, err
+	}
+	results := make([]T, len(values))
+	for i, value := range values {
+		if results[i], err = decode[T](ctx, futures[i].Name(), value, nil); err != nil {
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+// FirstOption configures First.
+type FirstOption func(*firstOptions)
+
+type firstOptions struct{ keep bool }
+
+// Keep makes First leave the other handles pending.
+func Keep() FirstOption { return func(o *firstOptions) { o.keep = true } }
+
+// First suspends the task until one of the handles is ready, and returns the one that became ready first, even if it failed. It records
+// the winner as the step name, and cancels the pending handles. To mix types, pass a []Handle.
+func First[H Handle](ctx context.Context, name string, handles []H, options ...FirstOption) (winner H, err error) {
+	var o firstOptions
+	for _, option := range options {
+		option(&o)
+	}
+	i, err := journal.First(ctx, name, entries(handles), o.keep)
+	if err != nil {
+		return winner, err
+	}
+	return handles[i], nil
+}
+
+func entries[H Handle](handles []H) []journal.Handle {
+	list := make([]journal.Handle, len(handles))
+	for i, h := range handles {
+		list[i] = h.handle()
+	}
+	return list
+}

@@ -1,0 +1,230 @@
+package workertest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/client"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// Limits of the servers.
+const (
+	maxEntries  = 20_000
+	maxChildren = 10_000
+)
+
+// Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
+// safe for concurrent use, so signals can also be sent during a run. The zero value is empty.
+type Journal struct {
+	mu       sync.Mutex // guards what follows
+	start    time.Time
+	elapsed  time.Duration
+	entries  []*pb.JournalEntry
+	last     uint32 // the highest entry number so far
+	children int
+	events   []event
+	spawned  []spawn // not run yet
+}
+
+// event is something that happens when the clock reaches at. apply is called with mu held.
+type event struct {
+	at    time.Duration
+	apply func()
+}
+
+type spawn struct {
+	entry *pb.JournalEntry
+	task  *pb.NewTask
+}
+
+// Signal sends a signal now, with a payload as for client.Client.Signal. It reports whether the task already had the signal, and returns
+// client.ErrSignalTooLate if its wait has timed out or was cancelled.
+func (j *Journal) Signal(name string, payload any) (duplicate bool, err error) {
+	value, err := encodeSignal(payload)
+	if err != nil {
+		return false, err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.signal(name, value)
+}
+
+func encodeSignal(payload any) ([]byte, error) {
+	if raw, ok := payload.([]byte); ok || payload == nil {
+		return slices.Clone(raw), nil
+	}
+	return json.Marshal(payload)
+}
+
+// Steps returns the entries.
+func (j *Journal) Steps() (steps []client.Step) {
+	for _, e := range j.page().GetEntries() {
+		steps = append(steps, client.StepOf(e))
+	}
+	return steps
+}
+
+// Elapsed returns how much time has been skipped.
+func (j *Journal) Elapsed() time.Duration {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.elapsed
+}
+
+func (j *Journal) page() *pb.Journal {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return proto.CloneOf(&pb.Journal{Entries: j.entries, Total: uint32(len(j.entries))})
+}
+
+// schedule adds an event, d after the current time.
+func (j *Journal) schedule(d time.Duration, apply func()) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.events = append(j.events, event{j.elapsed + d, apply})
+}
+
+// skip advances the clock to the next event until the task can continue, and reports whether it can.
+func (j *Journal) skip(s *pb.Suspension) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var awaited []*pb.JournalEntry
+	for _, e := range j.entries {
+		if slices.Contains(s.GetEntries(), e.GetNumber()) {
+			awaited = append(awaited, e)
+		}
+	}
+	slices.SortStableFunc(j.events, func(a, b event) int { return int(min(max(a.at-b.at, -1), 1)) })
+	for {
+		for len(j.events) > 0 && j.events[0].at <= j.elapsed {
+			j.events[0].apply()
+			j.events = j.events[1:]
+		}
+		left := len(slices.DeleteFunc(slices.Clone(awaited), func(e *pb.JournalEntry) bool { return e.GetState() != pb.JournalEntry_pending }))
+		if left == 0 || s.GetFirst() && left < len(awaited) {
+			return true
+		}
+		if len(j.events) == 0 {
+			return false
+		}
+		j.elapsed = j.events[0].at
+	}
+}
+
+// The caller of the following methods holds mu.
+
+func (j *Journal) time(elapsed time.Duration) *timestamppb.Timestamp {
+	if j.start.IsZero() {
+		j.start = time.Now()
+	}
+	return timestamppb.New(j.start.Add(elapsed))
+}
+
+func (j *Journal) find(kind pb.JournalEntry_Kind, name string) *pb.JournalEntry {
+	if i := slices.IndexFunc(j.entries, func(e *pb.JournalEntry) bool { return e.Kind == kind && e.Name == name }); i >= 0 {
+		return j.entries[i]
+	}
+	return nil
+}
+
+func (j *Journal) add(kind pb.JournalEntry_Kind, name string) *pb.JournalEntry {
+	j.last++
+	e := &pb.JournalEntry{Number: j.last, Kind: kind, Name: name, State: pb.JournalEntry_pending, StartedAt: j.time(j.elapsed)}
+	j.entries = append(j.entries, e)
+	return e
+}
+
+// finish gives a pending entry its final state.
+func (j *Journal) finish(e *pb.JournalEntry, state pb.JournalEntry_State, value []byte, message string) {
+	if e.State == pb.JournalEntry_pending {
+		e.State, e.Value, e.ValueBytes, e.Error, e.FinishedAt = state, value, uint32(len(value)), message, j.time(j.elapsed)
+	}
+}
+
+func (j *Journal) signal(name string, value []byte) (duplicate bool, err error) {
+	e := j.find(pb.JournalEntry_signal, name)
+	switch {
+	case e == nil:
+		e = j.add(pb.JournalEntry_signal, name)
+	case e.State == pb.JournalEntry_done:
+		return true, nil
+	case e.State != pb.JournalEntry_pending:
+		return false, client.ErrSignalTooLate
+	}
+	j.finish(e, pb.JournalEntry_done, value, "")
+	return false, nil
+}
+
+func (j *Journal) write(w *pb.JournalWrite) *pb.JournalWriteResult {
+	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
+		if slices.Contains(w.Cancel, e.Number) {
+			j.finish(e, pb.JournalEntry_cancelled, nil, "")
+		}
+		forget := slices.Contains(w.Forget, e.Number) || w.Kind == pb.JournalEntry_checkpoint && e.Kind == w.Kind && e.Name == w.Name
+		if forget && e.Kind == pb.JournalEntry_child {
+			j.children--
+		}
+		return forget
+	})
+	if e := j.find(w.Kind, w.Name); e != nil || w.Kind == pb.JournalEntry_kind_unspecified {
+		return &pb.JournalWriteResult{Entry: proto.CloneOf(e), Existing: e != nil}
+	}
+	if len(j.entries) == maxEntries || w.Child != nil && j.children == maxChildren {
+		return &pb.JournalWriteResult{Error: &pb.Status{
+			Code: int32(codes.FailedPrecondition), Reason: "journal_full",
+			Message: fmt.Sprintf("the journal is full (limit %d entries and %d children)", maxEntries, maxChildren),
+		}}
+	}
+	e := j.add(w.Kind, w.Name)
+	d := time.Duration(w.Seconds * float64(time.Second))
+	switch {
+	case w.Error != "":
+		j.finish(e, pb.JournalEntry_failed, nil, w.Error)
+	case w.Child != nil:
+		j.children++
+		e.ChildId = fmt.Sprintf("%s.%d", w.TaskId, e.Number)
+		j.spawned = append(j.spawned, spawn{e, w.Child})
+	case w.Kind == pb.JournalEntry_signal && d == 0:
+	case w.Kind == pb.JournalEntry_signal:
+		j.expire(e, d, pb.JournalEntry_timed_out)
+	case w.Kind == pb.JournalEntry_sleep && d > 0:
+		j.expire(e, d, pb.JournalEntry_done)
+	default:
+		e.Revision = w.Revision
+		j.finish(e, pb.JournalEntry_done, w.Value, "")
+	}
+	return &pb.JournalWriteResult{Entry: proto.CloneOf(e)}
+}
+
+func (j *Journal) expire(e *pb.JournalEntry, d time.Duration, state pb.JournalEntry_State) {
+	e.Deadline = j.time(j.elapsed + d)
+	j.events = append(j.events, event{j.elapsed + d, func() { j.finish(e, state, nil, "") }})
+}
+
+// store is a Journal as the handler uses it. Its leases have all entries with their values.
+type store struct{ *Journal }
+
+func (s store) Write(_ context.Context, writes []*pb.JournalWrite) (results []*pb.JournalWriteResult, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range writes {
+		results = append(results, s.write(w))
+	}
+	return results, nil
+}
+
+func (store) Read(context.Context, *pb.ReadJournalRequest) (*pb.Journal, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (store) Result(context.Context, string) ([]byte, error) { return nil, errors.ErrUnsupported }
