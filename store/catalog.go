@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/rowlock/rowlock/task"
@@ -106,9 +107,9 @@ func (c *Catalog) decode(id task.ID, record []byte) (task.Task, error) {
 	return t, nil
 }
 
-// Hydrate reads the payload of a live task, and the first page of its journal.
+// Hydrate reads the payload of a live task, and the whole journal of any task.
 func (c *Catalog) Hydrate(t *task.Task) (err error) {
-	t.Journal = t.ReadJournal(0, task.JournalPageBytes)
+	t.Journal = t.ReadJournal(0, math.MaxInt)
 	if err := c.view.JournalValues(t.ID, t.Journal.Entries); err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func TestFieldsHaveFlags(t *testing.T) {
 		message proto.Message
 		not     string // the fields that the command doesn't fill
 	}{
-		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff"},
+		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff added_by"},
 		{"schedule put s q", &rowlockv1.ScheduleSpec{}, ""},
 		{"schedule put s q", &rowlockv1.PutScheduleRequest{}, "spec misfire task paused dry_run request_id schedule " +
 			"revision next_at next_due_at next_times queued_at live_task_ids live_workflow_ids live_batch_ids live_tasks created_at updated_at runs failures ended description"},

@@ -25,6 +25,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/queue"
 	"github.com/rowlock/rowlock/cmd/rowlock/schedule"
 	"github.com/rowlock/rowlock/cmd/rowlock/serve"
+	"github.com/rowlock/rowlock/cmd/rowlock/step"
 	"github.com/rowlock/rowlock/cmd/rowlock/task"
 	"github.com/rowlock/rowlock/cmd/rowlock/tokens"
 	"github.com/rowlock/rowlock/cmd/rowlock/top"
@@ -68,7 +69,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{"run", "Run:", []*cobra.Command{serve.DevCommand(p), serve.ServerCommand(p), serve.WorkerCommand(p)}},
+		{"run", "Run:", []*cobra.Command{serve.DevCommand(p), serve.ServerCommand(p), serve.WorkerCommand(p), step.Command(p)}},
 		{"tasks", "Tasks and queues:", []*cobra.Command{
 			task.EnqueueCommand(p), workflow.Command(p), batch.Command(p), task.Command(p), queue.Command(p), schedule.Command(p),
 			task.DLQCommand(p), operation.Command(p), task.StuckCommand(p), importer.Command(p), outbox.Command(p),

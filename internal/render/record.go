@@ -21,6 +21,9 @@ func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
 	r.Payload, r.PayloadBase64 = exact(t.GetPayload())
 	r.Result, r.ResultBase64 = exact(t.GetResult())
+	for i, e := range t.GetJournal().GetEntries() {
+		r.Journal.Entries[i].Value, r.Journal.Entries[i].ValueBase64 = exact(e.GetValue())
+	}
 	return r
 }
 
@@ -48,6 +51,7 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 		StartedAt: stampOf(t.StartedAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt),
 		DependsOn: t.DependsOn,
 		RetryOf:   t.RetryOf, OriginQueue: t.OriginQueue, WorkflowId: t.WorkflowID, BatchId: t.BatchID, Schedule: t.Schedule,
+		SpawnedBy: t.SpawnedBy,
 	}
 	optionsToProto(p, &t)
 	if t.PayloadBytes > 0 && len(t.Payload) == 0 && len(t.PayloadBase64) == 0 {
@@ -59,6 +63,9 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 		return nil, err
 	}
 	if p.Result, err = oneOf("result", t.Result, t.ResultBase64); err != nil {
+		return nil, err
+	}
+	if p.Journal, err = t.Journal.proto(); err != nil {
 		return nil, err
 	}
 	if b := t.Backoff; b != nil {

@@ -65,6 +65,8 @@ type Task struct {
 	BatchID         string            `json:"batch_id,omitempty"`
 	CallbackOf      string            `json:"callback_of,omitempty"`
 	Callback        string            `json:"callback,omitempty"`
+	SpawnedBy       string            `json:"spawned_by,omitempty"`
+	Journal         *Journal          `json:"journal,omitempty"`
 
 	UniqueWindowSeconds float64 `json:"unique_window_seconds,omitempty"`
 }
@@ -113,6 +115,7 @@ func NewTask(t *rowlockv1.Task) Task {
 		OriginQueue:  t.GetOriginQueue(),
 		Dependencies: dependencies(t), OnParentFailure: parentFailure(t), WorkflowID: t.GetWorkflowId(), Ref: t.GetRef(),
 		BatchID: t.GetBatchId(), CallbackOf: t.GetCallbackOf(), Callback: t.GetCallback(),
+		SpawnedBy: t.GetSpawnedBy(), Journal: newJournal(t.GetJournal()),
 	}
 	optionsFromProto(&out, t)
 	return out
@@ -184,6 +187,10 @@ func (t Task) what(now time.Time) string {
 		return fmt.Sprintf("on %s for %s, %d%% %s", t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
 	case t.State == rowlockv1.Task_running.String():
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
+	case t.Reason == "sleeping" && t.RunAt != nil:
+		return "sleeping until " + Clock(t.RunAt, now)
+	case t.Reason == "waiting_for_signal" || t.Reason == "waiting_for_children":
+		return t.Reason
 	case t.State == rowlockv1.Task_scheduled.String() && t.RunAt != nil:
 		return "runs " + Clock(t.RunAt, now)
 	case t.State == rowlockv1.Task_blocked.String():
@@ -238,6 +245,7 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("labels", labels(t.Labels))
 	table.Pair("workflow", t.workflow())
 	table.Pair("depends on", t.dependsOn())
+	table.Pair("spawned by", t.SpawnedBy)
 	table.Pair("retry of", t.RetryOf)
 	table.Pair("schedule", t.Schedule)
 	table.Pair("nominal time", Clock(t.NominalAt, now))
@@ -251,6 +259,7 @@ func (t Task) Table(table *Table, now time.Time) {
 		table.Pair("payload", fmt.Sprintf("%s: %s", Count(t.PayloadBytes, "byte"), Bytes(append(t.Payload, t.PayloadBase64...)).text(payloadShown)))
 	}
 	table.Pair("result", Bytes(append(t.Result, t.ResultBase64...)).text(payloadShown))
+	t.Journal.pairs(table, t.ID, now)
 	for _, e := range t.Errors {
 		table.Pair("error", fmt.Sprintf("attempt %d, %s, %s on %s: %s", e.Attempt, Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message))
 	}

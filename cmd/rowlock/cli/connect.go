@@ -68,6 +68,7 @@ type Connection struct {
 	ArchiveAPI  rowlockv1.ArchiveServiceClient
 	AccessAPI   rowlockv1.AccessServiceClient
 	AlertAPI    rowlockv1.AlertServiceClient
+	StepAPI     rowlockv1.StepServiceClient
 }
 
 // Run runs the body of a command that talks to a server.
@@ -101,6 +102,7 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 		ArchiveAPI:  rowlockv1.NewArchiveServiceClient(conn),
 		AccessAPI:   rowlockv1.NewAccessServiceClient(conn),
 		AlertAPI:    rowlockv1.NewAlertServiceClient(conn),
+		StepAPI:     rowlockv1.NewStepServiceClient(conn),
 	})
 }
 

@@ -61,6 +61,16 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	t.backoff.Add(flags)
 }
 
+// AddForChild is Add for a child task, which cannot have dependencies or be debounced.
+func (t *TaskFlags) AddForChild(flags *pflag.FlagSet) {
+	t.Add(flags)
+	for _, name := range []string{"depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure", "debounce-max"} {
+		flags.Lookup(name).Hidden = true
+	}
+	flags.Lookup("unique-mode").Usage = "action if the unique key is in use: reject or replace (default reject)"
+	flags.Lookup("trace-context").Usage = "W3C traceparent to continue (default: the parent's)"
+}
+
 // Task builds the API's task, and refuses what the servers would refuse.
 func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlockv1.NewTask, error) {
 	task, err := t.Part(p, flags)

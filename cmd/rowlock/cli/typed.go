@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// asWritten are flags whose value is the user's own text: a payload, or a program.
-var asWritten = []string{"payload", "exec"}
+// asWritten are flags whose value is the user's own text: a payload, a program or a checkpoint.
+var asWritten = []string{"payload", "exec", "initial", "save"}
 
 // choices are flags whose value is one of a few words in small letters.
 var choices = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}

@@ -3,9 +3,11 @@ package cli
 import (
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // A worker passes its connection settings to the programs that it runs. The variables have names of their own, and the lowest
@@ -25,6 +27,21 @@ func (f *ClientFlags) WorkerEnv() ([]string, error) {
 		env = append(env, workerEnvPrefix+name+"="+path)
 	}
 	return env, nil
+}
+
+// AsBatchMember lets a worker's program add tasks to its own task's batch after the batch is closed.
+func (p *Program) AsBatchMember(tasks ...*rowlockv1.NewTask) {
+	batch := p.Getenv("ROWLOCK_BATCH_ID")
+	token, err := strconv.ParseUint(p.Getenv("ROWLOCK_LEASE_TOKEN"), 10, 64)
+	if batch == "" || err != nil || p.Getenv("ROWLOCK_BATCH_CALLBACK") != "" { // a callback is not a member
+		return
+	}
+	member := &rowlockv1.BatchMember{TaskId: p.Getenv("ROWLOCK_TASK_ID"), Token: token}
+	for _, t := range tasks {
+		if t.GetBatchId() == batch {
+			t.AddedBy = member
+		}
+	}
 }
 
 func (f *ClientFlags) workerSetting(name string) string {

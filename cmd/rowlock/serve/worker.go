@@ -46,7 +46,8 @@ The program inherits the worker's environment, plus ROWLOCK_TASK_ID, ROWLOCK_QUE
 ROWLOCK_ATTEMPT and ROWLOCK_LEASE_TOKEN (the fencing token, also in ROWLOCK_TOKEN for older scripts).
 Scheduled tasks also get ROWLOCK_SCHEDULE and ROWLOCK_NOMINAL_TIME, batch tasks and callbacks get
 ROWLOCK_BATCH_ID, and tasks with dependencies get ROWLOCK_PARENTS_FILE. If the program runs rowlock commands,
-they use the worker's address and credentials by default.
+they use the worker's address and credentials by default. With 'rowlock step', it can record its progress and
+wait without holding the worker.
 
 To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FILE:
 

@@ -143,9 +143,13 @@ can be selected only by ID and is enqueued again.
 
 With IDs, --payload, --priority, --timeout and --queue correct the tasks before the retry. A task that has not
 finished is changed in place: it keeps its ID, dependencies, workflow, batch, keys and schedule. To change a task
-without running it now, use 'rowlock task edit'. To correct many dead letters, use 'rowlock dlq retry --edit'.`,
+without running it now, use 'rowlock task edit'. To correct many dead letters, use 'rowlock dlq retry --edit'.
+
+A retry skips the task's recorded steps. --from-step removes the named step and all later ones from the journal
+first. It keeps received signals and cancels removed children. See 'rowlock task steps'.`,
 		Example: `  rowlock task retry 000000000001A
   rowlock task retry 000000000001A --payload '{"to":"ann@example.com"}'
+  rowlock task retry 000000000001A --from-step charge
   rowlock task retry --state scheduled --where 'retry_count > 0 && queue == "mail"'`,
 		Args: cli.Args(0, -1),
 	}
@@ -157,6 +161,7 @@ without running it now, use 'rowlock task edit'. To correct many dead letters, u
 	change.add(cmd)
 	var fix correction
 	fix.add(cmd.Flags())
+	fromStep := cmd.Flags().String("from-step", "", "with one ID, run this step and all later ones again")
 	cmd.Flags().Lookup("queue").Usage = "select the tasks of this queue; with IDs, move the tasks to this queue"
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		queue := ""
@@ -171,6 +176,10 @@ without running it now, use 'rowlock task edit'. To correct many dead letters, u
 		switch {
 		case err != nil:
 			return err
+		case *fromStep != "" && (len(args) != 1 || args[0] == "-"):
+			return cli.Usagef("--from-step requires exactly one task ID")
+		case *fromStep != "" && with != nil:
+			return cli.Usagef("--from-step cannot be combined with corrections: run 'rowlock task edit' first")
 		case with != nil && len(args) == 0:
 			return cli.Usagef("--payload, --priority and --timeout require task IDs; to correct many tasks, use 'rowlock dlq retry --edit'")
 		}
@@ -178,6 +187,9 @@ without running it now, use 'rowlock task edit'. To correct many dead letters, u
 			retry := retryTasks(c)
 			if with != nil {
 				retry = retryCorrected(c, with)
+			}
+			if *fromStep != "" {
+				retry = retryFromStep(c, *fromStep)
 			}
 			err := retry.run(ctx, out, ids)
 			if err == nil && out.People() {

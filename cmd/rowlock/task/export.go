@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
 	"github.com/rowlock/rowlock/internal/render"
@@ -61,7 +62,7 @@ func (e *export) run(cmd *cobra.Command, connect *cli.ClientFlags) error {
 	}
 	err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 		for ; e.at < len(e.passes); e.at++ {
-			if err := e.pass(ctx, c.TaskAPI, e.passes[e.at].states); err != nil {
+			if err := e.pass(ctx, c, e.passes[e.at].states); err != nil {
 				return e.resumable(ctx, err)
 			}
 			e.cursor = ""
@@ -72,25 +73,40 @@ func (e *export) run(cmd *cobra.Command, connect *cli.ClientFlags) error {
 	return errors.Join(err, e.end(err))
 }
 
-func (e *export) pass(ctx context.Context, tasks rowlockv1.TaskServiceClient, states []rowlockv1.Task_State) error {
+func (e *export) pass(ctx context.Context, c *cli.Connection, states []rowlockv1.Task_State) error {
 	e.request.States, e.request.Limit = states, cli.PageSize
 	for {
 		e.request.Cursor = e.cursor
-		answer, err := tasks.ListTasks(ctx, &e.request)
+		answer, err := c.TaskAPI.ListTasks(ctx, &e.request)
 		if err != nil {
 			return err
 		}
 		if slices.ContainsFunc(answer.GetTasks(), (*rowlockv1.Task).GetRedacted) {
 			return cli.Exitf(cli.ExitRefused, "an export includes payloads, which this token may not read: use the reader role, or 'task list'")
 		}
-		if err := e.lines.Write(answer.GetTasks()); err != nil {
+		written, err := e.write(ctx, c, answer.GetTasks())
+		if err != nil {
 			return err
 		}
-		e.bar.Add(len(answer.GetTasks()))
+		e.bar.Add(written)
 		if e.cursor = answer.GetNextCursor(); e.cursor == "" {
 			return nil
 		}
 	}
+}
+
+// write writes a page of tasks with their whole journals, and returns their number. It skips a task that is deleted meanwhile.
+func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1.Task) (int, error) {
+	whole := page[:0]
+	for _, t := range page {
+		switch err := completeJournal(ctx, c, t.GetId(), t.GetJournal(), e.request.GetStale()); {
+		case err == nil:
+			whole = append(whole, t)
+		case !errors.Is(err, client.ErrNotFound):
+			return 0, err
+		}
+	}
+	return len(whole), e.lines.Write(whole)
 }
 
 // resumable adds to an error how to go on behind what was written. What can't be written can't be gone on with.

@@ -29,7 +29,7 @@ func Command(p *cli.Program) *cobra.Command {
 	cmd.AddCommand(
 		getCommand(p), listCommand(p), searchCommand(p), explainCommand(p), cancelCommand(p), retryCommand(p),
 		editCommand(p), rescheduleCommand(p), moveCommand(p), deleteCommand(p),
-		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p),
+		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p), stepsCommand(p), signalCommand(p),
 	)
 	addSearchFlags(p, cmd.Commands())
 	return cmd

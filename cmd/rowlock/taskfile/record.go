@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxRecordBytes leaves room for payload, result and errors of a task, all escaped.
-const maxRecordBytes = 4 << 20
+// maxRecordBytes leaves room for the JSON form of any task that fits in a request of 4 MiB.
+const maxRecordBytes = 16 << 20
 
 // Records calls fn with each task of a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops with fn's error.
 func (f *File) Records(fn func(line int, t *rowlockv1.Task) error) error {
@@ -57,7 +57,7 @@ func recordError(err error) error {
 	}
 	text := strings.TrimPrefix(err.Error(), "json: ")
 	if strings.HasPrefix(text, "illegal base64") {
-		return errors.New("payload_base64 or result_base64 isn't base64")
+		return errors.New("payload_base64, result_base64 or value_base64 isn't base64")
 	}
 	if strings.HasPrefix(text, "parsing time") {
 		return errors.New("want times such as 2030-01-31T08:00:00Z")

@@ -204,7 +204,7 @@ func (greeting) Kind() string { return "greeting" }
 
 // TestTasksOfClients: what a program can enqueue, it can write into a file, or an outbox. The two tasks have every field there is.
 func TestTasksOfClients(t *testing.T) {
-	seen := map[protoreflect.Name]bool{"payload_json": true, "ref": true} // the payload in other words; for graphs only
+	seen := map[protoreflect.Name]bool{"payload_json": true, "ref": true, "added_by": true} // the payload; for graphs; a lease
 	for _, task := range []client.NewTask{
 		{Args: greeting{"<Ada> \\ é"}, Options: []client.Option{
 			client.Queue("mail"), client.Priority(0), client.Delay(1500 * time.Millisecond), client.MaxAttempts(3), client.MaxWorkerDeaths(2),

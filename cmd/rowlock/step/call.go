@@ -1,0 +1,97 @@
+package step
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"unicode/utf8"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/stepsocket"
+	"github.com/rowlock/rowlock/worker/steps"
+)
+
+// Exit codes of shells.
+const (
+	exitCannotRun = 126
+	exitNotFound  = 127
+	exitSignal    = 128 // plus the signal's number
+)
+
+// call sends a request to the script's worker, runs the command if the worker asks for it, and prints the response.
+func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command ...string) error {
+	path := p.Getenv(stepsocket.EnvSocket)
+	if path == "" {
+		return cli.Usagef("'rowlock step' works only in a script that 'rowlock worker --exec' runs: %s is not set", stepsocket.EnvSocket)
+	}
+	if !utf8.ValidString(req.Name) { // JSON would change it
+		return cli.Usagef("the name %q is not valid UTF-8", req.Name)
+	}
+	req.Inside = p.Getenv(stepsocket.EnvStep)
+	conn, err := net.Dial("unix", path)
+	if err != nil {
+		return cli.Exitf(stepsocket.ExitError, "cannot reach the worker: the attempt has ended, or this is another user (%s)", cli.Cause(err))
+	}
+	defer conn.Close()
+	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
+	exchange := func(message any) (resp stepsocket.Response, err error) {
+		if err = out.Encode(message); err == nil {
+			err = in.Decode(&resp)
+		}
+		return resp, err
+	}
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	resp, err := exchange(req)
+	stop() // at a shutdown, the command gets the signal too, and may still finish
+	if err == nil && resp.Run && len(command) > 0 {
+		resp, err = exchange(run(p, command, req.Name, resp.Key))
+	}
+	switch {
+	case err != nil:
+		return cli.Exitf(stepsocket.ExitError, "the attempt was interrupted (%s)", cli.Cause(err))
+	case resp.Code != 0:
+		return &cli.ExitError{Code: resp.Code, Text: resp.Error}
+	}
+	_, err = p.Stdout.Write(resp.Output)
+	return err
+}
+
+// run runs a step's command with the script's standard input and error.
+func run(p *cli.Program, command []string, name, key string) stepsocket.Outcome {
+	var output limitedBuffer
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.Stdin, &output, p.Stderr
+	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
+	err := cmd.Run()
+	if err == nil {
+		return stepsocket.Outcome{Output: output}
+	}
+	outcome := stepsocket.Outcome{Program: filepath.Base(command[0]), Code: exitCannotRun}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		outcome.Code = exit.ExitCode()
+		if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+			outcome.Code = exitSignal + int(status.Signal())
+		}
+		return outcome
+	}
+	fmt.Fprintf(p.Stderr, "rowlock: step %q: %s\n", name, err)
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		outcome.Code = exitNotFound
+	}
+	return outcome
+}
+
+// limitedBuffer keeps one byte more than a step may record, which is enough for the worker to refuse it.
+type limitedBuffer []byte
+
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), steps.MaxValueBytes+1-len(*b))]...)
+	return len(p), nil
+}

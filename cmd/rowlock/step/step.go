@@ -1,0 +1,219 @@
+// Package step is 'rowlock step': durable steps for the scripts that 'rowlock worker --exec' runs.
+package step
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/stepsocket"
+)
+
+// Command is 'rowlock step'.
+func Command(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "step",
+		Short: "Use durable steps in a script that a worker runs",
+		Long: `Use durable steps in a script that 'rowlock worker --exec' runs.
+
+Each attempt runs the script from the top, and commands that were recorded in the task's journal print their
+recorded output. A command that has to wait suspends the task: the worker kills the script, and runs it again
+when the wait is over. The commands talk to their worker, so they need no address, token or keys.
+
+Exit codes:
+
+  0      success
+  2      usage error, or not running under 'rowlock worker --exec'
+  123    a child failed
+  124    a signal timed out, or 'step first' cancelled the timer or signal
+  125    the journal could not be used, for example because a name was used twice
+  other  the exit code of the command of 'step run'`,
+		Example: `  rowlock step run ask -- ./ask-manager
+  rowlock step wait approval --timeout 3d`,
+		// The commands have no settings, and the arguments of a step's command must not be trimmed.
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) (err error) {
+			cmd.Flags().Visit(func(flag *pflag.Flag) {
+				if flag.Value.String() == "" && flag.Name != "payload" {
+					err = cli.Usagef("--%s is empty: give it a value, or omit it", flag.Name)
+				}
+			})
+			return err
+		},
+	}
+	cmd.AddCommand(
+		runCommand(p), checkpointCommand(p),
+		timeCommand(p, stepsocket.Sleep, "Suspend the task for a duration, counted from the first call"),
+		signalCommand(p, stepsocket.Wait, "Suspend the task until a signal arrives, and print its payload"),
+		spawnCommand(p),
+		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
+		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
+		allCommand(p), firstCommand(p),
+	)
+	return cmd
+}
+
+func runCommand(p *cli.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "run NAME -- COMMAND [ARG…]",
+		Short: "Run a command once, and print its recorded output",
+		Long: `Run a command once, and print its recorded output.
+
+If the command exits with code 0, its stdout (up to 1 MiB) is recorded and printed, and it never runs again.
+It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to other systems.
+
+If the command fails, 'step run' exits with the same code. If the script then fails too, the retry runs the
+command again. If the script continues to another step command or completes, the failure is recorded, and
+later attempts get the same exit code.`,
+		Example: `  invoice=$(rowlock step run invoice -- ./create-invoice "$order")
+  rowlock step run pay -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+				return cli.Usagef("want 'rowlock step run NAME -- COMMAND [ARG…]'")
+			}
+			return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Run, Name: args[0]}, args[1:]...)
+		},
+	}
+}
+
+func checkpointCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "checkpoint NAME",
+		Short: "Print or save the position of a long loop",
+		Example: `  after=$(rowlock step checkpoint cursor --initial 0)
+  rowlock step checkpoint cursor --save "$after" --forget page-`,
+		Args: cli.Args(1, 1),
+	}
+	flags := cmd.Flags()
+	initial := flags.String("initial", "", "value to print if the checkpoint was never saved")
+	save := flags.String("save", "", "overwrite the checkpoint with this value")
+	forget := flags.String("forget", "", "with --save, also remove the journal entries whose names start with this prefix")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := cli.AtMostOne(flags, "initial", "save"); err != nil {
+			return err
+		}
+		req := stepsocket.Request{Op: stepsocket.Checkpoint, Name: args[0], Value: []byte(*initial)}
+		if *save != "" {
+			req.Op, req.Value = stepsocket.Save, []byte(*save)
+		}
+		if *forget != "" {
+			if *save == "" {
+				return cli.Usagef("--forget requires --save")
+			}
+			req.Forget = []string{*forget}
+		}
+		return call(cmd.Context(), p, req)
+	}
+	return cmd
+}
+
+// timeCommand is 'step sleep' or 'step timer'.
+func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
+	return &cobra.Command{
+		Use:     string(op) + " NAME DURATION",
+		Short:   short,
+		Example: fmt.Sprintf("  rowlock step %s trial 14d", op),
+		Args:    cli.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			d, err := input.Duration(args[1])
+			if err != nil {
+				return cli.WrongValue("duration", args[1], err)
+			}
+			return call(cmd.Context(), p, stepsocket.Request{Op: op, Name: args[0], Duration: d})
+		},
+	}
+}
+
+// signalCommand is 'step wait' or 'step signal'.
+func signalCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     string(op) + " NAME",
+		Short:   short,
+		Long:    short + ".\n\nSend the signal with 'rowlock task signal'. A signal that arrived earlier is kept.",
+		Example: fmt.Sprintf("  rowlock step %s approval --timeout 3d", op),
+		Args:    cli.Args(1, 1),
+	}
+	var timeout time.Duration
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "maximum time to wait, counted from the first call (default: no limit)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if timeout < 0 {
+			return cli.Usagef("--timeout %s: want 0s or more; 0s is no limit", timeout)
+		}
+		return call(cmd.Context(), p, stepsocket.Request{Op: op, Name: args[0], Duration: timeout})
+	}
+	return cmd
+}
+
+func spawnCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "spawn NAME [QUEUE]",
+		Short: "Enqueue a child exactly once, and print its ID",
+		Long: `Enqueue a child exactly once, and print its ID.
+
+The default queue is the parent's. Wait for children with 'step all' or 'step first'. Cancelling the parent
+cancels them.`,
+		Example: `  rowlock step spawn "resize-$size" images --payload "{\"size\":$size}"`,
+		Args:    cli.Args(1, 2),
+	}
+	var task cli.TaskFlags
+	task.AddForChild(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		queue := client.DefaultQueue
+		if len(args) > 1 {
+			queue = args[1]
+		}
+		child, err := task.Task(p, cmd.Flags(), queue)
+		if err != nil {
+			return err
+		}
+		if len(args) == 1 {
+			child.Queue = "" // the worker fills in the parent's
+		}
+		encoded, err := proto.Marshal(child)
+		if err != nil {
+			return cli.Usagef("%s", err)
+		}
+		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Spawn, Name: args[0], Value: encoded})
+	}
+	return cmd
+}
+
+func allCommand(p *cli.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "all [NAME…]",
+		Short: "Suspend the task until children, timers or signals are all ready, and print their results",
+		Long: `Suspend the task until children, timers or signals are all ready, and print their results.
+
+Without names, it waits for all children that this attempt has spawned. Results are printed in order, each
+ending in a newline. If any failed, nothing is printed, and the exit code is that of the first failure.`,
+		Example: "  rowlock step all | jq -s add\n  rowlock step all resize-small",
+		Args:    cli.Args(0, -1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.All, Handles: args})
+		},
+	}
+}
+
+func firstCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "first NAME CANDIDATE…",
+		Short: "Suspend the task until a child, timer or signal is ready, and print its name",
+		Long: `Suspend the task until a child, timer or signal is ready, and print its name.
+
+The winner is recorded as the step NAME, and the other candidates are cancelled. Print its result with
+'step all'.`,
+		Example: `  rowlock step signal approved; rowlock step signal rejected; rowlock step timer expired 3d
+  winner=$(rowlock step first decision approved rejected expired)`,
+		Args: cli.Args(2, -1),
+	}
+	keep := cmd.Flags().Bool("keep", false, "do not cancel the other candidates")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.First, Name: args[0], Handles: args[1:], Keep: *keep})
+	}
+	return cmd
+}

@@ -1,0 +1,146 @@
+package render
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// Journal is a task's journal, or its beginning.
+type Journal struct {
+	Entries []Step `json:"entries,omitempty"`
+	Total   uint32 `json:"total"`
+	More    bool   `json:"more,omitempty"`
+}
+
+// Step is an entry of a journal.
+type Step struct {
+	Number       uint32          `json:"number"`
+	Kind         string          `json:"kind"`
+	Name         string          `json:"name"`
+	State        string          `json:"state"`
+	Value        json.RawMessage `json:"value,omitempty"`
+	ValueBase64  []byte          `json:"value_base64,omitempty"`
+	ValueBytes   uint32          `json:"value_bytes,omitempty"`
+	ValueOmitted bool            `json:"value_omitted,omitempty"`
+	Error        string          `json:"error,omitempty"`
+	StartedAt    *time.Time      `json:"started_at,omitempty"`
+	FinishedAt   *time.Time      `json:"finished_at,omitempty"`
+	Deadline     *time.Time      `json:"deadline,omitempty"`
+	ChildID      string          `json:"child_id,omitempty"`
+	Revision     uint64          `json:"revision,omitempty"`
+	Awaited      bool            `json:"awaited,omitempty"`
+}
+
+// NewSteps renders the entries of a journal.
+func NewSteps(j *rowlockv1.Journal) []Step {
+	steps := make([]Step, len(j.GetEntries()))
+	for i, e := range j.GetEntries() {
+		value := Bytes(e.GetValue())
+		steps[i] = Step{
+			Number: e.GetNumber(), Kind: e.GetKind().String(), Name: e.GetName(), State: e.GetState().String(),
+			Value: value.asJSON(), ValueBase64: value.asBase64(), ValueBytes: e.GetValueBytes(), ValueOmitted: e.GetValueOmitted(),
+			Error: e.GetError(), StartedAt: stamp(e.GetStartedAt()), FinishedAt: stamp(e.GetFinishedAt()), Deadline: stamp(e.GetDeadline()),
+			ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(),
+		}
+	}
+	return steps
+}
+
+func newJournal(j *rowlockv1.Journal) *Journal {
+	if j == nil {
+		return nil
+	}
+	return &Journal{Entries: NewSteps(j), Total: j.GetTotal(), More: j.GetMore()}
+}
+
+// proto is the API's journal of a line. It names the field that is wrong.
+func (j *Journal) proto() (*rowlockv1.Journal, error) {
+	if j == nil {
+		return nil, nil
+	}
+	p := &rowlockv1.Journal{Total: j.Total, More: j.More}
+	for i, s := range j.Entries {
+		field := fmt.Sprintf("journal.entries[%d].", i)
+		kind, state := rowlockv1.JournalEntry_Kind_value[s.Kind], rowlockv1.JournalEntry_State_value[s.State]
+		value, err := oneOf(field+"value", s.Value, s.ValueBase64)
+		switch {
+		case err != nil:
+			return nil, err
+		case kind == 0:
+			return nil, fmt.Errorf("%skind %q: want step, checkpoint, sleep, signal or child", field, s.Kind)
+		case state == 0:
+			return nil, fmt.Errorf("%sstate %q: want pending, done, failed, timed_out or cancelled", field, s.State)
+		}
+		p.Entries = append(p.Entries, &rowlockv1.JournalEntry{
+			Number: s.Number, Kind: rowlockv1.JournalEntry_Kind(kind), Name: s.Name, State: rowlockv1.JournalEntry_State(state),
+			Value: value, ValueBytes: s.ValueBytes, ValueOmitted: s.ValueOmitted, Error: s.Error,
+			StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
+			ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited,
+		})
+	}
+	return p, nil
+}
+
+// Steps shows journal entries to people.
+func Steps(now time.Time) func(*Table, []Step) {
+	return func(t *Table, page []Step) {
+		t.Head("number", "kind", "name", "state", "age", "took", "detail")
+		for _, s := range page {
+			took := "-"
+			if s.StartedAt != nil && s.FinishedAt != nil {
+				took = Span(s.FinishedAt.Sub(*s.StartedAt))
+			}
+			t.Row(s.Number, s.Kind, s.Name, s.state(), age(s.StartedAt, now), took, s.detail(now))
+		}
+	}
+}
+
+func (s Step) state() string {
+	if s.Awaited {
+		return "awaited"
+	}
+	return s.State
+}
+
+// valueShown is how many characters of a value people see.
+const valueShown = 80
+
+// detail is the entry's child, and its error, deadline or value.
+func (s Step) detail(now time.Time) string {
+	text := cmp.Or(s.Error, Bytes(append(s.Value, s.ValueBase64...)).text(valueShown))
+	switch {
+	case s.State == rowlockv1.JournalEntry_pending.String() && s.Deadline != nil:
+		text = "until " + Clock(s.Deadline, now)
+	case text == "" && s.ValueOmitted:
+		text = "(" + Count(s.ValueBytes, "byte") + ", omitted)"
+	}
+	if s.ChildID != "" {
+		text = "task " + s.ChildID + " " + text
+	}
+	return strings.TrimSpace(text)
+}
+
+// stepsShown is how many entries the table of a task has.
+const stepsShown = 20
+
+// pairs adds the latest entries to the table of a task, or the earliest if only the first page is known.
+func (j *Journal) pairs(table *Table, id string, now time.Time) {
+	if j == nil {
+		return
+	}
+	shown := j.Entries[:min(len(j.Entries), stepsShown)]
+	if !j.More {
+		shown = j.Entries[len(j.Entries)-len(shown):]
+	}
+	for _, s := range shown {
+		table.Pair(s.Kind, strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(), s.detail(now)), ": "))
+	}
+	if int(j.Total) > len(shown) {
+		table.Pair("steps", fmt.Sprintf("%d in total: see 'rowlock task steps %s'", j.Total, id))
+	}
+}

@@ -1,0 +1,41 @@
+package render
+
+import (
+	"bytes"
+	"encoding/json"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestJournalSurvivesExport(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	values := []string{"", "null", `{"a":"<b>"}`, "{ }", "7\n", "\xff\x00", "text", `"\u2028"`, "1e999"}
+	at := func() *timestamppb.Timestamp { return timestamppb.New(time.UnixMicro(1 + random.Int64N(1<<51))) }
+	for range 200 {
+		want := &pb.Task{State: pb.Task_blocked, SpawnedBy: "000000000001A", Journal: &pb.Journal{Total: random.Uint32(), More: random.IntN(2) == 0}}
+		for range random.IntN(5) {
+			want.Journal.Entries = append(want.Journal.Entries, &pb.JournalEntry{
+				Number: random.Uint32(), Kind: pb.JournalEntry_Kind(1 + random.IntN(5)), State: pb.JournalEntry_State(1 + random.IntN(5)),
+				Name: "é<", Value: []byte(values[random.IntN(len(values))]), ValueBytes: random.Uint32(), ValueOmitted: random.IntN(2) == 0,
+				Error: "e", StartedAt: at(), FinishedAt: at(), Deadline: at(), ChildId: "c", Revision: random.Uint64(), Awaited: random.IntN(2) == 0,
+			})
+		}
+		var line bytes.Buffer
+		var record Task
+		if err := Line(&line, JSON, NewRecord(want)); err != nil {
+			t.Fatal(err)
+		}
+		if err := json.Unmarshal(line.Bytes(), &record); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := record.Proto(); err != nil || !proto.Equal(got, want) {
+			t.Fatalf("%s: got %v (%v), want %v", &line, got, err, want)
+		}
+	}
+}
