@@ -44,19 +44,19 @@ func checkPlaceholders(c *task.PutSchedule, level uint32) (warnings []string, er
 			}
 		}
 	}
-	for _, t := range templatesOf(c) {
+	for _, t := range templatesOf(&c.Template, c.Group) {
 		key := longestExpansion(t, c.Name).UniqueKey
 		switch {
 		case key != t.UniqueKey && level < task.LevelScheduleCalendar:
 			warn("placeholders in the unique key are not replaced until the cluster reaches feature level %d: put the schedule again then",
 				task.LevelScheduleCalendar)
 		case len(key) > message.MaxUniqueKey:
-			return nil, fault.Invalid("unique_key has up to %d bytes after its placeholders are expanded, but may have at most %d: shorten it",
-				len(key), message.MaxUniqueKey)
+			return nil, fault.Invalid("unique_key has up to %d bytes after its placeholders are expanded, "+
+				"but may have at most %d: shorten it", len(key), message.MaxUniqueKey)
 		case key != t.UniqueKey:
 			c.Policy.ExpandAll = true
 		}
-		if bytes.Contains(t.Payload, []byte(task.PlaceholderDate)) || strings.Contains(t.UniqueKey, task.PlaceholderDate) {
+		if usesDate(t) {
 			c.Policy.ExpandAll = true
 		}
 		scan("the payload", t.Payload, true)
@@ -75,6 +75,21 @@ func checkPlaceholders(c *task.PutSchedule, level uint32) (warnings []string, er
 	return warnings, nil
 }
 
+func usesDate(t *task.NewTask) bool {
+	return bytes.Contains(t.Payload, []byte(task.PlaceholderDate)) || strings.Contains(t.UniqueKey, task.PlaceholderDate)
+}
+
+// describeLiterals returns an addition to the description of a schedule that was stored before some of its placeholders were supported.
+func describeLiterals(s *task.Schedule) string {
+	literal := func(t *task.NewTask) bool {
+		return usesDate(t) || slices.ContainsFunc(placeholders, func(p string) bool { return strings.Contains(t.UniqueKey, p) })
+	}
+	if s.Policy.ExpandAll || !slices.ContainsFunc(templatesOf(&s.Template, s.Group), literal) {
+		return ""
+	}
+	return fmt.Sprintf("; some placeholders are not replaced until it is put at feature level %d", task.LevelScheduleCalendar)
+}
+
 func placeholderAdvice(found string) string {
 	names := make([]string, len(placeholders))
 	for i, p := range placeholders {
@@ -87,13 +102,13 @@ func placeholderAdvice(found string) string {
 }
 
 // templatesOf returns all tasks of a schedule, including callbacks.
-func templatesOf(c *task.PutSchedule) []*task.NewTask {
-	if c.Group == nil {
-		return []*task.NewTask{&c.Template}
+func templatesOf(single *task.NewTask, g *task.TaskGroup) []*task.NewTask {
+	if g == nil {
+		return []*task.NewTask{single}
 	}
-	all := slices.DeleteFunc(slices.Clone(c.Group.Callbacks[:]), func(t *task.NewTask) bool { return t == nil })
-	for i := range c.Group.Tasks {
-		all = append(all, &c.Group.Tasks[i])
+	all := slices.DeleteFunc(slices.Clone(g.Callbacks[:]), func(t *task.NewTask) bool { return t == nil })
+	for i := range g.Tasks {
+		all = append(all, &g.Tasks[i])
 	}
 	return all
 }

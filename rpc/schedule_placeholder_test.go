@@ -26,6 +26,10 @@ func TestPlaceholderWarnings(t *testing.T) {
 	if warnings, err := checkPlaceholders(c, task.LevelCorrected); err != nil || len(warnings) != 2 || c.Policy.ExpandAll {
 		t.Errorf("beside older members: %q, %v, %+v", warnings, err, c.Policy)
 	}
+	c.Spec.Expression = "@daily"
+	if got := viewSchedule(preview(c), false).GetDescription(); !strings.Contains(got, "placeholders are not replaced") {
+		t.Errorf("a schedule with a literal key is described as %q", got)
+	}
 	c.Group.Tasks[0].UniqueKey = strings.Repeat(task.PlaceholderTime, 15)
 	if _, err := checkPlaceholders(c, task.SupportedLevel); err == nil {
 		t.Error("a key that is too long after expansion is accepted")
@@ -39,8 +43,12 @@ func TestScheduleLocalDate(t *testing.T) {
 	for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
 		zone, _ := time.LoadLocation(name)
 		req := &pb.PutScheduleRequest{
-			Name: strings.TrimPrefix(name, "Pacific/"), Spec: &pb.ScheduleSpec{Expression: "@every 1s", TimeZone: name}, Overlap: pb.Overlap_allow,
-			Task: &pb.NewTask{Queue: "q", Payload: []byte("{{nominal_date}}"), UniqueKey: "{{schedule}}/{{nominal_unix}}", UniqueMode: pb.UniqueMode_replace},
+			Name: strings.TrimPrefix(name, "Pacific/"), Spec: &pb.ScheduleSpec{Expression: "@every 1s", TimeZone: name},
+			Overlap: pb.Overlap_allow,
+			Task: &pb.NewTask{
+				Queue: "q", Payload: []byte("{{nominal_date}}"), UniqueKey: "{{schedule}}/{{nominal_unix}}",
+				UniqueMode: pb.UniqueMode_replace,
+			},
 		}
 		put, err := c.PutSchedule(ctx, req)
 		if err != nil || put.GetSchedule().GetDescription() != "Every second" {

@@ -247,7 +247,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 		Runs: s.Runs, Failures: s.Failures, Ended: s.Ended.String(),
 	}
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
-		out.Description = parsed.Describe()
+		out.Description = parsed.Describe() + describeLiterals(s)
 	}
 	viewMade(out, s, whole)
 	for i, id := range s.Live {

@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestLocalDateAndKeys: every way to fire a tick uses its own zone offset, also after a restart. A schedule without ExpandAll keeps the text.
+// TestLocalDateAndKeys: every way to fire a tick uses its own zone offset, also after a restart.
+// A schedule without ExpandAll keeps the text.
 func TestLocalDateAndKeys(t *testing.T) {
 	const west = task.ZoneOffset(-24 * 60 * 60)
 	for _, all := range []bool{false, true} {

@@ -134,7 +134,8 @@ func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 	case len(hours) == hourField.cycle():
 		return text, false
 	case last-first+1 == len(hours):
-		return text + " from " + clock(first, minutes[0], seconds[0]) + " to " + clock(last, minutes[len(minutes)-1], seconds[len(seconds)-1]), false
+		from, to := clock(first, minutes[0], seconds[0]), clock(last, slices.Max(minutes), slices.Max(seconds))
+		return text + " from " + from + " to " + to, false
 	}
 	return strings.TrimSuffix(text, " of every hour") + " in hours " + listed(hours, strconv.Itoa), false
 }

@@ -210,7 +210,8 @@ func (t *translation) field(position int, text string) (string, error) {
 			return "", err
 		}
 		if s, _ := foreign.stride(item); s.step > s.count {
-			t.warnings = append(t.warnings, fmt.Sprintf("the step of %s %q exceeds its range, so only the first value matches", native.name, item))
+			t.warnings = append(t.warnings,
+				fmt.Sprintf("the step of %s %q exceeds its range, so only the first value matches", native.name, item))
 		}
 		if position == atWeekday {
 			set = netcron.NormalizeDOW(set >> t.sunday)
@@ -317,7 +318,8 @@ func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ str
 func awsRate(text string) (string, error) {
 	number, unit, _ := strings.Cut(strings.ToLower(text), " ")
 	n, err := strconv.ParseUint(number, 10, 32)
-	length := map[string]time.Duration{"minute": time.Minute, "hour": time.Hour, "day": day}[strings.TrimSuffix(strings.TrimSpace(unit), "s")]
+	units := map[string]time.Duration{"minute": time.Minute, "hour": time.Hour, "day": day}
+	length := units[strings.TrimSuffix(strings.TrimSpace(unit), "s")]
 	if err != nil || n == 0 || length == 0 || n > uint64(maxEvery/length) {
 		return "", errors.New("want a number of minutes, hours or days up to a year, such as rate(5 minutes)")
 	}

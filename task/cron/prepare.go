@@ -166,8 +166,8 @@ func (p *preparation) every(line, interval string) string {
 	case inDays && (days < 1 || days > int(maxEvery/day) || !utc && p.level >= task.LevelScheduleCalendar):
 	case inDays:
 		if !utc {
-			p.warn(line, "the time zone has no effect on this interval until the cluster reaches feature level %d: put the schedule again then",
-				task.LevelScheduleCalendar)
+			p.warn(line, "the time zone has no effect on this interval until the cluster reaches feature level %d: "+
+				"put the schedule again then", task.LevelScheduleCalendar)
 		}
 		return "@every " + (time.Duration(days) * day).String()
 	case utc || length <= time.Hour:

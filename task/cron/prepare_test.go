@@ -129,7 +129,8 @@ func TestAmbiguousInputIsRefused(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	for written, want := range map[string]string{
-		"0 30 8 ? * 6L": "Sunday in Quartz", "0 0 9 ? * mon-5": "Sunday in Quartz", "*/45 * * * *": `"@every 45m"`, "0 */5 * * *": `"@every 5h"`,
+		"0 30 8 ? * 6L": "Sunday in Quartz", "0 0 9 ? * mon-5": "Sunday in Quartz", "*/45 * * * *": `"@every 45m"`,
+		"0 */5 * * *": `"@every 5h"`,
 		"* */2 * * *": "60 times", "0 9 1-7 * mon": "either day field", "@every 336h": `"@every 14d"`, "@every 5h": "no effect",
 		"crontab: */90 * * * *": "only the first value",
 		// These are unambiguous.
@@ -176,15 +177,19 @@ func TestOldMembersCanReadTranslations(t *testing.T) {
 
 func TestCalendarTicks(t *testing.T) {
 	for _, x := range []struct{ expression, zone, start, want string }{
-		{"@every 2w", "Europe/Berlin", "2035-03-05T09:00:00+01:00", "2035-03-05T09:00:00+01:00 2035-03-19T09:00:00+01:00 2035-04-02T09:00:00+02:00"},
-		{"@every 1d", "Europe/Berlin", "2026-03-28T02:30:00+01:00", "2026-03-28T02:30:00+01:00 2026-03-29T03:00:00+02:00 2026-03-30T02:30:00+02:00"},
-		{"@every 1d", "Europe/Berlin", "2026-10-24T02:30:00+02:00", "2026-10-24T02:30:00+02:00 2026-10-25T02:30:00+02:00 2026-10-26T02:30:00+01:00"},
+		{"@every 2w", "Europe/Berlin", "2035-03-05T09:00:00+01:00",
+			"2035-03-05T09:00:00+01:00 2035-03-19T09:00:00+01:00 2035-04-02T09:00:00+02:00"},
+		{"@every 1d", "Europe/Berlin", "2026-03-28T02:30:00+01:00",
+			"2026-03-28T02:30:00+01:00 2026-03-29T03:00:00+02:00 2026-03-30T02:30:00+02:00"},
+		{"@every 1d", "Europe/Berlin", "2026-10-24T02:30:00+02:00",
+			"2026-10-24T02:30:00+02:00 2026-10-25T02:30:00+02:00 2026-10-26T02:30:00+01:00"},
 		{"@daily\nexcept 2026-01-02..2090-01-01 *-01-03", "Asia/Tokyo", "2026-01-01T00:00:00+09:00",
 			"2026-01-01T00:00:00+09:00 2090-01-02T00:00:00+09:00 2090-01-04T00:00:00+09:00"},
 		{"@yearly\nexcept *-12-31..*-01-01", "UTC", "2026-01-01T00:00:00Z", ""},
 		{"cron(0 0 1 1 ? 2030,2100)", "Asia/Tokyo", "2026-01-01T00:00:00Z", "2030-01-01T00:00:00+09:00 2100-01-01T00:00:00+09:00"},
 		// The last day of a leap year, beyond the zone's listed transitions.
-		{"0 12 1 1 *", "Europe/Berlin", "2040-06-01T00:00:00Z", "2041-01-01T12:00:00+01:00 2042-01-01T12:00:00+01:00 2043-01-01T12:00:00+01:00"},
+		{"0 12 1 1 *", "Europe/Berlin", "2040-06-01T00:00:00Z",
+			"2041-01-01T12:00:00+01:00 2042-01-01T12:00:00+01:00 2043-01-01T12:00:00+01:00"},
 	} {
 		_, parsed, _ := prepare(t, task.ScheduleSpec{Expression: x.expression, TimeZone: x.zone, Start: at(t, x.start).UnixMicro()})
 		zone, _ := time.LoadLocation(x.zone)
@@ -203,7 +208,8 @@ func TestExclusionsFilterTicks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.SampledFrom([]string{"UTC", "America/Havana", "America/Santiago", "Pacific/Auckland"}).Draw(t, "zone")
 		zone, _ := time.LoadLocation(name)
-		spec := task.ScheduleSpec{Expression: rapid.SampledFrom([]string{"0,30 0,23 * * *", "@every 7h", "@every 2d"}).Draw(t, "times"), TimeZone: name}
+		times := rapid.SampledFrom([]string{"0,30 0,23 * * *", "@every 7h", "@every 2d"}).Draw(t, "times")
+		spec := task.ScheduleSpec{Expression: times, TimeZone: name}
 		_, all, _ := prepare(t, spec)
 		from := time.Date(2028, time.Month(rapid.SampledFrom([]int{2, 3, 9, 11, 12}).Draw(t, "month")), 1, 0, 0, 0, 0, time.UTC)
 		excluded := map[string]bool{}
@@ -294,7 +300,9 @@ func TestHashedValues(t *testing.T) {
 }
 
 func FuzzPrepare(f *testing.F) {
-	for _, e := range []string{"quartz: 0 0 7 ? * 3#2 2030", "H(1-5)/2 H * * H", "cron(0 9 L * ? *)", "@every 2w\nexcept *-1-1..*-2-2", "0 9, 1 - 2 * * &1"} {
+	for _, e := range []string{
+		"quartz: 0 0 7 ? * 3#2 2030", "H(1-5)/2 H * * H", "cron(0 9 L * ? *)", "@every 2w\nexcept *-1-1..*-2-2", "0 9, 1 - 2 * * &1",
+	} {
 		f.Add(e)
 	}
 	f.Fuzz(func(t *testing.T, expression string) {

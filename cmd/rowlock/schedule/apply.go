@@ -71,7 +71,8 @@ unless you pass --allow-empty.`,
 				}
 			}
 			if len(gone) > 0 && len(entries) == 0 && !*allowEmpty {
-				return cli.Usagef("%s has no schedules, so --prune would delete all: pass --allow-empty to do so; nothing was changed", *path)
+				return cli.Usagef("%s has no schedules, so --prune would delete all: "+
+					"pass --allow-empty to do so; nothing was changed", *path)
 			}
 			printWarnings(p, results)
 			if !*dryRun {
@@ -167,7 +168,7 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 	result.Description, result.Warnings = want.GetDescription(), append(result.Warnings, checked.GetWarnings()...)
 	if stored == nil {
 		result.Result = "created"
-	} else if same(want, stored) {
+	} else if same(want, stored) && want.GetDescription() == stored.GetDescription() { // which shows what a put would now enable
 		result.Result = "unchanged"
 	}
 	return result, nil

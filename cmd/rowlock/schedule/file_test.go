@@ -18,7 +18,9 @@ import (
 // TestDefinitionIsReadAgain: what 'schedule export' writes is what 'schedule apply' puts, whatever bytes the payload has.
 func TestDefinitionIsReadAgain(t *testing.T) {
 	priority := uint32(0)
-	for _, payload := range []string{"", `{"id":9007199254740993,"a":"<b>"}`, `"{{nominal_time}}"`, `{"at":{{nominal_unix}}}`, `"e30="`, "\x00\xff"} {
+	for _, payload := range []string{
+		"", `{"id":9007199254740993,"a":"<b>"}`, `"{{nominal_time}}"`, `{"at":{{nominal_unix}}}`, `"e30="`, "\x00\xff",
+	} {
 		s := &rowlockv1.Schedule{
 			Name: "nightly", Spec: &rowlockv1.ScheduleSpec{Expression: "0 22 L * *\n@daily", JitterSeconds: 3}, HistoryTicks: 9, MaxRuns: 2, Paused: true,
 			Misfire: &rowlockv1.Misfire{Policy: rowlockv1.Misfire_catch_up, CatchUpTicks: 3, GraceSeconds: 60}, Overlap: rowlockv1.Overlap_cancel,

@@ -259,5 +259,6 @@ func templates(s interface {
 }) []*rowlockv1.NewTask {
 	b := s.GetBatch()
 	all := []*rowlockv1.NewTask{s.GetTask(), b.GetOnSuccess(), b.GetOnDeath(), b.GetOnComplete()}
-	return slices.DeleteFunc(slices.Concat(all, s.GetWorkflow().GetTasks(), b.GetTasks()), func(t *rowlockv1.NewTask) bool { return t == nil })
+	all = slices.Concat(all, s.GetWorkflow().GetTasks(), b.GetTasks())
+	return slices.DeleteFunc(all, func(t *rowlockv1.NewTask) bool { return t == nil })
 }

@@ -46,7 +46,8 @@ func TestUsualSpellings(t *testing.T) {
 	}
 	e := entries[0]
 	if spec := e.GetSpec(); e.GetOverlap() != rowlockv1.Overlap_queue_one || e.GetMaxRuns() != 3 || spec.GetJitterSeconds() != 120 ||
-		spec.GetStartAt().AsTime().Hour() != 7 || spec.GetExpression() != "@every 5m0s\n@every 90s" || string(e.GetTask().GetPayload()) != `"text"` {
+		spec.GetStartAt().AsTime().Hour() != 7 || spec.GetExpression() != "@every 5m0s\n@every 90s" ||
+		string(e.GetTask().GetPayload()) != `"text"` {
 		t.Errorf("got %v", e)
 	}
 }
@@ -59,7 +60,9 @@ func TestResponsesAreRead(t *testing.T) {
 			{Name: "a", Revision: 1, Description: "Every hour", Task: task},
 			{Name: "a", Revision: 1, Batch: &rowlockv1.ScheduledBatch{Tasks: []*rowlockv1.NewTask{task}, OnDeath: task}},
 		} {
-			for _, message := range []proto.Message{s, &rowlockv1.GetScheduleResponse{Schedule: s}, &rowlockv1.PutScheduleResponse{Schedule: s}} {
+			for _, message := range []proto.Message{
+				s, &rowlockv1.GetScheduleResponse{Schedule: s}, &rowlockv1.PutScheduleResponse{Schedule: s},
+			} {
 				for _, form := range []protojson.MarshalOptions{{}, {UseProtoNames: true, EmitDefaultValues: true, Multiline: true}} {
 					entries, err := read(form.Format(message))
 					if err != nil || len(entries) != 1 || entries[0].abridged || !proto.Equal(templates(entries[0])[0], task) {

@@ -75,7 +75,8 @@ func TestCommandsRunAsInCron(t *testing.T) {
 			t.Fatal(err)
 		}
 		payload, _ := c.schedules[0].Task.Payload.(Command)
-		if out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", payload.Command).Output(); err != nil || string(out) != value+"|"+stdin+"\nend\n" {
+		out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", payload.Command).Output()
+		if err != nil || string(out) != value+"|"+stdin+"\nend\n" {
 			t.Fatalf("%s printed %q: %v", payload.Command, out, err)
 		}
 	})
@@ -112,7 +113,8 @@ spec:
   "spec": {"schedule": "CRON_TZ=UTC @hourly"}}]}
 ---
 `)
-	expect(t, schedules, `shop.tidy|5 4 1-31/2 * mon|Asia/Tokyo|{"image":"tidy","args":["--days","007"],"env":{"A":"b"}}`, `blog.tidy|@hourly|UTC|{}`)
+	expect(t, schedules, `shop.tidy|5 4 1-31/2 * mon|Asia/Tokyo|{"image":"tidy","args":["--days","007"],"env":{"A":"b"}}`,
+		`blog.tidy|@hourly|UTC|{}`)
 	expectNotes(t, notes, "kind ConfigMap", "not converted: volumes, variable KEY, container proxy")
 	for i, want := range []string{"terminate true {skip 200} 1 600", "allow false {fire_once 0} 7 0"} {
 		s := schedules[i]

@@ -135,7 +135,8 @@ func (c *Converter) addCronJob(o *object) error {
 	s := Schedule{
 		Name: o.Metadata.Name, Spec: Spec{Expression: strings.TrimSpace(spec.Schedule), TimeZone: spec.TimeZone},
 		Task:    Task{Kind: o.Metadata.Name, MaxAttempts: defaultBackoffLimit + 1, TimeoutSeconds: job.ActiveDeadlineSeconds},
-		Misfire: Misfire{Policy: "fire_once"}, Overlap: overlaps[spec.ConcurrencyPolicy], Paused: spec.Suspend, qualifier: o.Metadata.Namespace,
+		Misfire: Misfire{Policy: "fire_once"}, Overlap: overlaps[spec.ConcurrencyPolicy], Paused: spec.Suspend,
+		qualifier: o.Metadata.Namespace,
 	}
 	switch {
 	case !objectName.MatchString(s.Name):

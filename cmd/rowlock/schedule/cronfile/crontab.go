@@ -189,7 +189,8 @@ var (
 	commandEnd = regexp.MustCompile(`&&|\|\||[;|]`)
 	notInName  = regexp.MustCompile(`[^a-z0-9_]+`)
 	// launcher matches programs that only start the one that does the work.
-	launcher = regexp.MustCompile(`^(sudo|nice|ionice|nohup|env|exec|timeout|flock|chronic|bundle|(ba|z|da)?sh|php|python|ruby|perl|node)[\d.]*$`)
+	launcher = regexp.MustCompile(`^(sudo|nice|ionice|nohup|env|exec|timeout|flock|chronic|bundle|` +
+		`(ba|z|da)?sh|php|python|ruby|perl|node)[\d.]*$`)
 )
 
 // maxName leaves room for a prefix and a number.
