@@ -130,8 +130,8 @@ func TestValuesOfOneMebibyteLeaveMemoryAndComeBack(t *testing.T) {
 	if !bytes.Equal(l.GetPayload(), large('p')) || !bytes.Equal(m.get(child.GetId()).GetResult(), large('r')) {
 		t.Error("the payload or the child's result has changed")
 	}
-	if _, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: []*pb.Task{m.get(id)}}); !strings.Contains(fmt.Sprint(err), "only 1 of its 3") {
-		t.Errorf("import of a partial journal: %v", err)
+	if r := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{m.get(id)}}); !strings.Contains(r[0].GetError().GetMessage(), "only 1 of its 3") {
+		t.Errorf("import of a partial journal: %v", r)
 	}
 
 	m.completeWith(l, nil)

@@ -10,7 +10,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -159,9 +158,8 @@ func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.Jo
 	if !e.OnDisk {
 		return nil
 	}
-	err := s.node.Read(ctx, true, func(v *raftfsm.View) error { return v.JournalValues(id, entry) })
-	if errors.Is(err, store.ErrNotFound) {
-		return fault.Unavailable("resolve_again", "the entry %q was removed during the request", e.Name)
+	if err := s.node.Read(ctx, true, func(v *raftfsm.View) error { return v.JournalValues(id, entry) }); err != nil {
+		return fault.Unavailable("resolve_again", "read the value of %q, which may have been removed during the request: %v", e.Name, err)
 	}
-	return err
+	return nil
 }

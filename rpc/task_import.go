@@ -84,6 +84,10 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 		}
 		c.results[i] = &pb.ImportResult{Id: c.tasks[i].ID.String()}
 		c.times[c.tasks[i].ID] = c.tasks[i].EnqueuedAt
+		if refusal := c.tasks[i].Refusal; refusal != nil {
+			c.results[i].Error = fault.Part(refusal)
+			continue
+		}
 		size += message.ImportSize(&c.tasks[i].ImportedTask)
 		if c.tasks[i].State.Finished() && !req.GetRerun() {
 			c.results[i].Error = fault.Part(&fault.Import{Code: fault.ErrWasFinished, State: c.tasks[i].State, ID: c.tasks[i].ID})

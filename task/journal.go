@@ -118,16 +118,6 @@ func (j journal) named(kind EntryKind, name string) (int, entry) {
 	return 0, nil
 }
 
-// numbered returns an entry and its offset, or nil.
-func (j journal) numbered(number uint32) (int, entry) {
-	for offset, e := range j.all() {
-		if e.number() == number {
-			return offset, e
-		}
-	}
-	return 0, nil
-}
-
 // valid reports whether bytes from the disk are a consistent journal.
 func (j journal) valid() bool {
 	if len(j) < journalHeader {

@@ -27,7 +27,7 @@ func (m *Machine) reopenFailures(r *record) {
 	m.removeEntries(r, func(e entry) bool { return e.state() == EntryTimedOut && j.unhandled(e) }) // j moves only afterwards
 	for _, id := range dead {
 		s := m.index.get(id)
-		m.retry(s, m.tasks.at(s))
+		_ = m.retry(s, m.tasks.at(s)) // a dead letter is never refused
 	}
 }
 

@@ -17,6 +17,8 @@ type ImportItem struct {
 	task.ImportedTask
 	// settled are the parents that a blocked task didn't wait for any more: what became of them since doesn't matter.
 	Settled []task.ID
+	// Refusal says why a valid task cannot be imported. It does not affect the other tasks of the request.
+	Refusal error
 }
 
 // ImportedTask checks and converts a task to put back. The state is the one in which it was.

@@ -14,6 +14,8 @@ const (
 	MaxJournalWrites = 1000
 	// JournalPage is the size of a page of ReadJournal and ListSteps. The largest entry fits.
 	JournalPage = task.MaxEntryValue + 4<<10
+	// maxImportedTask is the size of a task with its journal that fits in a log entry.
+	maxImportedTask = 1280 << 10
 )
 
 var entryKinds = [...]pb.JournalEntry_Kind{
@@ -178,23 +180,19 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	}
 	j := t.GetJournal()
 	if j.GetMore() || len(j.GetEntries()) < int(j.GetTotal()) {
-		return fault.Invalid("journal has only %d of its %d entries, because an export includes its first 256 KiB: restore a backup "+
-			"instead, or remove the field to run the task from the beginning", len(j.GetEntries()), j.GetTotal())
+		out.Refusal = fault.Invalid("task %s: its journal has only %d of its %d entries, because an export includes the first 256 KiB: "+
+			"import it from a backup, or remove the field journal to run it from the beginning", out.ID, len(j.GetEntries()), j.GetTotal())
+		return nil
 	}
-	out.Steps = make([]task.JournalEntry, 0, len(j.GetEntries()))
-	size := 0
 	for i, in := range j.GetEntries() {
 		e, err := importedEntry(in)
 		if err != nil {
 			return fault.Invalid("journal.entries[%d].%v", i, err)
 		}
-		out.Steps, size = append(out.Steps, e), size+e.Size()
+		out.Steps = append(out.Steps, e)
 	}
-	if size > task.JournalPageBytes {
-		return fault.OverLimit("journal", size, "bytes", task.JournalPageBytes, "restore a backup instead")
-	}
-	if len(out.Steps) == 0 {
-		out.Steps = nil
+	if size := ImportSize(&out.ImportedTask); size > maxImportedTask {
+		out.Refusal = fault.OverLimit("task "+out.ID.String()+" with its journal", size, "bytes", maxImportedTask, "restore the backup instead")
 	}
 	return nil
 }
