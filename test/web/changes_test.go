@@ -98,6 +98,21 @@ func TestChanges(t *testing.T) {
 		s.expectAPI(t, "queues/shipping", "r.queue.settings.rate.tasks", "5")
 	})
 
+	t.Run("schedule", func(t *testing.T) {
+		s.cli(t, "schedule", "put", "payroll", "books", "--cron", "0 9 * * *", "--except", "*-12-25", "--paused")
+		s.visit(t, "#/schedules/payroll")
+		s.click(t, "Edit")
+		s.fill(t, "Cron expression", "quartz: 0 30 8 ? * 6L")
+		s.fill(t, "Payload", "{{nominal_tme}}")
+		s.see(t, "on the last Friday")
+		s.see(t, "Stored as 30 8 * * friL")
+		s.until(t, "a warning", `document.querySelector(".warning")?.innerText.includes("nominal_tme")`)
+		s.picture(t, "schedule-dialect")
+		s.confirm(t, "Save")
+		s.closed(t)
+		s.expectAPI(t, "schedules/payroll", "r.schedule.spec.expression", "30 8 * * friL\nexcept *-12-25")
+	})
+
 	t.Run("alert", func(t *testing.T) {
 		webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		defer webhook.Close()
@@ -149,5 +164,5 @@ func TestChanges(t *testing.T) {
 		s.click(t, "Times in UTC")
 		s.until(t, "a time in UTC", `/\d\d:\d\d:\d\d UTC$/.test(document.querySelector(".timeline time").innerText)`)
 	})
-	s.quiet(t)
+	s.quiet(t, "status of 400") // previews of a partly typed schedule
 }

@@ -1,14 +1,14 @@
 import { CalendarClock, History, Pause, Pencil, Play, Plus, Trash2, Zap } from "lucide";
 import { del, post } from "../api";
-import { backfill } from "../backfill";
-import { inWords } from "../cron";
 import { showTasks } from "../filter";
 import { duration, plural, quote } from "../format";
 import { matchesWords, useListing } from "../listing";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
-import { editSchedule, misfires, newSchedule, overlaps } from "../schedule-form";
-import { ScheduleHistory, targetOf } from "../schedule-history";
+import { backfill } from "../schedule/backfill";
+import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form";
+import { ScheduleHistory, targetOf } from "../schedule/history";
+import { describe } from "../schedule/preview";
 import type { Schedule } from "../schema";
 import { dateTime, dayTime } from "../time";
 import { ActionButton } from "../ui/action";
@@ -112,9 +112,8 @@ function All({ route }: { route: Route }) {
                         </a>
                       )}
                     </th>
-                    <td title={s.spec.expression}>
-                      {inWords(s.spec.expression)}
-                      {s.spec.time_zone && <span class="faint"> {s.spec.time_zone}</span>}
+                    <td class="prose wrap" title={s.spec.expression}>
+                      {describe(s)}
                     </td>
                     <td class="prose">
                       <Template of={s} />
@@ -215,10 +214,7 @@ function One({ name }: { name: string }) {
         </>
       }
     >
-      <p class="lead">
-        {inWords(s.spec.expression)}
-        {!s.spec.expression.startsWith("@every") && `, ${zoneOf(s)}`}
-      </p>
+      <p class="lead">{describe(s)}</p>
       <div class="split">
         <Panel title="History" flush>
           <ScheduleHistory schedule={s} />
@@ -240,7 +236,11 @@ function One({ name }: { name: string }) {
           <Panel title="Details">
             <Facts>
               <Fact name="Expression">
-                <code>{s.spec.expression}</code>
+                {s.spec.expression.split("\n").map((line) => (
+                  <div key={line} class="code">
+                    {line}
+                  </div>
+                ))}
               </Fact>
               <Fact name="Enqueues">
                 <Template of={s} />

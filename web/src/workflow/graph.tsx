@@ -23,8 +23,14 @@ export function Graph({ steps, matches }: { steps: Task[]; matches: Task[] }) {
   useLayoutEffect(() => showFocus(view.scale), [layout, focus && focus.state === "dead_letter" && focus.id]);
   useLayoutEffect(() => {
     const { scale, center } = view;
-    if (box.current && center)
-      box.current.scrollTo(center.x * scale - box.current.clientWidth / 2, center.y * scale - box.current.clientHeight / 2);
+    const canvas = box.current;
+    if (!canvas || !center) return undefined;
+    // The observer reports the initial size too, and then each change, such as the rotation of a phone.
+    const resized = new ResizeObserver(() =>
+      canvas.scrollTo(center.x * scale - canvas.clientWidth / 2, center.y * scale - canvas.clientHeight / 2),
+    );
+    resized.observe(canvas);
+    return () => resized.disconnect();
   }, [view]);
 
   const fitScale = () => Math.min(1, (box.current?.clientWidth ?? 1) / layout.width, (box.current?.clientHeight ?? 1) / layout.height);
@@ -113,7 +119,7 @@ function Node({ step, center, matched }: { step: Task; center: Point; matched: b
           {clip(nameOf(step), 20)}
         </text>
         <text class="small" x="28" y="38">
-          {clip(`${word(step.reason === "dependency_failed" ? step.reason : step.state)} · ${step.kind || step.queue}`, 25)}
+          {step.reason === "dependency_failed" ? word(step.reason) : clip(`${word(step.state)} · ${step.kind || step.queue}`, 24)}
         </text>
       </g>
     </a>

@@ -1,15 +1,15 @@
 // The dialog that enqueues a schedule's runs for a past period, with a preview.
 
 import { useState } from "preact/hooks";
-import { get, post } from "./api";
-import { count, plural } from "./format";
-import { usePoll } from "./query";
-import type { Schedule } from "./schema";
-import { dayTime, fromInput, supportedZone, toInput } from "./time";
-import { Problem, Tag } from "./ui/basics";
-import { Form, show } from "./ui/dialog";
-import { Field } from "./ui/field";
-import { note } from "./ui/notes";
+import { get, post } from "../api";
+import { count, plural } from "../format";
+import { usePoll } from "../query";
+import type { Schedule } from "../schema";
+import { dayTime, fromInput, supportedZone, toInput } from "../time";
+import { Problem, Tag } from "../ui/basics";
+import { Form, show } from "../ui/dialog";
+import { Field } from "../ui/field";
+import { note } from "../ui/notes";
 
 interface Preview {
   at: string[];

@@ -2,17 +2,17 @@
 
 import { History } from "lucide";
 import { useRef, useState } from "preact/hooks";
-import { get } from "./api";
+import { get } from "../api";
+import { duration, plural, word } from "../format";
+import { Failure } from "../http";
+import { batchOutcome } from "../outcome";
+import { useGet, usePoll } from "../query";
+import { href } from "../route";
+import type { Schedule, ScheduleTick } from "../schema";
+import { dateTime, dayTime } from "../time";
+import { Button, Pending, State, Tag } from "../ui/basics";
+import { ListFooter } from "../ui/listing";
 import { backfill } from "./backfill";
-import { duration, plural, word } from "./format";
-import { Failure } from "./http";
-import { batchOutcome } from "./outcome";
-import { useGet, usePoll } from "./query";
-import { href } from "./route";
-import type { Schedule, ScheduleTick } from "./schema";
-import { dateTime, dayTime } from "./time";
-import { Button, Pending, State, Tag } from "./ui/basics";
-import { ListFooter } from "./ui/listing";
 
 type Target = [page: "tasks" | "workflows" | "batches", id: string];
 

@@ -1,0 +1,109 @@
+// Validates a schedule as it is typed, and shows when it would fire.
+
+import { useEffect, useRef, useState } from "preact/hooks";
+import { anyQueue } from "../access";
+import { get, put } from "../api";
+import { usePoll } from "../query";
+import type { Schedule } from "../schema";
+import { dayTime } from "../time";
+import { When } from "../ui/basics";
+import { nameInput } from "../ui/draft";
+import { about } from "../ui/field";
+import "./preview.css";
+
+/** Debounces a value. */
+function useSettled<T>(value: T): T {
+  const [settled, set] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => set(value), 200);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
+}
+
+const isName = (text: string) => new RegExp(`^${nameInput.pattern}$`).test(text);
+
+/** Returns an error message if the name is in use: the API would replace that schedule. */
+export async function nameConflict(name: string, signal?: AbortSignal): Promise<string> {
+  const { schedules } = await get("schedules", { prefix: name, limit: 1 }, signal);
+  return schedules[0]?.name === name ? `name ${JSON.stringify(name)} is already in use` : "";
+}
+
+interface Preview {
+  schedule: Schedule | undefined; // the latest that the server accepted
+  warnings: string[];
+  refused: string; // the validation error
+  fresh: boolean; // whether the preview matches the current input
+}
+
+/** Validates the schedule with a dry run. Fields that are still empty are not errors. */
+export function usePreview(s: Schedule, newName: string): Preview {
+  const name = isName(newName) ? newName : "";
+  const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("operate") } } : s;
+  const draft = s.spec.expression && JSON.stringify({ name, schedule });
+  const settled = useSettled(draft);
+  const { data, error } = usePoll<Omit<Preview, "fresh">>(
+    settled ? ["schedule preview", settled] : null,
+    async (signal) => {
+      const { name, schedule } = JSON.parse(settled) as { name: string; schedule: Schedule };
+      const read = await put("schedules/{name}", { name: schedule.name || name || "new", schedule, dry_run: true }, signal);
+      return { schedule: read.schedule, warnings: read.warnings, refused: name && (await nameConflict(name, signal)) };
+    },
+    { every: 600_000 },
+  );
+  const last = useRef<Schedule | undefined>(undefined);
+  if (data) last.current = data.schedule;
+  const same = draft === settled;
+  return {
+    schedule: last.current,
+    warnings: data?.warnings ?? [],
+    refused: (same && (error?.message ?? data?.refused)) || "",
+    fresh: same && Boolean(data || error),
+  };
+}
+
+/** When a schedule fires, in words. A leader of an earlier version does not describe it. */
+export const describe = ({ description, spec }: Schedule) => description || `${spec.expression} (${spec.time_zone || "UTC"})`;
+
+export function SchedulePreview({ expression, read }: { expression: string; read: Preview }) {
+  const { schedule } = read;
+  const isAbout = (...fields: string[]) => fields.some((f) => about(read.refused, f) !== undefined);
+  const bad = isAbout("spec.expression", "spec.time_zone");
+  const elsewhere = read.refused && !bad && !isAbout("name", "task.queue", "task.kind", "task.payload", "misfire.catch_up_ticks");
+  return (
+    <div class={`preview firing ${read.fresh ? "" : "stale"}`} aria-live="polite">
+      {!expression.trim() ? (
+        <p class="faint">The next run times appear here.</p>
+      ) : elsewhere ? (
+        <p class="error">{read.refused}</p>
+      ) : bad ? (
+        <p class="faint">No preview: the expression or time zone is invalid.</p>
+      ) : (
+        schedule && (
+          <>
+            <p>
+              <b>{describe(schedule)}</b>
+            </p>
+            {read.fresh && schedule.spec.expression !== expression && (
+              <p>
+                Stored as <code>{schedule.spec.expression}</code>
+              </p>
+            )}
+            {read.warnings.map((warning) => (
+              <p key={warning} class="warning">
+                Warning: {warning}
+              </p>
+            ))}
+            <ol class="times">
+              {schedule.next_times.slice(0, 3).map((t) => (
+                <li key={t}>
+                  <span>{dayTime(t, schedule.spec.time_zone || "UTC")}</span> <When at={t} />
+                </li>
+              ))}
+            </ol>
+          </>
+        )
+      )}
+    </div>
+  );
+}
