@@ -84,7 +84,21 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return text.Bytes(), nil
+	return text.Bytes(), writeDashboard(ctx, text)
+}
+
+// writeDashboard adds the licences of the npm packages in the embedded dashboard, which its build has collected.
+func writeDashboard(ctx context.Context, text *bytes.Buffer) error {
+	dir, err := ask(ctx, platforms[0], "list", "-f", "{{.Dir}}", "github.com/rowlock/rowlock/web")
+	if err != nil {
+		return err
+	}
+	content, err := os.ReadFile(filepath.Join(strings.TrimSpace(dir), "dist", "dashboard", "licenses.md"))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(text, "\n%s\nThe dashboard's npm packages\n\n%s\n", strings.Repeat("=", 80), bytes.TrimSpace(content))
+	return nil
 }
 
 // ask runs the go command for a system.

@@ -14,7 +14,9 @@ func TestLicences(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Go 1.", "golang.org/x/sys v", "github.com/hashicorp/raft v", "Mozilla Public License", "go.etcd.io/bbolt v", "go mod download"} {
+	for _, want := range []string{
+		"Go 1.", "golang.org/x/sys v", "github.com/hashicorp/raft v", "Mozilla Public License", "go.etcd.io/bbolt v", "go mod download", "preact",
+	} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("there is no %q in the licences", want)
 		}
