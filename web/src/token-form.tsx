@@ -2,7 +2,7 @@
 
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
-import { post, put } from "./api";
+import { get, post, put } from "./api";
 import type { Grant } from "./schema";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
@@ -140,14 +140,15 @@ function Change({ of: t, close }: { of: Named; close: () => void }) {
   const [grants, setGrants] = useState<Typed[]>(
     t.grants.map((g) => ({ role: g.role, queues: g.queues.includes("*") ? "" : g.queues.join(", ") })),
   );
+  // SetGrants replaces all grants, and merging them could restore access that another admin has just removed.
+  const save = async () => {
+    const current = (await get("tokens", { limit: 1000 })).tokens.find((other) => other.name === t.name);
+    if (current && JSON.stringify(current.grants) !== JSON.stringify(t.grants))
+      throw new Error("The grants have changed since you opened this dialog. Cancel and open it again.");
+    await put("tokens/{name}/grants", { name: t.name, grants: grants.map(granted) });
+  };
   return (
-    <Form
-      title={`Grants of ${t.name}`}
-      action="Save"
-      close={close}
-      run={() => put("tokens/{name}/grants", { name: t.name, grants: grants.map(granted) })}
-      done="Saved"
-    >
+    <Form title={`Grants of ${t.name}`} action="Save" close={close} run={save} done="Saved">
       <Grants of={grants} change={setGrants} />
     </Form>
   );
