@@ -95,6 +95,7 @@ func secured(t *testing.T) (address, root string) {
 
 // TestScopedViewer checks that a team sees its charts and tasks without choosing a queue, and that a viewer sees no payload.
 func TestScopedViewer(t *testing.T) {
+	t.Parallel()
 	address, root := secured(t)
 	grant := `{"name": "support", "grants": [{"role": "viewer", "queues": ["mail.*"]}]}`
 	token := call(t, http.MethodPost, address+"v1/tokens", root, grant, "secret")
@@ -145,6 +146,7 @@ func TestScopedViewer(t *testing.T) {
 // TestSignIn: a token is asked for when the server wants one, is kept for the tab, and asked for again when it was revoked. What its holder
 // may not do isn't offered.
 func TestSignIn(t *testing.T) {
+	t.Parallel()
 	address, root := secured(t)
 	token := func(role string) string {
 		body := `{"name": "` + role + `", "grants": [{"role": "` + role + `", "queues": ["mail", "tenant-*"]}]}`
@@ -182,6 +184,7 @@ func TestSignIn(t *testing.T) {
 
 // TestAccess: an admin makes, changes and ends tokens, and reads who did what.
 func TestAccess(t *testing.T) {
+	t.Parallel()
 	address, root := secured(t)
 	b := open(t)
 	b.do(t, chromedp.Navigate(address))
@@ -219,6 +222,13 @@ func TestAccess(t *testing.T) {
 	b.click(t, "Edit the grants of shop")
 	b.clickOn(t, "the queues", `document.querySelector("dialog [aria-label^='Queues of']")`)
 	b.press(t, "mail, billing.*")
+	setRole := func(role string) {
+		call(t, http.MethodPut, address+"v1/tokens/shop/grants", root, `{"grants": [{"role": "`+role+`"}]}`, "")
+	}
+	setRole("viewer") // while the form is open
+	b.confirm(t, "Save")
+	b.see(t, "have changed since you opened this dialog")
+	setRole("producer")
 	b.confirm(t, "Save")
 	b.see(t, "producer billing.*, mail")
 	for _, l := range looks {
@@ -252,6 +262,7 @@ func TestAccess(t *testing.T) {
 
 // TestLostConnection: the page says so, keeps what it shows, and goes on by itself.
 func TestLostConnection(t *testing.T) {
+	t.Parallel()
 	b := open(t)
 	g := &gate{}
 	b.do(t, chromedp.Navigate(g.before(t, serve(t).HTTPAddr)))
@@ -268,6 +279,7 @@ func TestLostConnection(t *testing.T) {
 
 // TestLive: a page hears of changes by its stream alone; without streams it asks.
 func TestLive(t *testing.T) {
+	t.Parallel()
 	b := open(t)
 	g := &gate{}
 	server := serve(t)
@@ -306,6 +318,7 @@ func TestLive(t *testing.T) {
 // TestSignInByIssuer: people sign in by the issuer and come back to the place where they were, a session that ends is renewed without a question
 // while they are signed in there, and signing out ends it.
 func TestSignInByIssuer(t *testing.T) {
+	t.Parallel()
 	provider, other := oidctest.Start(t, "dashboard", ""), oidctest.Start(t, "jobs", "")
 	file := filepath.Join(t.TempDir(), "root")
 	if out, err := exec.Command(binary, "token", "new", "--out", file).CombinedOutput(); err != nil {

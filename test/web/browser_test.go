@@ -264,9 +264,11 @@ func (b *browser) accessible(t *testing.T) {
 	if !ask[bool](t, b, `typeof axe !== "undefined"`) {
 		ask[chromedp.Void](t, b, b.axe+"; void 0")
 	}
-	// What is still fading in has less contrast than it is going to have.
+	// The dark theme changes only colors, so the other rules are not run again. An element that is fading in has less contrast.
+	ask[chromedp.Void](t, b, `void (window.axeOptions = {resultTypes: ["violations"],
+		...(matchMedia("(prefers-color-scheme: dark)").matches && {runOnly: ["color-contrast"]})})`)
 	found := ask[[]violation](t, b, `Promise.allSettled(document.getAnimations().filter((a) => a.effect.getComputedTiming().endTime !== Infinity)
-		.map((a) => a.finished)).then(() => axe.run(document, {resultTypes: ["violations"]})).then((r) => r.violations.map((v) => ({
+		.map((a) => a.finished)).then(() => axe.run(document, axeOptions)).then((r) => r.violations.map((v) => ({
 		id: v.id, impact: v.impact, help: v.help, nodes: v.nodes.slice(0, 3).map((n) => ({html: n.html, failureSummary: n.failureSummary}))})))`)
 	for _, v := range found {
 		if v.Impact == "serious" || v.Impact == "critical" {

@@ -32,6 +32,7 @@ func (b *browser) closed(t *testing.T) {
 
 // TestChanges checks that an action does what the page showed, once.
 func TestChanges(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	finished := func(t *testing.T, queue string) {
 		t.Helper()

@@ -16,6 +16,7 @@ import (
 
 // TestDashboard opens every page and does on it what people do there.
 func TestDashboard(t *testing.T) {
+	t.Parallel()
 	b := open(t)
 	server := serve(t)
 	ctx := context.Background()

@@ -66,6 +66,7 @@ func (b *browser) download(t *testing.T, button string) string {
 
 // TestFailures checks that pages lead with what failed, and never show a failure as a success.
 func TestFailures(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.cli(t, "queue", "set", "shop", "--max-attempts", "3", "--retry-delays", "1ms")
 	s.runShop(t)

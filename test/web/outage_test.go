@@ -23,7 +23,7 @@ func startMember(t *testing.T, args ...string) (kill func()) {
 
 // TestOutages kills the members of a cluster behind nginx one by one. Every page must report each stage.
 func TestOutages(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	addrs := freeAddrs(t, 6)
 	apis, pages := addrs[:3], addrs[3:]
 	var kill [3]func()
