@@ -50,7 +50,7 @@ func servePostgres(ctx context.Context, h *host) (addr, version string, err erro
 		if err != nil {
 			return err
 		}
-		defer conn.Close(ctx)
+		defer func() { _ = conn.Close(ctx) }() // it has written nothing
 		return conn.QueryRow(ctx, "SHOW server_version").Scan(&version)
 	})
 	return addr, "PostgreSQL " + version, err
