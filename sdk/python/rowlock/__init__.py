@@ -14,13 +14,14 @@
 import importlib
 from typing import TYPE_CHECKING
 
-from rowlock import outbox
+from rowlock import outbox, steps
 from rowlock._version import __version__
 from rowlock.batches import NewBatch
 from rowlock.client import Client, Receipt, default_client, use_client
 from rowlock.discovery import discover
 from rowlock.errors import (
     BatchClosedError,
+    ChildFailed,
     ClosedError,
     ConflictError,
     DeniedError,
@@ -36,17 +37,21 @@ from rowlock.errors import (
     QueueFullError,
     RetryAfter,
     RowlockError,
+    SignalTimeout,
+    SignalTooLateError,
     Snooze,
     StaleLeaseError,
     StateError,
+    StepFailed,
     Stopped,
+    Suspended,
     TaskFailedError,
     UnavailableError,
     UnknownOutcomeError,
 )
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
-from rowlock.records import Event, TaskInfo
+from rowlock.records import Event, SignalReceipt, StepInfo, TaskInfo
 from rowlock.running import Parent, RunningTask, current_task
 from rowlock.tasks import Task, task
 from rowlock.watch import Watch
@@ -67,6 +72,7 @@ else:
 __all__ = [
     "BackoffPolicy",
     "BatchClosedError",
+    "ChildFailed",
     "Client",
     "ClosedError",
     "ConflictError",
@@ -91,10 +97,16 @@ __all__ = [
     "RetryAfter",
     "RowlockError",
     "RunningTask",
+    "SignalReceipt",
+    "SignalTimeout",
+    "SignalTooLateError",
     "Snooze",
     "StaleLeaseError",
     "StateError",
+    "StepFailed",
+    "StepInfo",
     "Stopped",
+    "Suspended",
     "Task",
     "TaskFailedError",
     "TaskInfo",
@@ -110,6 +122,7 @@ __all__ = [
     "discover",
     "outbox",
     "schedule",
+    "steps",
     "task",
     "use_client",
 ]

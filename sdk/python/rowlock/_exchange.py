@@ -143,6 +143,8 @@ class Exchange:
                 verb, body = "fail", {"failure": o["failed"]}
             elif "snoozed_seconds" in o:
                 verb, body = "snooze", {"delay_seconds": o["snoozed_seconds"]}
+            elif "suspended" in o:
+                verb, body = "suspend", {"suspension": o["suspended"]}
             else:
                 verb, body = "release", {}
             try:

@@ -76,6 +76,15 @@ class Producer:
         return results
 
     def _send(self, tasks: list[Message], request_id: str | None) -> Plan[list[Message]]:
+        try:
+            return (yield from self._send_once(tasks, request_id))
+        except errors.InvalidError as e:
+            if "added_by" not in str(e) or not any("added_by" in task for task in tasks):
+                raise
+        # Older servers reject the field, and accept the tasks while their batch is open.
+        return (yield from self._send_once([{k: v for k, v in task.items() if k != "added_by"} for task in tasks], request_id))
+
+    def _send_once(self, tasks: list[Message], request_id: str | None) -> Plan[list[Message]]:
         if request_id:
             response = yield Request("POST", "/v1/tasks", {"tasks": tasks, "request_id": request_id})
         else:

@@ -20,6 +20,7 @@ from typing import Any
 from rowlock import _django, _text, errors, outcome, records
 from rowlock._exchange import Message
 from rowlock._output import Capture, Output
+from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
 from rowlock.client import Client
 from rowlock.keyring import Keyring, UnreadableError
@@ -108,6 +109,7 @@ class Runner:
         self._output: Output | None = None
         self._capture = Capture()
         self._codec_may_block = type(app.client.codec) is not Keyring
+        self._store = Store(app.client, self._decrypt)
 
     def __enter__(self) -> Runner:
         try:
@@ -130,6 +132,7 @@ class Runner:
         logging.root.removeHandler(self._capture)
         if self._output is not None:
             self._output.close()
+        self._store.close()
         self._threads.close()
         self._async.close()
 
@@ -144,6 +147,7 @@ class Runner:
         """Prepare an attempt; `flush` starts it."""
         running, token = read_task(message), str(message["token"])
         running._note = partial(self._progress, token)
+        running._store, running._first_page = self._store, message.get("journal")
         if self._output is not None:
             running._out = partial(self._output.write, running)
         self._attempts[token] = attempt = _Attempt(running, token)
@@ -233,7 +237,7 @@ class Runner:
                 end = await attempt.coroutine
             except asyncio.CancelledError as e:  # before it began
                 end = outcome.failed(running, e)
-        if end.state == "completed" and not self._codec_may_block:
+        if end.state in ("completed", "suspended") and not self._codec_may_block:
             self._on_outcome(self._conclude(attempt, end))
         else:  # log handlers may block
             self._threads.submit(context.run, self._conclude, attempt, end, then=self._on_outcome)
@@ -275,7 +279,7 @@ class Runner:
                 log_failure(running, end.exception or RuntimeError(end.error), serious=end.state == "permanent")
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
-        running._out = running._note = running._tell_stop = None
+        running._out = running._note = running._tell_stop = running._store = running._journal = None
         if self._output is not None:
             self._output.end(running)
         del self._attempts[attempt.token]
@@ -285,6 +289,8 @@ class Runner:
         if end.state == "completed":
             result = end.result and self._app.client.codec.encode(f"result:{running.id}", end.result)
             return {"completed": b64encode(result).decode()}
+        if end.state == "suspended":
+            return {"suspended": end.suspension}
         if end.state == "released":
             return {"released": True}
         if not math.isfinite(end.delay):

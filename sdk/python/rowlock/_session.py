@@ -61,6 +61,12 @@ class Lease:
         return f"task {self.task_id} ({self.message.get('kind', '')})"
 
 
+def _size(outcome: Message) -> int:
+    if "suspended" in outcome:
+        return 100 + 8 * len(outcome["suspended"]["entries"])
+    return 100 + (len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", "")))
+
+
 class Listener(Protocol):
     """Receives a session's events on the loop."""
 
@@ -247,9 +253,7 @@ class Session:
                 if self._outbox or (max_tasks and not self._polling):
                     count = size = 0
                     for _, outcome in self._outbox[:MAX_BATCH]:
-                        size += 100 + (
-                            len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", ""))
-                        )
+                        size += _size(outcome)
                         if count and size > MAX_BATCH_BYTES:
                             break
                         count += 1

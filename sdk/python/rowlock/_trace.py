@@ -46,3 +46,16 @@ def span(task: RunningTask) -> Iterator[None]:
     tracer = trace.get_tracer("rowlock")
     with tracer.start_as_current_span(f"process {task.queue}", context=parent, kind=trace.SpanKind.CONSUMER, attributes=attributes):
         yield
+
+
+@contextmanager
+def step_span(task: RunningTask, name: str) -> Iterator[None]:
+    """Run the function of a step in a child span of the handler's span."""
+    if "opentelemetry.trace" not in sys.modules:
+        yield
+        return
+    from opentelemetry import trace
+
+    attributes = {"messaging.message.id": task.id, "rowlock.kind": task.kind, "rowlock.step": name}
+    with trace.get_tracer("rowlock").start_as_current_span(f"step {name}", attributes=attributes):
+        yield

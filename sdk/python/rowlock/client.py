@@ -11,7 +11,7 @@ import os
 import threading
 import time
 import uuid
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
@@ -24,7 +24,8 @@ from rowlock.errors import Duration
 from rowlock.keyring import Codec, Keyring
 from rowlock.options import NewTask, TaskOptions, timestamp
 from rowlock.queues import Queues
-from rowlock.records import Event, Explanation, State, TaskChange, TaskInfo, WorkerInfo
+from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, TaskChange, TaskInfo, WorkerInfo
+from rowlock.running import _current
 from rowlock.schedules import Schedules
 from rowlock.watch import Watch
 from rowlock.workflows import Workflows
@@ -168,15 +169,22 @@ class Client:
 
         It is not atomic. If only some tasks are enqueued, for whatever reason, `PartialError` has a receipt for every task.
         """
-        return _plan.run(self._caller, self._enqueue_many([t.message(self.codec) for t in tasks], request_id))
+        return _plan.run(self._caller, self._enqueue_many([self._message(t) for t in tasks], request_id))
 
     async def aenqueue_many(self, tasks: Iterable[NewTask], *, request_id: str | None = None) -> list[Receipt[Any]]:
         """Like `enqueue_many`, for asyncio."""
-        return await self._arun(self._enqueue_many([t.message(self.codec) for t in tasks], request_id))
+        return await self._arun(self._enqueue_many([self._message(t) for t in tasks], request_id))
+
+    def _message(self, task: NewTask) -> dict[str, Any]:
+        """Encode a task. The lease of a running member lets it join that member's batch after the batch is closed."""
+        message = task.message(self.codec)
+        if (batch := message.get("batch_id")) and (running := _current.get()) and running.batch_id == batch:
+            message["added_by"] = {"task_id": running.id, "token": str(running.token)}
+        return message
 
     def _enqueue(self, task: str | NewTask, payload: Any, request_id: str | None, options: TaskOptions) -> Plan[Receipt[Any]]:
         new = NewTask(task, payload, options) if isinstance(task, str) else task.with_options(options)
-        return self._enqueue_one(new.message(self.codec), request_id)  # encoded now, before the caller can change the payload
+        return self._enqueue_one(self._message(new), request_id)  # encoded now, before the caller can change the payload
 
     def _enqueue_one(self, message: dict[str, Any], request_id: str | None) -> Plan[Receipt[Any]]:
         [result] = yield from self._producer.enqueue([message], request_id)
@@ -394,6 +402,63 @@ class Client:
         if priority is not None:
             body["priority"] = priority
         self.call("POST", f"/v1/tasks/{_part(task_id)}:reschedule", body)
+
+    # Durable steps
+
+    def signal(
+        self, task_id: str | None, name: str, payload: Any = None, *,
+        queue: str = "default", unique: str = "", request_id: str | None = None,
+    ) -> SignalReceipt:  # fmt: skip
+        """Send a signal to a task, or with None as the ID, to the task that has the key `unique` in `queue`.
+
+        The payload is a value to encode as JSON, or raw bytes. The task keeps the first signal of a name, even if it does not wait
+        for it yet. Raises `SignalTooLateError` if the wait has timed out or the task has finished.
+        """
+        body = self._signal(task_id, name, payload, queue, unique, request_id)
+        return records.read(SignalReceipt, self.call("POST", "/v1/tasks:signal", body))
+
+    async def asignal(
+        self, task_id: str | None, name: str, payload: Any = None, *,
+        queue: str = "default", unique: str = "", request_id: str | None = None,
+    ) -> SignalReceipt:  # fmt: skip
+        """Like `signal`, for asyncio."""
+        body = self._signal(task_id, name, payload, queue, unique, request_id)
+        return records.read(SignalReceipt, await self.acall("POST", "/v1/tasks:signal", body))
+
+    def _signal(self, task_id: str | None, name: str, payload: Any, queue: str, unique: str, request_id: str | None) -> Any:
+        if bool(task_id) == bool(unique):
+            raise errors.InvalidError("a signal needs either a task ID or a unique key")
+        try:
+            data = b"" if payload is None else bytes(payload) if isinstance(payload, (bytes, bytearray)) else _values.dumps(payload)
+        except (TypeError, ValueError) as e:
+            raise errors.InvalidError(f"cannot send the signal {name!r}: {e}") from None
+        target = {"task_id": task_id} if task_id else {"queue": queue, "unique_key": unique}
+        text = b64encode(data and self.codec.encode(f"signal:{name}", data)).decode()
+        return {**target, "name": name, "payload": text, "request_id": request_id or uuid.uuid4().hex}
+
+    def steps(self, task_id: str, *, omit_values: bool = False) -> Sequence[StepInfo]:
+        """Return the journal of a live or finished task: its steps, checkpoints, sleeps, signals and children."""
+        found: list[StepInfo] = []
+        while True:
+            query = {"after": found[-1].number if found else None, "omit_values": omit_values}
+            page = self.call("GET", f"/v1/tasks/{_part(task_id)}/steps", query=query).get("journal") or {}
+            found += map(self._step, page.get("entries") or ())
+            if not page.get("more"):
+                return found
+
+    def _step(self, message: dict[str, Any]) -> StepInfo:
+        step = records.read(StepInfo, message)
+        subject = f"result:{step.child_id}" if step.kind == "child" else f"{step.kind}:{step.name}"
+        try:
+            return dataclasses.replace(step, value=self.codec.decode(subject, step.value)) if step.value else step
+        except (errors.RowlockError, errors.Permanent):
+            return step  # leave it encoded
+
+    def retry_from_step(self, task_id: str, name: str, *, request_id: str | None = None) -> TaskChange:
+        """Remove an entry and all later ones from a task's journal, and retry it. A finished task is enqueued again as `new_id`."""
+        body = {"name": name, "request_id": request_id or uuid.uuid4().hex}
+        retried = self.call("POST", f"/v1/tasks/{_part(task_id)}:rewind", body)["task_id"]
+        return TaskChange(task_id, "" if retried == task_id else retried)
 
     # Workers
 

@@ -70,6 +70,10 @@ class BatchClosedError(StateError):
     """The batch takes no more tasks."""
 
 
+class SignalTooLateError(StateError):
+    """The wait for the signal has timed out or was cancelled, or the task has finished."""
+
+
 class OverloadedError(RowlockError):
     """The servers are overloaded."""
 
@@ -151,6 +155,7 @@ _BY_REASON: dict[str, type[RowlockError]] = {
     "stale_token": StaleLeaseError,
     "draining": DrainingError,
     "batch_closed": BatchClosedError,
+    "signal_too_late": SignalTooLateError,
     "queue_full": QueueFullError,
     "no_space": NoSpaceError,
     "no_memory": NoMemoryError,
@@ -230,6 +235,38 @@ class Stopped(Exception):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (Stopped, (self.cause,))
+
+
+class Suspended(BaseException):
+    """Raised in a handler that has to wait for a sleep, a signal or children. The task is suspended even if it is caught."""
+
+
+class StepFailed(Exception):
+    """Raised in place of a step's error that an earlier attempt handled. The message is the error's class and text."""
+
+    def __init__(self, message: str = "", *, name: str = "") -> None:
+        super().__init__(message)
+        self.name = name
+
+
+class SignalTimeout(Permanent):
+    """A signal did not arrive in time. Unless the handler catches this, the task becomes a dead letter."""
+
+    def __init__(self, message: str = "", *, name: str = "") -> None:
+        super().__init__(message)
+        self.name = name
+
+
+class ChildFailed(Permanent):
+    """A child is a dead letter or was cancelled. Unless the handler catches this, the task becomes a dead letter."""
+
+    def __init__(self, message: str = "", *, name: str = "", task_id: str = "", error: str = "", cancelled: bool = False) -> None:
+        super().__init__(message)
+        self.name = name
+        self.task_id = task_id
+        self.error = error
+        """The child's last error."""
+        self.cancelled = cancelled
 
 
 def seconds(value: Duration) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import threading
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import Future
@@ -15,8 +16,10 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar
 
 from rowlock import _text, _trace
+from rowlock._steps.journal import members
 from rowlock._threads import AsyncThread
-from rowlock.errors import Permanent, RetryAfter, Snooze, Stopped
+from rowlock._values.stored import MAX_VALUE
+from rowlock.errors import ChildFailed, Permanent, RetryAfter, SignalTimeout, Snooze, Stopped, Suspended
 from rowlock.running import RunningTask, _current
 from rowlock.tasks import Task
 
@@ -29,6 +32,7 @@ CLASS_PATH = "_rowlock_class_path"
 """An exception with this attribute is reported under that name. Django's task results need the full path of the class."""
 
 MAX_RESULT = 64 << 10
+"""The limit of servers that predate durable steps. Later ones accept 1 MiB."""
 MAX_ERROR = 4 << 10
 FRAMES = 8  # of a traceback in an error message
 
@@ -39,13 +43,15 @@ _shared_loop = AsyncThread()  # for callers without a worker, such as tests
 class Outcome:
     """How an attempt ended."""
 
-    state: Literal["completed", "failed", "permanent", "snoozed", "released"]
+    state: Literal["completed", "failed", "permanent", "snoozed", "released", "suspended"]
     result: bytes = b""
     error: str = ""
     """The message of a failure."""
     delay: float = 0.0
     """Seconds until a snoozed task runs again, or the minimum until a failed one is retried."""
     exception: BaseException | None = field(default=None, repr=False, compare=False)
+    suspension: dict[str, Any] | None = field(default=None, repr=False, compare=False)
+    """The journal entries that a suspended task waits for."""
 
 
 _NO_RESULT = Outcome("completed")
@@ -60,7 +66,7 @@ def run(
     Async middleware runs on `loop`. So does an awaitable that the handler returns, as an async function behind a plain decorator
     does, inside `around_await`.
     """
-    token = _current.set(running)
+    token, running._branch = _current.set(running), threading.get_ident()
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
         with _trace.span(running), ExitStack() as stack:
@@ -68,12 +74,19 @@ def run(
                 manager = make(running)
                 stack.enter_context(manager if isinstance(manager, AbstractContextManager) else _OnLoop(manager, loop))
             bound = task.arguments(running.payload)
-            value = task.fn(*bound.args, **bound.kwargs)
-            if value is not None and inspect.isawaitable(value):
-                value, error = loop.submit(_await_result(value, running, around_await)).result()
-                if error is not None:
-                    raise error
-            end = completed(task, value)
+            try:
+                value = task.fn(*bound.args, **bound.kwargs)
+                if value is not None and inspect.isawaitable(value):
+                    value, error = loop.submit(_await_result(value, running, around_await)).result()
+                    if error is not None:
+                        raise error
+            except BaseException as e:
+                if not ((journal := running._journal) and (suspension := journal.run(journal.finish(e)))):
+                    raise
+            else:
+                suspension = journal.run(journal.finish(None)) if (journal := running._journal) else None
+            # Middleware sees a suspension as a return, so it commits the work of recorded steps and reports no error.
+            end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:  # sys.exit in a handler ends its attempt, not the worker
         return failed(running, e)
     finally:
@@ -83,17 +96,25 @@ def run(
 
 async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware: Sequence[Middleware] = ()) -> Outcome:
     """Run an async handler."""
-    token = _current.set(running)
+    token, running._branch = _current.set(running), asyncio.current_task()
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
         with _trace.span(running):
             async with AsyncExitStack() as stack:
                 await _enter(stack, middleware, running)
                 bound = task.arguments(running.payload)
-                end = completed(task, await task.fn(*bound.args, **bound.kwargs))
+                try:
+                    value = await task.fn(*bound.args, **bound.kwargs)
+                except BaseException as e:
+                    if not ((journal := running._journal) and (suspension := await journal.arun(journal.finish(e)))):
+                        raise
+                else:
+                    suspension = await journal.arun(journal.finish(None)) if (journal := running._journal) else None
+                end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:
         return failed(running, e)
     finally:
+        running._branch = None  # breaks a reference cycle
         _current.reset(token)
     return end
 
@@ -179,9 +200,9 @@ def completed(task: Task[..., Any, Any], value: Any) -> Outcome:
         result = bytes(value) if isinstance(value, (bytes, bytearray)) else task.encode_result(value)
     except (TypeError, ValueError) as e:
         raise Permanent(f"the result of {task.kind} cannot be stored: {e}") from None
-    if len(result) > MAX_RESULT:
+    if len(result) > MAX_VALUE:
         raise Permanent(
-            f"the result of {task.kind} has {len(result):,} bytes, but the limit is {MAX_RESULT:,}: "
+            f"the result of {task.kind} has {len(result):,} bytes, but the limit is {MAX_VALUE:,}: "
             "store it elsewhere and return a reference"
         )
     return Outcome("completed", result)
@@ -189,6 +210,9 @@ def completed(task: Task[..., Any, Any], value: Any) -> Outcome:
 
 def failed(running: RunningTask, e: BaseException) -> Outcome:
     """Return the outcome for an exception."""
+    if isinstance(e, Suspended) and running._journal and running._journal.suspension:  # a middleware waits
+        return Outcome("suspended", suspension=running._journal.suspension)
+    e = _failed_wait(e) or e
     if isinstance(e, Snooze):
         return Outcome("snoozed", delay=e.delay)
     cause = running.stopped
@@ -200,6 +224,13 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
     if isinstance(e, Permanent):
         return Outcome("permanent", error=text, exception=e)
     return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e)
+
+
+def _failed_wait(e: BaseException) -> BaseException | None:
+    """Find a failure that every retry would replay, also in an exception group."""
+    if isinstance(e, (SignalTimeout, ChildFailed)):
+        return e
+    return next(filter(None, map(_failed_wait, members(e))), None)
 
 
 def describe(e: BaseException) -> str:

@@ -93,7 +93,7 @@ class TaskInfo:
     errors: list[TaskError] = field(default_factory=list)
     """The newest errors, oldest first."""
     reason: str = ""
-    """Why it is a dead letter, or was cancelled."""
+    """Why it is a dead letter or was cancelled, or is suspended: sleeping, waiting_for_signal or waiting_for_children."""
     progress: Progress | None = None
     retry_of: str = ""
     dependencies: list[Dependency] = field(default_factory=list)
@@ -106,6 +106,8 @@ class TaskInfo:
     batch_id: str = ""
     callback_of: str = ""
     callback: str = ""
+    spawned_by: str = ""
+    """The task whose child it is."""
 
     @property
     def ended(self) -> bool:
@@ -119,6 +121,43 @@ class TaskInfo:
     def decode_result(self, into: Any = Any) -> Any:
         """Read the result as JSON, into a type if one is given. Return None if there is no result."""
         return _values.loads(self.result, into)
+
+
+@dataclass(frozen=True)
+class StepInfo:
+    """An entry of a task's journal."""
+
+    number: int = 0
+    kind: str = ""
+    """step, checkpoint, sleep, signal or child."""
+    name: str = ""
+    state: str = ""
+    """pending, done, failed, timed_out or cancelled."""
+    value: bytes = b""
+    value_bytes: int = 0
+    value_omitted: bool = False
+    """The value was not requested or is not kept, as with the large values of a finished task."""
+    error: str = ""
+    started_at: datetime | None = None
+    finished_at: datetime | None = None
+    deadline: datetime | None = None
+    child_id: str = ""
+    revision: int = 0
+    awaited: bool = False
+    """The task is suspended and waits for this entry."""
+
+    def decode(self, into: Any = Any) -> Any:
+        """Read the value as JSON, into a type if one is given."""
+        return _values.loads(self.value, into)
+
+
+@dataclass(frozen=True)
+class SignalReceipt:
+    """The result of sending a signal."""
+
+    task_id: str = ""
+    duplicate: bool = False
+    """The task already had a signal of this name, which it keeps."""
 
 
 @dataclass(frozen=True)

@@ -8,10 +8,14 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rowlock import _values
 from rowlock.errors import Duration, Stopped, seconds
+
+if TYPE_CHECKING:
+    from rowlock._steps.journal import Journal
+    from rowlock._steps.store import Store
 
 
 @dataclass(frozen=True)
@@ -70,6 +74,10 @@ class RunningTask:
         self._tell_stop: Callable[[], object] | None = None
         self._note: Callable[[int, str], None] | None = None
         self._out: Callable[[str], object] | None = None
+        self._store: Store | None = None
+        self._first_page: dict[str, Any] | None = None  # of the journal
+        self._journal: Journal | None = None  # created by the first use of steps
+        self._branch: object = None  # the thread or asyncio task that calls the handler
 
     @property
     def stopped(self) -> str:
@@ -121,6 +129,8 @@ class RunningTask:
                 self._stop.set()
             if (tell := self._tell_stop) is not None:
                 tell()
+            if (journal := self._journal) is not None:
+                journal.on_stop()
 
 
 _sleep_lock = threading.Lock()

@@ -5,17 +5,19 @@
         tasks.assert_enqueued(send_mail, to="ada@example.com")
         tasks.run()
 
-There are no delays: retries run immediately, and waiting for a task runs it.
+There are no delays: retries run immediately, and waiting for a task runs it, skipping its sleeps and timing out its waits.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
+import math
 import re
 import threading
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
@@ -25,6 +27,8 @@ from zoneinfo import ZoneInfo
 
 from rowlock import errors, outcome, records, tasks
 from rowlock._http import Line, Query
+from rowlock._steps.memory import Journals
+from rowlock._steps.store import Store
 from rowlock.client import Client, use_client
 from rowlock.options import NewTask
 from rowlock.outcome import Outcome
@@ -33,18 +37,36 @@ from rowlock.running import Parent, RunningTask
 from rowlock.tasks import Task
 
 ENDED = ("completed", "cancelled", "dead_letter")
+_SUSPENDED = ("sleeping", "waiting_for_signal", "waiting_for_children")
+_MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in an endless loop
 
 
-def run(new: NewTask, handler: Task[..., Any, Any] | None = None, **fields: Any) -> Outcome:
+def run(
+    new: NewTask, handler: Task[..., Any, Any] | None = None, *, signals: Mapping[str, Any] | None = None, **fields: Any
+) -> Outcome:
     """Run one attempt as a worker would: `run(send_mail.new(to="ada"), attempt=3).state == "completed"`.
 
     The fields are those of `RunningTask`, which the handler sees in `current_task()`. `on_progress` is called with the percent
     and message of each progress report, and `on_output` with the text that the handler writes to its task.
+
+    When the handler waits, its children run, time is skipped, and it resumes. `signals` has the payloads of the signals that have
+    arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`.
     """
     note, out = fields.pop("on_progress", None), fields.pop("on_output", None)
-    running = RunningTask(**{"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **fields})
-    running._note, running._out = note, out
-    return _attempt(handler or _handler(new.kind), running)
+    fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **fields}
+    m = Memory()
+    t = m._tasks[fields["id"]] = _Stored(fields["id"], {"kind": new.kind, "queue": fields.get("queue", "default")})
+    for name, payload in (signals or {}).items():
+        m.client.signal(t.id, name, payload)
+    m._handlers[new.kind] = handler = handler or _handler(new.kind)
+    while True:
+        running = RunningTask(**fields)
+        running._note, running._out = note, out
+        end = m._attempt(t, handler, running)
+        while t.reason in _SUSPENDED and m._progress(m._family(t), delayed=True):
+            pass
+        if end.state != "suspended" or t.state != "pending":
+            return end
 
 
 def _attempt(handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
@@ -99,6 +121,8 @@ class _Stored:
     reason: str = ""
     progress: dict[str, Any] | None = None
     more: dict[str, Any] = field(default_factory=dict)
+    due: float = 0.0
+    """When its delay ends, on the clock of the journals."""
     unchecked: BaseException | None = None
     """The exception of the last attempt, until the test observes that the task failed."""
 
@@ -146,6 +170,10 @@ class Memory:
         self._schedules: dict[str, dict[str, Any]] = {}
         self._batches: dict[str, dict[str, Any]] = {}
         self._now = datetime.now(timezone.utc)
+        self._handlers: dict[str, Task[..., Any, Any]] = {}
+        self._journals = Journals(self._now, self._spawn, self._cancel_child)
+        self._store = Store(self.client, inline=True)
+        self._finished = self._skips = 0
 
     # Inspecting tasks
 
@@ -181,15 +209,71 @@ class Memory:
     def run(self, *, delayed: bool = False) -> int:
         """Run pending tasks, including the ones that they enqueue, until none is left. Return how many finished.
 
-        `delayed` also runs tasks that are not due yet.
+        `delayed` also runs tasks that are not due yet, skips sleeps and times out waits. Otherwise a task that waits stays
+        suspended until `client.signal` or `advance` lets the next `run` resume it.
         """
-        ended = 0
-        while ready := [t for t in self._tasks.values() if t.state == "pending" or (delayed and t.state == "scheduled")]:
-            for t in ready:
-                if t.state in ("pending", "scheduled"):
-                    self._run(t)
-                    ended += t.state in ENDED
-        return ended
+        before, self._skips = self._finished, 0
+        while self._progress(list(self._tasks.values()), delayed):
+            pass
+        return self._finished - before
+
+    def advance(self, duration: errors.Duration) -> None:
+        """Move the clock of sleeps, timeouts and delays forward. Tasks that become due are pending until the next `run`."""
+        self._set_clock(self._journals.now + max(errors.seconds(duration), 0.0))
+
+    def _set_clock(self, now: float) -> None:
+        self._journals.now = now
+        for t in self._tasks.values():
+            if t.state == "scheduled" and t.reason not in _SUSPENDED and t.due <= now:
+                t.state = "pending"
+            self._resume(t)
+
+    def _progress(self, among: list[_Stored], delayed: bool) -> bool:
+        """Run the tasks that are ready, or else skip to the next deadline. Report whether anything happened."""
+        deadline = min((self._journals.deadline(t.id) for t in among if t.reason in _SUSPENDED), default=math.inf)
+
+        def is_ready(t: _Stored) -> bool:
+            if t.state == "scheduled" and t.reason not in _SUSPENDED:
+                return delayed and t.due <= deadline
+            return t.state == "pending"
+
+        ready = list(filter(is_ready, among))
+        for t in filter(is_ready, ready):
+            self._run(t)
+            self._finished += t.state in ENDED
+            if t.reason in _SUSPENDED:
+                deadline = min(deadline, self._journals.deadline(t.id))
+        if ready or not delayed or deadline == math.inf:
+            return bool(ready)
+        self._skips += 1
+        if self._skips > _MAX_SKIPS:
+            raise RuntimeError(f"time was skipped {_MAX_SKIPS:,} times: test an endless loop with advance() and run()")
+        self._set_clock(deadline)
+        return True
+
+    def _family(self, t: _Stored) -> list[_Stored]:
+        """Return a task and its descendants."""
+        found = {t.id: t}
+        for other in self._tasks.values():  # children follow their parents
+            if other.more.get("spawned_by") in found:
+                found[other.id] = other
+        return list(found.values())
+
+    def _resume(self, t: _Stored) -> None:
+        """Update a suspended task from its journal."""
+        if t.reason in _SUSPENDED:
+            t.reason = self._journals.waits_for(t.id)
+            t.state = "scheduled" if t.reason == "sleeping" else "blocked" if t.reason else "pending"
+
+    def _attempt(self, t: _Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
+        t.state, t.reason = "running", ""
+        running._store, running._first_page = self._store, self._journals.lease(t.id)
+        end = _attempt(handler, running)
+        if end.suspension is not None and t.state == "running":
+            self._journals.suspend(t.id, end.suspension)
+            t.attempt, t.reason = t.attempt - 1, "sleeping"
+            self._resume(t)
+        return end
 
     def _run(self, t: _Stored) -> None:
         t.state, t.attempt = "running", t.attempt + 1
@@ -199,14 +283,15 @@ class Memory:
         running.enqueued_at = self._now
         running.parents = [self._parent(d) for d in message.get("dependencies", ())]
         running._note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
-        end = _attempt(_handler(running.kind), running)
-        if t.state != "running":  # its handler has cancelled it
+        end = self._attempt(t, self._handlers.get(running.kind) or _handler(running.kind), running)
+        if t.state != "running":  # it is suspended, or its handler has cancelled it
             return
         if end.state == "completed":
             t.result = end.result and self.client.codec.encode(f"result:{t.id}", end.result)
             self._end(t, "completed")
         elif end.state in ("snoozed", "released"):
             t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
+            t.due = self._journals.now + end.delay
         else:
             cause = "permanent" if end.state == "permanent" else "failed"
             t.errors.append({"attempt": t.attempt, "cause": cause, "message": end.error})
@@ -223,8 +308,14 @@ class Memory:
 
     def _end(self, t: _Stored, state: str, reason: str = "") -> None:
         t.state, t.reason = state, reason
+        error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
+        told = self._journals.task_ended(t.id, state, b64encode(t.result).decode(), error)
+        if told and (parent := self._tasks.get(t.more["spawned_by"])):
+            t.unchecked = None  # the parent handles the failure
+            self._resume(parent)
         for child in list(self._tasks.values()):
-            if child.state == "blocked" and any(d["task_id"] == t.id for d in child.message["dependencies"]):
+            blocked = child.state == "blocked" and child.reason not in _SUSPENDED
+            if blocked and any(d["task_id"] == t.id for d in child.message.get("dependencies", ())):
                 self._unblock(child)
         self._count(t.message.get("batch_id", ""))
 
@@ -272,11 +363,15 @@ class Memory:
         """Do nothing, so that the tasks can still be inspected."""
 
     def _add(self, message: dict[str, Any], **more: Any) -> _Stored:
-        t = _Stored(f"{len(self._tasks) + 1:013d}", json.loads(json.dumps(message)), more=more)
+        ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
+        t = _Stored(ident, json.loads(json.dumps(message)), more=more)
         for d in t.message.get("dependencies", ()):
             if d.get("task_id") not in self._tasks:
                 raise errors.NotFoundError(f"no task {d.get('task_id')!r} to depend on", status="NOT_FOUND")
         self._tasks[t.id] = t
+        t.due = self._journals.now + t.message.get("delay_seconds", 0.0)
+        if "run_at" in t.message:
+            t.due = (datetime.fromisoformat(t.message["run_at"]) - self._now).total_seconds()
         if t.message.get("dependencies"):
             self._unblock(t)
         elif t.message.get("delay_seconds") or "run_at" in t.message:
@@ -315,8 +410,12 @@ class Memory:
 
     def _wait(self, ident: str, query: Query) -> Any:
         t = self._find(ident)
+        self._skips = 0
         while t.state not in ENDED:
-            if t.state == "blocked":
+            if t.reason in _SUSPENDED:
+                if not self._progress(self._family(t), delayed=True):
+                    raise RuntimeError(f"task {t.id} is {t.reason} without a timeout: send the signal first, with client.signal")
+            elif t.state == "blocked":
                 for d in t.message["dependencies"]:
                     self._wait(d["task_id"], query)
             elif t.state == "running":
@@ -340,8 +439,8 @@ class Memory:
             ended = t.state in ("completed", "cancelled")
             if verb == "cancel" and not ended:
                 self._end(t, "cancelled", "cancelled")
-            elif verb == "retry" and not ended:
-                t.state, t.attempt = "pending", 0
+            elif verb == "retry" and not ended and t.reason not in _SUSPENDED:
+                self._retry(t)
             elif verb == "delete":
                 del self._tasks[ident]
             else:
@@ -351,6 +450,56 @@ class Memory:
                 continue
             results.append({"id": ident})
         return {"results": results}
+
+    def _retry(self, t: _Stored) -> None:
+        for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
+            self._retry(self._find(child))
+        t.state, t.attempt, t.reason = "pending", 0, ""
+
+    def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:
+        result: dict[str, Any] = self._enqueue({"tasks": [message]})["results"][0]
+        if "error" not in result:
+            self._tasks[result["task_id"]].more["spawned_by"] = parent
+        return result
+
+    def _cancel_child(self, ident: str) -> None:
+        if (t := self._tasks.get(ident)) and t.state not in ENDED:
+            self._end(t, "cancelled", "parent_cancelled")
+
+    def _write_journals(self, body: Any) -> Any:
+        lost = {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
+        return {
+            "results": [self._journals.write(w) if self._find(w["task_id"]).state == "running" else lost for w in body["writes"]]
+        }
+
+    def _signal(self, body: Any) -> Any:
+        ident = body.get("task_id", "")
+        for t in self._tasks.values() if not ident else ():
+            if t.state not in ENDED and (t.message["queue"], t.message.get("unique_key")) == (body["queue"], body["unique_key"]):
+                ident = t.id
+        t = self._find(ident or body["unique_key"])
+        duplicate = self._journals.signal(t.id, body["name"], body["payload"], t.state in ("completed", "cancelled"))
+        self._resume(t)
+        return {"task_id": t.id, "duplicate": duplicate}
+
+    def _steps(self, ident: str, query: Query) -> Any:
+        entries = self._journals.page(self._find(ident).id)["entries"]
+        for e in entries:
+            e["value_bytes"] = len(b64decode(e.get("value", "")))
+            if query.get("omit_values") and e["value_bytes"]:
+                e |= {"value": "", "value_omitted": True}
+        return {"journal": {"entries": entries}}
+
+    def _rewind(self, ident: str, body: Any) -> Any:
+        t = self._find(ident)
+        if t.state == "running":
+            raise errors.StateError(f"task {ident} is running", status="FAILED_PRECONDITION", reason="wrong_state")
+        finished = t.state in ("completed", "cancelled")
+        t = self._tasks[
+            self._journals.rewind(ident, body["name"], lambda: self._add(t.message, retry_of=ident).id if finished else ident)
+        ]
+        self._retry(t)
+        return {"task_id": t.id}
 
     def _graph(self, body: Any) -> Any:
         left = {t["ref"]: t for t in body["tasks"]}
@@ -453,6 +602,10 @@ class Memory:
         r"GET /v1/tasks/([^/:]+)": _get,
         r"GET /v1/tasks/([^/:]+):wait": _wait,
         r"POST /v1/tasks:(cancel|retry|delete)": _change,
+        r"POST /v1/journals:write": _write_journals,
+        r"POST /v1/tasks:signal": _signal,
+        r"GET /v1/tasks/([^/:]+)/steps": _steps,
+        r"POST /v1/tasks/([^/:]+):rewind": _rewind,
         r"POST /v1/workflows": _graph,
         r"POST /v1/batches": _create_batch,
         r"GET /v1/batches/([^/:]+)": _get_batch,

@@ -16,6 +16,7 @@ from django.utils import timezone
 
 import rowlock
 from rowlock.django import enqueue_on_commit
+from tests.conformance import eventually
 from tests.server import Server
 
 PROJECT = Path(__file__).with_name("project")
@@ -92,6 +93,14 @@ class Backend(unittest.TestCase):
         fetched = self.jobs.add.get_result(result.id)
         self.assertEqual((fetched.args, fetched.kwargs, fetched.task), ([1, 2], {"start": 3}, result.task))
         self.assertEqual(self.signals(result), ["RUNNING", "SUCCESSFUL"])
+
+    def test_steps(self):
+        result = self.jobs.approved_order.enqueue("eve")
+        eventually("it waits", lambda: self.client.get(result.id).reason == "waiting_for_signal")
+        self.client.signal(result.id, "approval", True)
+        result = self.finish(result)
+        self.assertEqual((result.return_value, result.attempts), ([1, "eve", True], 1))
+        self.assertEqual(self.signals(result), ["RUNNING", "RUNNING", "SUCCESSFUL"])
 
     def test_async(self):
         result = self.finish(asyncio.run(self.jobs.customer_of.aenqueue(new_order("bob"))))

@@ -146,7 +146,7 @@ class Asyncio(unittest.TestCase):
 
     def test_a_malformed_task_is_both_partial_and_invalid(self):
         with self.assertRaises(InvalidError) as caught:
-            asyncio.run(self.client.aenqueue_many([NewTask("x"), NewTask("x", bytes(300_000))]))
+            asyncio.run(self.client.aenqueue_many([NewTask("x"), NewTask("x", bytes(1_100_000))]))
         self.assertIsInstance(caught.exception, PartialError)
         self.assertEqual([bool(r.id) for r in caught.exception.receipts], [True, False])
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import unittest
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from rowlock import task
+from rowlock import steps, task
 
 if TYPE_CHECKING:
     from typing_extensions import assert_type
@@ -37,6 +37,24 @@ if TYPE_CHECKING:
         greet.options(delay=[3])  # type: ignore[arg-type]
         greet.options(dellay=3)  # type: ignore[call-arg]
         task(queue=3)  # type: ignore[call-overload]
+
+    async def check_steps() -> None:
+        assert_type(steps.step("a", greet, "Ada"), str)
+        assert_type(steps.step("a", lambda: 1), int)
+        assert_type(await steps.astep("a", add, 1, 2), int)
+        assert_type(await steps.astep("a", lambda: add(1)), int)
+        assert_type(await steps.astep("a", greet, "Ada"), str)
+        assert_type(steps.checkpoint("a", 0).value, int)
+        assert_type(steps.wait("a", "3d", into=bool), bool)
+        assert_type(await steps.await_signal("a"), Any)
+        assert_type(steps.all([steps.spawn("a", add, 1, b=2)]), list[int])
+        assert_type(steps.first("a", [steps.spawn("a", greet, "Ada")]).id, str)
+        assert_type(steps.first("a", [steps.timer("b", 1), steps.signal("c", into=int)]).name, str)
+        assert_type(await steps.aall(await steps.aspawn_many({"a": add.new(1)}, into=int)), list[int])
+
+        steps.step("a", greet, 1)  # type: ignore[arg-type]
+        steps.checkpoint("a", 0).save("1")  # type: ignore[arg-type]
+        steps.spawn("a", greet, nam="Ada")  # type: ignore[call-overload]
 
 
 class Signature(unittest.TestCase):

@@ -214,7 +214,7 @@ class Threads(unittest.TestCase):
     def test_outcomes_that_cant_be_kept(self) -> None:
         @task
         def large() -> str:
-            return "x" * 70_000
+            return "x" * 1_100_000
 
         @task
         def odd() -> Any:
@@ -226,7 +226,7 @@ class Threads(unittest.TestCase):
 
         self.start(large, odd, leave)
         for t, message in (
-            (large, "the result of large has 70,002 bytes, but the limit is 65,536"),
+            (large, "the result of large has 1,100,002 bytes, but the limit is 1,048,576"),
             (odd, "the result of odd cannot be stored"),
             (leave, "SystemExit: that ends the attempt, not the worker"),
         ):

@@ -179,11 +179,17 @@ class _Attempt:
         self.args = [TaskContext(task_result=self.result), *args] if task.takes_context else args
         self.signal = {"sender": type(task.get_backend()), "task_result": self.result}
 
+    def _suspended(self) -> bool:
+        """Report whether the task waits, even if its function caught the suspension."""
+        return self._running._journal is not None and self._running._journal.suspension is not None
+
     def succeed(self, value: Any) -> None:
+        if self._suspended():
+            raise rowlock.Suspended
         _update(self.result, _return_value=normalize_json(value), status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
 
     def fail(self, e: Exception) -> None:
-        if isinstance(e, (rowlock.Snooze, rowlock.Stopped)):
+        if isinstance(e, (rowlock.Snooze, rowlock.Stopped)) or self._suspended():
             return
         path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
         self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(e))))

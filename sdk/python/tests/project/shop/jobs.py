@@ -2,10 +2,12 @@
 
 import os
 import sys
+from contextlib import suppress
 
 from django.dispatch import receiver
 from django.tasks import signals, task
 
+from rowlock import steps
 from shop.orders.models import Order
 
 
@@ -38,6 +40,13 @@ def flaky(context):
     if context.attempt < 3:
         raise KeyError("not yet")
     return [context.attempt, context.task_result.id]
+
+
+@task
+def approved_order(customer):
+    order = steps.step("create", lambda: Order.objects.create(customer=customer).pk)
+    with suppress(BaseException):
+        return [Order.objects.filter(customer=customer).count(), Order.objects.get(pk=order).customer, steps.wait("approval")]
 
 
 @receiver([signals.task_started, signals.task_finished])

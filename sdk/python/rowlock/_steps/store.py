@@ -1,0 +1,192 @@
+"""Sends the journal requests of all attempts in a process. Writes that accumulate while the senders are busy share a request."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from rowlock import errors
+from rowlock._exchange import Message, is_unacceptable
+from rowlock._failures import is_retryable
+from rowlock._http import Line, Query
+from rowlock._retry import backoff
+from rowlock._threads import ThreadPool
+from rowlock.client import Client
+from rowlock.keyring import Keyring
+
+SENDERS = 2  # requests in flight
+MAX_WRITES = 1000  # per request
+MAX_BYTES = 768 << 10  # per request, below nginx's default limit
+
+_TRANSIENT = ("", "UNAVAILABLE", "DEADLINE_EXCEEDED")
+
+
+@dataclass(slots=True)
+class Write:
+    """A JournalWrite of the API. `done` receives its JournalWriteResult or an exception, unless it is no longer `wanted`."""
+
+    message: Message
+    wanted: Callable[[], bool]
+    done: Callable[[Any], None]
+
+
+class Store:
+    """Retries each request for as long as its attempt wants it. With `inline`, requests run in the caller's thread."""
+
+    def __init__(self, client: Client, decrypt: Callable[[str, bytes], bytes] | None = None, inline: bool = False) -> None:
+        self.codec = client.codec
+        self.decrypt = decrypt or client.codec.decode
+        self.codec_may_block = type(client.codec) is not Keyring
+        self._client = client
+        self._threads = None if inline else ThreadPool("rowlock-journal")
+        self._lock = threading.Lock()
+        self._queue: deque[tuple[Write, int]] = deque()  # with their sizes
+        self._senders = 0
+        self._lines: set[Line] = set()
+        self._closed = threading.Event()
+
+    def close(self) -> None:
+        """Fail the remaining requests."""
+        with self._lock:
+            self._closed.set()
+            for line in self._lines:
+                line.hang_up()
+        if self._threads is not None:
+            self._threads.close()
+
+    def submit(self, function: Callable[[], Any], done: Callable[[Any], None]) -> None:
+        """Call a function that may block, and pass its result or exception to `done`."""
+
+        def call() -> Any:
+            try:
+                return function()
+            except Exception as e:
+                return e
+
+        if self._threads is None or self._closed.is_set():
+            done(call())
+        else:
+            self._threads.submit(call, then=done)
+
+    def read(self, path: str, query: Query, wanted: Callable[[], bool]) -> Any:
+        """Make a GET request, blocking."""
+        failures = 0
+        while True:
+            try:
+                with self._line() as line:
+                    return self._client.call("GET", path, query=query, line=line)
+            except errors.RowlockError as e:
+                if not _is_transient(e) or not wanted():
+                    raise _explained(e) from None
+                self._closed.wait(max(backoff(failures), e.retry_after))
+                failures += 1
+
+    def write(self, writes: list[Write]) -> None:
+        """Queue writes, and start a sender if one is free."""
+        sized = [(w, _size(w.message)) for w in writes]
+        with self._lock:
+            self._queue += sized
+            if self._senders >= SENDERS:
+                return
+            self._senders += 1
+        self.submit(self._drain, lambda _: None)
+
+    def _drain(self) -> None:
+        while batch := self._next_batch():
+            self._send(batch)
+
+    def _next_batch(self) -> list[Write]:
+        batch: list[Write] = []
+        room = MAX_BYTES
+        with self._lock:
+            while self._queue and len(batch) < MAX_WRITES and (not batch or self._queue[0][1] <= room):
+                write, size = self._queue.popleft()
+                batch.append(write)
+                room -= size
+            self._senders -= not batch
+        return batch
+
+    def _send(self, batch: list[Write]) -> None:
+        failures = 0
+        while batch := [w for w in batch if w.wanted()]:
+            try:
+                batch, pause = self._request(batch), 0.0
+            except errors.RowlockError as e:
+                if len(batch) > 1 and _is_refused(e):  # one write must not fail the others
+                    self._send(batch[: len(batch) // 2])
+                    batch = batch[len(batch) // 2 :]
+                    continue
+                if not _is_transient(e):
+                    for w in batch:
+                        w.done(errors.Permanent(f"the journal write was refused: {e}") if _is_refused(e) else _explained(e))
+                    return
+                pause = e.retry_after
+            except Exception as e:
+                for w in batch:
+                    w.done(e)
+                return
+            if batch:
+                self._closed.wait(max(backoff(failures), pause))
+                failures += 1
+
+    def _request(self, batch: list[Write]) -> list[Write]:
+        """Make one request, and return the writes to repeat."""
+        with self._line() as line:
+            body = {"writes": [w.message for w in batch]}
+            results = self._client.call("POST", "/v1/journals:write", body, retry_for=0.0, line=line).get("results")
+        if not isinstance(results, list) or len(results) != len(batch):
+            raise errors.UnknownOutcomeError("the response does not have a result for each write")
+        again = []
+        for w, result in zip(batch, results, strict=True):
+            if not result.get("error"):
+                w.done(result)
+            elif _is_transient(e := errors.from_status(result["error"])):
+                again.append(w)
+            elif e.reason == "journal_full" or isinstance(e, (errors.InvalidError, errors.DeniedError)):
+                w.done(errors.Permanent(f"cannot record {w.message.get('kind')} {w.message.get('name')!r}: {e}"))
+            else:
+                w.done(_explained(e))
+        return again
+
+    @contextmanager
+    def _line(self) -> Iterator[Line]:
+        line = Line()
+        with self._lock:
+            if self._closed.is_set():
+                raise errors.ClosedError("the worker has stopped")
+            self._lines.add(line)
+        try:
+            yield line
+        finally:
+            with self._lock:
+                self._lines.remove(line)
+
+
+def _size(write: Message) -> int:
+    child = len(json.dumps(write["child"], default=str)) if "child" in write else 0
+    text = len(write.get("value", "")) + 2 * (len(write.get("name", "")) + len(write.get("error", "")))
+    return 150 + child + text + 8 * (len(write.get("forget", ())) + len(write.get("cancel", ())))
+
+
+def _is_unsupported(e: errors.RowlockError) -> bool:
+    return e.reason in ("no_such_path", "no_such_method", "feature_level") or e.status == "UNIMPLEMENTED"
+
+
+def _is_refused(e: errors.RowlockError) -> bool:
+    return is_unacceptable(e) and not _is_unsupported(e)
+
+
+def _is_transient(e: errors.RowlockError) -> bool:
+    return not _is_unsupported(e) and (is_retryable(e) or (isinstance(e, errors.UnknownOutcomeError) and e.status in _TRANSIENT))
+
+
+def _explained(e: errors.RowlockError) -> errors.RowlockError:
+    if not _is_unsupported(e):
+        return e
+    text = f"durable steps require feature level 5: upgrade all servers ({e})"
+    return errors.RowlockError(text, status=e.status, reason="feature_level")

@@ -1,0 +1,443 @@
+"""Durable steps: a handler records its progress in its task's journal, and waits without occupying a worker.
+
+    @task
+    def refund(order: int) -> None:
+        steps.step("ask", ask_manager, order)
+        if steps.wait("approval", timeout="3d")["approved"]:
+            steps.step("pay", pay, order, steps.idempotency_key("pay"))
+
+Every attempt starts at the top of the handler and finds recorded work by name. A call that has to wait raises `Suspended`, and
+the handler runs again when it can continue. Async handlers use `astep`, `asleep`, `await_signal` and so on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+import time
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
+
+from rowlock import _trace, errors, records, tasks
+from rowlock._exchange import Message
+from rowlock._steps.journal import Journal, Operation, current
+from rowlock._values import stored
+from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, Suspended
+from rowlock.options import NewTask, TaskOptions
+from rowlock.running import current_task
+from rowlock.tasks import Task
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVarTuple, Unpack
+
+    Args = TypeVarTuple("Args")
+
+__all__ = [
+    "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "Suspended",
+    "aall", "acheckpoint", "afirst", "all", "asignal", "asleep", "aspawn", "aspawn_many", "astep", "atimer", "await_signal",
+    "checkpoint", "first", "idempotency_key", "signal", "sleep", "spawn", "spawn_many", "step", "timer", "wait",
+]  # fmt: skip
+
+P = ParamSpec("P")
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+# If this matched coroutines too, mypy would find the overloads of `astep` ambiguous and infer Any.
+Plain = TypeVar("Plain", bound="str | float | Collection[Any] | None")
+H = TypeVar("H", bound="Handle[Any]")
+
+_SHORTEST_TIMEOUT = 0.001  # to the server, 0 means no timeout
+
+
+def _blocking(journal: Journal | None = None) -> Journal:
+    """Return the journal for a blocking call."""
+    if asyncio._get_running_loop() is not None:
+        raise errors.Permanent("this call would block the event loop: use its async form, such as astep, asleep or await_signal")
+    return journal or current()
+
+
+# Steps
+
+
+def step(name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args], into: Any = None) -> T:
+    """Return the recorded value of a step, or call `fn(*args)` and return its value once that is durable.
+
+    The value's type is `into`, or else the return annotation of `fn`. Without either, as for a lambda, it must be a JSON value.
+    A step runs at least once: it runs again if the worker dies before the value is recorded.
+    """
+    journal, hint = _blocking(), stored.return_type(fn) if into is None else into
+    with journal.operation():
+        if entry := journal.run(journal.begin_step(name)):
+            return cast("T", journal.run(journal.value(entry, hint)))
+        started = time.monotonic()
+        with journal.executing(name):
+            value = fn(*args)
+            if inspect.iscoroutine(value):
+                value.close()
+                raise errors.Permanent(f"the function of step {name!r} is async: use astep")
+            data = journal.encode("step", name, value, hint)
+        return cast("T", journal.run(journal.end_step(name, data, hint, seconds=time.monotonic() - started)))
+
+
+@overload
+async def astep(name: str, fn: Callable[[Unpack[Args]], Awaitable[T]], /, *args: Unpack[Args], into: Any = None) -> T: ...
+@overload
+async def astep(name: str, fn: Callable[[Unpack[Args]], Plain], /, *args: Unpack[Args], into: Any = None) -> Plain: ...
+async def astep(name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args], into: Any = None) -> Any:
+    """Like `step`, for asyncio. A function that is not async runs on the event loop."""
+    journal, hint = current(), stored.return_type(fn) if into is None else into
+    with journal.operation():
+        if entry := await journal.arun(journal.begin_step(name)):
+            return await journal.arun(journal.value(entry, hint))
+        started = time.monotonic()
+        with journal.executing(name):
+            value = fn(*args)
+            data = journal.encode("step", name, await value if inspect.isawaitable(value) else value, hint)
+        return await journal.arun(journal.end_step(name, data, hint, seconds=time.monotonic() - started))
+
+
+def idempotency_key(name: str) -> str:
+    """Return a key that is the same in every run of a step, so that another system can ignore a repeated request."""
+    return f"{current_task().id}/{name}"
+
+
+# Checkpoints
+
+
+class Cursor(Generic[T]):
+    """A value that a long loop overwrites, from `checkpoint`."""
+
+    def __init__(self, journal: Journal, name: str, value: T, hint: Any, revision: int) -> None:
+        self.name = name
+        self.value = value
+        """The last saved value, or the initial one."""
+        self._journal, self._hint = journal, hint
+        self._sent = self._saved = revision
+
+    def save(self, value: T, *, forget: str | None = None) -> None:
+        """Store a value, and return when it is durable. Then raise `Stopped` if the handler must stop.
+
+        `forget` removes, in the same write, the entries whose names start with that prefix, so that the names can be used again.
+        It keeps this checkpoint, and signals that this attempt has not waited for.
+        """
+        _blocking(self._journal).run(self._save(value, forget))
+
+    async def asave(self, value: T, *, forget: str | None = None) -> None:
+        """Like `save`, for asyncio."""
+        await self._journal.arun(self._save(value, forget))
+
+    def _save(self, value: T, forget: str | None) -> Operation[None]:
+        journal = self._journal
+        with journal.operation():
+            data = journal.encode("checkpoint", self.name, value, self._hint)
+            revision = self._sent = self._sent + 1
+            yield from journal.prepare()
+            write = (yield from journal.seal("checkpoint", self.name, data)) | {"revision": revision}
+            if forget is not None:
+                write["forget"] = journal.forgettable(forget, keep=("checkpoint", self.name))
+            yield from journal.write([write])
+            if revision > self._saved:
+                self._saved, self.value = revision, stored.decode(data, self._hint)
+        journal.running.check()
+
+
+@overload
+def checkpoint(name: str, initial: T) -> Cursor[T]: ...
+@overload
+def checkpoint(name: str, initial: T, *, into: type[T]) -> Cursor[T]: ...
+@overload
+def checkpoint(name: str, initial: object, *, into: object) -> Cursor[Any]: ...
+def checkpoint(name: str, initial: Any, *, into: Any = None) -> Cursor[Any]:
+    """Return a cursor with the last saved value, or with `initial`. Its type is `into`, or else the class of `initial`."""
+    journal = _blocking()
+    return journal.run(_checkpoint(journal, name, initial, into))
+
+
+@overload
+async def acheckpoint(name: str, initial: T) -> Cursor[T]: ...
+@overload
+async def acheckpoint(name: str, initial: T, *, into: type[T]) -> Cursor[T]: ...
+@overload
+async def acheckpoint(name: str, initial: object, *, into: object) -> Cursor[Any]: ...
+async def acheckpoint(name: str, initial: Any, *, into: Any = None) -> Cursor[Any]:
+    """Like `checkpoint`, for asyncio."""
+    journal = current()
+    return await journal.arun(_checkpoint(journal, name, initial, into))
+
+
+def _checkpoint(journal: Journal, name: str, initial: Any, into: Any) -> Operation[Cursor[Any]]:
+    hint = stored.type_like(initial) if into is None else into
+    with journal.operation():
+        journal.running.check()
+        yield from journal.prepare()
+        if (entry := journal.claim("checkpoint", name)) is None:
+            return Cursor(journal, name, initial, hint, 0)
+        return Cursor(journal, name, (yield from journal.value(entry, hint)), hint, int(entry["revision"]))
+
+
+# Handles
+
+
+class Handle(Generic[T_co]):
+    """A timer, signal or child that a handler can wait for, alone or with `all` or `first`."""
+
+    def __init__(self, journal: Journal, entry: Message, hint: Any) -> None:
+        self.kind: str = entry["kind"]
+        """sleep, signal or child."""
+        self.name: str = entry["name"]
+        self._journal, self._entry, self._hint = journal, entry, hint
+
+    def __repr__(self) -> str:
+        return f"<{self.kind} {self.name!r}>"
+
+    def result(self) -> T_co:
+        """Wait for the result. Raise `SignalTimeout` or `ChildFailed` if there is none."""
+        return _blocking(self._journal).run(_all(self._journal, [self]))[0]
+
+    async def aresult(self) -> T_co:
+        """Like `result`, for asyncio."""
+        return (await self._journal.arun(_all(self._journal, [self])))[0]
+
+    def _value(self) -> Operation[T_co]:
+        entry, state = self._entry, self._entry["state"]
+        if state == "done":
+            return cast("T_co", (yield from self._journal.value(entry, self._hint)))
+        if self.kind == "child":
+            ident, error = entry.get("child_id", ""), entry.get("error") or f"the task is {state}"
+            text = f"child {self.name!r}{f' (task {ident})' if ident else ''} failed: {error}"
+            raise ChildFailed(text, name=self.name, task_id=ident, error=error, cancelled=state == "cancelled")
+        if state == "timed_out":
+            raise SignalTimeout(f"the signal {self.name!r} did not arrive in time", name=self.name)
+        raise errors.Permanent(f"the {self.kind} {self.name!r} was cancelled by first(): pass keep=True to wait for it later")
+
+
+class Child(Handle[T_co]):
+    """A child task, from `spawn`."""
+
+    @property
+    def id(self) -> str:
+        """The ID of the task; empty if it was not created because its unique key was taken."""
+        return str(self._entry.get("child_id", ""))
+
+
+def all(handles: Iterable[Handle[T]]) -> list[T]:  # noqa: A001
+    """Wait until all handles are ready. Return their results in order, or raise the first failure in that order."""
+    journal = _blocking()
+    return journal.run(_all(journal, list(handles)))
+
+
+async def aall(handles: Iterable[Handle[T]]) -> list[T]:
+    """Like `all`, for asyncio."""
+    journal = current()
+    return await journal.arun(_all(journal, list(handles)))
+
+
+def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
+    with journal.operation():
+        journal.running.check()
+        yield from journal.prepare()
+        if not (pending := _pending(handles)):
+            results = []
+            for handle in handles:
+                results.append((yield from handle._value()))
+            return results
+    return cast("list[T]", (yield from journal.suspend(pending, first=False)))
+
+
+def first(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
+    """Return the handle that was ready first, and record that choice as a step. Cancel the others, unless `keep` is set."""
+    journal = _blocking()
+    return journal.run(_first(journal, name, list(handles), keep))
+
+
+async def afirst(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
+    """Like `first`, for asyncio."""
+    journal = current()
+    return await journal.arun(_first(journal, name, list(handles), keep))
+
+
+def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
+    if not handles:
+        raise errors.Permanent(f"first({name!r}) needs at least one handle")
+    with journal.operation():
+        pending = _pending(handles)
+        if entry := (yield from journal.begin_step(name)):
+            return _winner(name, handles, (yield from journal.value(entry, Any)))
+        if ready := [h for h in handles if h._entry["state"] != "pending"]:
+            winner = min(ready, key=lambda h: records.read_time(h._entry["finished_at"]))
+            data = stored.encode({"kind": winner.kind, "name": winner.name}, Any)
+            # The losers stay pending in this attempt, because one may finish just before it is cancelled.
+            cancel = [] if keep else [entry["number"] for entry in pending]
+            return _winner(name, handles, (yield from journal.end_step(name, data, Any, cancel=cancel)))
+    return cast("H", (yield from journal.suspend(pending, first=True)))
+
+
+def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
+    for handle in handles:
+        if recorded == {"kind": handle.kind, "name": handle.name}:
+            return handle
+    raise errors.Permanent(f"the recorded winner of first({name!r}) is not among its handles: retry the task from that step")
+
+
+def _pending(handles: Sequence[Handle[Any]]) -> list[Message]:
+    for handle in handles:
+        if not isinstance(handle, Handle):
+            raise errors.Permanent(f"expected a handle from timer, signal or spawn, not {type(handle).__name__}")
+    return [handle._entry for handle in handles if handle._entry["state"] == "pending"]
+
+
+# Timers and signals
+
+
+def timer(name: str, duration: Duration) -> Handle[None]:
+    """Start a timer without waiting for it."""
+    journal = _blocking()
+    return journal.run(_timed(journal, "sleep", name, _seconds(duration, 0.0), Any))
+
+
+async def atimer(name: str, duration: Duration) -> Handle[None]:
+    """Like `timer`, for asyncio."""
+    journal = current()
+    return await journal.arun(_timed(journal, "sleep", name, _seconds(duration, 0.0), Any))
+
+
+def sleep(name: str, duration: Duration) -> None:
+    """Suspend the task until the duration has passed since the first call."""
+    timer(name, duration).result()
+
+
+async def asleep(name: str, duration: Duration) -> None:
+    """Like `sleep`, for asyncio."""
+    await (await atimer(name, duration)).aresult()
+
+
+@overload
+def signal(name: str, timeout: Duration | None = None, *, into: type[T]) -> Handle[T]: ...
+@overload
+def signal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Handle[Any]: ...
+def signal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Handle[Any]:
+    """Return a handle for a signal without waiting for it. The timeout starts now."""
+    journal = _blocking()
+    return journal.run(_timed(journal, "signal", name, _timeout(timeout), into))
+
+
+@overload
+async def asignal(name: str, timeout: Duration | None = None, *, into: type[T]) -> Handle[T]: ...
+@overload
+async def asignal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Handle[Any]: ...
+async def asignal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Handle[Any]:
+    """Like `signal`, for asyncio."""
+    journal = current()
+    return await journal.arun(_timed(journal, "signal", name, _timeout(timeout), into))
+
+
+@overload
+def wait(name: str, timeout: Duration | None = None, *, into: type[T]) -> T: ...
+@overload
+def wait(name: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
+def wait(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
+    """Return the payload of a signal, which may have arrived already, or raise `SignalTimeout`. An empty payload is None."""
+    return signal(name, timeout, into=into).result()
+
+
+@overload
+async def await_signal(name: str, timeout: Duration | None = None, *, into: type[T]) -> T: ...
+@overload
+async def await_signal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
+async def await_signal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
+    """Like `wait`, for asyncio."""
+    return await (await asignal(name, timeout, into=into)).aresult()
+
+
+def _timed(journal: Journal, kind: str, name: str, seconds: float, hint: Any) -> Operation[Handle[Any]]:
+    [entry] = yield from journal.create(kind, [name], lambda _: {"seconds": seconds})
+    return Handle(journal, entry, hint)
+
+
+def _timeout(timeout: Duration | None) -> float:
+    return 0.0 if timeout is None else _seconds(timeout, _SHORTEST_TIMEOUT)
+
+
+def _seconds(duration: Duration, least: float) -> float:
+    try:
+        seconds = errors.seconds(duration)
+    except errors.InvalidError as e:
+        raise errors.Permanent(str(e)) from None
+    if not math.isfinite(seconds):
+        raise errors.Permanent(f"a duration must be finite, not {seconds}")
+    return max(seconds, least)
+
+
+# Children
+
+
+@overload
+def spawn(name: str, task: Task[P, Any, T], /, *args: P.args, **kwargs: P.kwargs) -> Child[T]: ...
+@overload
+def spawn(name: str, task: NewTask, /) -> Child[Any]: ...
+def spawn(name: str, task: Task[..., Any, Any] | NewTask, /, *args: Any, **kwargs: Any) -> Child[Any]:
+    """Enqueue a child exactly once: `spawn("mail", send_mail.options(priority=9), to="ada@example.com")`.
+
+    A task without a queue of its own runs in its parent's. Cancelling the parent cancels it.
+    """
+    journal = _blocking()
+    return journal.run(_spawn_one(journal, name, task, args, kwargs))[0]
+
+
+@overload
+async def aspawn(name: str, task: Task[P, Any, T], /, *args: P.args, **kwargs: P.kwargs) -> Child[T]: ...
+@overload
+async def aspawn(name: str, task: NewTask, /) -> Child[Any]: ...
+async def aspawn(name: str, task: Task[..., Any, Any] | NewTask, /, *args: Any, **kwargs: Any) -> Child[Any]:
+    """Like `spawn`, for asyncio."""
+    journal = current()
+    return (await journal.arun(_spawn_one(journal, name, task, args, kwargs)))[0]
+
+
+@overload
+def spawn_many(children: Mapping[str, NewTask], *, into: type[T]) -> list[Child[T]]: ...
+@overload
+def spawn_many(children: Mapping[str, NewTask], *, into: object = None) -> list[Child[Any]]: ...
+def spawn_many(children: Mapping[str, NewTask], *, into: Any = None) -> list[Child[Any]]:
+    """Spawn children by name, up to 1,000 per request: `spawn_many({url: crawl.new(url) for url in urls})`.
+
+    The type of the results is `into`, or else the return annotation of each task, if this program defines it.
+    """
+    journal = _blocking()
+    return journal.run(_spawn(journal, dict(children), into))
+
+
+@overload
+async def aspawn_many(children: Mapping[str, NewTask], *, into: type[T]) -> list[Child[T]]: ...
+@overload
+async def aspawn_many(children: Mapping[str, NewTask], *, into: object = None) -> list[Child[Any]]: ...
+async def aspawn_many(children: Mapping[str, NewTask], *, into: Any = None) -> list[Child[Any]]:
+    """Like `spawn_many`, for asyncio."""
+    journal = current()
+    return await journal.arun(_spawn(journal, dict(children), into))
+
+
+def _spawn_one(journal: Journal, name: str, task: Any, args: Any, kwargs: Any) -> Operation[list[Child[Any]]]:
+    if isinstance(task, Task):
+        return _spawn(journal, {name: task.new(*args, **kwargs)}, task.returns)
+    if args or kwargs:
+        raise errors.Permanent(f"child {name!r} has arguments, so it must be a function with @rowlock.task")
+    return _spawn(journal, {name: task}, None)
+
+
+def _spawn(journal: Journal, children: dict[str, NewTask], into: Any) -> Operation[list[Child[Any]]]:
+    for name, new in children.items():
+        if not isinstance(new, NewTask):
+            raise errors.Permanent(f"child {name!r} must be the result of a task's new() method, not {type(new).__name__}")
+    defaults = {"queue": journal.running.queue or "default", "trace_context": _trace.context()}
+
+    def fields(name: str) -> Message:
+        new = children[name]
+        inherited = {option: value for option, value in defaults.items() if value and not new.options.get(option)}
+        return {"child": new.with_options(cast("TaskOptions", inherited)).message(journal.store.codec)}
+
+    def result_type(new: NewTask) -> Any:
+        return into if into is not None else tasks.defined[new.kind].returns if new.kind in tasks.defined else Any
+
+    entries = yield from journal.create("child", list(children), fields)
+    return [Child(journal, entry, result_type(new)) for entry, new in zip(entries, children.values(), strict=True)]

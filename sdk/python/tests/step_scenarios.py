@@ -1,0 +1,403 @@
+"""Scenarios of durable steps, which must end alike in memory and on a server."""
+
+import asyncio
+import contextvars
+import sys
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from decimal import Decimal
+
+from rowlock import (
+    ChildFailed,
+    ConflictError,
+    NewTask,
+    Permanent,
+    SignalTimeout,
+    SignalTooLateError,
+    StepFailed,
+    TaskFailedError,
+    current_task,
+    steps,
+    task,
+)
+from tests.conformance import LONGEST
+
+NOON = datetime(2030, 1, 31, 12, tzinfo=timezone.utc)
+
+
+@dataclass
+class Invoice:
+    total: Decimal
+    due: datetime
+
+
+@task
+def double(n: int) -> int:
+    if n < 0:
+        raise Permanent("negative")
+    return 2 * n
+
+
+@task
+def waits_forever() -> None:
+    steps.wait("never")
+
+
+@task
+def make_invoice() -> Invoice:
+    return Invoice(Decimal("1.10"), NOON)
+
+
+def fail(message="broken"):
+    raise ValueError(message)
+
+
+class Scenarios:
+    """Requires `client`, `begin(handler, …)`, which returns a task's ID, and `until(id, reason)`."""
+
+    def result(self, ident):
+        return self.client.result(ident, LONGEST)
+
+    def states(self, ident):
+        return {s.name: s.state for s in self.client.steps(ident)}
+
+    def test_first_run_and_replay_return_the_same_types(self):
+        seen, runs = [], Counter()
+
+        def bill(total: str) -> Invoice:
+            runs["bill"] += 1
+            return Invoice(Decimal(total), NOON)
+
+        def as_list() -> list[int]:
+            return (1, 2)
+
+        @task
+        def typed():
+            seen.append(
+                [
+                    steps.step("bill", bill, "1.10"),
+                    steps.step("list", as_list),
+                    steps.step("time", lambda: NOON, into=datetime),
+                    steps.step("bytes", lambda: b"\xff", into=bytes),
+                    steps.step("none", lambda: None),
+                    steps.spawn("child", make_invoice).result(),
+                ]
+            )
+            steps.sleep("nap", 0.01)
+            return current_task().attempt
+
+        self.assertEqual(self.result(self.begin(typed)), 1)
+        invoice = Invoice(Decimal("1.10"), NOON)
+        self.assertEqual(seen, [[invoice, [1, 2], NOON, b"\xff", None, invoice]] * 2)
+        self.assertEqual(runs["bill"], 1)
+
+    def test_a_deploy_may_reorder_add_and_remove_steps(self):
+        runs, names = [], ["a", "b", "c"]
+
+        @task
+        def changing():
+            values = [steps.step(name, lambda name=name: runs.append(name) or name) for name in names]
+            steps.wait("deployed")
+            return values
+
+        ident = self.begin(changing)
+        self.until(ident, "waiting_for_signal")
+        names[:] = "c", "d", "a"
+        self.client.signal(ident, "deployed")
+        self.assertEqual((self.result(ident), runs), (["c", "d", "a"], ["a", "b", "c", "d"]))
+
+    def test_signals(self):
+        @task
+        async def listens():
+            try:
+                await steps.await_signal("late", 0.01)
+            except SignalTimeout as e:
+                late = e.name
+            empty = await steps.await_signal("empty", "1h")
+            early = await steps.await_signal("early", into=Invoice)
+            return [late, empty, str(early.total), (await steps.await_signal("raw")).hex()]
+
+        ident = self.begin(listens, unique="order-7")
+        self.assertFalse(self.client.signal(ident, "early", Invoice(Decimal(3), NOON)).duplicate)
+        again = asyncio.run(self.client.asignal(None, "early", 4, queue=self.queue, unique="order-7"))
+        self.assertEqual((again.task_id, again.duplicate), (ident, True))
+        self.until(ident, "waiting_for_signal", lambda: self.states(ident).get("empty") == "pending")
+        with self.assertRaises(SignalTooLateError):
+            self.client.signal(ident, "late")
+        self.client.signal(ident, "raw", b"\xff")
+        self.client.signal(ident, "empty")
+        self.assertEqual(self.result(ident), ["late", None, "3", "ff"])
+
+    def test_a_catch_all_cannot_swallow_the_suspension(self):
+        runs = []
+
+        @task
+        def careless(rethrow: bool):
+            with suppress(BaseException):
+                return steps.wait("go")
+            with suppress(BaseException):
+                steps.step("after", runs.append, "after")
+            return fail() if rethrow else "swallowed"
+
+        for rethrow in (False, True):
+            ident = self.begin(careless, rethrow)
+            self.until(ident, "waiting_for_signal")
+            self.client.signal(ident, "go", "signalled")
+            self.assertEqual((self.result(ident), self.client.get(ident).errors, runs), ("signalled", [], []))
+
+    def test_a_handled_error_is_replayed(self):
+        caught, error = [], KeyError("card")
+
+        def charge():
+            raise error
+
+        @task
+        def handles():
+            try:
+                steps.step("charge", charge)
+            except Exception as e:
+                caught.append(e)
+            steps.spawn("child", double, 1).result()
+            with suppress(ValueError):
+                steps.step("last", fail)
+
+        ident = self.begin(handles)
+        self.result(ident)
+        self.assertIs(caught[0], error)
+        self.assertEqual((type(caught[1]), str(caught[1]), caught[1].name), (StepFailed, "KeyError: 'card'", "charge"))
+        self.assertEqual(self.states(ident), {"charge": "failed", "child": "done", "last": "failed"})
+
+    def test_an_escaped_error_runs_the_step_again(self):
+        runs = Counter()
+
+        def flaky(name):
+            runs[name] += 1
+            return fail() if runs[name] == 1 else runs[name]
+
+        @task
+        def escapes(how: str):
+            try:
+                return steps.step("flaky", flaky, how)
+            except Exception as e:
+                if how == "wrapped":
+                    steps.step("clean up", lambda: None)
+                    raise RuntimeError("wrapped") from e
+                if how == "replayed":
+                    steps.spawn("child", double, 1).result()
+                raise
+
+        for how in ("direct", "wrapped", "replayed"):
+            with self.subTest(how):
+                self.assertEqual(self.result(self.begin(escapes, how, max_attempts=2)), 2)
+
+    def test_a_failed_compensation_does_not_repeat_the_step_that_it_follows(self):
+        runs = []
+
+        @task
+        def saga():
+            try:
+                steps.step("pay", lambda: runs.append("pay") or fail())
+            except Exception:
+                steps.step("undo", lambda: runs.append("undo") or (len(runs) == 2 and fail()))
+
+        self.result(self.begin(saga, max_attempts=2))
+        self.assertEqual(runs, ["pay", "undo", "undo"])
+
+    def test_a_failed_step_may_be_tried_again(self):
+        runs = []
+
+        @task
+        def retries():
+            for i in range(3):
+                try:
+                    return steps.step("call", lambda: runs.append(1) or (fail() if len(runs) < 3 else "ok"))
+                except (ValueError, StepFailed):
+                    steps.step(f"pause {i}", lambda: None)
+            return "gave up"
+
+        ident = self.begin(retries)
+        self.assertEqual((self.result(ident), self.states(ident)["call"]), ("ok", "done"))
+
+    def test_misuse_is_a_permanent_error(self):
+        async def later():
+            pass
+
+        async def blocks():
+            steps.sleep("a", 1)
+
+        misuses = {
+            "include the loop variable": lambda: [steps.step("a", int) for _ in range(2)],
+            "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
+            "1 to 256 bytes": lambda: steps.step("a\n", fail),
+            "of type datetime but would arrive as str.*into=": lambda: steps.step("a", lambda: NOON),
+            "the limit is 1,048,576": lambda: steps.step("a", lambda: "x" * (1 << 20)),
+            "use astep": lambda: steps.step("a", later),
+            "block the event loop": lambda: asyncio.run(blocks()),
+            "must be finite": lambda: steps.sleep("a", float("nan")),
+            "at least one handle": lambda: steps.first("a", []),
+            "cannot have dependencies": lambda: steps.spawn("a", double.options(depends_on=current_task().id), 1),
+            "did not arrive in time": lambda: steps.wait("a", 0),
+        }
+
+        @task
+        def misuse(message: str):
+            misuses[message]()
+
+        for message, ident in [(message, self.begin(misuse, message)) for message in misuses]:
+            with self.subTest(message), self.assertRaisesRegex(TaskFailedError, message):
+                self.result(ident)
+            self.assertEqual(self.client.get(ident).errors[0].cause, "permanent")
+
+    def test_a_checkpoint_survives_failures_and_bounds_a_loop(self):
+        pages = []
+
+        @task
+        def loop():
+            cursor = steps.checkpoint("page/cursor", Invoice(Decimal(0), NOON))
+            while (page := int(cursor.value.total)) < 5:
+                steps.step("page/work", pages.append, page)
+                if (page, current_task().attempt) == (3, 1):
+                    fail()
+                steps.sleep("page/pause", 0.001)
+                cursor.save(Invoice(cursor.value.total + 1, NOON), forget="page/")
+
+        ident = self.begin(loop, max_attempts=2, delay="1h")
+        self.client.signal(ident, "page/unread")
+        self.client.retry(ident)
+        self.result(ident)
+        self.assertEqual(pages, [0, 1, 2, 3, 4])
+        self.assertEqual([(s.name, s.revision) for s in self.client.steps(ident)], [("page/unread", 0), ("page/cursor", 5)])
+
+    def test_children(self):
+        @task
+        def parent():
+            children = steps.spawn_many({str(n): double.new(n) for n in (1, -1, -2, 3)})
+            with self.assertRaises(ChildFailed) as caught:
+                steps.all(children)
+            self.assertEqual((caught.exception.task_id, caught.exception.error[:8]), (children[1].id, "negative"))
+            with self.assertRaisesRegex(ChildFailed, "unique key is taken"):
+                steps.spawn("twin", NewTask("double", {"n": 1}, {"unique": "mine"})).result()
+            return [children[3].result(), children[3].id]
+
+        ident = self.begin(parent, unique="mine")
+        with self.assertRaises(ConflictError):
+            self.begin(parent, unique="mine")
+        value, child = self.result(ident)
+        self.assertEqual((value, self.client.get(child).spawned_by, self.client.get(child).queue), (6, ident, self.queue))
+
+    def test_first_is_recorded_and_cancels_the_losers(self):
+        @task
+        def race(keep: bool):
+            child = steps.spawn("child", waits_forever)
+            handles = [steps.timer("deadline", "1h"), child, steps.signal("b"), steps.signal("a")]
+            winner = steps.first("race", handles, keep=keep)
+            steps.wait("end")
+            return [winner.name, winner.result()]
+
+        for keep, loser in ((False, "cancelled"), (True, "pending")):
+            ident = self.begin(race, keep)
+            self.until(ident, "waiting_for_signal")
+            self.client.signal(ident, "a", 1)
+            self.until(ident, "waiting_for_signal", lambda ident=ident: "end" in self.states(ident))
+            entries = {s.name: s for s in self.client.steps(ident)}
+            self.assertEqual([entries[name].state for name in ("deadline", "child", "b")], [loser] * 3)
+            self.assertEqual(entries["race"].value, b'{"kind":"signal","name":"a"}')
+            if keep:
+                self.client.signal(ident, "b", 2)
+            else:
+                self.assertEqual(self.client.wait(entries["child"].child_id, LONGEST).reason, "parent_cancelled")
+            self.client.signal(ident, "end")
+            self.assertEqual(self.result(ident), ["a", 1])
+
+    def test_async_branches_progress_independently(self):
+        runs = []
+
+        async def work(name: str) -> str:
+            runs.append(name)
+            await asyncio.sleep(0.1)
+            return name
+
+        async def branch(name):
+            await steps.await_signal(name)
+            return await steps.astep(f"{name} 1", work, f"{name} 1") + await steps.astep(f"{name} 2", work, f"{name} 2")
+
+        @task
+        async def branches():
+            return await asyncio.gather(branch("a"), branch("b"))
+
+        ident = self.begin(branches)
+        self.until(ident, "waiting_for_signal")
+        self.client.signal(ident, "b")
+        self.until(ident, "waiting_for_signal", lambda: "b 2" in self.states(ident))
+        self.client.signal(ident, "a")
+        self.assertEqual((self.result(ident), runs), (["a 1a 2", "b 1b 2"], ["b 1", "b 2", "a 1", "a 2"]))
+
+    def test_a_step_in_another_thread_is_recorded_before_the_suspension(self):
+        started, runs = threading.Event(), []
+
+        def slow():
+            started.set()
+            current_task().sleep(0.2)
+            runs.append(1)
+
+        @task
+        def threaded():
+            pool = ThreadPoolExecutor(1)
+            future = pool.submit(contextvars.copy_context().run, steps.step, "slow", slow)
+            pool.shutdown(wait=False)
+            started.wait(LONGEST)
+            steps.wait("go")
+            future.result()
+
+        ident = self.begin(threaded)
+        self.until(ident, "waiting_for_signal")
+        self.assertEqual(self.states(ident)["slow"], "done")
+        self.client.signal(ident, "go")
+        self.assertEqual((self.result(ident), runs), (None, [1]))
+
+    def test_a_running_step_is_recorded_when_its_sibling_fails(self):
+        runs = []
+
+        async def slow():
+            await asyncio.sleep(0.1)
+            runs.append(current_task().attempt)
+
+        @task
+        async def siblings():
+            await asyncio.gather(steps.astep("slow", slow), steps.astep("flaky", lambda: current_task().attempt == 1 and fail()))
+
+        self.assertEqual((self.result(self.begin(siblings, max_attempts=2)), runs), (None, [1]))
+
+    if sys.version_info >= (3, 11):
+
+        def test_task_groups(self):
+            @task
+            async def grouped():
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(steps.await_signal("a", 0.3))
+                    group.create_task(steps.asleep("b", "1h"))
+
+            errors = self.client.wait(self.begin(grouped, max_attempts=2), LONGEST).errors
+            self.assertEqual([(e.cause, e.message[:14]) for e in errors], [("permanent", "the signal 'a'")])
+
+    def test_operators_retry_a_timeout_and_from_a_step(self):
+        runs, timeout = [], 0.01
+
+        @task
+        def reviewed():
+            steps.step("a", runs.append, "a")
+            steps.step("b", runs.append, "b")
+            return steps.wait("review", timeout)
+
+        ident = self.begin(reviewed)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        timeout = None
+        self.client.retry(ident)
+        self.client.signal(ident, "review", "fine")
+        self.assertEqual(self.result(ident), "fine")
+        self.assertEqual(self.result(self.client.retry_from_step(ident, "b").new_id), "fine")
+        self.assertEqual(runs, ["a", "b", "b"])

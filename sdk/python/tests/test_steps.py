@@ -1,0 +1,281 @@
+"""Durable steps in workers, with a real server."""
+
+import asyncio
+import json
+import logging
+import subprocess
+import threading
+from contextlib import contextmanager
+from unittest import mock
+
+from rowlock import Client, NewBatch, Stopped, TaskFailedError, Worker, current_task, steps, task
+from rowlock.keyring import Keyring
+from tests.command import CommandTest
+from tests.conformance import LONGEST, eventually
+from tests.server import BINARY
+from tests.step_scenarios import Scenarios, double, make_invoice, waits_forever
+
+CRASHING_APP = """
+import os, time
+from rowlock import steps, task
+
+def note(name):
+    with open("runs", "a") as f:
+        print(name, file=f)
+
+@task
+def innocent():
+    steps.step("once", note, "innocent")
+    open("recorded", "w").close()
+    while not os.path.exists("crashed"):
+        time.sleep(0.01)
+    if open("crashed").read() == str(os.getpid()):
+        time.sleep(60)
+    steps.sleep("nap", 0.01)
+
+@task
+def guilty():
+    while not os.path.exists("recorded"):
+        time.sleep(0.01)
+    if not os.path.exists("crashed"):
+        with open("pid", "w") as f:
+            f.write(str(os.getpid()))
+        os.rename("pid", "crashed")
+        os._exit(1)
+"""
+
+
+def refusal(http, code, status, reason, message="refused"):
+    return http, json.dumps({"code": code, "status": status, "reason": reason, "message": message}).encode()
+
+
+NO_SUCH_PATH = refusal(404, 5, "NOT_FOUND", "no_such_path")
+
+
+class Steps(Scenarios, CommandTest):
+    def setUp(self):
+        super().setUp()
+        self.serving = False
+        quiet = mock.patch.multiple(logging.getLogger("rowlock.worker"), handlers=[logging.NullHandler()], propagate=False)
+        quiet.start()
+        self.addCleanup(quiet.stop)
+
+    def start(self, *tasks, client=None, **settings):
+        settings = {"queues": [self.queue], "grace_period": 0, "heartbeat_process": False} | settings
+        worker = Worker([*tasks, double, make_invoice, waits_forever], client or self.client, **settings)
+        thread = threading.Thread(target=worker.run)
+        thread.start()
+        self.addCleanup(thread.join, LONGEST)
+        self.addCleanup(worker.stop)
+        self.serving = True
+        return worker
+
+    def begin(self, handler, *arguments, **options):
+        if not self.serving:
+            self.start(handler)
+        return self.enqueue(handler, *arguments, **{"max_attempts": 1, "backoff": [0.01]} | options).id
+
+    def until(self, ident, reason, condition=lambda: True):
+        eventually(reason, lambda: condition() and self.client.get(ident).reason == reason)
+
+    def through(self, intercept):
+        client = Client(self.proxy(intercept))
+        self.addCleanup(client.close)
+        return client
+
+    def test_writes_share_requests_and_long_journals_are_paged(self):
+        paths = []
+
+        @task
+        async def wide():
+            values = await asyncio.gather(*(steps.astep(str(i), str(i).zfill, 2000) for i in range(300)))
+            large = await steps.astep("large", "x".__mul__, 1_000_000)
+            children = await steps.aspawn_many({str(i): double.options(queue="nobody").new(i) for i in range(2500)})
+            await steps.await_signal("go")
+            return [sum(map(int, values)), len({child.id for child in children}), large]
+
+        self.start(wide, client=self.through(lambda path, _: paths.append(path.partition("?")[0])))
+        self.assertEqual(self.result(self.begin(double, 1)), 2)
+        self.assertEqual([p for p in paths if "journals" in p], [])
+        ident = self.begin(wide)
+        self.until(ident, "waiting_for_signal")
+        writes = paths.count("/v1/journals:write")
+        self.assertLess(writes, 100)
+        self.assertEqual(len(self.client.steps(ident)), 2802)
+        self.client.signal(ident, "go")
+        self.assertEqual(self.result(ident), [sum(range(300)), 2500, "x" * 1_000_000])
+        self.assertEqual(paths.count("/v1/journals:write"), writes)
+        self.assertGreater(paths.count(f"/v1/journals/{ident}"), 1)
+
+    def test_a_write_whose_response_is_lost_is_applied_once(self):
+        applied = set()
+
+        def lose_each_first_response(path, body):
+            if path == "/v1/journals:write" and body not in applied:
+                applied.add(body)
+                self.client.call("POST", path, body)
+                return 502, b"Bad Gateway"
+            return None
+
+        @task
+        def unlucky():
+            cursor = steps.checkpoint("cursor", 0)
+            cursor.save(steps.step("seven", lambda: 7))
+            return steps.spawn("child", double, cursor.value).result()
+
+        self.start(unlucky, client=self.through(lose_each_first_response))
+        self.assertEqual(self.result(self.begin(unlucky)), 14)
+        self.assertEqual(len(list(self.client.list(queue=self.queue, kind="double", states="completed"))), 1)
+
+    def test_a_write_that_a_proxy_refuses_fails_alone(self):
+        @task
+        async def mixed():
+            writes = [steps.astep(str(size), "x".__mul__, size) for size in (*range(20), 30_000, 20)]
+            return [str(e) for e in await asyncio.gather(*writes, return_exceptions=True) if isinstance(e, Exception)]
+
+        self.start(mixed, client=self.through(lambda _, body: (413, b"too large") if len(body) > 20_000 else None))
+        [error] = self.result(self.begin(mixed))
+        self.assertIn("too large for the proxy", error)
+
+    def test_older_servers(self):
+        replies = [NO_SUCH_PATH, refusal(503, 14, "UNAVAILABLE", "feature_level")]
+
+        @task
+        def early():
+            return steps.step("a", int)
+
+        self.start(early, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
+        info = self.client.wait(self.begin(early, max_attempts=3), LONGEST)
+        self.assertEqual((info.state, ["require feature level 5" in e.message for e in info.errors]), ("completed", [True, True]))
+
+    def test_suspension_without_exchange_is_a_return_for_middleware(self):
+        seen = []
+
+        @contextmanager
+        def middleware(_):
+            yield
+            seen.append("committed")
+
+        client = self.through(lambda path, _: NO_SUCH_PATH if path.endswith(":exchange") else None)
+        self.start(client=client, middleware=[middleware])
+        with self.assertNoLogs("rowlock.worker", "WARNING"):
+            self.until(self.begin(waits_forever), "waiting_for_signal")
+        self.assertEqual(seen, ["committed"])
+
+    def test_a_refused_child_is_retryable(self):
+        @task
+        def parent():
+            steps.spawn("child", double.options(queue="draining"), 1)
+
+        self.client.enqueue("x", queue="draining")
+        self.client.call("POST", "/v1/queues/draining:drain", {})
+        self.assertEqual([e.cause for e in self.client.wait(self.begin(parent, max_attempts=2), LONGEST).errors], ["failed"] * 2)
+
+    def test_a_lost_lease_stops_the_handler_and_records_nothing(self):
+        causes = []
+
+        @task
+        def stale():
+            try:
+                return steps.step("token", lambda: bool(causes or not self.client.reset(current_task().id)))
+            except Stopped as e:
+                causes.append(e.cause)
+                raise
+
+        self.assertEqual((self.result(self.begin(stale)), causes), (True, ["lease_lost"]))
+
+    def test_a_timeout_ends_a_write_that_cannot_be_delivered(self):
+        causes = []
+
+        @task
+        def cut_off():
+            try:
+                steps.step("a", int)
+            except Stopped as e:
+                causes.append(e.cause)
+
+        self.start(cut_off, client=self.through(lambda path, _: (503, b"") if "journals" in path else None))
+        self.begin(cut_off, timeout=2)
+        self.assertEqual(eventually("the handler stops", lambda: causes), ["timeout"])
+
+    def test_a_shutdown_keeps_progress_and_is_not_a_failure(self):
+        started = threading.Semaphore(0)
+
+        def until_stopped():
+            started.release()
+            current_task().sleep(LONGEST)
+
+        @task
+        def interrupted():
+            cursor = steps.checkpoint("cursor", 0)
+            try:
+                steps.step("interrupted", until_stopped)
+            except Stopped:
+                cursor.save(1)
+
+        worker, ident = self.start(interrupted), self.begin(interrupted)
+        self.assertTrue(started.acquire(timeout=LONGEST))
+        worker.stop()
+        eventually("it is released", lambda: self.client.get(ident).state == "pending")
+        self.assertEqual(self.states(ident), {"cursor": "done"})
+
+    def test_a_member_adds_to_its_closed_batch(self):
+        unknown = refusal(400, 3, "INVALID_ARGUMENT", "", 'unknown field "added_by"')
+        older = self.through(lambda _, body: unknown if b"added_by" in body else None)
+
+        @task
+        def member():
+            new = double.options(queue=self.queue, in_batch=current_task().batch_id).new(1)
+            older.enqueue(new)
+            self.client.batches.close(current_task().batch_id)
+            self.client.enqueue_many([new])
+
+        batch = self.client.batches.create(NewBatch())
+        self.result(self.begin(member, in_batch=batch.id))
+        self.assertEqual(self.client.batches.wait(batch.id, LONGEST).completed, 3)
+
+    def test_encryption(self):
+        class Slow(Keyring):
+            """A custom codec, which must not run on the event loop."""
+
+            def encode(_, subject, data):  # noqa: N805
+                self.assertIsNone(asyncio._get_running_loop())
+                return super().encode(subject, data)
+
+        keys = str(self.directory / "keys")
+        subprocess.run([BINARY, "key", "create", keys], check=True, capture_output=True)
+        blind, self.client = self.client, Client(self.server.address, codec=Slow(keys))
+        self.addCleanup(self.client.close)
+
+        @task
+        async def secret():
+            cursor = await steps.acheckpoint("cursor", 0)
+            await cursor.asave(await steps.astep("step", lambda: 1))
+            return [cursor.value, await (await steps.aspawn("child", double, 1)).aresult(), await steps.await_signal("signal")]
+
+        self.start(secret, refuse_plain=True)
+        ident, forged = self.begin(secret), self.begin(secret)
+        self.client.signal(ident, "signal", 3)
+        blind.signal(forged, "signal", 3)
+        self.assertEqual(self.result(ident), [1, 2, 3])
+        self.assertEqual({s.name: s.decode() for s in self.client.steps(ident)}, {"cursor": 1, "step": 1, "child": 2, "signal": 3})
+        self.assertEqual({s.value[:8] for s in blind.steps(ident)}, {b"\xf5rowlock"})
+        with self.assertRaisesRegex(TaskFailedError, "encrypted tasks only"):
+            self.result(forged)
+
+    def test_results_that_do_not_fit_in_the_journal_are_fetched(self):
+        @task
+        def fetches():
+            child = steps.spawn("child", double, 21)
+            child.result()
+            child._entry |= {"value": "", "value_omitted": True}  # filling a journal would take 64 MiB
+            return child.result()
+
+        self.assertEqual(self.result(self.begin(fetches)), 42)
+
+    def test_a_step_is_not_repeated_when_another_task_crashes_its_process(self):
+        (self.directory / "app.py").write_text(CRASHING_APP)
+        receipts = [self.client.enqueue(kind, queue=self.queue) for kind in ("innocent", "guilty")]
+        self.worker(target="app")
+        self.assertEqual([r.wait(LONGEST).state for r in receipts], ["completed"] * 2)
+        self.assertEqual(self.lines("runs"), ["innocent"])
