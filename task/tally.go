@@ -42,7 +42,13 @@ type tallier struct {
 	stepEnd Time
 	byKey   map[tallyKey]*TallyCount // the counts of the current step
 	made    int                      // how many counts the current step has
-	last    *TallyCount              // events come in runs of the same queue and kind
+	cache   [128]tallySlot           // spares most events the map lookup
+}
+
+type tallySlot struct {
+	key   tallyKey
+	kind  string
+	count *TallyCount
 }
 
 // tallyKey identifies a count by the numbers of its queue and kind.
@@ -60,7 +66,8 @@ func (m *Machine) TakeTally() Tally {
 	}
 	taken := t.Tally
 	taken.Index, taken.Now = m.events.index, m.now
-	t.Counts, t.byKey, t.last = nil, nil, nil
+	t.Counts, t.byKey = nil, nil
+	clear(t.cache[:])
 	return taken
 }
 
@@ -105,17 +112,19 @@ func addDuration(d *Durations, took Duration) *Durations {
 func (m *Machine) tallyCount(q *queue, r *record) *TallyCount {
 	t := m.events.tally
 	if m.now >= t.stepEnd {
-		t.stepEnd, t.byKey, t.last = m.now-m.now%TallyStep+TallyStep, nil, nil
+		t.stepEnd, t.byKey = m.now-m.now%TallyStep+TallyStep, nil
+		clear(t.cache[:])
 		if len(t.Counts) >= maxTallyCounts {
 			t.Tally = Tally{Since: m.events.index - 1, SinceTime: t.stepEnd - TallyStep}
 		}
 	}
-	number := m.tasks.shape(r).kind
-	if kind := *m.kinds.at(number); t.last == nil || t.last.Queue != q.name || t.last.Kind != kind || t.last.Other {
-		t.last = t.find(tallyKey{q.number, number}, q.name, kind)
+	key := tallyKey{q.number, m.tasks.shape(r).kind}
+	slot := &t.cache[(key.queue*37+key.kind)%uint32(len(t.cache))]
+	if kind := *m.kinds.at(key.kind); slot.key != key || slot.kind != kind { // no queue has the number 0
+		*slot = tallySlot{key, kind, t.find(key, q.name, kind)}
 	}
-	t.last.Index = m.events.index
-	return t.last
+	slot.count.Index = m.events.index
+	return slot.count
 }
 
 func (t *tallier) find(key tallyKey, queue, kind string) *TallyCount {
