@@ -14,7 +14,7 @@ const (
 	minute    = 60
 	hour      = 60 * minute
 	day       = 24 * hour
-	shortStep = int64(task.TallyStep / second)
+	shortStep = task.TallyStep / second
 	maxSpan   = 7 * day
 )
 
