@@ -71,18 +71,21 @@ var required = map[string]string{
 	"tasks": "", "task": "", "spec": "", "selection": "", "corrections": "", "chunks": "", "from": "",
 	"action": "3", "expression": "0 0 29 2 *", "WorkerInfo.worker_id": "w", "Correction.priority": "1", "Outcome.released": "1",
 	"OutputChunk.attempt": "1", "OutputChunk.sequence": "2", "OutputChunk.data": "x", "WatchRequest.after": "oldest",
+	"writes": "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
 }
 
 // valid fills a message so that it refers to the caller's own resources.
 func (g *generator) valid(m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
-		text, ok := required[string(f.Name())]
+		text, ok := required[string(f.Parent().Name()+"."+f.Name())]
 		if !ok {
-			text, ok = required[string(f.Parent().Name()+"."+f.Name())]
+			text, ok = required[string(f.Name())]
 		}
 		switch {
-		case !ok:
+		case !ok, f.FullName() == "rowlock.v1.SignalTaskRequest.queue":
+		case f.FullName() == "rowlock.v1.RetryFromStepRequest.task_id":
+			g.set(m, f, g.own["failed"][0])
 		case f.Name() == "token":
 			g.set(m, f, g.own["token"][0])
 		case f.Name() == "id" && (f.Parent().Name() == "Correction" || f.Parent().Name() == "RescheduleTaskRequest"):
@@ -142,6 +145,9 @@ func (g *generator) enter(m protoreflect.Message, f protoreflect.FieldDescriptor
 	g.valid(nested)
 	if parent := m.Descriptor().Name(); parent == "EnqueueGraphRequest" || parent == "ScheduledWorkflow" {
 		g.set(nested, f.Message().Fields().ByName("ref"), "a")
+	}
+	if f.Name() == "child" {
+		g.set(m, m.Descriptor().Fields().ByName("kind"), "5")
 	}
 	for _, name := range replaces[f.Name()] {
 		if other := m.Descriptor().Fields().ByName(name); other != nil {

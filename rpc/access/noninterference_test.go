@@ -44,7 +44,8 @@ func reveals(text, marker string) bool {
 // fails the request.
 var ignoredIfForeign = []protoreflect.FullName{
 	"rowlock.v1.ListTasksRequest.batch_id", "rowlock.v1.HeldLease.task_id", "rowlock.v1.LeaseProgress.task_id",
-	"rowlock.v1.Outcome.task_id", "rowlock.v1.OutputChunk.task_id",
+	"rowlock.v1.Outcome.task_id", "rowlock.v1.OutputChunk.task_id", "rowlock.v1.BatchMember.task_id", "rowlock.v1.ReadJournalRequest.task_id",
+	"rowlock.v1.WriteJournalRequest.writes",
 }
 
 // interference sends the billing team's requests and checks their effect on the mail team.
@@ -139,7 +140,8 @@ func (x *interference) nameForeign(via transport, base proto.Message, fields []p
 		for _, name := range names {
 			req := x.with(base, at, name)
 			for _, token := range []string{x.billing, x.viewer} {
-				allowed := token == x.viewer && rule.Action == access.Observe || slices.Contains(ignoredIfForeign, at.last().FullName())
+				allowed := token == x.viewer && rule.Action == access.Observe ||
+					slices.Contains(ignoredIfForeign, at.last().FullName()) || slices.Contains(ignoredIfForeign, at[0].FullName())
 				if code, text := x.send(via, token, req); !allowed && code != codes.PermissionDenied && code != codes.InvalidArgument {
 					x.t.Errorf("%s %s was not denied: %s", via.name, toJSON(req), text)
 				}

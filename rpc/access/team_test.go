@@ -109,11 +109,15 @@ func (c *cluster) plant(token, queue, label, content string) resources {
 	lease := func() string {
 		id := enqueue("")
 		fence := add("token", c.do(token, "Lease", `{"session_id":%s, "wait_seconds":30}`, session).at("tasks", 0, "token"))
-		return fmt.Sprintf(`"task_id":%q, "token":%s`, id, fence)
+		held := fmt.Sprintf(`"task_id":%q, "token":%s`, id, fence)
+		c.do(token, "WriteJournal", `{"writes":[{%s, "kind":"step", "name":"s", "value_json":%q}, {%[1]s, "kind":"step", "name":%[3]q, "error":%[2]q}]}`,
+			held, content, label)
+		return held
 	}
 	c.do(token, "Complete", `{%s, "result_json":%q}`, lease(), content)
 	c.do(token, "Fail", `{%s, "failure":{"message":%q, "permanent":true}}`, lease(), content)
 	c.do(token, "Fail", `{%s, "failure":{"message":%q, "retry_after_seconds":86400}}`, lease(), content)
+	add("failed", r["task"][0])
 	held := lease()
 	running := r["task"][0]
 	c.do(token, "Heartbeat", `{"session_id":%s, "held":[{%s}], "progress":[{%[2]s, "message":%q}]}`, session, held, content)
@@ -157,6 +161,7 @@ func (c *cluster) state(pattern string, r resources) string {
 				return err
 			}
 			keep(t, ok)
+			keep(v.Journal(id, 0, math.MaxInt))
 			keep(v.Batch(id))
 			keep(v.Workflow(id))
 			keep(v.Operation(id))
