@@ -14,7 +14,8 @@ func (c *coding) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) err
 		return err
 	}
 	r.PayloadJson = nil
-	r.Payload, err = encodeData(ctx, c.codec, EntrySubject(&rowlockv1.JournalEntry{Kind: rowlockv1.JournalEntry_signal, Name: r.GetName()}), plain)
+	subject := EntrySubject(&rowlockv1.JournalEntry{Kind: rowlockv1.JournalEntry_signal, Name: r.GetName()})
+	r.Payload, err = encodeData(ctx, c.codec, subject, plain)
 	return err
 }
 
@@ -26,7 +27,8 @@ func (c *coding) journalWrites(ctx context.Context, writes []*rowlockv1.JournalW
 			return err
 		}
 		w.ValueJson = nil
-		if w.Value, err = encodeData(ctx, c.codec, EntrySubject(&rowlockv1.JournalEntry{Kind: w.GetKind(), Name: w.GetName()}), plain); err != nil {
+		subject := EntrySubject(&rowlockv1.JournalEntry{Kind: w.GetKind(), Name: w.GetName()})
+		if w.Value, err = encodeData(ctx, c.codec, subject, plain); err != nil {
 			return err
 		}
 		if err := c.newTasks(ctx, w.GetChild()); err != nil {

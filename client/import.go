@@ -157,7 +157,8 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 		Attempt:             bounded(t.Attempt), MaxAttempts: bounded(t.MaxAttempts), RetryCount: bounded(t.RetryCount),
 		WorkerDeaths: bounded(t.WorkerDeaths), MaxWorkerDeaths: bounded(t.MaxWorkerDeaths), EnqueuedAt: stampOf(t.EnqueuedAt),
 		RunAt: stampOf(t.RunAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt), TimeoutSeconds: t.Timeout.Seconds(),
-		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue, SpawnedBy: t.SpawnedBy, Journal: t.journal(),
+		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue,
+		SpawnedBy: t.SpawnedBy, Journal: t.journal(),
 	}
 	optionsToProto(p, t)
 	if b := t.Backoff; !b.IsZero() {

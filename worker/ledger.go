@@ -292,9 +292,9 @@ func (g *ledger) refuse(refusals []*rowlockv1.Refusal) {
 			g.out.outcomes = append(g.out.outcomes, l) // goes with the next message, after a glance at the latest
 			continue
 		case codes.InvalidArgument:
-			if short := l.shortResult; short != nil && len(l.outcome.GetCompleted()) > MaxResultBytes {
+			if len(l.outcome.GetCompleted()) > MaxResultBytes && l.shortResult != nil {
+				g.settle(l, Outcome{Kind: Completed, Result: l.shortResult})
 				l.shortResult = nil
-				g.settle(l, Outcome{Kind: Completed, Result: short})
 				g.nudge()
 				continue
 			}

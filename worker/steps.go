@@ -44,7 +44,13 @@ func stemsFrom(handlerErr error) func(stepErr error) bool {
 		if endless(handlerErr) {
 			return false
 		}
-		text := stepErr.Error()
-		return errors.Is(handlerErr, stepErr) || text != "" && strings.Contains(handlerErr.Error(), text)
+		if _, script := errors.AsType[*journal.ScriptError](handlerErr); script || errors.Is(handlerErr, stepErr) {
+			return errors.Is(handlerErr, stepErr)
+		}
+		whole, part := handlerErr.Error(), stepErr.Error()
+		if _, replayed := errors.AsType[*journal.StepFailedError](stepErr); replayed { // its text names the step
+			return strings.Contains(whole, part)
+		}
+		return whole == part || strings.HasSuffix(whole, ": "+part)
 	}
 }

@@ -18,12 +18,14 @@ func TestJournalSurvivesExport(t *testing.T) {
 	values := []string{"", "null", `{"a":"<b>"}`, "{ }", "7\n", "\xff\x00", "text", `"\u2028"`, "1e999"}
 	at := func() *timestamppb.Timestamp { return timestamppb.New(time.UnixMicro(1 + random.Int64N(1<<51))) }
 	for range 200 {
-		want := &pb.Task{State: pb.Task_blocked, SpawnedBy: "000000000001A", Journal: &pb.Journal{Total: random.Uint32(), More: random.IntN(2) == 0}}
+		want := &pb.Task{State: pb.Task_blocked, SpawnedBy: "000000000001A"}
+		want.Journal = &pb.Journal{Total: random.Uint32(), More: random.IntN(2) == 0}
 		for range random.IntN(5) {
 			want.Journal.Entries = append(want.Journal.Entries, &pb.JournalEntry{
 				Number: random.Uint32(), Kind: pb.JournalEntry_Kind(1 + random.IntN(5)), State: pb.JournalEntry_State(1 + random.IntN(5)),
 				Name: "é<", Value: []byte(values[random.IntN(len(values))]), ValueBytes: random.Uint32(), ValueOmitted: random.IntN(2) == 0,
-				Error: "e", StartedAt: at(), FinishedAt: at(), Deadline: at(), ChildId: "c", Revision: random.Uint64(), Awaited: random.IntN(2) == 0,
+				Error: "e", StartedAt: at(), FinishedAt: at(), Deadline: at(),
+				ChildId: "c", Revision: random.Uint64(), Awaited: random.IntN(2) == 0,
 			})
 		}
 		var line bytes.Buffer

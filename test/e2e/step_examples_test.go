@@ -35,7 +35,8 @@ func (e *example) start(t *testing.T, addrs string) {
 	}
 	defer log.Close()
 	program, options := e.program, process.Options{
-		Dir: filepath.Dir(e.log), Env: []string{"ROWLOCK_ADDR=" + addrs, "TMPDIR=" + filepath.Dir(e.log), "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")},
+		Dir:    filepath.Dir(e.log),
+		Env:    []string{"ROWLOCK_ADDR=" + addrs, "TMPDIR=" + filepath.Dir(e.log), "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")},
 		Change: func(cmd *exec.Cmd) { cmd.Stdout = log },
 	}
 	if e.script {
@@ -120,7 +121,8 @@ func TestStepExamples(t *testing.T) {
 		if err = errors.Join(err, absErr); err != nil {
 			t.Fatal(err)
 		}
-		examples = append(examples, &example{name: name, queue: queue, program: program}, &example{name: name, queue: queue + "-sh", program: script, script: true})
+		examples = append(examples, &example{name: name, queue: queue, program: program},
+			&example{name: name, queue: queue + "-sh", program: script, script: true})
 	}
 	for _, e := range examples {
 		e.log, e.recorded = filepath.Join(t.TempDir(), e.name+".log"), map[string]int{}

@@ -240,17 +240,11 @@ func exitCode(err error) int {
 func (s *script) blame(failure error, code int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	causes := []error{failure}
+	blamed := &journal.ScriptError{Err: failure}
 	for _, err := range s.last {
 		if !journal.IsPermanent(err) || exitCode(err) == code {
-			causes = append(causes, err)
+			blamed.Escaped = append(blamed.Escaped, err)
 		}
 	}
-	return &scriptError{causes}
+	return blamed
 }
-
-// scriptError has the text of its first cause, which already includes what the commands wrote to standard error.
-type scriptError struct{ causes []error }
-
-func (e *scriptError) Error() string   { return e.causes[0].Error() }
-func (e *scriptError) Unwrap() []error { return e.causes }

@@ -18,7 +18,7 @@ import (
 func Register(r prometheus.Registerer, w *worker.Worker) error {
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "rowlock_worker_attempt_seconds",
-		Help:    "Handler duration by outcome: `completed`, `failed`, `snoozed`, `suspended` or `released`. The last three are not attempts.",
+		Help:    "Handler duration by outcome: `completed`, `failed`, `snoozed`, `suspended` or `released` (given back unfinished).",
 		Buckets: []float64{.005, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 300, 900, 3600},
 	}, []string{"outcome"})
 	for _, kind := range []worker.OutcomeKind{worker.Completed, worker.Failed, worker.Snoozed, worker.Suspended, worker.Released} {

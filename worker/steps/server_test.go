@@ -71,7 +71,9 @@ func (r *rig) check(err error) {
 }
 
 func (r *rig) work(concurrency int, handler worker.HandlerFunc) *worker.Worker {
-	w, err := worker.New(r.Client, worker.Config{Queues: map[string]int{r.queue: 1}, Concurrency: concurrency, Logger: slog.New(slog.DiscardHandler)})
+	w, err := worker.New(r.Client, worker.Config{
+		Queues: map[string]int{r.queue: 1}, Concurrency: concurrency, Logger: slog.New(slog.DiscardHandler),
+	})
 	r.check(err)
 	w.HandleFunc(worker.AnyKind, handler)
 	done := make(chan error, 1)
@@ -114,7 +116,8 @@ func TestOperatorSignalsAndRetries(t *testing.T) {
 		return errors.Join(err, t.SetResult(n))
 	})
 	id := r.add("job", client.Unique("key"))
-	for len(r.until(id, "waiting_for_signal").Steps) < 4 { //nolint:revive // until it is the second wait
+	for entries := 0; entries < 4; { // until it is the second wait
+		entries = r.until(id, "waiting_for_signal").StepCount
 	}
 	if _, err := r.Signal(t.Context(), id, "expires", 1); !errors.Is(err, client.ErrSignalTooLate) {
 		t.Errorf("a late signal: %v", err)
@@ -228,7 +231,9 @@ func TestUnreliableRequests(t *testing.T) {
 			return c.do(ctx, "child", nil)
 		}
 		_ = c.do(ctx, "a", nil)
-		futures, _ := steps.SpawnAll[int](ctx, []steps.Child{{Name: "x", Args: square{}}, {Name: "y", Args: square{}}, {Name: "z", Args: square{}}})
+		futures, _ := steps.SpawnAll[int](ctx, []steps.Child{
+			{Name: "x", Args: square{}}, {Name: "y", Args: square{}}, {Name: "z", Args: square{}},
+		})
 		_, err := steps.All(ctx, futures...)
 		return err
 	})
@@ -238,7 +243,7 @@ func TestUnreliableRequests(t *testing.T) {
 
 func TestServerWithoutSteps(t *testing.T) {
 	r := newRig(t, onWrite(func(*pb.WriteJournalRequest, func() error) error {
-		return status.Error(codes.Unimplemented, "unknown service")
+		return status.Error(codes.Unimplemented, "unknown")
 	}))
 	r.work(1, func(ctx context.Context, _ *worker.RawTask) error { return steps.Sleep(ctx, "nap", time.Hour) })
 	if task := r.until(r.add("job"), "attempts_exhausted"); !strings.Contains(task.Errors[0].Message, "require feature level 5") {
@@ -321,7 +326,8 @@ func TestWebhookUsesRoutes(t *testing.T) {
 			fmt.Fprint(w, "rested")
 			return
 		}
-		fmt.Fprint(w, call("POST", "/v1/journals:write", fmt.Sprintf(`{"writes":[{"task_id":%q,"token":%q,"kind":"sleep","name":"nap","seconds":0.05}]}`, id, token)))
+		write := fmt.Sprintf(`{"writes":[{"task_id":%q,"token":%q,"kind":"sleep","name":"nap","seconds":0.05}]}`, id, token)
+		fmt.Fprint(w, call("POST", "/v1/journals:write", write))
 		fmt.Fprint(w, call("POST", "/v1/tasks/"+id+":suspend", fmt.Sprintf(`{"token":%q}`, token)))
 	}))
 	t.Cleanup(endpoint.Close)

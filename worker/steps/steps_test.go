@@ -182,7 +182,8 @@ func TestHandledErrorIsRecorded(t *testing.T) {
 	})
 	expect(t, r, worker.Completed, "charge:failed nap:done last:failed")
 	c.expect(t, "charge:1 last:1")
-	if replayed, ok := errors.AsType[*steps.StepFailedError](errs[1]); errs[0] != io.EOF || !ok || replayed.Message != "EOF" { //nolint:errorlint // it must be unchanged
+	replayed, ok := errors.AsType[*steps.StepFailedError](errs[1])
+	if errs[0] != io.EOF || !ok || replayed.Message != "EOF" { //nolint:errorlint // it must be unchanged
 		t.Errorf("errors: %v", errs)
 	}
 }
@@ -203,7 +204,7 @@ func TestEscapedErrorIsForgotten(t *testing.T) {
 		}, "nap:done"},
 		"another error": {func(ctx context.Context, c *calls) error {
 			_, _ = c.do(ctx, "a", io.EOF), c.do(ctx, "b", nil)
-			return io.ErrClosedPipe
+			return io.ErrUnexpectedEOF
 		}, "a:failed b:done"},
 		"the same error of another step": {func(ctx context.Context, c *calls) error {
 			_ = c.do(ctx, "a", io.EOF)
@@ -219,7 +220,7 @@ func TestEscapedErrorIsForgotten(t *testing.T) {
 func TestFailedStepCanBeTriedAgain(t *testing.T) {
 	var c calls
 	r := run(t, func(ctx context.Context) error {
-		if c.do(ctx, "a", io.EOF) != nil && c.do(ctx, "a", io.EOF) != nil {
+		if c.do(ctx, "a", io.EOF) != nil && c.do(ctx, "a", io.ErrClosedPipe) != nil {
 			return errors.Join(steps.Sleep(ctx, "backoff", time.Second), c.do(ctx, "a", nil))
 		}
 		return nil
@@ -269,7 +270,8 @@ func TestLoopForgets(t *testing.T) {
 	r := run(t, func(ctx context.Context) error {
 		cursor, err := steps.Checkpoint(ctx, "loop", 0)
 		for err == nil && cursor.Value() < 50 {
-			err = errors.Join(c.do(ctx, "loop-poll", nil), steps.Sleep(ctx, "loop-nap", time.Hour), cursor.Save(ctx, cursor.Value()+1, steps.Forget("loop")))
+			err = errors.Join(c.do(ctx, "loop-poll", nil), steps.Sleep(ctx, "loop-nap", time.Hour),
+				cursor.Save(ctx, cursor.Value()+1, steps.Forget("loop")))
 		}
 		return err
 	}, workertest.Signal("loop-unread", nil))
@@ -292,7 +294,9 @@ func squareHandler(ctx context.Context, t *worker.Task[square]) error {
 
 func TestChildren(t *testing.T) {
 	r := run(t, func(ctx context.Context) error {
-		futures, _ := steps.SpawnAll[int](ctx, []steps.Child{{Name: "a", Args: square{3}}, {Name: "b", Args: square{-1}}, {Name: "c", Args: square{2}}})
+		futures, _ := steps.SpawnAll[int](ctx, []steps.Child{
+			{Name: "a", Args: square{3}}, {Name: "b", Args: square{-1}}, {Name: "c", Args: square{2}},
+		})
 		_, err := steps.All(ctx, futures...)
 		if failed, ok := errors.AsType[*steps.ChildFailedError](err); ok {
 			results, _ := steps.All(ctx, futures[0], futures[2])

@@ -1,6 +1,7 @@
 package workertest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -104,14 +105,14 @@ func (j *Journal) skip(s *pb.Suspension) bool {
 			awaited = append(awaited, e)
 		}
 	}
-	slices.SortStableFunc(j.events, func(a, b event) int { return int(min(max(a.at-b.at, -1), 1)) })
+	slices.SortStableFunc(j.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	for {
 		for len(j.events) > 0 && j.events[0].at <= j.elapsed {
 			j.events[0].apply()
 			j.events = j.events[1:]
 		}
-		left := len(slices.DeleteFunc(slices.Clone(awaited), func(e *pb.JournalEntry) bool { return e.GetState() != pb.JournalEntry_pending }))
-		if left == 0 || s.GetFirst() && left < len(awaited) {
+		awaited = slices.DeleteFunc(awaited, func(e *pb.JournalEntry) bool { return e.GetState() != pb.JournalEntry_pending })
+		if len(awaited) == 0 || s.GetFirst() && len(awaited) < len(s.GetEntries()) {
 			return true
 		}
 		if len(j.events) == 0 {

@@ -105,7 +105,8 @@ func (a *attempt) runChildren(tb TB, j *Journal) {
 			continue
 		}
 		task, own := newTask(s.task.GetKind(), s.task.GetPayload()), &Journal{}
-		task.ID, task.Queue, task.Labels, task.TraceContext = s.entry.GetChildId(), s.task.GetQueue(), s.task.GetLabels(), s.task.GetTraceContext()
+		task.ID, task.Queue = s.entry.GetChildId(), s.task.GetQueue()
+		task.Labels, task.TraceContext = s.task.GetLabels(), s.task.GetTraceContext()
 		outcome := a.run(tb, handler, task, own, nil)
 		took := own.Elapsed() + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
 		switch outcome.Kind {

@@ -37,7 +37,8 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 	req.Inside = p.Getenv(stepsocket.EnvStep)
 	conn, err := net.Dial("unix", path)
 	if err != nil {
-		return cli.Exitf(stepsocket.ExitError, "cannot reach the worker: the attempt has ended, or this is another user (%s)", cli.Cause(err))
+		return cli.Exitf(stepsocket.ExitError, "cannot reach the worker: the attempt has ended, or this is another user (%s)",
+			cli.Cause(err))
 	}
 	defer conn.Close()
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)

@@ -55,7 +55,7 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	return interruption(ctx)
 }
 
-// withPrefix returns the entries to forget. A signal that this attempt has not waited for is kept, or it would be lost. The caller holds mu.
+// withPrefix returns the entries to forget. It keeps signals that this attempt has not waited for. The caller holds mu.
 func (j *Journal) withPrefix(prefixes []string, except key) (entries []*pb.JournalEntry) {
 	if len(prefixes) == 0 {
 		return nil

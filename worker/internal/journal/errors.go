@@ -34,6 +34,16 @@ func (e *ChildFailedError) Error() string {
 	return fmt.Sprintf("child %q (task %s) failed: %s", e.Name, e.ID, e.Message)
 }
 
+// ScriptError is the failure of a script. Its text quotes everything that the script wrote to standard error, including errors that it
+// handled, so only Escaped tells which errors ended it.
+type ScriptError struct {
+	Err     error
+	Escaped []error
+}
+
+func (e *ScriptError) Error() string   { return e.Err.Error() }
+func (e *ScriptError) Unwrap() []error { return append([]error{e.Err}, e.Escaped...) }
+
 // permanentError is an error that every retry would get too.
 type permanentError struct{ error }
 

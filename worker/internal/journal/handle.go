@@ -208,7 +208,8 @@ func (j *Journal) recordedWinner(e *pb.JournalEntry, handles []Handle) (int, err
 	_ = json.Unmarshal(value, &w) // another value matches no handle
 	i := slices.IndexFunc(handles, func(h Handle) bool { return h.GetKind().String() == w.Kind && h.GetName() == w.Name })
 	if i < 0 {
-		return 0, j.fail(permanentf("first %q recorded %.300s, which is not among its handles: retry the task from that step", e.GetName(), value))
+		return 0, j.fail(permanentf("first %q recorded %.300s, which is not among its handles: retry the task from that step",
+			e.GetName(), value))
 	}
 	return i, nil
 }

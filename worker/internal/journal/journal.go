@@ -183,7 +183,8 @@ func (j *Journal) load() {
 // claim reserves a name for this attempt, and returns its entry if there is one.
 func (j *Journal) claim(k key) (*pb.JournalEntry, error) {
 	if k.name == "" || len(k.name) > maxNameBytes || !utf8.ValidString(k.name) || strings.ContainsFunc(k.name, unicode.IsControl) {
-		return nil, j.fail(permanentf("%s name %.300q: want 1 to %d bytes of UTF-8 without control characters", k.kind, k.name, maxNameBytes))
+		return nil, j.fail(permanentf("%s name %.300q: want 1 to %d bytes of UTF-8 without control characters",
+			k.kind, k.name, maxNameBytes))
 	}
 	j.mu.Lock()
 	twice, e := j.used[k], j.entries[k]
