@@ -35,10 +35,10 @@ type silentConn struct{ grpc.ClientConnInterface }
 func (silentConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
 // secretFields are the API's bytes that come from programs and go to programs; others are files, hashes and the like.
-var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true}
+var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true, "value": true}
 
 // otherBytes are those others. A new field of bytes must be in one of the two lists, and the codec know it if it is secret.
-var otherBytes = map[protoreflect.Name]bool{"data": true, "sha256": true, "hash": true, "hash_before_first": true}
+var otherBytes = map[protoreflect.Name]bool{"data": true, "sha256": true, "hash": true, "hash_before_first": true, "steps": true}
 
 // plant sets all secret fields of a message to a text, however deep they are, and returns how many there are.
 func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int) {

@@ -17,7 +17,7 @@ var optionNames = map[string]string{
 	"unique_key": "Unique", "unique_mode": "UniqueMode", "unique_window_seconds": "UniqueFor", "debounce_max_seconds": "the limit of Debounce",
 	"fair_key": "FairKey", "singleton_key": "Singleton", "ordered": "Ordered", "sticky_key": "Sticky", "require": "Require", "labels": "Label",
 	"trace_context": "TraceContext", "depends_on": "DependsOn", "dependencies": "DependsOnFailure or DependsOnEnd",
-	"on_parent_failure": "CancelOnParentFailure", "batch_id": "InBatch", "ref": "the name in the graph",
+	"on_parent_failure": "CancelOnParentFailure", "batch_id": "InBatch", "ref": "the name in the graph", "added_by": "AsBatchMember",
 	"backoff": "Backoff", "backoff.initial_seconds": "Backoff.Initial", "backoff.maximum_seconds": "Backoff.Maximum",
 	"backoff.multiplier": "Backoff.Multiplier", "backoff.delays_seconds": "Backoff.Delays",
 	// of batches

@@ -168,7 +168,7 @@ func TestEachCallIsKnown(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput
-		ReadActivity`)
+		ReadActivity ReadJournal ListSteps`)
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: -1})
 	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {
