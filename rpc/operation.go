@@ -283,6 +283,8 @@ func operationMessage(op *task.Operation) string {
 	switch {
 	case op.Why != "":
 		return op.Why
+	case op.State == task.OperationStopped && op.CanaryTasks == 1:
+		return "the canary task failed again; the remaining tasks were not retried"
 	case op.State == task.OperationStopped:
 		return fmt.Sprintf("%d of the first %s failed again, which is more than %g%%; the remaining tasks were not retried",
 			op.CanaryFailed, countOf(op.CanaryTasks, "task"), float64(op.CanaryFailures)/10)

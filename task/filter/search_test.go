@@ -124,6 +124,7 @@ func TestErrorSummary(t *testing.T) {
 	const frame = "  File \"/app/a.py\", line 5, in call\n    return next()\n"
 	for message, want := range map[string]string{
 		"":                         "",
+		"\x1b[1;31mfailed\x1b[0m":  "failed",
 		"exit status 1: no route":  "exit status 1: no route",
 		"bad request\n{\n  \"a\"}": `bad request { "a"}`,
 		"exit status 1: Traceback (most recent call last):\n" + frame + frame + "KeyError: 'name'\n":     "KeyError: 'name'",

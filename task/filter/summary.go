@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -9,8 +10,13 @@ import (
 // maxSummary is the maximum length of an error summary, in bytes.
 const maxSummary = 300
 
+var colorCode = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+
 // ErrorSummary returns the line of an error message that names its cause, such as the last line of a Python traceback.
 func ErrorSummary(message string) string {
+	if strings.Contains(message, "\x1b") {
+		message = colorCode.ReplaceAllString(message, "")
+	}
 	line := strings.TrimSpace(message)
 	if strings.Contains(line, "\n") {
 		lines := slices.DeleteFunc(strings.Split(line, "\n"), func(l string) bool { return strings.TrimSpace(l) == "" })
