@@ -62,8 +62,7 @@ func TestDashboard(t *testing.T) {
 		b.visit(t, "#/tasks")
 		b.slash(t)
 		b.press(t, "mai")
-		b.see(t, "Queue\nmail")
-		b.press(t, kb.Enter)
+		b.click(t, "Queue\nmail")
 		b.until(t, "the queue in the address", `location.hash.includes("queue=mail")`)
 		b.clickOn(t, "the state", `[...document.querySelectorAll(".tabs label")].find((l) => l.innerText.startsWith("Dead letter"))`)
 		b.until(t, "the state in the address", `location.hash.includes("state=dead_letter")`)
@@ -76,7 +75,7 @@ func TestDashboard(t *testing.T) {
 		b.press(t, "jx")
 		b.see(t, "1 task")
 		b.click(t, "Retry")
-		b.confirm(t, "Retry")
+		b.confirm(t, "Retry 1 task")
 		b.see(t, "Retried 1 task")
 		b.quiet(t)
 	})
@@ -123,11 +122,14 @@ func TestDashboard(t *testing.T) {
 
 	t.Run("slow filter", func(t *testing.T) {
 		b.visit(t, "#/tasks")
-		ask[chromedp.Void](t, b, `void (window.counts = [], new MutationObserver(() =>
-			counts.push(document.querySelector(".tabs :checked + span em")?.textContent)).observe(document.body, {subtree: true, childList: true, characterData: true}))`)
+		ask[chromedp.Void](t, b, `void (window.counts = [], new MutationObserver(() => {
+			window.progressed ||= /Searched [0-9]+ of/.test(document.querySelector(".scan")?.textContent);
+			counts.push(document.querySelector(".tabs :checked + span em")?.textContent);
+		}).observe(document.body, {subtree: true, childList: true, characterData: true}))`)
 		ten := "[0,1,2,3,4,5,6,7,8,9]"
 		b.slash(t)
 		b.press(t, ten+".all(a, "+ten+".all(b, "+ten+".all(c, "+ten+`.all(d, queue != "none"))))`+kb.Enter)
+		b.until(t, "the progress of the search", "window.progressed")
 		b.until(t, "what is known at once", `counts.some((c) => /([0-9]\+|…)$/.test(c))`)
 		b.until(t, "the exact count", `/^[1-9][0-9,]*$/.test(document.querySelector(".tabs :checked + span em").textContent)`)
 		b.quiet(t)
@@ -207,7 +209,7 @@ func TestDashboard(t *testing.T) {
 		b.press(t, kb.Escape)
 		b.until(t, "no dialog", `!document.querySelector("dialog")`)
 		b.clickOn(t, ".causes li .button", `document.querySelector(".causes li .button")`)
-		b.see(t, "Try a few first")
+		b.see(t, "such as:")
 		b.clickOn(t, "dialog [type=checkbox]", `document.querySelector("dialog [type=checkbox]")`)
 		b.clickOn(t, "dialog [type=submit]:enabled", `document.querySelector("dialog [type=submit]:enabled")`)
 		b.until(t, "the operation", `location.hash.startsWith("#/operations/")`)

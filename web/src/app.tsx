@@ -43,7 +43,7 @@ import { Workflows } from "./pages/workflows";
 import { openPalette } from "./palette";
 import type { Place } from "./place";
 import { useGet } from "./query";
-import { href, type Route, useRoute } from "./route";
+import { href, type Route, restoreScroll, useRoute } from "./route";
 import type { Selection, WhoAmIResponse } from "./schema";
 import { session } from "./session";
 import { useStore } from "./store";
@@ -91,9 +91,9 @@ function Frame({ route }: { route: Route }) {
   useEffect(() => {
     document.title = `${route.path[1] ?? name} · Rowlock`;
     setOpen(false);
-    scrollTo(0, 0);
     if (!first.current) document.getElementById("main")?.focus({ preventScroll: true }); // so that screen readers and the Tab key begin there
     first.current = false;
+    return restoreScroll();
   }, [where]);
   const find = () => openPalette(seen);
   const latest = useRef(find);
@@ -125,7 +125,7 @@ function Frame({ route }: { route: Route }) {
         <div class="drawer">
           <button type="button" class="find" onClick={find}>
             <Icon of={Search} />
-            <span>Find or go to</span>
+            <span>Search</span>
             <kbd>Ctrl K</kbd>
           </button>
           <nav aria-label="Pages">

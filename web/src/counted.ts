@@ -1,51 +1,43 @@
-// How many tasks match a filter: at once what the server finds in a moment, then more, then all.
+// Counts of matching tasks: first what the server finds in a moment, then more, then all.
 
 import { useRef, useState } from "preact/hooks";
 import { post } from "./api";
 import { num } from "./format";
 import { type Loaded, useLiveCount, usePoll } from "./query";
-import type { Operation, Selection, Task } from "./schema";
+import type { CountOperationResponse as Count, Operation, Selection } from "./schema";
 
-export interface Counted {
-  matched: string;
-  complete: boolean; // false: there may be more
-  examples: Task[];
-}
+const firstSeconds = 0.05;
+const secondSeconds = 1;
+const slowInterval = 30_000;
 
-const moment = 0.05; // seconds
-const longer = 1;
-
-/** Counts as long as there is a selection. What is known doesn't get less because the next count has less time. */
-export function useCounted(
-  action: Operation["action"],
-  selection: Selection | null,
-  every: number,
-): Loaded<Counted> & { counting: boolean } {
+/** Counts the tasks that an action would change. A partial count never replaces a larger or a complete one. */
+export function useCounted(action: Operation["action"], selection: Selection | null, every: number): Loaded<Count> & { counting: boolean } {
   const key = selection && JSON.stringify([action, selection]);
-  const known = useRef<{ key: string | null; all?: Counted; part?: Counted }>({ key });
+  const known = useRef<{ key: string | null; complete?: Count; partial?: Count }>({ key });
   if (known.current.key !== key) known.current = { key };
-  const [, redraw] = useState(0);
-  const note = (c: Counted | undefined) => {
-    if (c?.complete) known.current.all = c;
-    else if (c && num(c.matched) >= num(known.current.part?.matched)) known.current.part = c;
+  const best = known.current;
+  const [, render] = useState(0);
+  const record = (c: Count | undefined) => {
+    if (c?.complete) best.complete = c;
+    else if (c && num(c.matched) >= num(best.partial?.matched)) best.partial = c;
   };
-  const ask = (within: number, signal: AbortSignal) =>
-    post("operations:count", { action, selection: selection ?? {}, ...(within && { within_seconds: within }) }, signal);
+  const request = { action, selection: selection ?? {}, failed_only: action === "retry" };
 
-  const first = useLiveCount(selection && { action, selection, within_seconds: moment }, { every });
-  const partly = first.data !== undefined && !first.data.complete;
-  const rest = usePoll<Counted>(
-    partly ? ["count", key] : null,
+  // The stream repeats a count every second, which is too costly for one that does not finish in time.
+  const first = useLiveCount(selection && { ...request, within_seconds: firstSeconds }, { every, paused: best.partial !== undefined });
+  const slow = first.data !== undefined && (!first.data.complete || best.partial !== undefined);
+  const rest = usePoll<Count>(
+    slow ? ["count", key] : null,
     async (signal) => {
-      const more = await ask(longer, signal);
-      if (more.complete || signal.aborted) return more;
-      note(more);
-      redraw((n) => n + 1);
-      return ask(0, signal);
+      const more = await post("operations:count", { ...request, within_seconds: secondSeconds }, signal);
+      if (more.complete) return more;
+      record(more);
+      render((n) => n + 1);
+      return post("operations:count", request, signal);
     },
-    { every },
+    { every: Math.max(every, first.data?.visited && num(first.data.visited) > 10_000 ? slowInterval : 0) },
   );
-  note(rest.data);
-  note(first.data);
-  return { ...first, data: known.current.all ?? known.current.part, counting: partly && rest.loading };
+  record(first.data);
+  record(rest.data);
+  return { ...first, data: best.complete ?? best.partial, counting: slow && rest.loading };
 }

@@ -1,64 +1,73 @@
-// The dialog before a change of many tasks: what it covers, and how carefully it goes.
+// The dialog that previews and starts a bulk operation.
 
 import { useState } from "preact/hooks";
 import { post } from "./api";
+import { StateCounts } from "./bulk/state-counts";
 import { useCounted } from "./counted";
-import { count, plural } from "./format";
+import { count, num, plural } from "./format";
+import { useGet } from "./query";
 import { go, href } from "./route";
 import type { Operation, Selection } from "./schema";
 import { Problem, State } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
+import "./operate.css";
 
 interface Change {
   action: Operation["action"];
   selection: Selection;
-  what: string; // which tasks, after "Retry "
+  /** Describes the tasks, after the verb in the title. */
+  what: string;
 }
 
-const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
+export const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
+
+/** Ends the name of an operation that the dashboard started for a signed-in user. */
+export const startedHere = " (dashboard)";
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
 function Operate({ action, selection, what, close }: Change & { close: () => void }) {
   const [rate, setRate] = useState("");
-  const [careful, setCareful] = useState(true);
-  const counted = useCounted(action, selection, 60_000);
-  const n = counted.data;
-  const canary = action === "retry" && careful && Number(n?.matched ?? 0) > 1;
-  const run = async (request: string) => {
+  const [canary, setCanary] = useState(true);
+  const who = useGet("whoami", {}, { every: 60_000 }).data;
+  const { data: n, error, counting } = useCounted(action, selection, 60_000);
+  const matched = num(n?.matched);
+  // The server narrows a retry without states to failed tasks. An older leader does not, and would run delayed tasks.
+  const narrowed = action === "retry" && !selection.states?.length;
+  const unsupported = narrowed && n !== undefined && !n.selection;
+  const run = async (request_id: string) => {
     const { operation } = await post("operations", {
       action,
-      selection,
-      name: "dashboard",
+      selection: narrowed ? n?.selection : selection,
+      name: who?.access_control && who.name ? [...who.name].slice(0, 100).join("") + startedHere : "dashboard",
       rate: Number(rate) || 0,
-      expected: n?.complete ? n.matched : "0", // it isn't known
-      request_id: request,
-      ...(canary && { canary: {} }),
+      expected: n?.complete ? n.matched : "0",
+      request_id,
+      ...(action === "retry" && canary && (matched > 1 || !n?.complete) && { canary: {} }),
     });
     go(href(["operations", operation.id]));
   };
   return (
     <Form
       title={`${verbs[action]} ${what}`}
-      action={n && n.matched !== "0" ? `${verbs[action]} ${n.complete ? "" : "over "}${plural(n.matched, "task")}` : verbs[action]}
+      action={matched ? `${verbs[action]} ${n?.complete ? "" : "at least "}${plural(matched, "task")}` : verbs[action]}
       danger={action !== "retry"}
-      blocked={!n || n.matched === "0"}
+      blocked={matched === 0 || unsupported}
       close={close}
       run={run}
     >
-      {counted.error && !n && <Problem error={counted.error} />}
-      <div class="preview" aria-live="polite">
-        {((!n && !counted.error) || (n?.matched === "0" && counted.counting)) && <p class="faint">Counting…</p>}
-        {n && n.matched === "0" && !counted.counting && (
-          <p>{n.complete ? "No task matches any more." : "No task that matches was found in time."}</p>
-        )}
-        {n && n.matched !== "0" && (
+      {error && !n && <Problem error={error} />}
+      <div class="preview operation-preview" aria-live="polite">
+        {matched === 0 && (n ? counting : !error) && <p class="faint">Counting…</p>}
+        {n && matched === 0 && !counting && <p>{n.complete ? "No tasks match." : "The count timed out before it found a match."}</p>}
+        {n && matched > 0 && (
           <>
+            <StateCounts of={n.states} />
             <p>
               {!n.complete && "At least "}
-              <b>{count(n.matched)}</b> {n.matched === "1" ? "task matches" : "tasks match"}
-              {counted.counting && " (still counting)"}, such as:
+              <b>{count(matched)}</b> {matched === 1 ? "task matches" : "tasks match"}
+              {counting && " (still counting)"}, such as:
             </p>
             <ul>
               {n.examples.slice(0, 3).map((t) => (
@@ -70,18 +79,22 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
           </>
         )}
       </div>
-      {action === "delete" && <p>Deleted tasks are gone for good, with their payloads.</p>}
-      {action === "cancel" && <p>The workers of those that run are told to stop.</p>}
+      {unsupported && <p class="error">The leader runs an earlier version. Select the Dead letter or Scheduled tab first.</p>}
+      {narrowed && !unsupported && <p>Delayed tasks that have never failed are left out.</p>}
+      {action === "retry" && selection.states?.includes("scheduled") && <p>Delayed tasks run now, even if they have never failed.</p>}
+      {action === "delete" && <p>The tasks and their payloads are deleted permanently.</p>}
+      {action === "delete" && !selection.states?.length && <p>Running, completed and cancelled tasks are left out.</p>}
+      {action === "cancel" && <p>Workers are told to stop the tasks that are running.</p>}
       {action === "retry" && (
         <label class="check">
-          <input type="checkbox" checked={careful} onChange={(e) => setCareful(e.currentTarget.checked)} />
+          <input type="checkbox" checked={canary} onChange={(e) => setCanary(e.currentTarget.checked)} />
           <span>
             Try a few first
-            <small>One task goes first, then 1 % of them. If more than 10 % of those fail again, the rest stays as it is.</small>
+            <small>Retry one task, then 1%. If more than 10% of those fail again, the operation stops.</small>
           </span>
         </label>
       )}
-      <Field label="At most so many a second" hint="Empty: as fast as possible.">
+      <Field label="Tasks per second" hint="Leave empty for no limit.">
         <input type="number" min="1" max="1000000" inputMode="numeric" value={rate} onInput={(e) => setRate(e.currentTarget.value)} />
       </Field>
     </Form>

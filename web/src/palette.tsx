@@ -1,7 +1,9 @@
-// Ctrl-K: go anywhere by a few letters.
+// Ctrl-K: search tasks, or go to anything by its name.
 
-import { Bookmark, CalendarClock, Hash, Layers, Plus } from "lucide";
+import { Bookmark, Boxes, CalendarClock, Hash, type IconNode, Layers, Plus, Search, Workflow } from "lucide";
+import { useState } from "preact/hooks";
 import { may } from "./access";
+import { isExpression, showTasks, toSearchText } from "./filter";
 import type { Place } from "./place";
 import { useGet } from "./query";
 import { go, href } from "./route";
@@ -13,45 +15,72 @@ import { useViews } from "./views";
 
 export const openPalette = (places: Place[]) => show((close) => <Palette places={places} close={close} />);
 
+const perGroup = 5;
+
 function Palette({ places, close }: { places: Place[]; close: () => void }) {
-  const queues = useGet("queues", { limit: 1000 }, { every: 30_000 }).data?.queues ?? [];
-  const schedules = useGet("schedules", { limit: 1000 }, { every: 30_000 }).data?.schedules ?? [];
+  const [typed, setTyped] = useState("");
+  const [all, once] = [{ limit: 1000 }, { paused: true, keep: 0 }];
+  const queues = useGet("queues", all, { every: 30_000 }).data?.queues ?? [];
+  const schedules = useGet("schedules", all, once).data?.schedules ?? [];
+  const workflows = useGet("workflows", all, once).data;
+  const batches = useGet("batches", all, once).data;
   const views = useViews();
-  const options = (text: string): Option[] => {
-    const has = (name: string) => name.toLowerCase().includes(text.toLowerCase());
-    const to = (address: string) => () => {
+
+  const text = typed.trim();
+  const position = (name: string) => name.toLowerCase().indexOf(text.toLowerCase());
+  const link = (icon: IconNode, label: string, value: string | undefined, url: string): Option => ({
+    icon,
+    label,
+    value,
+    run() {
       close();
-      go(address);
-    };
-    const id = taskID(text);
-    return [
-      ...(id ? [{ icon: Hash, label: "Open task", value: id, run: to(href(["tasks", id])) }] : []),
-      ...places.filter((p) => has(p.name)).map((p) => ({ icon: p.icon, label: p.name, run: to(href(p.path)) })),
-      ...views
-        .filter((v) => has(v.name))
-        .slice(0, 8)
-        .map((v) => ({ icon: Bookmark, label: "View", value: v.name, run: to(v.to) })),
-      ...(may("produce") && has("Enqueue a new task") ? [{ icon: Plus, label: "Enqueue a task", run: () => newTask() }] : []),
-      ...(text
-        ? queues
-            .filter((q) => has(q.name))
-            .slice(0, 8)
-            .map((q) => ({ icon: Layers, label: "Queue", value: q.name, run: to(href(["queues", q.name])) }))
-        : []),
-      ...(text
-        ? schedules
-            .filter((s) => has(s.name))
-            .slice(0, 5)
-            .map((s) => ({ icon: CalendarClock, label: "Schedule", value: s.name, run: to(href(["schedules", s.name])) }))
-        : []),
-    ];
-  };
+      go(url);
+    },
+  });
+  const group = (icon: IconNode, label: string, page: string, items: { name: string; id?: string }[] = []) =>
+    items
+      .filter((item) => text && (position(item.name) >= 0 || item.id === text))
+      .sort((a, b) => position(a.name) - position(b.name))
+      .slice(0, perGroup)
+      .map((item) => link(icon, label, item.name || item.id, href([page, item.id ?? item.name])));
+
+  const commands = [
+    ...places.map((p) => link(p.icon, p.name, undefined, href(p.path))),
+    ...views.map((v) => link(Bookmark, "View", v.name, v.to)),
+    ...(may("produce") ? [{ icon: Plus, label: "Enqueue a task", run: () => newTask() }] : []),
+  ].filter((o: Option) => position(o.value ?? o.label) >= 0);
+  const named: Option[] = [
+    ...commands,
+    ...group(Layers, "Queue", "queues", queues),
+    ...group(CalendarClock, "Schedule", "schedules", schedules),
+    ...group(Workflow, "Workflow", "workflows", workflows?.workflows),
+    ...group(Boxes, "Batch", "batches", batches?.batches),
+  ];
+  // Enter opens a name that starts with the text, and otherwise searches.
+  const leads = (o: Option) => position(o.value ?? o.label) <= 0 && !/^\d+$/.test(text);
+  const id = text.startsWith("0") && taskID(text);
+  const filter = isExpression(text) ? { where: [text] } : { text: toSearchText(text) };
+  const options = [
+    ...named.filter(leads),
+    ...(id ? [link(Hash, "Open task", id, href(["tasks", id]))] : []),
+    ...(text ? [link(Search, "Search tasks for", text, showTasks(filter))] : []),
+    ...named.filter((o) => !leads(o)),
+    ...(text && workflows?.next_cursor ? [link(Workflow, "Search all workflows for", text, href("workflows", { q: text }))] : []),
+    ...(text && batches?.next_cursor ? [link(Boxes, "Search all batches for", text, href("batches", { q: text }))] : []),
+  ];
   return (
     <div class="palette">
       <h2 id="dialog-title" class="hidden">
-        Go to
+        Search or go to
       </h2>
-      <Combobox label="Go to" placeholder="A page, a queue, a schedule, or the ID of a task" always options={options} />
+      <Combobox
+        label="Search or go to"
+        placeholder="Search tasks, or enter the name of a page, queue or workflow"
+        always
+        text={typed}
+        setText={setTyped}
+        options={options}
+      />
     </div>
   );
 }

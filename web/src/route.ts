@@ -1,7 +1,7 @@
 // The page's place is behind the # of its address: no server needs to know the pages, whatever stands before it.
 
 import { useEffect, useState } from "preact/hooks";
-import { type Query, search } from "./api";
+import { type Query, requestID, search } from "./api";
 
 export interface Route {
   path: string[];
@@ -29,8 +29,36 @@ export function go(to: string, replace = false) {
     location.hash = to;
     return;
   }
-  history.replaceState(null, "", to);
+  history.replaceState(history.state, "", to);
   dispatchEvent(new HashChangeEvent("hashchange"));
+}
+
+/** Identifies the current entry of the browser's history. Back and Forward return to an earlier ID. */
+export function historyEntry(): string {
+  if (!history.state?.entry) history.replaceState({ entry: requestID() }, "");
+  return history.state.entry;
+}
+
+// The browser would restore the scroll position before the page has its data.
+history.scrollRestoration = "manual";
+const scrollPositions = new Map<string, number>();
+let shownEntry = historyEntry();
+addEventListener("hashchange", () => {
+  scrollPositions.set(shownEntry, scrollY);
+  shownEntry = historyEntry();
+});
+
+/** Scrolls to where the user left this history entry, as soon as the page is long enough. It returns a function that cancels this. */
+export function restoreScroll(): () => void {
+  const top = scrollPositions.get(historyEntry()) ?? 0;
+  const deadline = performance.now() + 3000;
+  let frame = 0;
+  const attempt = () => {
+    scrollTo(0, top);
+    if (scrollY < top - 1 && performance.now() < deadline) frame = requestAnimationFrame(attempt);
+  };
+  attempt();
+  return () => cancelAnimationFrame(frame);
 }
 
 export function useRoute(): Route {

@@ -1,31 +1,37 @@
-// A task as a row of a table.
+// Tasks as table rows.
 
 import type { ComponentChildren } from "preact";
-import { finished, showTasks } from "./filter";
-import { duration, plural, word } from "./format";
-import { useGet } from "./query";
+import { type SearchParams, showTasks } from "./filter";
+import { bytes, died, duration, isEncrypted, plural, word } from "./format";
+import { usePoll } from "./query";
 import { go, href } from "./route";
 import type { Task } from "./schema";
+import { changedAt, previewBytes, searchPage } from "./task-search";
 import { unix, useNow } from "./time";
 import { Panel, Pending, State, When } from "./ui/basics";
 import "./task-rows.css";
 
 interface RowProps {
   task: Task;
-  queue?: boolean; // whether its queue is worth a column
-  held?: string; // what keeps its queue's tasks from starting
+  /** Whether to show the queue. */
+  queue?: boolean;
+  /** Why the pending tasks of its queue do not start. */
+  held?: string;
   focused?: () => unknown;
-  children?: ComponentChildren; // cells before the others
+  /** Leading cells. */
+  children?: ComponentChildren;
   [attribute: `aria-${string}`]: unknown;
   class?: string;
 }
 
-/** What a task is and how it is. A click anywhere opens it. */
+/** A click anywhere in the row opens the task. */
 export function TaskRow({ task: t, queue = true, held, focused, children, ...rest }: RowProps) {
   const to = href(["tasks", t.id]);
   const open = (e: MouseEvent) => {
-    if (e.target instanceof Element && !e.target.closest("a, input, label") && !getSelection()?.toString()) go(to);
+    if (e.target instanceof Element && !e.target.closest("a, input, label, .box") && !getSelection()?.toString()) go(to);
   };
+  const labels = Object.entries(t.labels).map(([key, value]) => `${key}=${value}`);
+  const contents = [payloadPreview(t), ...labels, t.unique_key].filter(Boolean).join("  ");
   return (
     <tr {...rest} onClick={open}>
       {children}
@@ -40,83 +46,117 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
         <State of={t.state} />
       </td>
       <td class="detail">
-        <Detail task={t} held={held} />
+        <div class="contents" title={contents}>
+          {contents}
+        </div>
+        <div>
+          <Status task={t} held={held} />
+        </div>
       </td>
       <td class="n when">
-        <When at={finished(t.state) ? t.finished_at : t.enqueued_at} />
+        <When at={changedAt(t)} />
       </td>
     </tr>
   );
 }
 
-/** What is worth knowing of a task, by its state. */
-function Detail({ task: t, held }: { task: Task; held?: string }) {
+/** Returns the start of a payload on one line. The payload may be truncated in the middle of a character. */
+export function payloadPreview(t: Task): string {
+  if (!t.payload) return "";
+  if (isEncrypted(t.payload)) return "Encrypted payload";
+  const raw = Uint8Array.from(atob(t.payload), (c) => c.charCodeAt(0)).subarray(0, previewBytes);
+  try {
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(raw, { stream: true }).replace(/[\s\p{Cc}]+/gu, " ");
+    return raw.length < t.payload_bytes ? `${text}…` : text;
+  } catch {
+    return `Binary payload, ${bytes(t.payload_bytes)}`;
+  }
+}
+
+function Status({ task: t, held }: { task: Task; held?: string }) {
   const now = useNow();
-  const error = t.errors.at(-1)?.message;
-  const tried = t.retry_count > 0 && `${plural(t.retry_count, "failed attempt")}: `;
+  const last = t.errors.at(-1);
+  const summary = last?.summary ?? last?.message;
+  const after = (text: ComponentChildren) => (
+    <>
+      {text}
+      {text && summary && " · "}
+      {summary && (
+        <span class="last-error" title={`${plural(t.retry_count, "failed attempt")}: ${summary}`}>
+          {summary}
+        </span>
+      )}
+    </>
+  );
   switch (t.state) {
     case "running":
-      return (
+      return after(
         <>
           {t.progress?.at && <progress max={100} value={t.progress.percent} aria-label={`${t.progress.percent} %`} />}
           {duration(Math.max(0, Math.floor(now - unix(t.started_at))))} on {t.worker_id} {t.progress?.message}
-        </>
+        </>,
       );
     case "completed":
-      return <>{t.started_at && t.finished_at && `Took ${duration(unix(t.finished_at) - unix(t.started_at))}`}</>;
+      return after(t.started_at && t.finished_at && `Took ${duration(unix(t.finished_at) - unix(t.started_at))}`);
     case "cancelled":
-      return <>{t.reason && t.reason !== "cancelled" && word(t.reason)}</>;
+      return after(t.reason !== "cancelled" && word(t.reason));
     case "scheduled":
-      return (
+      return after(
         <>
           Due <When at={t.run_at} />
-          {error && `, after ${tried}${error}`}
-        </>
+        </>,
       );
     case "blocked":
-      return <>Waits for {plural(t.depends_on.length || t.dependencies.length, "task")}</>;
+      return after(`Waiting for ${plural(t.depends_on.length || t.dependencies.length, "task")}`);
     case "pending":
-      return <>{[held, error && `${tried || ""}${error}`].filter(Boolean).join(". ")}</>;
+      return after(held);
     default:
-      return <>{error ? `${tried || ""}${error}` : t.reason && word(t.reason)}</>;
+      return after(!(summary && ["failed", "attempts_exhausted"].includes(t.reason)) && died(t.reason));
   }
 }
 
 const few = 10;
 
-/** A queue's newest tasks: those that haven't finished, then those that have. */
+/** A short table of tasks. */
+export const FewTasks = ({ tasks, queue }: { tasks: Task[]; queue: boolean }) => (
+  <table class="tasks few">
+    <thead>
+      <tr>
+        <th class="what">Task</th>
+        {queue && <th class="where">Queue</th>}
+        <th class="how">State</th>
+        <th class="detail">Payload and status</th>
+        <th class="n when">Changed</th>
+      </tr>
+    </thead>
+    <tbody>
+      {tasks.map((t) => (
+        <TaskRow key={t.id} task={t} queue={queue} />
+      ))}
+    </tbody>
+  </table>
+);
+
+export const fewTasks = async (params: SearchParams, signal: AbortSignal) =>
+  (await searchPage({ ...params, limit: few, payload_preview_bytes: previewBytes }, signal)).tasks;
+
+/** A queue's newest live tasks, followed by its newest finished tasks. */
 export function Newest({ queue }: { queue: string }) {
-  const query = { queue, newest_first: true, omit_payload: true, limit: few };
-  const live = useGet("tasks", query, { every: 3000 });
-  const over = useGet("tasks", { ...query, states: ["completed", "cancelled"] }, { every: 3000 });
-  const error = live.error ?? over.error;
-  const data =
-    live.data &&
-    over.data &&
-    [...live.data.tasks.slice(0, Math.max(few / 2, few - over.data.tasks.length)), ...over.data.tasks].slice(0, few);
+  const { data, error } = usePoll<Task[]>(
+    ["newest", queue],
+    async (signal) => {
+      const [live, finished] = await Promise.all([
+        fewTasks({ queue, states: ["scheduled", "blocked", "pending", "running", "dead_letter"] }, signal),
+        fewTasks({ queue, states: ["completed", "cancelled"] }, signal),
+      ]);
+      const others = finished.filter((f) => !live.some((t) => t.id === f.id));
+      return [...live.slice(0, Math.max(few / 2, few - others.length)), ...others].slice(0, few);
+    },
+    { every: 3000 },
+  );
   return (
-    <Panel title="Newest tasks" flush actions={<a href={showTasks({ queue })}>All unfinished</a>}>
-      {!data ? (
-        <Pending error={error} rows={4} />
-      ) : data.length === 0 ? (
-        <p class="none">It has none.</p>
-      ) : (
-        <table class="tasks few">
-          <thead>
-            <tr>
-              <th class="what">Task</th>
-              <th class="how">State</th>
-              <th class="detail">Detail</th>
-              <th class="n when">Since</th>
-            </tr>
-          </thead>
-          <tbody>
-            {data.map((t) => (
-              <TaskRow key={t.id} task={t} queue={false} />
-            ))}
-          </tbody>
-        </table>
-      )}
+    <Panel title="Newest tasks" flush actions={<a href={showTasks({ queue })}>All tasks</a>}>
+      {!data ? <Pending error={error} rows={4} /> : data.length ? <FewTasks tasks={data} queue={false} /> : <p class="none">No tasks.</p>}
     </Panel>
   );
 }

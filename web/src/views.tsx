@@ -1,10 +1,11 @@
-// Saved views: filters of the tasks page under a name. They are this browser's own; the address of one is what others need.
+// Saved views are named filters of the tasks page. They are stored in this browser; their URLs can be shared.
 
 import { Bookmark, Pencil, Trash2 } from "lucide";
 import { useEffect, useState } from "preact/hooks";
 import { type Filter, showTasks } from "./filter";
 import { word } from "./format";
 import { href } from "./route";
+import { presets } from "./time-range";
 import { Button, CopyButton } from "./ui/basics";
 import { ask, Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
@@ -14,7 +15,7 @@ import "./views.css";
 
 export interface View {
   name: string;
-  to: string; // the address of the tasks page with the filter
+  to: string; // the URL of the tasks page with the filter
 }
 
 const key = `rowlock.views:${location.pathname}`; // several clusters may be behind one host
@@ -27,7 +28,7 @@ function read(): View[] {
     const stored: unknown = JSON.parse(localStorage.getItem(key) ?? "[]");
     return Array.isArray(stored) ? stored.filter(isView) : [];
   } catch {
-    return []; // it isn't ours, or the browser keeps nothing
+    return []; // the value is invalid, or storage is disabled
   }
 }
 
@@ -42,13 +43,13 @@ addEventListener("storage", (e) => {
   changed();
 });
 
-function keep(next: View[]) {
+function store(next: View[]) {
   views = next.sort((a, b) => a.name.localeCompare(b.name));
   try {
     if (views.length) localStorage.setItem(key, JSON.stringify(views));
     else localStorage.removeItem(key);
   } catch {
-    note("This browser keeps nothing: the view is gone when you close the tab.", true);
+    note("Browser storage is unavailable: the view is lost when you close the tab.", true);
   }
   changed();
 }
@@ -56,34 +57,42 @@ function keep(next: View[]) {
 export function useViews(): View[] {
   const [shown, set] = useState(views);
   useEffect(() => {
-    const tell = () => set(views);
-    listeners.add(tell);
-    return () => void listeners.delete(tell);
+    const listener = () => set(views);
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
   }, []);
   return shown;
 }
 
-/** The saved views as links, and what can be done with the one that is shown. */
+/** It is always shown, so that the first filter does not move the page. */
+export function SaveView({ filter }: { filter: Filter }) {
+  const here = showTasks(filter);
+  const save = () => show((close) => <ViewName view={{ name: "", to: here }} suggested={describe(filter)} close={close} />);
+  return (
+    <Button icon={Bookmark} disabled={useViews().some((v) => v.to === here) || here === tasks} onClick={save}>
+      Save view
+    </Button>
+  );
+}
+
+/** Links to the saved views, and the actions for the current one. */
 export function Views({ filter }: { filter: Filter }) {
   const saved = useViews();
-  const here = showTasks(filter);
-  const current = saved.find((v) => v.to === here);
-  if (saved.length === 0 && here === tasks) return null;
+  const current = saved.find((v) => v.to === showTasks(filter));
+  if (saved.length === 0) return null;
   return (
     <div class="views">
-      {saved.length > 0 && (
-        <ul aria-label="Saved views">
-          {saved.map((v) => (
-            <li key={v.name}>
-              <a href={v.to} aria-current={v === current ? "true" : undefined}>
-                <Icon of={Bookmark} size={13} />
-                <span>{v.name}</span>
-              </a>
-            </li>
-          ))}
-        </ul>
-      )}
-      {current ? (
+      <ul aria-label="Saved views">
+        {saved.map((v) => (
+          <li key={v.name}>
+            <a href={v.to} aria-current={v === current ? "true" : undefined}>
+              <Icon of={Bookmark} size={13} />
+              <span>{v.name}</span>
+            </a>
+          </li>
+        ))}
+      </ul>
+      {current && (
         <>
           <CopyButton text={location.href} what="link" />
           <Button
@@ -92,7 +101,7 @@ export function Views({ filter }: { filter: Filter }) {
             icon={Pencil}
             aria-label={`Rename ${current.name}`}
             title="Rename"
-            onClick={() => show((close) => <Name view={current} close={close} />)}
+            onClick={() => show((close) => <ViewName view={current} close={close} />)}
           />
           <Button
             small
@@ -103,17 +112,6 @@ export function Views({ filter }: { filter: Filter }) {
             onClick={() => remove(current)}
           />
         </>
-      ) : (
-        here !== tasks && (
-          <Button
-            small
-            look="quiet"
-            icon={Bookmark}
-            onClick={() => show((close) => <Name view={{ name: "", to: here }} suggested={describe(filter)} close={close} />)}
-          >
-            Save view
-          </Button>
-        )
       )}
     </div>
   );
@@ -122,25 +120,26 @@ export function Views({ filter }: { filter: Filter }) {
 const remove = (view: View) =>
   ask({
     title: `Delete the view ${view.name}?`,
-    text: "The tasks stay as they are.",
+    text: "Its tasks are not affected.",
     action: "Delete",
     danger: true,
-    run: async () => keep(views.filter((v) => v.name !== view.name)),
-    done: `${view.name} is deleted`,
+    run: async () => store(views.filter((v) => v.name !== view.name)),
+    done: `Deleted ${view.name}`,
   });
 
-const describe = (f: Filter) => [f.state && word(f.state), f.kind, f.queue, f.worker, ...f.where].filter(Boolean).join(", ").slice(0, 60);
+const describe = (f: Filter) =>
+  [f.state && word(f.state), f.text, f.kind, f.queue, f.worker, presets[f.from], ...f.where].filter(Boolean).join(", ").slice(0, 60);
 
-function Name({ view, suggested = view.name, close }: { view: View; suggested?: string; close: () => void }) {
+function ViewName({ view, suggested = view.name, close }: { view: View; suggested?: string; close: () => void }) {
   const [name, setName] = useState(suggested);
   const text = name.trim();
   const other = views.some((v) => v.name === text && v.name !== view.name);
-  const run = async () => keep([...views.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
+  const run = async () => store([...views.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
   return (
     <Form title={view.name ? `Rename ${view.name}` : "Save this view"} action="Save" blocked={!text} close={close} run={run}>
       <Field
         label="Name"
-        hint={other ? "It takes the place of the view of this name." : "It is kept in this browser. Its address works for everybody."}
+        hint={other ? "This replaces the view with the same name." : "The view is stored in this browser. Its URL works for anyone."}
       >
         <input required maxLength={60} autocomplete="off" autofocus value={name} onInput={(e) => setName(e.currentTarget.value)} />
       </Field>

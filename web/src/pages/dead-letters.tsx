@@ -1,32 +1,53 @@
-import { PartyPopper, RotateCcw, Trash2 } from "lucide";
+import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucide";
+import { editTasks } from "../bulk/edit";
+import { exportTasks } from "../bulk/export";
 import { ChooseQueue } from "../choose-queue";
-import { showTasks } from "../filter";
+import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
 import { count, died, plural, quote } from "../format";
 import { operate } from "../operate";
 import { useGet } from "../query";
-import { href, type Route } from "../route";
-import type { DeadLetterGroup, Selection } from "../schema";
+import { go, href, type Route } from "../route";
+import type { DeadLetterGroup } from "../schema";
+import { unix } from "../time";
+import type { Range } from "../time-range";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
+import { FilterBar } from "../ui/filter-bar";
+import { RangePicker } from "../ui/range-picker";
 import "./dead-letters.css";
 
+const orders = [
+  { id: "", name: "Most tasks first", compare: () => 0 },
+  { id: "-last", name: "Latest failure first", compare: (a: DeadLetterGroup, b: DeadLetterGroup) => unix(b.last_at) - unix(a.last_at) },
+  { id: "-first", name: "Newest cause first", compare: (a: DeadLetterGroup, b: DeadLetterGroup) => unix(b.first_at) - unix(a.first_at) },
+];
+
+const deadLetters = (route: Route): Filter => ({ ...readFilter(route), state: "dead_letter", on: "" });
+
 export function DeadLetters({ route }: { route: Route }) {
-  const queue = route.query.get("queue") ?? "";
-  const { data, error } = useGet("dead-letter-groups", { queue, limit: 200 });
-  const all: Selection = { queue, states: ["dead_letter"] };
-  const named = queue ? `all dead letters of ${queue}` : "all dead letters";
+  const filter = deadLetters(route);
+  const range = useRange(filter);
+  const change = (next: Partial<Filter>) => go(filterURL("dead-letters", { ...filter, ...next, state: "" }));
+  const selected = selection(filter, range);
+  const { queue, kind, where } = selected;
+  const { data, error } = useGet("dead-letter-groups", { queue, kind, where, limit: 200 }, { every: 5000 });
+  const narrow = needsScan(filter) || filter.kind !== "";
+  const what = `all ${narrow ? "matching " : ""}dead letters${queue ? ` in ${queue}` : ""}`;
+  const order = orders.find((o) => o.id === filter.sort);
   return (
     <Page
       title="Dead letters"
-      above={queue && <a href={href("dead-letters")}>All queues</a>}
       actions={
         data &&
         data.groups.length > 0 && (
           <>
+            <Button icon={Download} onClick={() => exportTasks({ search: searchParams(filter, range) })}>
+              Export
+            </Button>
             <Button
               needs="operate"
               queue={queue || "*"}
               icon={RotateCcw}
-              onClick={() => operate({ action: "retry", selection: all, what: named })}
+              onClick={() => operate({ action: "retry", selection: selected, what })}
             >
               Retry all
             </Button>
@@ -34,7 +55,7 @@ export function DeadLetters({ route }: { route: Route }) {
               needs="operate"
               queue={queue || "*"}
               icon={Trash2}
-              onClick={() => operate({ action: "delete", selection: all, what: named })}
+              onClick={() => operate({ action: "delete", selection: selected, what })}
             >
               Delete all
             </Button>
@@ -42,59 +63,79 @@ export function DeadLetters({ route }: { route: Route }) {
         )
       }
     >
-      {error?.status === 403 && !queue ? (
+      <FilterBar filter={filter} change={change} />
+      <div class="refine">
+        <RangePicker filter={filter} range={range} change={change} />
+        <select class="last" aria-label="Order" value={order?.id ?? ""} onChange={(e) => change({ sort: e.currentTarget.value })}>
+          {orders.map((o) => (
+            <option key={o.id} value={o.id}>
+              {o.name}
+            </option>
+          ))}
+        </select>
+      </div>
+      {error?.status === 403 && !queue && !narrow ? (
         <ChooseQueue to={(name) => href("dead-letters", { queue: name })} />
       ) : !data ? (
         <Pending error={error} rows={5} />
       ) : data.groups.length === 0 ? (
-        <Empty icon={PartyPopper} title="No dead letters">
-          <p>Tasks come here when all their attempts have failed, and stay until somebody retries or deletes them.</p>
-          {queue && <a href={href("dead-letters")}>Look at all queues</a>}
+        <Empty icon={narrow ? SearchX : PartyPopper} title={narrow ? "No dead letters match" : "No dead letters"}>
+          <p>A task becomes a dead letter when it fails permanently. It is kept until you retry or delete it.</p>
+          {(queue || narrow) && <a href={href("dead-letters")}>Show all dead letters</a>}
         </Empty>
       ) : (
         <>
           <p class="lead">
-            {data.complete ? "" : "Over "}
-            {plural(data.tasks_total, "task")} by {plural(data.groups_total, "cause")}
-            {queue && (
-              <>
-                {" "}
-                in <b>{queue}</b>
-              </>
-            )}
-            . Errors that differ only in numbers and names count as one.
+            {data.complete ? "" : "At least "}
+            {plural(data.tasks_total, "task")} with {plural(data.groups_total, "cause")}
+            {String(data.groups.length) !== data.groups_total && `; the largest ${count(data.groups.length)} are shown`}. Errors that differ
+            only in numbers and names count as one cause.
           </p>
-          <Causes of={data.groups} />
+          <Causes of={order ? [...data.groups].sort(order.compare) : data.groups} filter={filter} range={range} />
         </>
+      )}
+      {data && (filter.from || filter.to) && (
+        <p class="after">
+          <a href={showTasks({ ...filter, state: "", on: "failed", sort: "" })}>Show all tasks that failed in this range, in any state</a>
+        </p>
       )}
     </Page>
   );
 }
 
-/** The most frequent causes, in a queue or in all. */
+/** The most frequent causes, in one queue or in all. */
 export function WhatFails({ queue = "" }: { queue?: string }) {
-  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 });
+  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
   if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
+  const filter = deadLetters({ path: [], query: new URLSearchParams() });
   return (
-    <Panel title="What fails" flush actions={<a href={href("dead-letters", { queue })}>All causes</a>}>
-      {data ? <Causes of={data.groups} /> : <Pending error={error} rows={2} />}
+    <Panel title="Top failures" flush actions={<a href={href("dead-letters", { queue })}>All causes</a>}>
+      {data ? <Causes of={data.groups} filter={filter} range={{ since: "", until: "" }} /> : <Pending error={error} rows={2} />}
     </Panel>
   );
 }
 
-const Causes = ({ of: groups }: { of: DeadLetterGroup[] }) => (
+interface Scope {
+  filter: Filter;
+  range: Range;
+}
+
+const Causes = ({ of: groups, ...scope }: Scope & { of: DeadLetterGroup[] }) => (
   <ul class="causes">
     {groups.map((g) => (
-      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} />
+      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} {...scope} />
     ))}
   </ul>
 );
 
-function Cause({ of: g }: { of: DeadLetterGroup }) {
-  const where = `fingerprint == ${quote(g.fingerprint)}`;
-  const selection: Selection = { queue: g.queue, kind: g.kind, states: ["dead_letter"], where };
-  const tasks = showTasks({ state: "dead_letter", queue: g.queue, kind: g.kind, where: [where] });
-  const what = `${g.kind || g.queue} with this error`;
+function Cause({ of: g, filter: page, range }: Scope & { of: DeadLetterGroup }) {
+  // An empty kind in a selection means any kind, so a group without a kind needs a condition.
+  const where = [...page.where, `fingerprint == ${quote(g.fingerprint)}`, ...(g.kind ? [] : ['kind == ""'])];
+  const filter = { ...page, queue: g.queue, kind: g.kind, where, sort: "" };
+  const tasks = showTasks(filter);
+  const start = (action: "retry" | "delete") => () =>
+    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error` });
+  const access = { needs: "operate", queue: g.queue, small: true } as const;
   return (
     <li>
       <a class="amount" href={tasks} aria-label={`Show ${plural(g.tasks, "task")}`}>
@@ -102,7 +143,7 @@ function Cause({ of: g }: { of: DeadLetterGroup }) {
       </a>
       <div class="grow">
         <a class="error-text" href={tasks}>
-          {g.example_error || died(g.example_reason)}
+          {(g.example_summary ?? g.example_error) || died(g.example_reason)}
         </a>
         <small>
           <a href={href(["queues", g.queue])}>{g.queue}</a>
@@ -114,22 +155,17 @@ function Cause({ of: g }: { of: DeadLetterGroup }) {
             </>
           )}
           {" · "}
-          <a href={href(["tasks", g.example_id])}>Latest</a>
+          <a href={href(["tasks", g.example_id])}>Latest task</a>
         </small>
       </div>
       <div class="actions">
-        <Button needs="operate" queue={g.queue} small icon={RotateCcw} onClick={() => operate({ action: "retry", selection, what })}>
+        <Button {...access} icon={RotateCcw} onClick={start("retry")}>
           Retry
         </Button>
-        <Button
-          needs="operate"
-          queue={g.queue}
-          small
-          icon={Trash2}
-          aria-label="Delete"
-          title="Delete"
-          onClick={() => operate({ action: "delete", selection, what })}
-        />
+        <Button {...access} icon={Pencil} onClick={() => editTasks({ search: searchParams(filter, range) })}>
+          Edit and retry
+        </Button>
+        <Button {...access} icon={Trash2} aria-label="Delete" title="Delete" onClick={start("delete")} />
       </div>
     </li>
   );

@@ -1,21 +1,23 @@
-import { OctagonX, SearchX, SquareStack } from "lucide";
+import { OctagonX, SquareStack } from "lucide";
 import { post } from "../api";
-import { showTasks } from "../filter";
-import { count, duration, num, plural, word } from "../format";
-import { useGet } from "../query";
+import { and, showTasks } from "../filter";
+import { count, duration, num, plural, quote, word } from "../format";
+import { startedHere, verbs } from "../operate";
+import { useGet, usePoll } from "../query";
 import { href, type Route } from "../route";
 import type { Operation } from "../schema";
+import { FewTasks, fewTasks } from "../task-rows";
 import { unix } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
+import { Unavailable } from "../ui/unavailable";
 
 export function Operations({ route }: { route: Route }) {
   const id = route.path[1];
-  return id ? <One id={id} /> : <All />;
+  return id ? <OperationPage id={id} /> : <OperationList />;
 }
 
-const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
-const over = (o: Operation) => o.state !== "running" && o.state !== "waiting_canary";
+const ended = (o: Operation) => o.state !== "running" && o.state !== "waiting_canary";
 
 function scope({ selection: s }: Operation): string {
   const states = s.states?.length ? s.states.map((state) => word(state).toLowerCase()).join(", ") : "all tasks";
@@ -25,11 +27,11 @@ function scope({ selection: s }: Operation): string {
 function Progress({ of: o }: { of: Operation }) {
   const max = Math.max(num(o.expected), num(o.matched), 1);
   return (
-    <progress max={max} value={over(o) && o.state === "done" ? max : num(o.matched)} aria-label={`${count(o.matched)} of ${count(max)}`} />
+    <progress max={max} value={ended(o) && o.state === "done" ? max : num(o.matched)} aria-label={`${count(o.matched)} of ${count(max)}`} />
   );
 }
 
-function All() {
+function OperationList() {
   const { data, error } = useGet("operations", { limit: 200 }, { every: 3000 });
   return (
     <Page title="Operations">
@@ -37,9 +39,7 @@ function All() {
         <Pending error={error} />
       ) : data.operations.length === 0 ? (
         <Empty icon={SquareStack} title="No operations">
-          <p>
-            Whenever many tasks are retried, cancelled or deleted at once, the cluster does it step by step, and shows it here for a week.
-          </p>
+          <p>An operation retries, cancels or deletes all tasks that match a filter. It is listed here for a week.</p>
         </Empty>
       ) : (
         <Panel flush>
@@ -81,21 +81,19 @@ function All() {
   );
 }
 
-function One({ id }: { id: string }) {
+function OperationPage({ id }: { id: string }) {
   const { data, error } = useGet("operations/{id}", { id }, { every: 1000 });
-  if (error && !error.transient && !data)
+  if (!data)
     return (
-      <Empty icon={SearchX} title="This operation isn't there">
-        <p>Operations are kept for a week after they have ended.</p>
-        <a href={href("operations")}>All operations</a>
-      </Empty>
+      <Unavailable error={error} what="operation" list="operations">
+        Operations are kept for a week after they end.
+      </Unavailable>
     );
-  if (!data) return <Pending error={error} />;
   const o = data.operation;
   const abort = () =>
     ask({
       title: "Abort this operation?",
-      text: `The ${plural(o.changed, "task")} that it has changed stay changed; the others stay as they are.`,
+      text: `It has changed ${plural(o.changed, "task")}. Those changes are not undone.`,
       action: "Abort",
       danger: true,
       run: (request_id) => post("operations/{id}:abort", { id, request_id }),
@@ -110,7 +108,7 @@ function One({ id }: { id: string }) {
         </>
       }
       actions={
-        !over(o) && (
+        !ended(o) && (
           <Button needs="operate" queue={o.selection.queue} icon={OctagonX} onClick={abort}>
             Abort
           </Button>
@@ -122,16 +120,17 @@ function One({ id }: { id: string }) {
       <div class="wide-progress">
         <Progress of={o} />
       </div>
-      {o.state === "waiting_canary" && <p class="lead">The first tasks have been retried. The rest follows if they don't fail again.</p>}
+      {o.state === "waiting_canary" && <p class="lead">The first tasks were retried. The operation continues unless they fail again.</p>}
+      {o.state === "stopped" && o.canary_failed > 0 && <FailedAgain of={o} />}
       <div class="columns panels">
         <Panel title="Tasks">
           <Facts>
-            <Fact name="Looked at">{count(o.visited)}</Fact>
+            <Fact name="Scanned">{count(o.visited)}</Fact>
             <Fact name="Matched">{count(o.matched)}</Fact>
             <Fact name="Changed">{count(o.changed)}</Fact>
-            <Fact name="Changed by others first">{num(o.skipped) > 0 && count(o.skipped)}</Fact>
+            <Fact name="Skipped (changed by others)">{num(o.skipped) > 0 && count(o.skipped)}</Fact>
             <Fact name="Failed">{num(o.failed) > 0 && count(o.failed)}</Fact>
-            <Fact name="Tried first">{o.canary_tasks > 0 && `${plural(o.canary_tasks, "task")}, ${o.canary_failed} failed again`}</Fact>
+            <Fact name="Canary">{o.canary_tasks > 0 && `${plural(o.canary_tasks, "task")}, ${o.canary_failed} failed again`}</Fact>
           </Facts>
         </Panel>
         <Panel title="Details">
@@ -139,15 +138,15 @@ function One({ id }: { id: string }) {
             <Fact name="Started">
               <When at={o.started_at} />
             </Fact>
-            <Fact name="Took">{o.ended_at && duration(unix(o.ended_at) - unix(o.started_at))}</Fact>
-            <Fact name="Pace">{o.rate > 0 ? `${count(o.rate)} a second at most` : "As fast as possible"}</Fact>
-            <Fact name="Started by">{o.name}</Fact>
-            <Fact name="Matches now">
+            <Fact name="Duration">{o.ended_at && duration(unix(o.ended_at) - unix(o.started_at))}</Fact>
+            <Fact name="Rate">{o.rate > 0 ? `Up to ${count(o.rate)} per second` : "No limit"}</Fact>
+            <Fact name={o.name.endsWith(startedHere) ? "Started by" : "Name"}>{o.name}</Fact>
+            <Fact name="Current matches">
               <a
                 href={showTasks({
                   queue: o.selection.queue ?? "",
                   kind: o.selection.kind ?? "",
-                  state: o.selection.states?.[0] ?? "",
+                  state: o.selection.states?.length === 1 ? o.selection.states[0] : "",
                   where: o.selection.where ? [o.selection.where] : [],
                 })}
               >
@@ -158,7 +157,7 @@ function One({ id }: { id: string }) {
         </Panel>
       </div>
       {o.errors.length > 0 && (
-        <Panel title="The first that failed">
+        <Panel title="First errors">
           <ul>
             {o.errors.map((e) => (
               <li key={e.task_id}>
@@ -169,5 +168,30 @@ function One({ id }: { id: string }) {
         </Panel>
       )}
     </Page>
+  );
+}
+
+/** The selected tasks that have failed since the operation started. The server does not keep the IDs of a canary. */
+function FailedAgain({ of: o }: { of: Operation }) {
+  const { queue, kind, where = "" } = o.selection;
+  const start = `timestamp(${quote(o.started_at ?? "")})`;
+  const retried = `enqueued_at < ${start} && failed_at >= ${start}`;
+  const { data, error } = usePoll(
+    ["failed again", o.id],
+    async (signal) => {
+      const find = (where: string) => fewTasks({ queue, kind, since: o.started_at, where }, signal);
+      const same = await find(and([where, retried]));
+      return same.length ? same : find(retried); // a different error no longer matches the filter
+    },
+    { every: 10_000 },
+  );
+  return (
+    <Panel
+      title="Failed again"
+      flush
+      actions={<a href={showTasks({ queue, kind, on: "failed", from: o.started_at })}>All failures since</a>}
+    >
+      {!data ? <Pending error={error} rows={1} /> : data.length ? <FewTasks tasks={data} queue /> : <p class="none">None found.</p>}
+    </Panel>
   );
 }

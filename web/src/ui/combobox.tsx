@@ -14,7 +14,9 @@ export interface Option {
 interface Props {
   label: string;
   placeholder: string;
-  options: (text: string) => Option[];
+  text: string;
+  setText: (text: string) => void;
+  options: Option[];
   always?: boolean; // the options are shown without the focus too
   input?: RefObject<HTMLInputElement | null>;
   leave?: () => void; // Backspace in an empty field
@@ -22,12 +24,11 @@ interface Props {
 }
 
 /** A field that offers what its text may mean. */
-export function Combobox({ label, placeholder, options, always = false, input, leave, opened }: Props) {
-  const [text, setText] = useState("");
+export function Combobox({ label, placeholder, text, setText, options, always = false, input, leave, opened }: Props) {
   const [open, setOpen] = useState(always);
   const [at, setAt] = useState(0);
   const id = useId();
-  const list = open ? options(text.trim()) : [];
+  const list = open ? options : [];
   const choose = (o: Option | undefined) => {
     if (!o) return;
     setText("");
@@ -40,7 +41,7 @@ export function Combobox({ label, placeholder, options, always = false, input, l
     if (step) {
       setOpen(true);
       setAt((at + step + list.length) % Math.max(1, list.length));
-    } else if (e.key === "Enter") choose(list[at]);
+    } else if (e.key === "Enter") choose(list[at] ?? list[0]);
     else if (e.key === "Escape" && !always && open) setOpen(false);
     else if (e.key === "Backspace" && !text && leave) leave();
     else return;

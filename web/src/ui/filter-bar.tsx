@@ -1,23 +1,65 @@
-import { Code, Cpu, Hash, Layers, ListFilter, Tag as TagIcon, TriangleAlert, X } from "lucide";
+import { Code, Cpu, Hash, Layers, ListFilter, Plus, Search, X } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Filter } from "../filter";
+import { type Filter, isExpression, toSearchText } from "../filter";
 import { quote } from "../format";
-import { useGet } from "../query";
+import { useGet, usePoll } from "../query";
 import { go, href } from "../route";
 import { taskID } from "../task-id";
+import { searchPage } from "../task-search";
 import { Combobox, type Option } from "./combobox";
 import { Icon } from "./icon";
 import { isTyping } from "./typing";
 import "./filter-bar.css";
 
-const examples = ['age > duration("1h")', 'error.contains("timeout")', "retry_count > 3"];
+const examples = ["payload.order == 4711", 'age > duration("1h")', "retry_count > 3"];
+const maxKinds = 4;
 
-/** The filter as chips, and a field for more. */
+/** Finds kinds that contain a text. Each request excludes the kinds found so far. */
+async function findKinds(text: string, signal: AbortSignal): Promise<string[]> {
+  await new Promise((resolve) => setTimeout(resolve, 200)); // the next keystroke aborts this search
+  const kinds: string[] = [];
+  while (kinds.length < maxKinds) {
+    const where = [`kind.contains(${quote(text)})`, ...kinds.map((k) => `kind != ${quote(k)}`)].join(" && ");
+    const [task] = (await searchPage({ where, limit: 1, omit_payload: true }, signal)).tasks;
+    if (!task) break;
+    kinds.push(task.kind);
+  }
+  return kinds;
+}
+
+interface Chip {
+  name: string;
+  value: string;
+  /** Returns the change that gives the chip another value; an empty value removes it. */
+  set: (value: string) => Partial<Filter>;
+}
+
+function chipsOf(f: Filter): Chip[] {
+  const chips: Chip[] = [
+    { name: "Queue", value: f.queue, set: (queue) => ({ queue }) },
+    { name: "Kind", value: f.kind, set: (kind) => ({ kind }) },
+    { name: "Worker", value: f.worker, set: (worker) => ({ worker }) },
+    ...f.where.map((value) => ({
+      name: "Where",
+      value,
+      set: (next: string) => ({ where: f.where.map((w) => (w === value ? next : w)).filter(Boolean) }),
+    })),
+    { name: "Text", value: f.text, set: (text) => ({ text }) },
+  ];
+  return chips.filter((c) => c.value);
+}
+
+/** The search box. It shows the filter as chips, which a click edits. */
 export function FilterBar({ filter: f, change }: { filter: Filter; change: (next: Partial<Filter>) => void }) {
   const input = useRef<HTMLInputElement>(null);
-  const [used, use] = useState(false);
+  const [used, setUsed] = useState(false);
+  const [typed, setTyped] = useState("");
+  const [editing, setEditing] = useState<Chip>();
+  const text = typed.trim();
   const queues = useGet("queues", used ? { limit: 1000 } : null, { every: 30_000 }).data?.queues ?? [];
   const workers = useGet("workers", used ? {} : null, { every: 30_000 }).data?.workers ?? [];
+  const kindLike = /^(?=.*[a-z])[\w.:/-]{2,}$/i.test(text);
+  const kinds = usePoll(kindLike ? ["kinds", text] : null, (signal) => findKinds(text, signal), { paused: true }).data ?? [];
   useEffect(() => {
     const pressed = (e: KeyboardEvent) => {
       if (e.key !== "/" || e.ctrlKey || e.metaKey || isTyping(e.target)) return;
@@ -28,67 +70,73 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
     return () => removeEventListener("keydown", pressed);
   }, []);
 
-  const add = (where: string) => change({ where: [...f.where.filter((w) => w !== where), where] });
-  const options = (text: string): Option[] => {
-    const has = (name: string) => name.toLowerCase().includes(text.toLowerCase());
-    const out: Option[] = queues
-      .filter((q) => q.name !== f.queue && has(q.name))
-      .slice(0, text ? 5 : 4)
-      .map((q) => ({ icon: Layers, label: "Queue", value: q.name, run: () => change({ queue: q.name }) }));
-    if (!text) return [...out, ...examples.map((e) => ({ icon: Code, label: "Only where", value: e, run: () => add(e) }))];
-    const id = taskID(text);
-    if (id) out.unshift({ icon: Hash, label: "Open task", value: id, run: () => go(href(["tasks", id])) });
-    for (const name of new Set(workers.flatMap((w) => w.info?.worker_id ?? [])))
-      if (has(name) && out.length < 7) out.push({ icon: Cpu, label: "Worker", value: name, run: () => change({ worker: name }) });
-    const label = /^([\w.-]+)=(.*)$/.exec(text);
-    if (label)
-      out.push({
-        icon: TagIcon,
-        label: "Label",
-        value: text,
-        run: () => add(`labels[${quote(label[1] ?? "")}] == ${quote(label[2] ?? "")}`),
-      });
-    const expression = { icon: Code, label: "Only where", value: text, run: () => add(text) };
-    if (/[=<>!&|(]/.test(text)) return [expression, ...out];
+  const chips = chipsOf(f);
+  const edited = editing && chips.find((c) => c.name === editing.name && c.value === editing.value);
+  const expression = (value: string): Option => ({
+    icon: Code,
+    label: "Expression",
+    value,
+    run: () => change({ where: [...f.where.filter((w) => w !== value), value] }),
+  });
+  const options = (): Option[] => {
+    if (edited) return [{ icon: ListFilter, label: edited.name, value: text, run: () => change(edited.set(text)) }];
+    const matching = (names: string[], limit: number) =>
+      [...new Set(names)].filter((name) => name.toLowerCase().includes(text.toLowerCase())).slice(0, limit);
+    const queueOptions = matching(
+      queues.map((q) => q.name).filter((name) => name !== f.queue),
+      4,
+    ).map((queue) => ({ icon: Layers, label: "Queue", value: queue, run: () => change({ queue }) }));
+    if (!text) return [...queueOptions, ...examples.map(expression)];
+    const search = { icon: Search, label: "Search for", value: toSearchText(text), run: () => change({ text: toSearchText(text) }) };
+    if (isExpression(text)) return [expression(text), search];
+    const id = text.startsWith("0") && taskID(text);
     return [
-      ...out,
-      { icon: ListFilter, label: "Kind", value: text, run: () => change({ kind: text }) },
-      { icon: TriangleAlert, label: "Error contains", value: text, run: () => add(`error.contains(${quote(text)})`) },
-      expression,
+      ...(id ? [{ icon: Hash, label: "Open task", value: id, run: () => go(href(["tasks", id])) }] : []),
+      search,
+      ...(f.text
+        ? [{ icon: Plus, label: "Add to the search", value: text, run: () => change({ text: `${f.text} ${search.value}` }) }]
+        : []),
+      ...queueOptions,
+      ...kinds.map((kind) => ({ icon: ListFilter, label: "Kind", value: kind, run: () => change({ kind }) })),
+      ...matching(
+        workers.flatMap((w) => w.info?.worker_id ?? []),
+        3,
+      ).map((worker) => ({ icon: Cpu, label: "Worker", value: worker, run: () => change({ worker }) })),
+      expression(text),
     ];
   };
-
-  const chips: [name: string, value: string, without: Partial<Filter>][] = [];
-  if (f.queue) chips.push(["Queue", f.queue, { queue: "" }]);
-  if (f.kind) chips.push(["Kind", f.kind, { kind: "" }]);
-  if (f.worker) chips.push(["Worker", f.worker, { worker: "" }]);
-  for (const w of f.where) chips.push(["", w, { where: f.where.filter((other) => other !== w) }]);
-  const drop = (without: Partial<Filter>) => {
-    change(without);
+  const edit = (chip: Chip) => {
+    setEditing(chip);
+    setTyped(chip.value);
     input.current?.focus();
   };
   return (
-    // biome-ignore lint/a11y/useKeyWithClickEvents: the click only focuses the input, which the keyboard reaches itself
-    <div class="filter" role="search" onClick={(e) => e.target === e.currentTarget && input.current?.focus()}>
-      <Icon of={ListFilter} />
-      {chips.map(([name, value, without]) => (
-        <span class="chip" key={name + value}>
-          {name && <small>{name}</small>}
-          <span class={name ? "" : "code"}>{value}</span>
-          <button type="button" aria-label={`Remove ${name} ${value}`} onClick={() => drop(without)}>
+    <div class="filter" role="search">
+      <Icon of={Search} />
+      {chips.map((chip) => (
+        <span class={`chip ${chip === edited ? "editing" : ""}`} key={chip.name + chip.value}>
+          <button type="button" class="chip-text" title="Edit" aria-label={`Edit ${chip.name} ${chip.value}`} onClick={() => edit(chip)}>
+            <small>{chip.name}</small> <span class={chip.name === "Where" ? "code" : ""}>{chip.value}</span>
+          </button>
+          <button type="button" aria-label={`Remove ${chip.name} ${chip.value}`} onClick={() => change(chip.set(""))}>
             <Icon of={X} size={12} />
           </button>
         </span>
       ))}
       <Combobox
-        label="Filter"
-        placeholder={chips.length ? "And…" : "Filter by queue, kind, worker, error, label=value or an expression"}
+        label="Search"
+        placeholder={chips.length ? "Search or filter" : "Search payloads, labels and errors: 4711, customer=211, mailbox full"}
         input={input}
-        options={options}
-        opened={() => use(true)}
-        leave={() => chips.length && change(chips.at(-1)?.[2] ?? {})}
+        text={typed}
+        setText={(next) => {
+          setTyped(next);
+          if (!next) setEditing(undefined);
+        }}
+        options={options()}
+        opened={() => setUsed(true)}
+        leave={() => chips.length && change(chips.at(-1)?.set("") ?? {})}
       />
-      <kbd title="Press / to filter">/</kbd>
+      <kbd title="Press / to search">/</kbd>
     </div>
   );
 }

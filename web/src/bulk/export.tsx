@@ -1,0 +1,64 @@
+// Exports tasks as JSON lines, in the format of 'rowlock task export'.
+
+import { states } from "../filter";
+import { decode, encode, plural } from "../format";
+import type { Task } from "../schema";
+import { taskOptions } from "../task-options";
+import { Problem } from "../ui/basics";
+import { Form, show } from "../ui/dialog";
+import { isJSON } from "../viewer/json";
+import { countByState, StateCounts } from "./state-counts";
+import type { Target } from "./target";
+import { type DialogProps, useTarget } from "./target-form";
+
+/** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
+const recordFields = `id queue kind state reason attempt retry_count worker_deaths worker_id enqueued_at run_at started_at finished_at
+  expires_at payload_bytes backoff depends_on workflow_id ref retry_of schedule nominal_at fingerprint origin_queue batch_id`.split(/\s+/);
+
+/** Embeds bytes as JSON if that preserves them exactly, and otherwise as base64. */
+function bytesMember(name: string, base64: string): string {
+  if (!base64) return "";
+  const text = decode(base64) ?? "";
+  const exact = isJSON(text) && !/^\s|[\r\n]|\s$/.test(text) && encode(text) === base64;
+  return exact ? `,"${name}":${text}` : `,"${name}_base64":"${base64}"`;
+}
+
+export function exportLine(t: Task): string {
+  const kept = new Set<string>([...recordFields, ...taskOptions]);
+  const record = {
+    ...Object.fromEntries(Object.entries(t).filter(([name, value]) => kept.has(name) && value !== "")),
+    errors: t.errors.map(({ at, attempt, cause, message, worker_id }) => ({ at, attempt, cause, message, worker_id })),
+    dependencies: t.dependencies.map(({ task_id, when }) => ({ task_id, when })),
+    on_parent_failure: t.dependencies.length ? t.on_parent_failure : undefined,
+  };
+  return `${JSON.stringify(record).slice(0, -1)}${bytesMember("payload", t.payload)}${bytesMember("result", t.result)}}\n`;
+}
+
+export const exportTasks = (target: Target) => show((close) => <Export target={target} close={close} />);
+
+function Export({ target, close }: DialogProps) {
+  const { data: tasks, error } = useTarget(target, states, true);
+  const redacted = tasks?.some((t) => t.redacted);
+  const run = async () => {
+    const lines = [...(tasks ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)).map(exportLine); // dependencies come first
+    const link = document.createElement("a");
+    link.href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
+    link.download = "tasks.jsonl";
+    link.click();
+    setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+  };
+  const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
+  return (
+    <Form title="Export tasks" action={action} blocked={!tasks?.length || redacted} close={close} run={run}>
+      {tasks ? <StateCounts of={countByState(tasks)} /> : error ? <Problem error={error} /> : <p class="faint">Loading tasks…</p>}
+      {tasks?.length === 0 && <p>No tasks match.</p>}
+      {redacted ? (
+        <p class="error">An export includes payloads, which your token may not read.</p>
+      ) : (
+        <p>
+          The file has one task per line, with its payload and errors. <code>rowlock backup import</code> restores it.
+        </p>
+      )}
+    </Form>
+  );
+}

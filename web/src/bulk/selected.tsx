@@ -1,0 +1,77 @@
+// Retry, cancel and delete for selected tasks. For all tasks that match a filter, see operate.tsx.
+
+import { post } from "../api";
+import type { Task, TaskState } from "../schema";
+import { show } from "../ui/dialog";
+import { chunks, loadTarget, type Step, type Target, unchanged } from "./target";
+import { type DialogProps, TargetForm, useTarget } from "./target-form";
+
+const ids = (tasks: Task[]) => chunks(tasks.map((t) => t.id));
+
+interface Action {
+  verb: string;
+  done: string;
+  text: string;
+  states: TaskState[];
+  plan: (tasks: Task[]) => Promise<Step[]> | Step[];
+}
+
+const retryable: TaskState[] = ["scheduled", "dead_letter", "completed", "cancelled"];
+
+export const actions = {
+  retry: {
+    verb: "Retry",
+    done: "Retried",
+    text: "The tasks run now, with a new set of attempts. Finished tasks are enqueued again.",
+    states: retryable,
+    async plan(shown) {
+      // A dead letter that someone else has retried in the meantime must not run twice.
+      const tasks = unchanged(shown, await loadTarget({ tasks: shown }, { states: retryable }));
+      return ids(tasks).map((ids) => (request_id) => post("tasks:retry", { ids, request_id }));
+    },
+  },
+  cancel: {
+    verb: "Cancel",
+    done: "Cancelled",
+    text: "Workers are told to stop the tasks that are running.",
+    states: ["scheduled", "blocked", "pending", "running", "dead_letter"],
+    plan: (tasks) => ids(tasks).map((ids) => (request_id) => post("tasks:cancel", { ids, request_id })),
+  },
+  delete: {
+    verb: "Delete",
+    done: "Deleted",
+    text: "The tasks and their payloads are deleted permanently.",
+    states: ["scheduled", "blocked", "pending", "dead_letter", "completed", "cancelled"],
+    plan: (tasks) =>
+      [...new Set(tasks.map((t) => t.state))].flatMap((only_state) =>
+        ids(tasks.filter((t) => t.state === only_state)).map(
+          (ids) => (request_id) => post("tasks:delete", { ids, only_state, request_id }),
+        ),
+      ),
+  },
+} satisfies Record<string, Action>;
+
+export type ActionName = keyof typeof actions;
+
+export const changeSelected = (name: ActionName, target: Target) => show((close) => <Change name={name} target={target} close={close} />);
+
+function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
+  const { verb, done, text, states, plan }: Action = actions[name];
+  const loaded = useTarget(dialog.target, states);
+  // A dead letter that was retried and has completed since it was selected is no longer the task that the user chose.
+  const selected = "tasks" in dialog.target ? dialog.target.tasks : [];
+  const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data) : loaded.data;
+  return (
+    <TargetForm
+      {...dialog}
+      title={`${verb} the selected tasks`}
+      verb={verb}
+      done={done}
+      danger={name !== "retry"}
+      loaded={{ ...loaded, data }}
+      plan={plan}
+    >
+      <p>{text}</p>
+    </TargetForm>
+  );
+}

@@ -1,0 +1,245 @@
+// The list on the tasks page. Only the rows in the viewport are rendered.
+
+import { ListChecks, Pause, Play } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { BulkBar } from "../bulk/bar";
+import { type Filter, needsScan, payloadValue, searchParams, showTasks } from "../filter";
+import { count, num, plural } from "../format";
+import { go, href } from "../route";
+import type { Task } from "../schema";
+import { TaskRow } from "../task-rows";
+import { sortTasks, type TaskSearch, useTaskSearch } from "../task-search";
+import type { Range } from "../time-range";
+import { Button, Empty, Pending, Problem } from "../ui/basics";
+import { isTyping } from "../ui/typing";
+import { useVirtual } from "../ui/virtual";
+import "./task-list.css";
+
+/** Sorting happens in the browser, so a sorted list first loads this many rows. */
+const sortedRows = 1000;
+
+interface Props {
+  filter: Filter;
+  range: Range;
+  /** Why each queue's pending tasks do not start. */
+  held: Map<string, string>;
+}
+
+export function TaskList({ children, ...props }: Props & { children: ComponentChildren }) {
+  const { filter, range } = props;
+  const [selected, select] = useState<ReadonlySet<string>>(new Set());
+  const search = useTaskSearch(searchParams(filter, range), needsScan(filter), selected.size > 0);
+  const { list, error, searching } = search;
+  const rows = useMemo(() => sortTasks(list?.tasks ?? [], filter.sort), [list, filter.sort]);
+  useEffect(() => {
+    if (filter.sort && !search.paused) search.extend(sortedRows);
+  }, [filter.sort, search.paused]);
+  const resume = () => {
+    select(new Set());
+    search.resume();
+  };
+  return (
+    <>
+      <div class="refine">
+        {children}
+        <div class="scan last">
+          <Progress search={search} sorted={filter.sort !== ""} />
+          <Button small icon={search.paused ? Play : Pause} disabled={!list} onClick={search.paused ? resume : search.pause}>
+            {search.paused ? "Resume updates" : "Pause updates"}
+          </Button>
+        </div>
+      </div>
+      {!list || (rows.length === 0 && searching) ? (
+        <Pending error={error} rows={8} />
+      ) : rows.length === 0 && !list.next_cursor ? (
+        <NoMatches filter={filter} />
+      ) : (
+        <Table {...props} rows={rows} search={search} selected={selected} select={select} />
+      )}
+      {list?.next_cursor && !searching && (
+        <div class="after">
+          {error && <Problem error={error} />}
+          <Button onClick={() => search.extend(rows.length + (filter.sort ? sortedRows : 100))}>Load more</Button>
+        </div>
+      )}
+      {selected.size > 0 && (
+        <BulkBar
+          filter={filter}
+          range={range}
+          tasks={rows.filter((t) => selected.has(t.id))}
+          clear={() => select(new Set())}
+          changed={resume}
+        />
+      )}
+    </>
+  );
+}
+
+function Progress({ search: { list, searching, stop }, sorted }: { search: TaskSearch; sorted: boolean }) {
+  if (!list?.next_cursor) return null;
+  if (!searching) return sorted ? <span>Sorted within the first {plural(list.tasks.length, "task")}</span> : null;
+  const total = Math.max(num(list.total), num(list.visited));
+  return (
+    <>
+      <progress max={total} value={num(list.visited)} aria-label="Search progress" />
+      <span>
+        Searched {count(list.visited)} of {plural(total, "task")}
+      </span>
+      <Button small look="quiet" onClick={stop}>
+        Stop
+      </Button>
+    </>
+  );
+}
+
+function NoMatches({ filter: f }: { filter: Filter }) {
+  if (!needsScan(f) && !f.state && !f.queue && !f.kind) return <Empty icon={ListChecks} title="No tasks yet" />;
+  const expression = f.where.find(payloadValue);
+  const text = expression && payloadValue(expression);
+  return (
+    <Empty icon={ListChecks} title="No tasks match">
+      {text && (
+        <p>
+          An expression compares one field and its type: 4711 is not "4711".{" "}
+          <a href={showTasks({ ...f, where: f.where.filter((w) => w !== expression), text })}>Search for {text}</a>
+        </p>
+      )}
+      {f.text && <p>Encrypted payloads are not searched, nor are payloads and errors that your token may not read.</p>}
+      {f.state && <a href={showTasks({ ...f, state: "" })}>Search all states</a>}
+      {(f.from || f.to) && <a href={showTasks({ ...f, from: "", to: "" })}>Search any time</a>}
+      <a href={href("tasks")}>Show all tasks</a>
+    </Empty>
+  );
+}
+
+const phone = matchMedia("(max-width: 760px)");
+
+function useRowHeight(): number {
+  const [narrow, set] = useState(phone.matches);
+  useEffect(() => {
+    const changed = () => set(phone.matches);
+    phone.addEventListener("change", changed);
+    return () => phone.removeEventListener("change", changed);
+  }, []);
+  return narrow ? 98 : 54;
+}
+
+interface TableProps extends Props {
+  rows: Task[];
+  search: TaskSearch;
+  selected: ReadonlySet<string>;
+  select: (ids: ReadonlySet<string>) => void;
+}
+
+function Table({ filter, held, rows, search, selected, select }: TableProps) {
+  const body = useRef<HTMLTableSectionElement>(null);
+  const [margin, setMargin] = useState(0);
+  useLayoutEffect(() => setMargin(Math.round((body.current?.getBoundingClientRect().top ?? 0) + scrollY)));
+  const virtual = useVirtual(rows.length, useRowHeight(), margin);
+  const items = virtual.getVirtualItems();
+  const nearEnd = scrollY > 0 && (items.at(-1)?.index ?? 0) >= rows.length - 5;
+  useEffect(() => {
+    if (nearEnd && !filter.sort && !search.error) search.extend(rows.length + 1);
+  }, [nearEnd, rows.length]);
+
+  const toggle = (id: string) => {
+    const next = new Set(selected);
+    if (!next.delete(id)) next.add(id);
+    select(next);
+  };
+  const current = useRef(-1); // the row that the keys act on
+  useLayoutEffect(() => {
+    const pressed = (e: KeyboardEvent) => {
+      if (e.ctrlKey || e.metaKey || e.altKey || isTyping(e.target)) return;
+      const step = { j: 1, k: -1 }[e.key];
+      const row = rows[current.current];
+      if (step && rows.length) {
+        const next = Math.min(Math.max(current.current + step, 0), rows.length - 1);
+        current.current = next;
+        virtual.scrollToIndex(next);
+        requestAnimationFrame(() => document.getElementById(`row-${rows[next]?.id}`)?.focus());
+      } else if (e.key === "x" && row) toggle(row.id);
+      else if (e.key === "Escape" && selected.size) select(new Set());
+      else return;
+      e.preventDefault();
+    };
+    addEventListener("keydown", pressed);
+    return () => removeEventListener("keydown", pressed);
+  });
+
+  const heading = (style: string, name: string, first: string) => {
+    const reversed = first.startsWith("-") ? first.slice(1) : `-${first}`;
+    const active = filter.sort === first || filter.sort === reversed;
+    const sort = filter.sort === first ? reversed : active ? "" : first;
+    return (
+      <th class={style} aria-sort={active ? (filter.sort.startsWith("-") ? "descending" : "ascending") : undefined}>
+        <button type="button" title="Sort" onClick={() => go(showTasks({ ...filter, sort }), true)}>
+          {name}
+        </button>
+      </th>
+    );
+  };
+  const allSelected = rows.length > 0 && rows.every((t) => selected.has(t.id));
+  return (
+    <div class="list">
+      <table class="tasks" aria-rowcount={search.list?.next_cursor ? -1 : rows.length}>
+        <thead>
+          <tr>
+            <th class="box">
+              <input
+                type="checkbox"
+                aria-label="Select all loaded tasks"
+                checked={allSelected}
+                onChange={() => select(new Set(allSelected ? [] : rows.map((t) => t.id)))}
+              />
+            </th>
+            {heading("what", "Task", "kind")}
+            {heading("where", "Queue", "queue")}
+            {heading("how", "State", "state")}
+            {filter.state === "completed" ? (
+              heading("detail", "Payload and duration", "-duration")
+            ) : (
+              <th class="detail">Payload and status</th>
+            )}
+            {heading("n when", filter.state === "dead_letter" ? "Failed" : "Changed", "-time")}
+          </tr>
+        </thead>
+        <tbody ref={body}>
+          <Gap height={(items[0]?.start ?? margin) - margin} />
+          {items.map(({ index }) => {
+            const t = rows[index];
+            return (
+              t && (
+                <TaskRow
+                  key={t.id}
+                  task={t}
+                  held={held.get(t.queue)}
+                  class={selected.has(t.id) ? "selected" : ""}
+                  aria-rowindex={index + 1}
+                  focused={() => {
+                    current.current = index;
+                  }}
+                >
+                  <td class="box">
+                    <input type="checkbox" aria-label={`Select ${t.id}`} checked={selected.has(t.id)} onChange={() => toggle(t.id)} />
+                  </td>
+                </TaskRow>
+              )
+            );
+          })}
+          <Gap height={virtual.getTotalSize() - ((items.at(-1)?.end ?? margin) - margin)} />
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+/** Takes the place of rows that are not rendered. */
+const Gap = ({ height }: { height: number }) =>
+  height > 0 ? (
+    // biome-ignore lint/a11y/noAriaHiddenOnFocusable: a row is not focusable
+    <tr class="gap" aria-hidden="true">
+      <td style={{ height: `${height}px` }} />
+    </tr>
+  ) : null;

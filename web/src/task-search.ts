@@ -1,0 +1,131 @@
+// The rows of a task list. The first page is live; the list is a snapshot while it is paused or has further pages.
+
+import { useEffect, useRef, useState } from "preact/hooks";
+import { get } from "./api";
+import type { SearchParams } from "./filter";
+import { num } from "./format";
+import { Failure, toFailure } from "./http";
+import { useGet, usePoll } from "./query";
+import { historyEntry } from "./route";
+import type { SearchTasksResponse, Task } from "./schema";
+
+/** Requests a page. During a rolling upgrade the leader may not support searches yet, but the member that serves this page does. */
+export async function searchPage(params: SearchParams, signal?: AbortSignal): Promise<SearchTasksResponse> {
+  try {
+    return await get("tasks:search", params, signal);
+  } catch (e) {
+    if (e instanceof Failure && e.status === 501) return get("tasks:search", { ...params, stale: true }, signal);
+    throw e;
+  }
+}
+
+/** Appends a page to a list. A task that changed state during the search can occur twice; its later version wins. */
+export function append(list: SearchTasksResponse, page: SearchTasksResponse): SearchTasksResponse {
+  const tasks = new Map([...list.tasks, ...page.tasks].map((t) => [t.id, t]));
+  return { ...page, tasks: [...tasks.values()], visited: String(num(list.visited) + num(page.visited)) };
+}
+
+export const previewBytes = 200;
+const pageSize = 100;
+
+/** The snapshots of recent history entries, so that Back returns to the same rows. */
+const remembered = new Map<string, SearchTasksResponse>();
+const maxRemembered = 5;
+
+export interface TaskSearch {
+  list: SearchTasksResponse | undefined;
+  error: Failure | undefined;
+  paused: boolean;
+  /** Whether a further page is loading. */
+  searching: boolean;
+  pause(): void;
+  resume(): void;
+  /** Loads pages until the list has this many rows. */
+  extend(rows: number): void;
+  stop(): void;
+}
+
+/** The parameters must not change while the component is mounted. A list that needs a scan is polled instead of streamed. */
+export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: boolean): TaskSearch {
+  const params = { ...search, limit: pageSize, payload_preview_bytes: previewBytes };
+  const [key] = useState(() => historyEntry() + JSON.stringify(search));
+  const [snapshot, setSnapshot] = useState(remembered.get(key));
+  const [run, setRun] = useState(0);
+  const [wanted, setWanted] = useState(pageSize);
+  const [error, setError] = useState<Failure>();
+
+  const paused = snapshot !== undefined || keepStill;
+  const streamed = useGet("tasks:search", scan ? null : params, { every: 2000, paused });
+  const polls = scan || streamed.error?.status === 501;
+  const polled = usePoll(polls ? ["search", params, run] : null, (signal) => searchPage(params, signal), { every: 3000, paused });
+  const first = polls ? polled : streamed;
+  const shown = useRef(first.data);
+  shown.current = snapshot ?? ((keepStill && shown.current) || first.data);
+  const list = shown.current;
+
+  const cursor = list && list.tasks.length < wanted && !error ? list.next_cursor : "";
+  useEffect(() => {
+    if (!list || !cursor) return;
+    const request = new AbortController();
+    setSnapshot(list);
+    searchPage({ ...params, cursor }, request.signal).then(
+      (page) => request.signal.aborted || setSnapshot(append(list, page)),
+      (e) => request.signal.aborted || setError(toFailure(e)),
+    );
+    return () => request.abort();
+  }, [cursor]);
+
+  const remember = useRef(() => {});
+  remember.current = () => {
+    remembered.delete(key);
+    if (list && (paused || scrollY > 0)) remembered.set(key, list);
+    for (const old of [...remembered.keys()].slice(0, -maxRemembered)) remembered.delete(old);
+  };
+  useEffect(() => {
+    const leave = () => remember.current();
+    addEventListener("hashchange", leave);
+    return () => removeEventListener("hashchange", leave);
+  }, []);
+
+  return {
+    list,
+    error: error ?? (snapshot ? undefined : first.error),
+    paused,
+    searching: cursor !== "",
+    pause: () => setSnapshot(list),
+    resume() {
+      setSnapshot(undefined);
+      setError(undefined);
+      setWanted(pageSize);
+      setRun((n) => n + 1);
+    },
+    extend(rows) {
+      setError(undefined);
+      setWanted(rows);
+    },
+    stop: () => setWanted(0),
+  };
+}
+
+/** When a task last changed, like changed_at in filters. */
+export function changedAt(t: Task): string | undefined {
+  const times = [t.enqueued_at, t.started_at, t.errors.at(-1)?.at].filter((at) => at !== undefined);
+  return t.finished_at ?? times.sort((a, b) => Date.parse(b) - Date.parse(a))[0];
+}
+
+const sortKeys: Record<string, (t: Task) => string | number> = {
+  kind: (t) => t.kind,
+  queue: (t) => t.queue,
+  state: (t) => t.state,
+  time: (t) => Date.parse(changedAt(t) ?? ""),
+  duration: (t) => Date.parse(t.finished_at ?? "") - Date.parse(t.started_at ?? "") || 0,
+};
+
+/** Sorts rows by a column, in descending order if its name starts with "-". */
+export function sortTasks(tasks: Task[], sort: string): Task[] {
+  const key = sortKeys[sort.replace(/^-/, "")];
+  if (typeof key !== "function") return tasks;
+  const sign = sort.startsWith("-") ? -1 : 1;
+  const keyed = tasks.map((task) => ({ task, key: key(task) }));
+  return keyed.sort((a, b) => sign * (a.key < b.key ? -1 : Number(a.key > b.key))).map(({ task }) => task);
+}

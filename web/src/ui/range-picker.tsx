@@ -1,0 +1,71 @@
+import { useState } from "preact/hooks";
+import type { Filter } from "../filter";
+import { dayTime, displayZone, fromInput, toInput, unix } from "../time";
+import { presets, type Range } from "../time-range";
+import { Form, show } from "./dialog";
+import { Field } from "./field";
+
+interface Props {
+  filter: Filter;
+  range: Range;
+  change: (next: Partial<Filter>) => void;
+}
+
+/** Selects a time range, and shows the times that it resolves to. */
+export function RangePicker({ filter: f, range, change, events }: Props & { events?: boolean }) {
+  const bounded = Boolean(f.from || f.to);
+  const value = !bounded ? "" : !f.to && Object.hasOwn(presets, f.from) ? f.from : "custom";
+  const customize = () => show((close) => <CustomRange filter={f} range={range} change={change} close={close} />);
+  const time = (at: string) => (unix(at) ? dayTime(at) : at);
+  return (
+    <>
+      <select
+        aria-label="Time range"
+        value={value}
+        onChange={(e) => {
+          const chosen = e.currentTarget.value;
+          e.currentTarget.value = value; // until the URL changes
+          if (chosen === "custom") customize();
+          else change({ from: chosen, to: "" });
+        }}
+      >
+        <option value="">Any time</option>
+        {Object.entries(presets).map(([id, name]) => (
+          <option key={id} value={id}>
+            {name}
+          </option>
+        ))}
+        <option value="custom">Custom range</option>
+      </select>
+      {bounded && events && (
+        <select aria-label="Event in the range" value={f.on} onChange={(e) => change({ on: e.currentTarget.value as Filter["on"] })}>
+          <option value="">Last changed</option>
+          <option value="failed">Last failed</option>
+          <option value="enqueued">Enqueued</option>
+        </select>
+      )}
+      {bounded && (
+        <button type="button" class="range" title="Change the range" onClick={customize}>
+          {range.since ? time(range.since) : "Any time"} – {range.until ? time(range.until) : "now"}
+        </button>
+      )}
+    </>
+  );
+}
+
+function CustomRange({ range, change, close }: Props & { close: () => void }) {
+  const [from, setFrom] = useState(toInput(unix(range.since) || Date.now() / 1000 - 3600));
+  const [to, setTo] = useState(unix(range.until) ? toInput(range.until) : "");
+  const next = { from: fromInput(from), to: fromInput(to, displayZone(), "later") };
+  const refused = next.to && next.to <= next.from ? "to must be after the start" : "";
+  return (
+    <Form title="Time range" action="Apply" blocked={refused !== ""} refused={refused} close={close} run={async () => change(next)}>
+      <Field label="From" hint={`Times are in ${displayZone()}.`}>
+        <input type="datetime-local" value={from} onInput={(e) => setFrom(e.currentTarget.value)} />
+      </Field>
+      <Field label="To" name="to" hint="Leave empty for now.">
+        <input type="datetime-local" value={to} onInput={(e) => setTo(e.currentTarget.value)} />
+      </Field>
+    </Form>
+  );
+}
