@@ -319,18 +319,35 @@ func TestOnCall(t *testing.T) {
 	s.quiet(t)
 }
 
-// A stopped operation shows the task that failed again.
+// A stopped operation names who started it and shows the task that failed again.
 func TestStoppedOperation(t *testing.T) {
-	s := newSite(t)
-	d := fill(t.Context(), t, s.server.Addr)
-	s.visit(t, "#/dead-letters?queue=mail&kind=fail")
-	s.see(t, "5 tasks with 1 cause")
-	s.click(t, "Retry all")
-	s.confirm(t, "Retry 5 tasks")
-	s.see(t, "Stopped")
-	s.until(t, "the task that failed again", `document.querySelectorAll(".few tbody tr").length === 1`)
-	s.see(t, "i/o timeout")
-	s.gone(t, d.dead)
-	s.inspect(t, "stopped-operation")
-	s.quiet(t)
+	address, root := secured(t)
+	token := call(t, http.MethodPost, address+"v1/tokens", root, `{"name": "ann", "grants": [{"role": "operator"}]}`, "secret")
+	const task = `{"queue": "mail", "kind": "send", "max_attempts": 1}`
+	call(t, http.MethodPost, address+"v1/tasks", root, `{"tasks": [`+task+`,`+task+`]}`, "")
+	b := open(t)
+	b.do(t, chromedp.Navigate(address+"#/dead-letters"))
+	b.fill(t, "Token", token+kb.Enter)
+	b.see(t, "No dead letters")
+	failNext := func() (id string) {
+		return ask[string](t, b, `(async () => {
+			const post = (path, body) => fetch("v1/" + path, {method: "POST", body: JSON.stringify(body),
+				headers: {"Authorization": `+quote("Bearer "+root)+`, "Content-Type": "application/json"}}).then((r) => r.json());
+			const {session_id} = await post("sessions", {worker: {worker_id: "w", queues: [{queue: "mail"}]}});
+			const {tasks: [{id, token}]} = await post("sessions/" + session_id + ":lease", {wait_seconds: 30, max_tasks: 1});
+			await post("tasks/" + id + ":fail", {token, failure: {message: "no route", permanent: true}});
+			return id;
+		})()`)
+	}
+	failNext()
+	failNext()
+	b.see(t, "2 tasks with 1 cause")
+	b.click(t, "Retry all")
+	b.confirm(t, "Retry 2 tasks")
+	b.see(t, "ann (dashboard)")
+	id := failNext()
+	b.see(t, "the canary task failed again")
+	b.until(t, "the task that failed again", `[...document.querySelectorAll(".few tbody small")].map((e) => e.innerText).join() === `+quote(id))
+	b.accessible(t)
+	b.quiet(t, "status of 401")
 }

@@ -35,9 +35,8 @@ test("a list and its bulk actions have the same conditions", () => {
   expect(selection(filter, range).where).toBe(`(x || y) && (search("a \\"b\\"")) && ${times}`);
 });
 
-test("ranges resolve in the displayed zone", () => {
-  const now = Date.parse("2026-03-29T10:00:00Z") / 1000; // the clocks in Berlin went forward that night
-  expect(resolveRange("night", "", now, "Europe/Berlin")).toEqual({ since: "2026-03-28T17:00:00.000Z", until: "2026-03-29T06:00:00.000Z" });
+test("a relative range resolves to a time, and an invalid one is left to the server", () => {
+  const now = Date.parse("2026-03-29T10:00:00Z") / 1000;
   expect(resolveRange("1h", "", now)).toEqual({ since: "2026-03-29T09:00:00.000Z", until: "" });
   expect(resolveRange("nonsense", "", now).since).toBe("nonsense");
 });

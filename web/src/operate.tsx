@@ -25,6 +25,9 @@ export const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
 /** Ends the name of an operation that the dashboard started for a signed-in user. */
 export const startedHere = " (dashboard)";
 
+/** Shortens a user's name so that the name of the operation fits in 128 bytes. */
+const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, new Uint8Array(128 - startedHere.length)).read);
+
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
 function Operate({ action, selection, what, close }: Change & { close: () => void }) {
@@ -40,7 +43,7 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
     const { operation } = await post("operations", {
       action,
       selection: narrowed ? n?.selection : selection,
-      name: who?.access_control && who.name ? [...who.name].slice(0, 100).join("") + startedHere : "dashboard",
+      name: who?.access_control && who.name ? clip(who.name) + startedHere : "dashboard",
       rate: Number(rate) || 0,
       expected: n?.complete ? n.matched : "0",
       request_id,

@@ -1,6 +1,6 @@
 // Time ranges in URLs. A bound is a timestamp. "from" may also be a span before now, such as 15m, or "night".
 
-import { displayZone, fromInput, toInput } from "./time";
+import { rangeOf } from "./activity/range";
 
 /** A range as timestamps. An empty bound is open. */
 export interface Range {
@@ -25,10 +25,9 @@ function resolveBound(text: string, now: number): string {
   return Number.isNaN(at) ? text : new Date(at).toISOString(); // the server rejects an invalid bound; dropping it would widen the range
 }
 
-/** Resolves a range as of now, in seconds since 1970. Last night lasts from 18:00 yesterday to 08:00 today. */
-export function resolveRange(from: string, to: string, now: number, zone = displayZone()): Range {
+/** Resolves a range as of now, in seconds since 1970. */
+export function resolveRange(from: string, to: string, now: number): Range {
   if (from !== "night") return { since: resolveBound(from, now), until: resolveBound(to, now) };
-  const today = toInput(now, zone).slice(0, 10);
-  const yesterday = new Date(Date.parse(today) - 86_400_000).toISOString().slice(0, 10);
-  return { since: fromInput(`${yesterday}T18:00`, zone), until: fromInput(`${today}T08:00`, zone) };
+  const night = rangeOf(from, now);
+  return { since: new Date(night.from * 1000).toISOString(), until: night.live ? "" : new Date(night.to * 1000).toISOString() };
 }
