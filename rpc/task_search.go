@@ -82,6 +82,11 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 		out.Visited += uint64(p.seen + p.passed)
 	}
 	out.Tasks, out.NextCursor = p.tasks, p.next
+	if !p.omit && p.preview == 0 {
+		if err := addJournals(ctx, s.node, out.GetTasks()...); err != nil {
+			return nil, err
+		}
+	}
 	return out, nil
 }
 

@@ -13,7 +13,8 @@ import { type DialogProps, useTarget } from "./target-form";
 
 /** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
 const recordFields = `id queue kind state reason attempt retry_count worker_deaths worker_id enqueued_at run_at started_at finished_at
-  expires_at payload_bytes backoff depends_on workflow_id ref retry_of schedule nominal_at fingerprint origin_queue batch_id`.split(/\s+/);
+  expires_at payload_bytes backoff depends_on workflow_id ref retry_of schedule nominal_at fingerprint origin_queue batch_id
+  spawned_by`.split(/\s+/);
 
 /** Embeds bytes as JSON if that preserves them exactly, and otherwise as base64. */
 function bytesMember(name: string, base64: string): string {
@@ -34,11 +35,18 @@ export function exportLine(t: Task): string {
   return `${JSON.stringify(record).slice(0, -1)}${bytesMember("payload", t.payload)}${bytesMember("result", t.result)}}\n`;
 }
 
+/** Returns why an export of the tasks would be incomplete, if it would. */
+export function exportRefusal(tasks: Task[]): string | undefined {
+  if (tasks.some((t) => t.redacted)) return "An export includes payloads, which your token may not read.";
+  if (tasks.some((t) => t.journal)) return "Some tasks have recorded steps. To export them with their steps, use 'rowlock task export'.";
+  return undefined;
+}
+
 export const exportTasks = (target: Target) => show((close) => <Export target={target} close={close} />);
 
 function Export({ target, close }: DialogProps) {
   const { data: tasks, error } = useTarget(target, states, true);
-  const redacted = tasks?.some((t) => t.redacted);
+  const refusal = tasks && exportRefusal(tasks);
   const run = async () => {
     const lines = [...(tasks ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)).map(exportLine); // dependencies come first
     const link = document.createElement("a");
@@ -49,11 +57,11 @@ function Export({ target, close }: DialogProps) {
   };
   const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
   return (
-    <Form title="Export tasks" action={action} blocked={!tasks?.length || redacted} close={close} run={run}>
+    <Form title="Export tasks" action={action} blocked={!tasks?.length || Boolean(refusal)} close={close} run={run}>
       {tasks ? <StateCounts of={countByState(tasks)} /> : error ? <Problem error={error} /> : <p class="faint">Loading tasks…</p>}
       {tasks?.length === 0 && <p>No tasks match.</p>}
-      {redacted ? (
-        <p class="error">An export includes payloads, which your token may not read.</p>
+      {refusal ? (
+        <p class="error">{refusal}</p>
       ) : (
         <p>
           The file has one task per line, with its payload and errors. <code>rowlock backup import</code> restores it.

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { decode, encode } from "../format";
 import type { Task } from "../schema";
 import { seeded } from "../testing";
-import { exportLine } from "./export";
+import { exportLine, exportRefusal } from "./export";
 import { chunks, planRunner, report } from "./target";
 
 test("a retry repeats the requests of the first attempt", async () => {
@@ -38,4 +38,9 @@ test("an export line preserves any payload", () => {
     const record = JSON.parse(line);
     expect(record.payload_base64 ? record.payload_base64 === payload : line.endsWith(`"payload":${decode(payload)}}\n`)).toBe(true);
   }
+});
+
+test("an export that would lose payloads or steps is refused", () => {
+  const refusals = [{}, { redacted: true }, { journal: { total: 1 } }].map((t) => exportRefusal([t as Task]));
+  expect(refusals).toEqual([undefined, expect.stringContaining("payloads"), expect.stringContaining("steps")]);
 });
