@@ -34,7 +34,7 @@ func applyCommand(p *cli.Program) *cobra.Command {
 
 The file is a JSON array in the format of 'rowlock schedule export', or a response of the HTTP API. All
 schedules are validated before any is stored. Unchanged schedules are skipped, so the command is idempotent.
-Paused schedules stay paused.
+Paused schedules stay paused. Repeat -f to apply several files as one.
 
 --prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
 unless you pass --allow-empty.`,
@@ -43,20 +43,17 @@ unless you pass --allow-empty.`,
 	}
 	connect, out, confirm := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), p.YesFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	path := cmd.Flags().StringP("file", "f", "", "schedule file, or - for stdin")
+	paths := cmd.Flags().StringArrayP("file", "f", nil, "schedule file, or - for stdin; repeatable")
 	prune := cmd.Flags().Bool("prune", false, "delete schedules that are not in the file")
 	allowEmpty := cmd.Flags().Bool("allow-empty", false, "let --prune delete all schedules if the file is an empty array")
 	dryRun := cmd.Flags().Bool("dry-run", false, "validate the file and show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *path == "" {
+		if len(*paths) == 0 || slices.Contains(*paths, "") {
 			return cli.Usagef("-f FILE is required; use - for stdin")
 		}
-		entries, err := readFile(p, *path)
-		if err == nil && *prune && slices.ContainsFunc(entries, func(e entry) bool { return e.morePages }) {
-			err = errors.New("the list continues on another page, whose schedules --prune would delete: use 'rowlock schedule export'")
-		}
+		entries, empty, err := readFiles(p, *paths, *prune)
 		if err != nil {
-			return cli.Usagef("%s: %s; nothing was changed", *path, err)
+			return cli.Usagef("%s; nothing was changed", err)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			ctx = client.AsStored(ctx) // a payload under an old key is a change
@@ -70,9 +67,9 @@ unless you pass --allow-empty.`,
 					return err
 				}
 			}
-			if len(gone) > 0 && len(entries) == 0 && !*allowEmpty {
-				return cli.Usagef("%s has no schedules, so --prune would delete all: "+
-					"pass --allow-empty to do so; nothing was changed", *path)
+			if len(gone) > 0 && empty != "" && !*allowEmpty {
+				return cli.Usagef("%s has no schedules, so --prune would delete %s: "+
+					"pass --allow-empty to do so; nothing was changed", empty, render.Count(len(gone), "schedule"))
 			}
 			printWarnings(p, results)
 			if !*dryRun {
@@ -85,10 +82,41 @@ unless you pass --allow-empty.`,
 					return err
 				}
 			}
-			return printApplied(out, append(results, gone...))
+			if err := printApplied(out, append(results, gone...)); err != nil {
+				return err
+			}
+			if *dryRun && out.People() {
+				fmt.Fprintln(p.Stderr, "Dry run: nothing was changed.")
+			}
+			return nil
 		})
 	}
 	return cmd
+}
+
+// readFiles combines the schedules of several files. It also returns the path of a file that has none, if any.
+func readFiles(p *cli.Program, paths []string, prune bool) (all []entry, empty string, err error) {
+	sources := map[string]string{}
+	for _, path := range paths {
+		entries, err := readFile(p, path)
+		if err == nil && prune && slices.ContainsFunc(entries, func(e entry) bool { return e.morePages }) {
+			err = errors.New("the list continues on another page, whose schedules --prune would delete: use 'rowlock schedule export'")
+		}
+		if err != nil {
+			return nil, "", fmt.Errorf("%s: %w", path, err)
+		}
+		for _, e := range entries {
+			if other, seen := sources[e.GetName()]; seen {
+				return nil, "", fmt.Errorf("%s: the name %q is also in %s", path, e.GetName(), other)
+			}
+			sources[e.GetName()] = path
+		}
+		if len(entries) == 0 {
+			empty = path
+		}
+		all = append(all, entries...)
+	}
+	return all, empty, nil
 }
 
 func printWarnings(p *cli.Program, results []applied) {

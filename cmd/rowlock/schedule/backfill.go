@@ -31,27 +31,29 @@ func backfillCommand(p *cli.Program) *cobra.Command {
 		if *from == "" {
 			return cli.Usagef("--from is required, such as --from 2026-11-01T00:00:00Z")
 		}
-		var err error
-		if request.From, err = cli.TimeFlag("from", *from); err != nil {
-			return err
-		}
-		if request.To, err = cli.TimeFlag("to", *to); err != nil {
-			return err
-		}
 		if request.MaxTicks == 0 {
 			return cli.Usagef("--max 0: want 1 to 2000")
 		}
 		if request.RequestId == "" {
 			request.RequestId = cli.NewRequestID()
 		}
-		if request.To == nil {
-			request.To = timestamppb.New(p.Now()) // the same if the call has to be sent again
-			if request.From.AsTime().After(request.To.AsTime()) {
-				return cli.Usagef("--from %s is in the future: a backfill covers past ticks only", *from)
+		request.Name = args[0]
+		local := isLocal(*from) || isLocal(*to)
+		if !local {
+			if err := setRange(p, request, *from, *to, ""); err != nil {
+				return err
 			}
 		}
-		request.Name = args[0]
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			if local {
+				stored, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
+				if err != nil {
+					return err
+				}
+				if err := setRange(p, request, *from, *to, stored.GetSchedule().GetSpec().GetTimeZone()); err != nil {
+					return err
+				}
+			}
 			answer, err := c.ScheduleAPI.BackfillSchedule(ctx, request)
 			if err != nil {
 				return err
@@ -60,6 +62,21 @@ func backfillCommand(p *cli.Program) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// setRange reads --from and --to for a schedule in a zone.
+func setRange(p *cli.Program, request *rowlockv1.BackfillScheduleRequest, from, to, zone string) (err error) {
+	if request.From, err = readBound("from", from, zone); err != nil {
+		return err
+	}
+	if request.To, err = readBound("to", to, zone); err != nil || request.To != nil {
+		return err
+	}
+	request.To = timestamppb.New(p.Now()) // the same if the request is retried
+	if request.From.AsTime().After(request.To.AsTime()) {
+		return cli.Usagef("--from %s is in the future: a backfill covers past ticks only", from)
+	}
+	return nil
 }
 
 // printBackfill prints what became of each tick. Where a task was refused, the command has failed.

@@ -28,7 +28,8 @@ the schedule in words: check it with --dry-run.
 
 Expressions use the time zone in --zone. A time skipped by daylight saving fires when the clock moves forward,
 and a repeated time fires once. Expressions with * as the hour follow elapsed time. --every 2w or 3d keeps
-the local time of --start; --every 24h is elapsed time.
+the local time of --start; --every 24h is elapsed time. With --zone, --start and --end also accept a local
+time or date, such as '2030-01-31 09:00'.
 
 Task options are the same as for 'rowlock enqueue'. In the payload and the unique key, {{nominal_time}}
 expands to the tick's time (RFC 3339, UTC), {{nominal_unix}} to its Unix time, {{nominal_date}} to its date in
@@ -289,12 +290,12 @@ func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) 
 		spec.TimeZone = s.zone
 	}
 	if flags.Changed("start") {
-		if spec.StartAt, err = cli.TimeFlag("start", s.start); err != nil {
+		if spec.StartAt, err = readBound("start", s.start, spec.GetTimeZone()); err != nil {
 			return err
 		}
 	}
 	if flags.Changed("end") {
-		spec.EndAt, err = cli.TimeFlag("end", s.end)
+		spec.EndAt, err = readBound("end", s.end, spec.GetTimeZone())
 	}
 	return err
 }

@@ -1,0 +1,38 @@
+package schedule
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
+)
+
+// readBound reads a flag that bounds a range of ticks. A time without an offset is local to the schedule's zone, if it has one, and a date
+// includes the whole day.
+func readBound(flag, value, zone string) (*timestamppb.Timestamp, error) {
+	local, ok := input.ParseLocalTime(value)
+	if !ok || zone == "" {
+		return cli.TimeFlag(flag, value)
+	}
+	location, err := time.LoadLocation(input.Zone(zone))
+	if err != nil {
+		return nil, cli.Usagef("--%s %q: the time zone %q is unknown: want a name such as Europe/Berlin", flag, value, zone)
+	}
+	resolve := local.First
+	if flag == "end" || flag == "to" {
+		resolve = local.Last
+	}
+	t, err := resolve(location)
+	if err != nil {
+		return nil, cli.Usagef("--%s %q: %s", flag, value, err)
+	}
+	return timestamppb.New(t), nil
+}
+
+// isLocal reports whether reading a bound requires the schedule's zone.
+func isLocal(value string) bool {
+	_, ok := input.ParseLocalTime(value)
+	return ok
+}
