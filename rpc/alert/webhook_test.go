@@ -84,3 +84,26 @@ func TestSend(t *testing.T) {
 		}
 	}
 }
+
+func TestSendThroughProxy(t *testing.T) {
+	requests := make(chan string, 2)
+	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { requests <- r.RequestURI }))
+	defer proxy.Close()
+	t.Setenv("HTTP_PROXY", proxy.URL)
+	t.Setenv("NO_PROXY", "other.test")
+	send := func(host string) (url string, err error) {
+		r := Record{Name: "a", URL: strings.Replace(proxy.URL, "127.0.0.1", host, 1) + "/hook"}
+		return r.URL, r.send(t.Context(), newClient(), r.message(firing, "c", time.Now()))
+	}
+	// Only the lower-case spelling is exempt from proxies. A request to a proxy has the whole URL as its target.
+	url, err := send("LOCALHOST")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := <-requests; got != url {
+		t.Errorf("the request's target is %q, want %q", got, url)
+	}
+	if _, err := send("0.0.0.0"); err == nil || !strings.Contains(err.Error(), "non-unicast") || len(requests) > 0 {
+		t.Errorf("a forbidden address was passed to the proxy: %v", err)
+	}
+}

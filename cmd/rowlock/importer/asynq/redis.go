@@ -69,11 +69,11 @@ func Dial(ctx context.Context, url string) (*Redis, error) {
 // commandTimeout limits each Redis command. Commands are not retried: repeating the import resumes it.
 const commandTimeout = time.Minute
 
-func dial(ctx context.Context, url string) (redis.Conn, error) {
-	options := []redis.DialOption{
+func dial(ctx context.Context, url string, options ...redis.DialOption) (redis.Conn, error) {
+	options = append(options,
 		redis.DialConnectTimeout(outbound.ConnectTimeout), redis.DialReadTimeout(commandTimeout), redis.DialWriteTimeout(commandTimeout),
 		redis.DialClientName("rowlock-import"),
-	}
+	)
 	if password := os.Getenv("REDISCLI_AUTH"); password != "" {
 		options = append(options, redis.DialPassword(password))
 	}
