@@ -26,8 +26,6 @@ var (
 	sepLine = regexp.MustCompile(`^(?i)"?sep=([\t -!#-~])"?[,;\t]*(\r|\n|$)`)
 	// dataValue matches numbers, dates, email addresses and URLs.
 	dataValue = regexp.MustCompile(`^([-+(]?\d[\d\s.,:/()TZ+-]*|\S+@\S+\.\S+|\w+://\S+)$`)
-	// totalsLabel matches the labels that spreadsheets give to a row of totals.
-	totalsLabel = regexp.MustCompile(`^(?i)((grand |sub)?total[es]?|sum|summe|gesamt(ergebnis)?|ergebnis|totaal):?$`)
 )
 
 // layout is one way to read a file.
@@ -36,6 +34,7 @@ type layout struct {
 	headerLine int
 	width      int  // of the header
 	score      int  // rows that have the header's width, minus rows that do not
+	units      bool // the first row looks like units
 	doubtful   bool // the file may also be one column of text with commas
 }
 
@@ -113,6 +112,7 @@ func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 	header := records[start]
 	l.headerLine, l.width = header.line, header.extent()
 	l.doubtful = start > 0 && header.padded && !header.afterEmpty && len(records[start-1].cells) == 1
+	l.units = startsWithUnits(records[start+1:])
 	for _, r := range records[start:] {
 		if len(r.cells) >= l.width && r.extent() <= len(header.cells) {
 			l.score++
@@ -155,11 +155,4 @@ func usualWidth(records []record) int {
 		}
 	}
 	return extent[usual]
-}
-
-// isTotals reports whether a record consists of a label such as "Total", followed by numbers.
-func (r record) isTotals() bool {
-	values := slices.DeleteFunc(slices.Clone(r.cells), blank)
-	return len(values) > 1 && totalsLabel.MatchString(input.Trim(values[0])) &&
-		!slices.ContainsFunc(values[1:], func(value string) bool { return !strings.ContainsAny(value, "0123456789") })
 }

@@ -28,6 +28,8 @@ var (
 	ErrHeader    = errors.New("cannot use the header")
 	ErrWidth     = errors.New("the row does not match the header")
 	ErrTotals    = errors.New("the last row looks like a row of totals")
+	ErrUnits     = errors.New("the first row looks like a row of units")
+	ErrNote      = errors.New("the row looks like a note below the table")
 	ErrEncoding  = errors.New("cannot decode the text")
 )
 
@@ -36,7 +38,7 @@ type Options struct {
 	// Delimiter is an ASCII character. The default is that of a "sep=" line, or whichever of tab, semicolon, comma and '|' fits the file.
 	Delimiter byte
 	// HeaderLine is the line with the column names, from 1. Earlier lines are skipped. Setting it also accepts a header that looks
-	// like data, and a last row that looks like totals.
+	// like data, and rows that look like units, totals or notes.
 	HeaderLine int
 	// Encoding applies to a file without a byte order mark. The default is UTF-8.
 	Encoding encoding.Encoding
@@ -54,6 +56,8 @@ type Reader struct {
 	header  record // includes unnamed columns
 	width   int    // of the header up to its last name
 	guessed bool   // the header was detected, so the file may have none
+	units   bool   // the next row looks like units
+	note    int    // the line on which the notes after the last row of data start, or 0
 	last    record // the last row that Read returned
 }
 
@@ -76,6 +80,7 @@ func NewReader(r io.Reader, options Options) (*Reader, error) {
 		return nil, err
 	}
 	t := &Reader{Delimiter: found.delimiter, records: newScanner(in, found.delimiter), guessed: options.HeaderLine == 0}
+	t.units = t.guessed && found.units
 	t.records.skipTo(found.headerLine)
 	if t.header, err = t.records.next(); err != nil {
 		return nil, err
@@ -115,8 +120,11 @@ func (t *Reader) readNames() error {
 func (t *Reader) Read() (line int, values []string, err error) {
 	for {
 		row, err := t.records.next()
-		if errors.Is(err, io.EOF) && t.guessed && t.last.isTotals() {
+		switch end := errors.Is(err, io.EOF) && t.guessed; {
+		case end && t.last.isTotals():
 			err = &input.LineError{Line: t.last.line, Err: ErrTotals}
+		case end && t.note > 0:
+			err = &input.LineError{Line: t.note, Err: ErrNote}
 		}
 		if err != nil {
 			return 0, nil, err
@@ -129,6 +137,15 @@ func (t *Reader) Read() (line int, values []string, err error) {
 		}
 		if values, err = t.values(row); err != nil {
 			return 0, nil, &input.LineError{Line: row.line, Err: err}
+		}
+		if t.units {
+			t.units = false
+			return 0, nil, &input.LineError{Line: row.line, Err: ErrUnits}
+		}
+		if !row.isNote() {
+			t.note = 0
+		} else if t.note == 0 && row.afterEmpty && t.last.extent() > 1 {
+			t.note = row.line
 		}
 		t.last = row
 		return row.line, values, nil

@@ -18,6 +18,32 @@ var asWritten = []string{"payload", "exec", "initial", "save"}
 // choices are flags whose value is one of a few words in small letters.
 var choices = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
 
+// notRepeatable are flags for which keeping only the last value would silently lose tasks or widen a selection.
+var notRepeatable = map[string]string{"from-file": "run the command once for each file", "where": "combine the filters with &&"}
+
+// refuseRepeat rejects a second, different value of a flag in notRepeatable.
+func refuseRepeat(flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {
+	advice, ok := notRepeatable[flag.Name]
+	if !ok || flag.Value.Type() != "string" {
+		return read
+	}
+	return func(s string) (string, error) {
+		value, err := read(s)
+		if err == nil && flag.Changed && value != flag.Value.String() {
+			return "", errors.New("the flag can be given only once: " + advice)
+		}
+		return value, err
+	}
+}
+
+// Replace sets a flag to a value that the program has computed, even if the user cannot repeat the flag.
+func Replace(flag *pflag.Flag, value string) error {
+	if t, ok := flag.Value.(typed); ok {
+		return t.Value.Set(value)
+	}
+	return flag.Value.Set(value)
+}
+
 // ReadAsTyped lets the flags of a command, and of those below it, read their values as package input does, wherever they come from:
 // the command line, the environment or the config file.
 func ReadAsTyped(cmd *cobra.Command) {
@@ -36,7 +62,7 @@ func ReadAsTyped(cmd *cobra.Command) {
 			if strings.HasSuffix(flag.Name, "rate") && flag.Value.Type() == "bytes" { // by second, which people add
 				read = func(s string) (string, error) { return strings.TrimSuffix(input.Trim(s), "/s"), nil }
 			}
-			read = withWords(flags, flag, read)
+			read = refuseRepeat(flag, withWords(flags, flag, read))
 			if slices.Contains([]string{"0", "0s", "[]"}, flag.DefValue) {
 				flag.DefValue = "" // pflag knows a default that goes without saying by types of its own
 			}

@@ -102,7 +102,7 @@ func tableAdvice(err error) string {
 		return " (give each CSV column a unique name, or set --csv-header-line)"
 	case errors.Is(err, table.ErrWidth):
 		return " (quote values that contain the delimiter, or set --csv-delimiter or --csv-header-line)"
-	case errors.Is(err, table.ErrTotals):
+	case errors.Is(err, table.ErrTotals), errors.Is(err, table.ErrUnits), errors.Is(err, table.ErrNote):
 		return " (delete it, or set --csv-header-line to enqueue every row below that line)"
 	case errors.Is(err, table.ErrEncoding):
 		return " (or set --csv-encoding)"

@@ -123,7 +123,7 @@ func addSearchFlags(p *cli.Program, commands []*cobra.Command) {
 				return err
 			}
 			if added := filter.And(filter.Search(*text), filter.Between(since, until)); added != "" {
-				if err := where.Value.Set(filter.And(where.Value.String(), added)); err != nil {
+				if err := cli.Replace(where, filter.And(where.Value.String(), added)); err != nil {
 					return err
 				}
 			}
