@@ -67,6 +67,7 @@ type archiver struct {
 	gapBehind uint64 // the end of the chain behind which the last gap was found
 
 	backoff time.Duration
+	holdoff logarchive.Holdoff
 }
 
 // run archives until ctx is done. What it has begun at the destination then may still end there, and does no harm.
@@ -133,7 +134,7 @@ func (a *archiver) settle(ctx context.Context) {
 // step does what is due. A suspended cluster's log isn't archived: whoever restored it looks first whether it is the right
 // state.
 func (a *archiver) step(ctx context.Context) error {
-	if a.suspended() {
+	if a.suspended() || a.heldOff(ctx) {
 		a.condition.wait()
 		return nil
 	}
@@ -212,6 +213,28 @@ func (a *archiver) tell(ctx context.Context, index uint64) error {
 func (a *archiver) suspended() (suspended bool) {
 	a.read(func(m *task.Machine) { _, suspended = m.Suspended() })
 	return suspended
+}
+
+// heldOff reports whether the cluster is unused and the destination belongs to another cluster.
+func (a *archiver) heldOff(ctx context.Context) bool {
+	var unused bool
+	if a.read(func(m *task.Machine) { unused = Unused(m) }); !unused {
+		return false
+	}
+	// The request can outlive the timeout, so it works on a copy.
+	holdoff := a.holdoff
+	active, err := call(ctx, a.out, a.config.Timeout, func(ctx context.Context) (bool, error) {
+		return holdoff.Active(ctx, a.config.Bucket, a.cluster, true, a.logger), nil
+	})
+	if err == nil {
+		a.holdoff = holdoff
+	}
+	return active
+}
+
+// Unused reports whether a cluster has never had a task, has no schedules and has not been restored.
+func Unused(m *task.Machine) bool {
+	return m.Counters().NextID <= 1 && m.ScheduleCount() == 0 && m.Timeline().ID == 0
 }
 
 // timelineNow is the state's timeline.

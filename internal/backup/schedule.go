@@ -35,7 +35,9 @@ type Schedule struct {
 	// ID, such as that of which this cluster is a copy; nil: nobody looks. Nothing is written or removed there then.
 	SameHistory func(ctx context.Context, b bucket.Bucket, keys archive.Keys) error
 	// Leads reports whether this member leads, and the cluster isn't suspended.
-	Leads   func() bool
+	Leads func() bool
+	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may be nil.
+	Unused  func() bool
 	Every   time.Duration
 	Policy  Policy
 	Archive archive.Options
@@ -51,6 +53,7 @@ type Schedule struct {
 	Logger *slog.Logger
 
 	metrics  *metrics
+	holdoff  logarchive.Holdoff
 	known    bool             // what lies at the destination
 	looked   time.Time        // when
 	last     time.Time        // of the newest good backup there
@@ -100,6 +103,9 @@ func (s *Schedule) step(ctx context.Context) {
 	}
 	ctx, stop := s.whileLeading(ctx)
 	defer stop()
+	if s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger) {
+		return
+	}
 	if age := now.Sub(s.looked); !s.known || age < 0 || age >= lookAgain {
 		if err := s.look(ctx); err != nil {
 			s.fail(ctx, stepLook, err)

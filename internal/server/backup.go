@@ -34,6 +34,10 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 		n.Machine(func(m *task.Machine) { _, suspended = m.Suspended() })
 		return n.Serving() && !suspended
 	}
+	s.Unused = func() (unused bool) {
+		n.Machine(func(m *task.Machine) { unused = raftfsm.Unused(m) })
+		return unused
+	}
 	s.SameHistory = n.SameHistory
 	s.Pace = n.BackupPacer()
 	s.Now, s.Logger = c.Now, c.Logger

@@ -107,7 +107,8 @@ func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	case len(clusters) == 0:
 		return nil, fmt.Errorf("%w: there is no full backup at %s", ErrNotCovered, b)
 	case len(clusters) > 1:
-		return nil, fmt.Errorf("%s has backups of %d clusters (%s): specify the cluster", b, len(clusters), strings.Join(clusters, ", "))
+		return nil, fmt.Errorf("%s has backups of %d clusters (%s): select one with --cluster-id; 'rowlock backup coverage' shows "+
+			"the period that each covers", b, len(clusters), strings.Join(clusters, ", "))
 	}
 	return lines, nil
 }
