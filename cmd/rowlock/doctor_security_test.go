@@ -75,4 +75,16 @@ func TestDoctorSecurity(t *testing.T) {
 	expect(examine(s.API, admin...), map[string]doctor.Grade{"encryption": doctor.Good, "access": doctor.Good, "certificate": doctor.Good, "files": doctor.Good})
 	expect(examine(s.API, "--token-file", file("billing.token")), map[string]doctor.Grade{"settings": doctor.Unknown, "token": doctor.Unknown, "access": doctor.Good})
 	expect(examine(s.API), map[string]doctor.Grade{"settings": doctor.Unknown, "token": doctor.Unknown, "encryption": doctor.Good, "access": doctor.Good})
+
+	// A worker's token cannot list the members, which is no fault of the cluster.
+	do(s.API, "doctor", "--client-only", "--tls-ca", file("ca.pem"), "--token-file", file("billing.token"))
+
+	// In a member's pod, the command has the member's certificate, which is a credential.
+	inPod := append([]string{"--tls-cert", file("server.pem"), "--tls-key", file("server.key")}, admin...)
+	expect(examine(s.API, inPod...), map[string]doctor.Grade{"access": doctor.Good})
+	for want, flags := range map[doctor.Grade][]string{doctor.Good: nil, doctor.Warning: {"--accept-anonymous"}} {
+		s.stop()
+		s = server(append(flags, "--tls-require-client-cert")...)
+		expect(examine(s.API, inPod...), map[string]doctor.Grade{"encryption": doctor.Good, "access": want})
+	}
 }

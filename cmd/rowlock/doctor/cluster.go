@@ -2,12 +2,14 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
@@ -28,6 +30,10 @@ func (d *Doctor) findMembers(ctx context.Context) {
 		return
 	}
 	list, err := d.settled(ctx, d.members[at].addr)
+	if refused := (*refusal)(nil); errors.As(err, &refused) && refused.denied { // as in a worker's pod
+		d.add(Unknown, "group", "members", "retry with a viewer token: --token-file", "this token cannot list the members: %s", err)
+		return
+	}
 	if err != nil {
 		d.add(Bad, "group", "members", "retry in ten seconds; if the problem persists, "+
 			"check the leader's log", "cannot get the member list "+
@@ -94,13 +100,16 @@ func (d *Doctor) list(ctx context.Context, addr string) ([]*rowlockv1.MemberStat
 	defer cancel()
 	answer, err := rowlockv1.NewClusterServiceClient(conn).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 	if err != nil {
-		return nil, &refusal{status.Convert(err).Message()}
+		return nil, &refusal{text: status.Convert(err).Message(), denied: status.Code(err) == codes.PermissionDenied}
 	}
 	return answer.GetMembers(), nil
 }
 
 // refusal is what a server said.
-type refusal struct{ text string }
+type refusal struct {
+	text   string
+	denied bool // the token lacks the role
+}
 
 func (r *refusal) Error() string { return r.text }
 

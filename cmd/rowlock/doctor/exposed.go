@@ -11,7 +11,13 @@ const maxWalked = 10_000
 
 // Exposed returns what other users of this machine may read or change: the file itself, or the first such one in the directory. Empty:
 // nothing, or it isn't there. The group may: that is how a service gets a key that isn't its own.
-func Exposed(path string) string {
+func Exposed(path string) string { return exposed(path, false) }
+
+// ExposedInPod is Exposed for a Kubernetes volume. It ignores the mode of the directory itself: many provisioners set 0777, the pod cannot
+// change it, and access from the node depends on parent directories that the pod cannot see.
+func ExposedInPod(path string) string { return exposed(path, true) }
+
+func exposed(path string, volume bool) string {
 	real, err := filepath.Abs(path)
 	if err == nil {
 		real, err = filepath.EvalSymlinks(real)
@@ -35,6 +41,7 @@ func Exposed(path string) string {
 		switch {
 		case mode.IsDir() && mode.Perm()&0o001 == 0:
 			return filepath.SkipDir
+		case mode.IsDir() && volume && name == real:
 		case mode.IsDir() && mode.Perm()&0o002 != 0 && mode&fs.ModeSticky == 0, mode.IsRegular() && mode.Perm()&0o006 != 0:
 			found = name
 			return filepath.SkipAll

@@ -72,6 +72,9 @@ func (d *Doctor) reachAll(ctx context.Context) []string {
 // approach finds out how a member receives strangers, and asks it as the caller if that can work.
 func (d *Doctor) approach(ctx context.Context, addr string) {
 	at := door{d.knock(ctx, addr, insecure.NewCredentials()), d.knock(ctx, addr, d.anyone())}
+	if at.encrypted == silent && d.TLS != nil { // it may require a client certificate
+		at.encrypted = d.knock(ctx, addr, credentials.NewTLS(d.TLS.Clone()))
+	}
 	d.doors[addr] = at
 	if d.TLS != nil || at.plain != silent || at.encrypted == silent {
 		d.ask(ctx, addr)
@@ -91,6 +94,9 @@ const (
 	open                     // served: nobody needs a token
 )
 
+// anonymousName is the name that WhoAmI returns to a caller without credentials.
+const anonymousName = "anonymous"
+
 // knock calls a member without a token.
 func (d *Doctor) knock(ctx context.Context, addr string, transport credentials.TransportCredentials) welcome {
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(transport))
@@ -103,10 +109,13 @@ func (d *Doctor) knock(ctx context.Context, addr string, transport credentials.T
 	answer, err := rowlockv1.NewAccessServiceClient(conn).WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 	switch status.Code(err) {
 	case codes.OK:
-		if answer.GetAccessControl() {
+		switch {
+		case !answer.GetAccessControl():
+			return open
+		case answer.GetName() == anonymousName:
 			return anonymous
 		}
-		return open
+		return asked // it accepted a member certificate as a credential
 	case codes.Unimplemented: // a version that knows no tokens
 		return open
 	case codes.Unauthenticated, codes.PermissionDenied:
@@ -118,7 +127,9 @@ func (d *Doctor) knock(ctx context.Context, addr string, transport credentials.T
 // anyone is the TLS of somebody who wants to know how a member receives others, and sends nothing: whose certificate it is doesn't matter.
 func (d *Doctor) anyone() credentials.TransportCredentials {
 	if d.TLS != nil {
-		return credentials.NewTLS(d.TLS.Clone())
+		config := d.TLS.Clone()
+		config.Certificates, config.GetClientCertificate = nil, nil // in a member's pod, the certificate is a credential
+		return credentials.NewTLS(config)
 	}
 	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true})
 }
@@ -196,9 +207,9 @@ func (d *Doctor) admission(subject string, w welcome, own *rowlockv1.GetSecurity
 	const check = "access"
 	turnOn := "enable tokens, which needs no downtime: " + manual.Tokens
 	switch {
-	case w == asked:
+	case w == asked && !own.GetAcceptsAnonymous():
 		d.good(check, subject, "requests require a token")
-	case w == anonymous:
+	case w == asked, w == anonymous:
 		calls := ""
 		if own != nil {
 			calls = fmt.Sprintf(": %d requests since it started", own.GetAnonymousCalls())

@@ -40,7 +40,7 @@ func (d *Doctor) tokens(ctx context.Context) {
 }
 
 // errAdminsOnly is why somebody else isn't told.
-var errAdminsOnly = &refusal{"an admin token is required"}
+var errAdminsOnly = &refusal{text: "an admin token is required"}
 
 func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err error) {
 	if len(d.members) == 0 { // none takes the caller for anybody
@@ -59,7 +59,7 @@ func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err e
 		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
 			return nil, errAdminsOnly
 		} else if err != nil {
-			return nil, &refusal{status.Convert(err).Message()}
+			return nil, &refusal{text: status.Convert(err).Message()}
 		}
 		list = append(list, answer.GetTokens()...)
 		for _, t := range answer.GetTokens() {

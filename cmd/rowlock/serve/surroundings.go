@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -19,6 +20,10 @@ func (s *serveFlags) surroundings(inside *insideWorker) *rowlockv1.GetSecurityRe
 	if inside != nil {
 		secrets = append(secrets, inside.keys)
 	}
+	exposed := doctor.Exposed
+	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
+		exposed = doctor.ExposedInPod
+	}
 	told := map[string]bool{"": true}
 	for _, path := range secrets {
 		if full, err := filepath.Abs(path); err == nil && path != "" {
@@ -26,7 +31,7 @@ func (s *serveFlags) surroundings(inside *insideWorker) *rowlockv1.GetSecurityRe
 		}
 		if !told[path] {
 			told[path] = true
-			out.Files = append(out.Files, &rowlockv1.SecretFile{Path: path, Exposed: doctor.Exposed(path)})
+			out.Files = append(out.Files, &rowlockv1.SecretFile{Path: path, Exposed: exposed(path)})
 		}
 	}
 	if given, encrypted := s.backup.Encrypted(); given {
