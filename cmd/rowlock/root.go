@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cluster"
 	"github.com/rowlock/rowlock/cmd/rowlock/importer"
 	"github.com/rowlock/rowlock/cmd/rowlock/keys"
+	"github.com/rowlock/rowlock/cmd/rowlock/kubernetes"
 	"github.com/rowlock/rowlock/cmd/rowlock/maintenance"
 	"github.com/rowlock/rowlock/cmd/rowlock/manpage"
 	"github.com/rowlock/rowlock/cmd/rowlock/operation"
@@ -76,7 +77,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 		}},
 		{"operate", "Operate:", []*cobra.Command{
 			top.Command(p), workers.Command(p), cluster.Command(p), maintenance.VacuumCommand(p), maintenance.CheckCommand(p), backup.Command(p), certs.Command(p), keys.Command(p), tokens.Command(p), audit.Command(p),
-			doctorCommand(p), alert.Command(p),
+			doctorCommand(p), alert.Command(p), kubernetes.Command(p),
 			benchCommand(p), manpage.Command(p, version().CommitTime), versionCommand(p),
 		}},
 	} {

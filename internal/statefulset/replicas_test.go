@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/kubeapi"
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
@@ -53,7 +54,7 @@ func TestGoing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := &Set{Namespace: "ns", Name: "r", server: server.URL, account: account}
+	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: askTimeout}}
 	l := &leader{}
 	for _, m := range []string{"r-0.pods.ns", "r-1.pods.ns", "r-2.pods.ns", "r-10.pods.ns", "r-9.pods.ns", "r-3.pods.other", "r-03.pods.ns", "s-7.pods.ns", "r-x.pods.ns"} {
 		id, _, _ := strings.Cut(m, ".")
@@ -93,7 +94,7 @@ func TestSilent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := &Set{Namespace: "ns", Name: "r", server: server.URL, account: account}
+	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: askTimeout}}
 	late, stop := context.WithDeadline(t.Context(), time.Now())
 	defer stop()
 	if _, err := s.ask(late); err == nil || !strings.Contains(err.Error(), server.URL+" did not respond") {
@@ -111,7 +112,7 @@ func TestFind(t *testing.T) {
 		return map[string]string{"KUBERNETES_SERVICE_HOST": "fd00::1", "KUBERNETES_SERVICE_PORT": "443"}[name]
 	}
 	s, err := Find("ns/r", pod)
-	if err != nil || s.server != "https://[fd00::1]:443" {
+	if err != nil || s.api.Server != "https://[fd00::1]:443" {
 		t.Errorf("%+v, %v", s, err)
 	}
 	if !s.Late("r-3", 3) || s.Late("r-2", 3) || s.Late("other-3", 3) {

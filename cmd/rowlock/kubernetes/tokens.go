@@ -1,0 +1,118 @@
+package kubernetes
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+const (
+	// tokenAttempts and tokenPause let the members start. If they take longer, Kubernetes restarts the command.
+	tokenAttempts = 120
+	tokenPause    = time.Second
+)
+
+func tokensCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "tokens SECRET=ROLE...",
+		Short: "Create tokens in the cluster and store them in Secrets",
+		Long: `Create a token with ROLE on all queues, name it SECRET, and store it under the key 'token' of that Secret.
+
+The command waits for the cluster to start. It replaces the token in a generated Secret only if the cluster does not
+know it, for example after the volumes were deleted. If the Secret is missing but the name exists, the token is rotated,
+and the old one stays valid for a day.`,
+		Example: "  rowlock kubernetes tokens --namespace rowlock rowlock-worker-token=worker rowlock-prometheus-token=viewer",
+		Args:    cli.Args(1, 100),
+	}
+	connect := p.ClientFlags(cmd.Flags())
+	namespace := cmd.Flags().String("namespace", "", "namespace of the Secrets")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		for _, arg := range args {
+			if name, role, _ := strings.Cut(arg, "="); name == "" || role == "" {
+				return cli.Usagef("%q: want SECRET=ROLE, such as rowlock-worker-token=worker", arg)
+			}
+		}
+		g, err := newGenerator(p, *namespace)
+		if err != nil {
+			return err
+		}
+		if _, err := connect.Config(); err != nil {
+			return err
+		}
+		for attempt := 1; ; attempt++ {
+			var started bool
+			err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+				known, err := listTokens(ctx, c.AccessAPI)
+				started = err == nil
+				for i := 0; err == nil && i < len(args); i++ {
+					name, role, _ := strings.Cut(args[i], "=")
+					err = g.token(ctx, c.AccessAPI, known, name, role)
+				}
+				return err
+			})
+			if started || attempt == tokenAttempts {
+				return err
+			}
+			fmt.Fprintf(p.Stderr, "Waiting for the cluster: %s\n", err)
+			select {
+			case <-cmd.Context().Done():
+				return err
+			case <-time.After(tokenPause):
+			}
+		}
+	}
+	return cmd
+}
+
+func listTokens(ctx context.Context, api rowlockv1.AccessServiceClient) (tokens []*rowlockv1.Token, err error) {
+	for cursor := ""; ; {
+		response, err := api.ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: 1000, Cursor: cursor})
+		if err != nil {
+			return nil, err
+		}
+		tokens = append(tokens, response.GetTokens()...)
+		if cursor = response.GetNextCursor(); cursor == "" {
+			return tokens, nil
+		}
+	}
+}
+
+// token makes sure that a Secret has a valid token. It never registers the Secret's existing token, which may have been revoked.
+func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient, known []*rowlockv1.Token, name, role string) error {
+	secret, generated, err := g.open(ctx, name)
+	if err != nil || !generated {
+		return err
+	}
+	var exists bool
+	for _, t := range known {
+		exists = exists || t.GetName() == name
+		for _, s := range t.GetSecrets() {
+			if bytes.Contains(secret.Data[cli.CredentialToken], []byte("_"+s.GetId()+"_")) {
+				return nil
+			}
+		}
+	}
+	token, id := access.NewToken()
+	hash := access.HashOf(token).String()
+	if exists {
+		_, err = api.RotateToken(ctx, &rowlockv1.RotateTokenRequest{Name: name, Hash: hash, Id: id, OverlapSeconds: proto.Float64(day.Seconds())})
+	} else {
+		_, err = api.CreateToken(ctx, &rowlockv1.CreateTokenRequest{
+			Name: name, Hash: hash, Id: id, Grants: []*rowlockv1.Grant{{Role: role}}, Description: "stored in the Kubernetes Secret " + name,
+		})
+	}
+	if err != nil {
+		return err
+	}
+	secret.Data[cli.CredentialToken] = []byte(token + "\n")
+	return g.write(ctx, secret)
+}
