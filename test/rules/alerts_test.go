@@ -5,11 +5,13 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/common/promslog"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 )
@@ -54,6 +56,30 @@ func quiet(t *testing.T, what string) func(time.Duration, firing) {
 	return func(at time.Duration, f firing) {
 		for _, name := range slices.Sorted(maps.Keys(f)) {
 			t.Fatalf("%s: after %s %s fires: %s", what, at, name, f[name][0].Annotations.Get("summary"))
+		}
+	}
+}
+
+// TestOnlyRowlockMetrics: in a shared Prometheus, no rule matches the series of another program.
+func TestOnlyRowlockMetrics(t *testing.T) {
+	p := parser.NewParser(parser.Options{})
+	file, errs := rulefmt.ParseFile(rulesFile, false, model.UTF8Validation, p, promslog.NewNopLogger())
+	if len(errs) > 0 {
+		t.Fatal(errs)
+	}
+	for _, group := range file.Groups {
+		for _, r := range group.Rules {
+			expr, err := p.ParseExpr(r.Expr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, matchers := range parser.ExtractSelectors(expr) {
+				if !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool {
+					return m.String() == `job="rowlock"` || m.Name == model.MetricNameLabel && strings.Contains(m.Value, "rowlock_")
+				}) {
+					t.Errorf(`%s%s: %v needs job="rowlock"`, r.Alert, r.Record, matchers)
+				}
+			}
 		}
 	}
 }

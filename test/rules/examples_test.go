@@ -44,30 +44,30 @@ var healthExamples = []example{{
 }, {
 	alert: "RowlockSlowAPI", after: 5*time.Minute + 30*time.Second, says: "TaskService.Enqueue takes 750ms (99th percentile)",
 	fires: `
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="0.5"} 0+48x84
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="1"} 0+50x84
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="+Inf"} 0+50x84
-		api_request_duration_seconds_bucket{instance="n2", service="TaskService", method="Enqueue", le="0.5"} 0+50x84
-		api_request_duration_seconds_bucket{instance="n2", service="TaskService", method="Enqueue", le="1"} 0+50x84
-		api_request_duration_seconds_bucket{instance="n2", service="TaskService", method="Enqueue", le="+Inf"} 0+50x84`,
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="0.5"} 0+48x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="1"} 0+50x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="+Inf"} 0+50x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n2", service="TaskService", method="Enqueue", le="0.5"} 0+50x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n2", service="TaskService", method="Enqueue", le="1"} 0+50x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n2", service="TaskService", method="Enqueue", le="+Inf"} 0+50x84`,
 	quiet: []string{`
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="0.5"} 0+100x84
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="1"} 0+101x84
-		api_request_duration_seconds_bucket{instance="n1", service="TaskService", method="Enqueue", le="+Inf"} 0+101x84
-		api_request_duration_seconds_bucket{instance="n1", service="WorkerService", method="Lease", le="0.5"} 0x84
-		api_request_duration_seconds_bucket{instance="n1", service="WorkerService", method="Lease", le="30"} 0+100x84
-		api_request_duration_seconds_bucket{instance="n1", service="WorkerService", method="Lease", le="+Inf"} 0+100x84`},
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="0.5"} 0+100x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="1"} 0+101x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="+Inf"} 0+101x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="WorkerService", method="Lease", le="0.5"} 0x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="WorkerService", method="Lease", le="30"} 0+100x84
+		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="WorkerService", method="Lease", le="+Inf"} 0+100x84`},
 }, {
 	alert: "RowlockHighErrorRate", after: 2*time.Minute + 30*time.Second, says: "2% of requests are failing",
 	fires: `
-		api_requests_total{instance="n1", service="TaskService", method="Enqueue"} 0+60x84
-		api_requests_total{instance="n2", service="TaskService", method="Get"} 0+40x84
-		api_errors_total{instance="n1", service="TaskService", method="Enqueue"} 0+2x84`,
+		api_requests_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 0+60x84
+		api_requests_total{job="rowlock", instance="n2", service="TaskService", method="Get"} 0+40x84
+		api_errors_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 0+2x84`,
 	quiet: []string{`
-		api_requests_total{instance="n1", service="TaskService", method="Enqueue"} 0+101x84
-		api_errors_total{instance="n1", service="TaskService", method="Enqueue"} 0+1x84`, `
-		api_requests_total{instance="n1", service="TaskService", method="Enqueue"} 7x84
-		api_errors_total{instance="n1", service="TaskService", method="Enqueue"} 7x84`},
+		api_requests_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 0+101x84
+		api_errors_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 0+1x84`, `
+		api_requests_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 7x84
+		api_errors_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 7x84`},
 }, {
 	alert: "RowlockStateHashMismatch", after: 2*time.Minute + 30*time.Second, says: "Members' states have diverged: suspect a faulty disk or memory",
 	fires: `rowlock_state_hash_mismatch_total{instance="n1"} 0x4 1x80`,
@@ -94,21 +94,21 @@ var healthExamples = []example{{
 
 var taskExamples = []example{{
 	alert: "RowlockQueueGrowing", after: 10*time.Minute + 30*time.Second, says: "Queue mail has 210 tasks and is growing",
-	fires: `task_queue_size{instance="n1", queue="mail"} 0+10x84`,
+	fires: `task_queue_size{job="rowlock", instance="n1", queue="mail"} 0+10x84`,
 	quiet: []string{`
-		task_queue_size{instance="n1", queue="full"} 500x84
-		task_queue_size{instance="n1", queue="shrinks"} 2000-10x84
-		task_queue_size{instance="n1", queue="small"} 0+1x84`},
+		task_queue_size{job="rowlock", instance="n1", queue="full"} 500x84
+		task_queue_size{job="rowlock", instance="n1", queue="shrinks"} 2000-10x84
+		task_queue_size{job="rowlock", instance="n1", queue="small"} 0+1x84`},
 }, {
 	alert: "RowlockNoWorkers", after: 8 * time.Minute, says: "5 tasks of queue mail are pending, and no worker serves it",
 	fires: `
-		task_queue_size{instance="n1", queue="mail"} 5x84
-		rowlock_queue_workers{instance="n1", queue="mail"} 3x5 0x80
-		task_queue_size{instance="n1", queue="other"} 5x84
-		rowlock_queue_workers{instance="n1", queue="other"} 3x84`,
+		task_queue_size{job="rowlock", instance="n1", queue="mail"} 5x84
+		rowlock_queue_workers{job="rowlock", instance="n1", queue="mail"} 3x5 0x80
+		task_queue_size{job="rowlock", instance="n1", queue="other"} 5x84
+		rowlock_queue_workers{job="rowlock", instance="n1", queue="other"} 3x84`,
 	quiet: []string{`
-		task_queue_size{instance="n1", queue="mail"} 0x84
-		rowlock_queue_workers{instance="n1", queue="mail"} 0x84`},
+		task_queue_size{job="rowlock", instance="n1", queue="mail"} 0x84
+		rowlock_queue_workers{job="rowlock", instance="n1", queue="mail"} 0x84`},
 }, {
 	// The leader changes in between.
 	alert: "RowlockFailingTasks", after: 5*time.Minute + 30*time.Second, says: "6% of the attempts of queue mail fail",
@@ -253,6 +253,10 @@ var backupExamples = []example{{
 		rowlock_tls_expiry_timestamp_seconds{instance="n1"} %dx84
 		rowlock_tls_expiry_timestamp_seconds{instance="n2"} %dx84`, aged(-14*24*time.Hour), aged(-99*24*time.Hour)),
 	quiet: []string{fmt.Sprintf(`rowlock_tls_expiry_timestamp_seconds{instance="n1"} %dx84`, aged(-15*24*time.Hour))},
+}, {
+	alert: "RowlockBackupFailing", after: 22 * time.Minute, says: "Scheduled backups keep failing; the leader's log has the error",
+	fires: `rowlock_backup_failures_total{instance="n1", step="look"} 0x3 1+0.1x80`,
+	quiet: []string{`rowlock_backup_failures_total{instance="n1", step="look"} 0x3 1x80`},
 }, {
 	alert: "RowlockArchiveFailing", after: 7 * time.Minute, says: "Log archiving is failing",
 	fires: `rowlock_archive_failing{instance="n1"} 0x3 1x80`,

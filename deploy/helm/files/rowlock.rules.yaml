@@ -1,5 +1,6 @@
 # Alerts for Rowlock. Each runbook_url explains the alert and the response. Clusters are distinguished by the cluster label of their
-# members, which scrape.yaml sets.
+# members, which scrape.yaml sets. Metrics without the rowlock_ prefix are selected by job="rowlock", because other programs use the
+# same names.
 groups:
   - name: rowlock-health
     rules:
@@ -26,14 +27,14 @@ groups:
           summary: "The cluster has no leader and accepts no writes"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/no-leader.md
       - alert: RowlockSlowAPI
-        expr: histogram_quantile(0.99, sum by (cluster, le, service, method) (rate(api_request_duration_seconds_bucket{method!~"Exchange|Lease|Work|Watch|WaitTask"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (cluster, le, service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask"}[5m]))) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.service }}.{{ $labels.method }} takes {{ $value | humanizeDuration }} (99th percentile)"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/capacity.md
       - alert: RowlockHighErrorRate
-        expr: sum by (cluster) (rate(api_errors_total[5m])) / sum by (cluster) (rate(api_requests_total[5m])) > 0.01
+        expr: sum by (cluster) (rate(api_errors_total{job="rowlock"}[5m])) / sum by (cluster) (rate(api_requests_total{job="rowlock"}[5m])) > 0.01
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -67,14 +68,14 @@ groups:
   - name: rowlock-tasks
     rules:
       - alert: RowlockQueueGrowing
-        expr: task_queue_size > 100 and deriv(task_queue_size[10m]) > 0
+        expr: task_queue_size{job="rowlock"} > 100 and deriv(task_queue_size{job="rowlock"}[10m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value }} tasks and is growing"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/capacity.md
       - alert: RowlockNoWorkers
-        expr: task_queue_size > 0 and rowlock_queue_workers == 0
+        expr: task_queue_size{job="rowlock"} > 0 and rowlock_queue_workers == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -195,6 +196,13 @@ groups:
         annotations:
           summary: "The archived log of the last two days has not passed a test replay"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#archive-the-log
+      - alert: RowlockBackupFailing
+        expr: sum by (cluster) (increase(rowlock_backup_failures_total[15m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups keep failing; the leader's log has the error"
+          runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#the-destination-fails
       - alert: RowlockArchiveFailing
         expr: max by (cluster) (rowlock_archive_failing) == 1
         for: 5m
