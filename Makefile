@@ -251,11 +251,15 @@ fuzz: ## Fuzz every decoder for FUZZTIME each
 
 .PHONY: k8s-test
 k8s-test: ## Test deploy/k8s and deploy/helm with the API server's validation and helm-unittest
-	cd test/k8s && go test -count=1 ./... && go tool helm-unittest --strict ../../deploy/helm
+	cd test/k8s && go test -count=1 . && go tool helm-unittest --strict ../../deploy/helm
+
+.PHONY: cluster-test
+cluster-test: build ## Run the docs' helm and kubectl commands against a real control plane (Linux, as root; needs micromamba)
+	@.ci/kubernetes $(TOOLS) -short
 
 .PHONY: rollout-test
-rollout-test: ## Run the rendered manifests in network namespaces, under load: start, rollout, scaling, a lost node (Linux, as root)
-	go test -count=1 -timeout 20m ./test/kubelet
+rollout-test: build ## Test the chart under load: start, rollout, scaling, a lost node (Linux, as root; needs micromamba)
+	@.ci/kubernetes $(TOOLS) -skip TestDocs
 
 .PHONY: manifests
 manifests: $(TOOLS)/helm-docs ## Render deploy/k8s and the chart's README from the Helm chart, and the table of ports

@@ -2,7 +2,7 @@ apiVersion: v2
 name: rowlock
 description: "Rowlock, a distributed task scheduler: its members and workers"
 type: application
-version: 0.1.0
+version: 0.2.0
 appVersion: latest
 # preStop sleeps without a shell.
 kubeVersion: ">=1.31.0-0"

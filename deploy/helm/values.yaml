@@ -15,11 +15,19 @@ fullnameOverride: ""
 replicaCount: 3
 # -- Let members read the StatefulSet and leave on scale-down. If false, run `rowlock cluster remove` first
 followReplicas: true
-# -- Number of members that bootstrap a new cluster. Do not change it when you scale
+# -- Number of members that bootstrap a new cluster, or `replicaCount` if that is lower. Do not change it when you scale
 bootstrapExpect: 3
 
+credentials:
+  # -- Run Jobs that create missing Secrets: certificates, the bootstrap token, and tokens for workers and Prometheus
+  generate: true
+  # -- Additional DNS names and IP addresses for the generated member certificate
+  hosts: []
+  # -- Annotations for the Jobs' pods, for example to exclude them from a service mesh
+  podAnnotations: {}
+
 tls:
-  # -- Secret with the member certificate and CA: tls.crt, tls.key and ca.crt (default: NAME-tls)
+  # -- Secret with the member certificate and CA: tls.crt, tls.key and ca.crt (default: NAME-tls, generated)
   existingSecret: ""
   # -- Require client certificates signed by the CA
   requireClientCert: false
@@ -38,7 +46,7 @@ tls:
     renewBefore: 720h
 
 auth:
-  # -- Secret with the bootstrap (admin) token (default: NAME-token)
+  # -- Secret with the bootstrap (admin) token (default: NAME-token, generated)
   existingSecret: ""
   existingSecretKey: token
 
@@ -68,6 +76,28 @@ tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+
+serviceAccount:
+  # -- Annotations for the members' service account, such as eks.amazonaws.com/role-arn
+  annotations: {}
+
+# -- Security context of all pods. Set a field to null to omit it
+# @default -- User and group 65532, as the `restricted` Pod Security Standard requires
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+# -- Security context of all containers
+# @default -- Read-only root file system, no capabilities, no privilege escalation
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
 
 # -- Additional flags for `rowlock server`
 extraArgs: []
@@ -105,7 +135,7 @@ serviceMonitor:
   interval: 15s
   # -- Labels that match your Prometheus selector
   labels: {}
-  # -- Secret whose token key holds a reader token (default: NAME-prometheus-token)
+  # -- Secret whose token key holds a reader token (default: NAME-prometheus-token, generated)
   tokenSecret: ""
 prometheusRule:
   # -- Create a PrometheusRule with the alerting rules

@@ -6,6 +6,8 @@ metadata:
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
+  annotations:
+    rowlock/replica-count: "3"
 spec:
   serviceName: rowlock-members
   replicas: 3
@@ -30,7 +32,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: rowlock
     spec:
-      # For --statefulset.
+      # For --statefulset, and for a cloud role that grants access to the backup bucket.
       serviceAccountName: rowlock
       automountServiceAccountToken: true
       # Otherwise the Service named rowlock would set ROWLOCK_… variables, which the program reads as settings.
@@ -38,11 +40,11 @@ spec:
       # Covers the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
       terminationGracePeriodSeconds: 40
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       # One member per node, spread across zones, if there are enough of them.
@@ -142,9 +144,10 @@ spec:
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - name: data
               mountPath: /var/lib/rowlock

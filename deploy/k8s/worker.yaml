@@ -7,6 +7,8 @@ metadata:
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: worker
+  annotations:
+    rowlock/replica-count: "2"
 spec:
   replicas: 2
   selector:
@@ -26,11 +28,11 @@ spec:
       # Longer than the worker's --grace-period, after which it releases its running tasks.
       terminationGracePeriodSeconds: 45
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -63,9 +65,13 @@ spec:
               memory: 64Mi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          volumeMounts:
+            - name: handler-tmp
+              mountPath: /tmp
       containers:
         - name: rowlock
           image: rowlock:latest
@@ -97,9 +103,10 @@ spec:
               memory: 64Mi
           securityContext:
             allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
             capabilities:
-              drop: [ALL]
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           volumeMounts:
             - name: tmp
               mountPath: /tmp
@@ -108,6 +115,8 @@ spec:
               readOnly: true
       volumes:
         - name: tmp
+          emptyDir: {}
+        - name: handler-tmp
           emptyDir: {}
         # The members' CA certificate, without their key, and a token with the worker role.
         - name: credentials

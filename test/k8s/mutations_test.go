@@ -47,9 +47,9 @@ var mutations = []struct{ file, old, new, want string }{
 	{"members.yaml", "runAsUser: 65532", "runAsUser: 0", "runAsUser=0"},
 	{"members.yaml", "type: RuntimeDefault", "type: Unconfined", "seccompProfile"},
 	{"members.yaml", "allowPrivilegeEscalation: false", "privileged: true", "privileged"},
-	{"members.yaml", "drop: [ALL]", "drop: [NET_RAW]", "unrestricted capabilities"},
+	{"members.yaml", "- ALL", "- NET_RAW", "unrestricted capabilities"},
 	{"members.yaml", "      containers:", "      hostNetwork: true\n      containers:", "host namespaces"},
-	{"worker.yaml", "drop: [ALL]", "add: [SYS_ADMIN]", "unrestricted capabilities"},
+	{"worker.yaml", "drop:", "add:", "unrestricted capabilities"},
 	{"worker.yaml", "type: RuntimeDefault", "type: Unconfined", "seccompProfile"},
 	{"namespace.yaml", "enforce: restricted", "enforce: baseline", "namespace enforces"},
 	// How the objects fit one another and the program.

@@ -26,5 +26,5 @@
 //
 // The guides in docs/guides are also executed, with simpler rules; see guides_test.go.
 //
-// Only lines that start with "$ kubectl" are not executed. TestKubectl checks them, on all pages, against the objects in deploy/k8s.
+// Only lines that start with "$ kubectl" are not executed. test/k8s/kubelet executes them against a real control plane.
 package runbook

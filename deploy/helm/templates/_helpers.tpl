@@ -43,22 +43,57 @@ app.kubernetes.io/component: member
 {{- .Values.tls.clientSecret | default (printf "%s-client-tls" (include "rowlock.name" .)) -}}
 {{- end -}}
 
+{{/* Merges a list of maps by top-level key. Later maps take precedence, and null removes a key. */}}
+{{- define "rowlock.override" -}}
+{{- $result := dict -}}
+{{- range . }}{{ range $key, $value := . | default dict }}
+{{- $_ := set $result $key $value }}{{ if kindIs "invalid" $value }}{{ $_ := unset $result $key }}{{ end }}
+{{- end }}{{ end -}}
+{{- toYaml $result -}}
+{{- end -}}
+
+{{/*
+The security contexts, from a list of the chart's context and an optional override. The defaults repeat values.yaml, because
+'helm upgrade --reuse-values' omits values that the installed chart did not have.
+*/}}
 {{- define "rowlock.containerSecurity" -}}
+{{- $default := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
 securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
+  {{- include "rowlock.override" (prepend (rest .) ((first .).Values.securityContext | default $default)) | nindent 2 }}
 {{- end -}}
 
 {{- define "rowlock.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
-fsGroupChangePolicy: OnRootMismatch
-seccompProfile:
-  type: RuntimeDefault
+{{- $default := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" -}}
+{{- $_ := set $default "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- include "rowlock.override" (prepend (rest .) ((first .).Values.podSecurityContext | default $default)) -}}
+{{- end -}}
+
+{{/* The members' service account, or nothing if they need none. */}}
+{{- define "rowlock.serviceAccount" -}}
+{{- if or .Values.followReplicas (.Values.serviceAccount).annotations }}{{ include "rowlock.name" . }}{{ end -}}
+{{- end -}}
+
+{{/*
+The replica count of a workload, from a list of the chart's context, kind, name and configured count. After 'kubectl scale', the live
+count is kept until the configured count changes. Without access to a cluster, as in Argo CD, this is the configured count.
+*/}}
+{{- define "rowlock.replicas" -}}
+{{- $replicas := index . 3 | int -}}
+{{- with lookup "apps/v1" (index . 1) (first .).Release.Namespace (index . 2) -}}
+{{- $configured := dig "metadata" "annotations" "rowlock/replica-count" "" . -}}
+{{- $keep := eq $configured (toString $replicas) -}}
+{{- if not $configured -}}{{/* Chart 0.1 did not record it. */}}
+{{- range .metadata.managedFields }}{{ if eq (.subresource | default "") "scale" }}{{ $keep = true }}{{ end }}{{ end -}}
+{{- end -}}
+{{- if $keep }}{{ $replicas = int .spec.replicas }}{{ end -}}
+{{- end -}}
+{{- $replicas -}}
+{{- end -}}
+
+{{/* Whether the Jobs manage a Secret, from a list of the chart's context and the name: it is missing, or they created it. */}}
+{{- define "rowlock.generates" -}}
+{{- $secret := lookup "v1" "Secret" (first .).Release.Namespace (last .) -}}
+{{- if or (not $secret) (dig "metadata" "labels" "rowlock/generated" "" $secret) }}true{{ end -}}
 {{- end -}}
 
 {{- define "rowlock.pullSecrets" -}}

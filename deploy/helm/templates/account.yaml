@@ -1,4 +1,4 @@
-{{- if .Values.followReplicas -}}
+{{- if include "rowlock.serviceAccount" . -}}
 {{- $name := include "rowlock.name" . -}}
 # Members can read only the replica count of their StatefulSet, so that they leave the cluster on scale-down.
 apiVersion: v1
@@ -7,6 +7,11 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- if .Values.followReplicas }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -33,4 +38,5 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ $name }}
+{{- end }}
 {{- end }}

@@ -1,5 +1,7 @@
 {{- $name := include "rowlock.name" . -}}
 {{- $secured := not .Values.insecure -}}
+{{- $replicas := include "rowlock.replicas" (list . "StatefulSet" $name .Values.replicaCount) -}}
+{{- $expect := min .Values.bootstrapExpect (max .Values.replicaCount $replicas) -}}
 # The members. Each has the stable name {{ $name }}-N and its own volume. Up to five are voters; the rest are standbys.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -7,9 +9,11 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
+  annotations:
+    rowlock/replica-count: {{ .Values.replicaCount | quote }}
 spec:
   serviceName: {{ $name }}-members
-  replicas: {{ .Values.replicaCount }}
+  replicas: {{ $replicas }}
   # After a full outage, no member is ready until a quorum is running, so starting them one at a time would deadlock.
   podManagementPolicy: Parallel
   # A rolling update continues once the previous member has had a leader and stayed up to date for this long.
@@ -35,9 +39,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      {{- if .Values.followReplicas }}
-      # For --statefulset.
-      serviceAccountName: {{ $name }}
+      {{- with include "rowlock.serviceAccount" . }}
+      # For --statefulset, and for a cloud role that grants access to the backup bucket.
+      serviceAccountName: {{ . }}
       {{- end }}
       automountServiceAccountToken: {{ .Values.followReplicas }}
       # Otherwise the Service named {{ $name }} would set ROWLOCK_… variables, which the program reads as settings.
@@ -47,7 +51,7 @@ spec:
       {{- include "rowlock.pullSecrets" . | nindent 6 | trimSuffix "\n      " }}
       {{- include "rowlock.placement" .Values | nindent 6 | trimSuffix "\n      " }}
       securityContext:
-        {{- include "rowlock.podSecurity" . | nindent 8 }}
+        {{- include "rowlock.podSecurity" (list .) | nindent 8 }}
       {{- if eq .Values.antiAffinity "hard" }}
       affinity:
         podAntiAffinity:
@@ -80,8 +84,8 @@ spec:
             - --node-id=$(POD_NAME)
             - --advertise-host=$(POD_NAME).{{ $name }}-members.$(POD_NAMESPACE).svc
             - --join={{ $name }}-members.$(POD_NAMESPACE).svc
-            # A new cluster bootstraps when this many servers have found each other. Keep it at {{ .Values.bootstrapExpect }} when you scale.
-            - --bootstrap-expect={{ .Values.bootstrapExpect }}
+            # A new cluster bootstraps when this many servers have found each other. Keep it at {{ $expect }} when you scale.
+            - --bootstrap-expect={{ $expect }}
             # During this delay, persistent client connections are closed after a response, not during their next request.
             - --shutdown-delay=2s
             {{- if .Values.followReplicas }}
@@ -178,7 +182,7 @@ spec:
             failureThreshold: 3
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
-          {{- include "rowlock.containerSecurity" . | nindent 10 }}
+          {{- include "rowlock.containerSecurity" (list .) | nindent 10 }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/rowlock

@@ -7,14 +7,26 @@ kind: Pod
 metadata:
   name: {{ $name }}-stopped-member
   namespace: {{ .Release.Namespace }}
+  {{- with .Values.podLabels }}
+  labels:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.podAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   # Run only once, because the command changes the files.
   restartPolicy: Never
+  {{- with include "rowlock.serviceAccount" . }}
+  serviceAccountName: {{ . }}
+  {{- end }}
   automountServiceAccountToken: false
   enableServiceLinks: false
   {{- include "rowlock.pullSecrets" . | nindent 2 | trimSuffix "\n  " }}
+  {{- include "rowlock.placement" .Values | nindent 2 | trimSuffix "\n  " }}
   securityContext:
-    {{- include "rowlock.podSecurity" . | nindent 4 }}
+    {{- include "rowlock.podSecurity" (list .) | nindent 4 }}
   containers:
     - name: rowlock
       image: {{ include "rowlock.image" . }} # the members' image
@@ -29,14 +41,19 @@ spec:
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with .Values.backup.existingSecret }}
+      {{- if or .Values.backup.existingSecret .Values.extraEnvFrom }}
       envFrom:
+        {{- with .Values.backup.existingSecret }}
         - secretRef:
             name: {{ . }}
+        {{- end }}
+        {{- with .Values.extraEnvFrom }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
       resources:
         {{- toYaml .Values.resources | nindent 8 }}
-      {{- include "rowlock.containerSecurity" . | nindent 6 }}
+      {{- include "rowlock.containerSecurity" (list .) | nindent 6 }}
       volumeMounts:
         - name: data
           mountPath: /var/lib/rowlock
@@ -47,6 +64,9 @@ spec:
           mountPath: /etc/rowlock/credentials
           readOnly: true
         {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumes:
     - name: data
       persistentVolumeClaim:
@@ -55,5 +75,8 @@ spec:
       emptyDir: {}
     {{- if not .Values.insecure }}
     {{- include "rowlock.credentials" . | nindent 4 }}
+    {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
 {{- end }}

@@ -16,9 +16,12 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
+  {{- $autoscaled := or $pool.autoscaled $pool.autoscale }}
+  annotations:
+    rowlock/replica-count: {{ ternary (dig "replicaCount" 1 $pool) "autoscaled" (not $autoscaled) | quote }}
 spec:
-  {{- if not (or $pool.autoscaled $pool.autoscale) }}
-  replicas: {{ dig "replicaCount" 1 $pool }}
+  {{- if not $autoscaled }}
+  replicas: {{ include "rowlock.replicas" (list $ "Deployment" (printf "%s-%s" $name $pool.name) (dig "replicaCount" 1 $pool)) }}
   {{- end }}
   selector:
     matchLabels:
@@ -29,20 +32,26 @@ spec:
       labels:
         app.kubernetes.io/name: {{ $name }}
         app.kubernetes.io/component: {{ $pool.name }}
+        {{- with $pool.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         kubectl.kubernetes.io/default-container: rowlock
         {{- with $pool.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      {{- with $pool.serviceAccountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      automountServiceAccountToken: {{ not (empty $pool.serviceAccountName) }}
       enableServiceLinks: false
       # Longer than the worker's --grace-period, after which it releases its running tasks.
       terminationGracePeriodSeconds: {{ add $grace 15 }}
       {{- include "rowlock.pullSecrets" $ | nindent 6 | trimSuffix "\n      " }}
       {{- include "rowlock.placement" $pool | nindent 6 | trimSuffix "\n      " }}
       securityContext:
-        {{- include "rowlock.podSecurity" $ | nindent 8 }}
+        {{- include "rowlock.podSecurity" (list $ $pool.podSecurityContext) | nindent 8 }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -83,7 +92,17 @@ spec:
           resources:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          {{- include "rowlock.containerSecurity" $ | nindent 10 }}
+          {{- include "rowlock.containerSecurity" (list $ $pool.securityContext .securityContext) | nindent 10 }}
+          volumeMounts:
+            {{- $ownTmp := false }}
+            {{- range .volumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $ownTmp = true }}{{ end }}{{ end }}
+            {{- if not $ownTmp }}
+            - name: handler-tmp
+              mountPath: /tmp
+            {{- end }}
+            {{- with .volumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       {{- end }}
       containers:
         - name: rowlock
@@ -135,7 +154,7 @@ spec:
           {{- end }}
           resources:
             {{- toYaml ($pool.resources | default (dict "requests" (dict "cpu" "100m" "memory" "64Mi") "limits" (dict "memory" "256Mi"))) | nindent 12 }}
-          {{- include "rowlock.containerSecurity" $ | nindent 10 }}
+          {{- include "rowlock.containerSecurity" (list $ $pool.securityContext) | nindent 10 }}
           volumeMounts:
             - name: tmp
               mountPath: /tmp
@@ -150,6 +169,10 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {}
+        {{- if $pool.handler }}
+        - name: handler-tmp
+          emptyDir: {}
+        {{- end }}
         {{- if not $.Values.insecure }}
         # The members' CA certificate, without their key, and a token with the worker role.
         - name: credentials

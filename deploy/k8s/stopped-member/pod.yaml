@@ -8,14 +8,15 @@ metadata:
 spec:
   # Run only once, because the command changes the files.
   restartPolicy: Never
+  serviceAccountName: rowlock
   automountServiceAccountToken: false
   enableServiceLinks: false
   securityContext:
-    runAsNonRoot: true
-    runAsUser: 65532
-    runAsGroup: 65532
     fsGroup: 65532
     fsGroupChangePolicy: OnRootMismatch
+    runAsGroup: 65532
+    runAsNonRoot: true
+    runAsUser: 65532
     seccompProfile:
       type: RuntimeDefault
   containers:
@@ -35,9 +36,10 @@ spec:
           memory: 1Gi
       securityContext:
         allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
         capabilities:
-          drop: [ALL]
+          drop:
+          - ALL
+        readOnlyRootFilesystem: true
       volumeMounts:
         - name: data
           mountPath: /var/lib/rowlock

@@ -11,8 +11,9 @@ spec:
   automountServiceAccountToken: false
   enableServiceLinks: false
   {{- include "rowlock.pullSecrets" . | nindent 2 | trimSuffix "\n  " }}
+  {{- include "rowlock.placement" .Values | nindent 2 | trimSuffix "\n  " }}
   securityContext:
-    {{- include "rowlock.podSecurity" . | nindent 4 }}
+    {{- include "rowlock.podSecurity" (list .) | nindent 4 }}
   containers:
     - name: rowlock
       image: {{ include "rowlock.image" . }}
@@ -33,7 +34,7 @@ spec:
           memory: 64Mi
         limits:
           memory: 256Mi
-      {{- include "rowlock.containerSecurity" . | nindent 6 }}
+      {{- include "rowlock.containerSecurity" (list .) | nindent 6 }}
   {{- if not .Values.insecure }}
   volumes:
     {{- include "rowlock.credentials" . | nindent 4 }}

@@ -3,53 +3,35 @@ package kubelet
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 )
 
-// load is what clients do meanwhile: plain HTTP calls to the Service, none of which is repeated, and workers as in worker.yaml.
+// load is what clients do meanwhile: plain HTTP calls to the Service, none of which is repeated.
 type load struct {
 	cluster *cluster
+	token   string
+	trust   *tls.Config
 	stop    context.CancelFunc
 	callers sync.WaitGroup
 
 	mu       sync.Mutex // guards the rest
 	accepted map[string]bool
-	ran      map[string]bool
 	failed   []string
 	forgiven time.Time // calls that began before may fail
 }
 
-// startLoad starts callers, some of which make a connection for each call and others keep theirs, and a pod of workers.
+// startLoad starts callers, some of which make a connection for each call and others keep theirs.
 func (c *cluster) startLoad() *load {
 	c.t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
-	l := &load{cluster: c, stop: stop, accepted: map[string]bool{}, ran: map[string]bool{}}
-	token, err := c.pod(0).exec(ctx, "token", "create", "worker", "--role", "worker")
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.secrets["rowlock-worker-token"] = map[string][]byte{"token": []byte(token)}
-	deployment := only[struct {
-		APIVersion string   `yaml:"apiVersion"`
-		Kind       string   `yaml:"kind"`
-		Metadata   metadata `yaml:"metadata"`
-		Spec       struct {
-			Replicas int      `yaml:"replicas"`
-			Selector selector `yaml:"selector"`
-			Template template `yaml:"template"`
-		} `yaml:"spec"`
-	}](c.t, "worker.yaml", "Deployment")
-	worker, err := c.begin(deployment.Metadata.Name+"-0", deployment.Spec.Template)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	l.handle(worker)
+	l := &load{cluster: c, stop: stop, accepted: map[string]bool{}}
+	l.token, l.trust = c.credentials()
 	for caller := range 4 {
 		l.callers.Go(func() { l.call(ctx, caller) })
 	}
@@ -57,44 +39,12 @@ func (c *cluster) startLoad() *load {
 	return l
 }
 
-// handle plays the container beside the worker: the handler that tasks are posted to.
-func (l *load) handle(worker *pod) {
-	l.cluster.t.Helper()
-	var listener net.Listener
-	err := worker.sandbox.do(func() (err error) {
-		listener, err = net.Listen("tcp", "127.0.0.1:8080")
-		return err
-	})
-	if err != nil {
-		l.cluster.t.Fatal(err)
-	}
-	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		payload, err := io.ReadAll(r.Body)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.ran[string(payload)] = true
-	})}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = server.Serve(listener) // it ends when it is closed
-	}()
-	l.cluster.t.Cleanup(func() {
-		server.Close()
-		<-done
-	})
-}
-
 // callPause lies between two calls of a caller: what counts is that somebody calls at any moment, not how often.
 const callPause = 20 * time.Millisecond
 
 // call enqueues tasks until ctx ends. A call that has begun is not broken off.
 func (l *load) call(ctx context.Context, caller int) {
-	transport := &http.Transport{DialContext: l.cluster.dial, TLSClientConfig: l.cluster.trust(), DisableKeepAlives: caller%2 == 0}
+	transport := &http.Transport{DialContext: l.cluster.dial, TLSClientConfig: l.trust, DisableKeepAlives: caller%2 == 0}
 	defer transport.CloseIdleConnections()
 	tick := time.NewTicker(callPause)
 	defer tick.Stop()
@@ -128,7 +78,7 @@ func (l *load) enqueue(transport http.RoundTripper, payload string) error {
 	if err != nil {
 		return err
 	}
-	request.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(l.cluster.secrets["rowlock-token"]["token"])))
+	request.Header.Set("Authorization", "Bearer "+l.token)
 	answer, err := transport.RoundTrip(request)
 	if err != nil {
 		return err
@@ -195,7 +145,7 @@ func (l *load) allRan() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for payload := range l.accepted {
-			if !l.ran[payload] {
+			if _, ok := l.cluster.handled.Load(payload); !ok {
 				return false
 			}
 		}

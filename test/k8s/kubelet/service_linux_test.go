@@ -5,57 +5,67 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/cache"
 )
 
 const (
-	// clusterAddress is that of the API server and the names, serviceAddress that of the Service for clients.
-	clusterAddress, serviceAddress = 1, 10
+	domain = "cluster.local"
 	// serviceDelay is how late the nodes hear that a pod isn't ready any more, or ends.
 	serviceDelay = time.Second
-	// headless is the clusterIP of a Service whose name stands for its pods' addresses.
-	headless = "None"
 )
 
-// serveServices takes connections for the Service that has an address.
+// serveServices listens on the cluster IP of every Service that selects pods.
 func (c *cluster) serveServices() {
-	c.t.Helper()
-	for _, s := range c.services {
-		if s.Spec.ClusterIP == headless {
-			continue
-		}
-		for _, port := range s.Spec.Ports {
-			listener, err := net.Listen("tcp", fmt.Sprintf("%s:%d", c.network.own(serviceAddress), port.Port))
-			if err != nil {
-				c.t.Fatal(err)
+	stop := map[string]context.CancelFunc{}
+	c.services = c.watch("services", &corev1.Service{}, cache.ResourceEventHandlerFuncs{
+		AddFunc: func(object any) {
+			s := object.(*corev1.Service)
+			if s.Spec.Selector == nil || s.Spec.ClusterIP == corev1.ClusterIPNone {
+				return
 			}
-			ctx, stop := context.WithCancel(context.Background())
-			balancer := &balancer{cluster: c, service: &s, port: c.set.Spec.Template.Spec.Containers[0].port(port.Target)}
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				balancer.serve(ctx, listener)
-			}()
-			c.t.Cleanup(func() {
-				listener.Close()
-				stop()
-				<-done
-			})
-		}
-	}
+			if cancel := stop[s.Spec.ClusterIP]; cancel != nil { // of a deleted Service
+				cancel()
+			}
+			ctx, cancel := context.WithCancel(c.ctx)
+			stop[s.Spec.ClusterIP] = cancel
+			for _, port := range s.Spec.Ports {
+				c.running.Go(func() { (&balancer{cluster: c, service: s, port: port}).listen(ctx) })
+			}
+		},
+	})
 }
 
 // balancer sends each connection to the next pod that is ready, as far as the nodes have heard.
 type balancer struct {
 	cluster *cluster
-	service *service
-	port    int
+	service *corev1.Service
+	port    corev1.ServicePort
 	turn    atomic.Int64
+}
+
+func (b *balancer) listen(ctx context.Context) {
+	address := b.service.Spec.ClusterIP
+	b.cluster.retry(ctx, func() error {
+		if err := ip("addr replace " + address + "/16 dev " + b.cluster.network.bridge()); err != nil {
+			return err
+		}
+		listener, err := net.Listen("tcp", net.JoinHostPort(address, strconv.Itoa(int(b.port.Port))))
+		if err != nil {
+			return err
+		}
+		context.AfterFunc(ctx, func() { listener.Close() })
+		b.serve(ctx, listener)
+		return nil
+	})
 }
 
 // serve takes connections until the listener is closed and ctx ends.
@@ -73,24 +83,22 @@ func (b *balancer) serve(ctx context.Context, listener net.Listener) {
 
 // next are the addresses of the pods that connections are sent to.
 func (b *balancer) next() (addresses []string) {
-	for number := range maxPods {
-		if p := b.cluster.pod(number); p != nil && selects(b.service.Spec.Selector, p) && p.offered() {
-			addresses = append(addresses, p.sandbox.address)
+	for _, p := range b.cluster.selected(b.service) {
+		if p.offered() {
+			addresses = append(addresses, p.address(b.port.TargetPort))
 		}
 	}
 	return addresses
 }
 
-// maxPods is more than any test has.
-const maxPods = 16
-
-func selects(labels map[string]string, p *pod) bool {
-	for name, value := range labels {
-		if p.template.Metadata.Labels[name] != value {
-			return false
+// selected are the running pods of a Service.
+func (c *cluster) selected(s *corev1.Service) (pods []*pod) {
+	for _, p := range c.list() {
+		if p.Namespace == s.Namespace && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.Labels)) {
+			pods = append(pods, p)
 		}
 	}
-	return true
+	return pods
 }
 
 // pass carries one connection.
@@ -101,7 +109,7 @@ func (b *balancer) pass(ctx context.Context, client net.Conn) {
 		return
 	}
 	address := addresses[int(b.turn.Add(1))%len(addresses)]
-	server, err := net.DialTimeout("tcp", fmt.Sprintf("%s:%d", address, b.port), 5*time.Second)
+	server, err := net.DialTimeout("tcp", address, 5*time.Second)
 	if err != nil {
 		return
 	}
@@ -127,7 +135,7 @@ func (b *balancer) pass(ctx context.Context, client net.Conn) {
 // serveNames answers for the Services' names and those of the pods behind the headless one.
 func (c *cluster) serveNames() {
 	c.t.Helper()
-	socket, err := net.ListenPacket("udp", c.network.own(clusterAddress)+":53")
+	socket, err := net.ListenPacket("udp", c.network.node()+":53")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -153,17 +161,17 @@ func (c *cluster) serveNames() {
 
 // resolve returns the addresses of a name; false: there is no such name.
 func (c *cluster) resolve(name string) (addresses []string, known bool) {
-	for i := range c.services {
-		s := &c.services[i]
-		rest, ok := strings.CutSuffix(name, s.Metadata.Name+"."+c.namespace+".svc."+domain+".")
+	for _, object := range c.services.List() {
+		s := object.(*corev1.Service)
+		rest, ok := strings.CutSuffix(name, s.Name+"."+s.Namespace+".svc."+domain+".")
 		if !ok || rest != "" && !strings.HasSuffix(rest, ".") {
 			continue
 		}
-		if s.Spec.ClusterIP != headless {
-			return []string{c.network.own(serviceAddress)}, rest == ""
+		if s.Spec.ClusterIP != corev1.ClusterIPNone {
+			return []string{s.Spec.ClusterIP}, rest == ""
 		}
-		for _, p := range c.list() {
-			if selects(s.Spec.Selector, p) && (s.Spec.PublishNotReady || p.offered()) && (rest == "" || rest == p.name+".") {
+		for _, p := range c.selected(s) {
+			if (s.Spec.PublishNotReadyAddresses || p.offered()) && (rest == "" || rest == p.Spec.Hostname+".") {
 				addresses = append(addresses, p.sandbox.address)
 			}
 		}

@@ -2,11 +2,14 @@ package kubelet
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -14,12 +17,12 @@ import (
 
 // network is a node's: a bridge with an address for what the cluster itself serves, and one after the other for pods.
 type network struct {
-	number int // 10.number.0.0/16
-	next   int // of the next pod's address
+	number int          // 10.number.0.0/16
+	next   atomic.Int32 // of the next pod's address
 }
 
-// own is an address of the cluster itself.
-func (n *network) own(last int) string { return fmt.Sprintf("10.%d.0.%d", n.number, last) }
+// node is the address of the control plane, the kubelet and DNS.
+func (n *network) node() string { return fmt.Sprintf("10.%d.0.1", n.number) }
 
 func (n *network) bridge() string { return fmt.Sprintf("node%d", n.number) }
 
@@ -35,12 +38,9 @@ func ip(lines ...string) error {
 
 func newNetwork(t *testing.T, number int) *network {
 	t.Helper()
-	n := &network{number: number, next: 1}
-	lines := []string{"link add " + n.bridge() + " type bridge", "link set " + n.bridge() + " up"}
-	for _, last := range []int{clusterAddress, serviceAddress} {
-		lines = append(lines, "addr add "+n.own(last)+"/16 dev "+n.bridge())
-	}
-	if err := ip(lines...); err != nil {
+	n := &network{number: number}
+	if err := ip("link add "+n.bridge()+" address 02:00:00:00:00:01 type bridge", "link set "+n.bridge()+" up",
+		"addr add "+n.node()+"/16 dev "+n.bridge()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -60,8 +60,8 @@ type sandbox struct {
 
 // connect makes a namespace with the next address.
 func (n *network) connect() (*sandbox, error) {
-	s := &sandbox{link: fmt.Sprintf("p%d-%d", n.number, n.next), address: fmt.Sprintf("10.%d.1.%d", n.number, n.next)}
-	n.next++
+	next := n.next.Add(1)
+	s := &sandbox{link: fmt.Sprintf("p%d-%d", n.number, next), address: fmt.Sprintf("10.%d.%d.%d", n.number, 10+next/200, 1+next%200)}
 	err := onThread(func() (err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("unshare: %w", err)
@@ -86,6 +86,15 @@ func (s *sandbox) do(fn func() error) error {
 		}
 		return fn()
 	})
+}
+
+// dial connects from inside the namespace.
+func (s *sandbox) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	err = s.do(func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		return err
+	})
+	return conn, err
 }
 
 // unplug cuts the pod off.

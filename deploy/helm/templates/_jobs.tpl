@@ -1,0 +1,68 @@
+{{/* The labels of the Jobs that generate credentials. No worker pool can have this name. */}}
+{{- define "rowlock.jobLabels" -}}
+app.kubernetes.io/name: {{ include "rowlock.name" . }}
+app.kubernetes.io/component: credentials.job
+{{- end -}}
+
+{{/* The spec of a Job that runs 'rowlock kubernetes', from a list of the chart's context and the command's arguments. */}}
+{{- define "rowlock.jobSpec" -}}
+{{- $args := last . -}}
+{{- $connects := eq (first $args) "tokens" -}}
+{{- with first . -}}
+backoffLimit: 20
+template:
+  metadata:
+    labels:
+      {{- include "rowlock.jobLabels" . | nindent 6 }}
+    {{- with (.Values.credentials).podAnnotations }}
+    annotations:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+  spec:
+    restartPolicy: OnFailure
+    serviceAccountName: {{ include "rowlock.name" . }}-credentials
+    enableServiceLinks: false
+    {{- include "rowlock.pullSecrets" . | nindent 4 | trimSuffix "\n    " }}
+    {{- include "rowlock.placement" .Values | nindent 4 | trimSuffix "\n    " }}
+    securityContext:
+      {{- include "rowlock.podSecurity" (list .) | nindent 6 }}
+    containers:
+      - name: rowlock
+        image: {{ include "rowlock.image" . }}
+        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        args:
+          {{- concat (list "kubernetes") $args (list (printf "--namespace=%s" .Release.Namespace)) | toYaml | nindent 10 }}
+        resources:
+          requests:
+            cpu: 50m
+            memory: 64Mi
+          limits:
+            memory: 256Mi
+        {{- include "rowlock.containerSecurity" (list .) | nindent 8 }}
+    {{- if $connects }}
+        env:
+          - name: ROWLOCK_CREDENTIALS_DIR
+            value: /etc/rowlock/credentials
+        volumeMounts:
+          - name: credentials
+            mountPath: /etc/rowlock/credentials
+            readOnly: true
+    volumes:
+      {{- include "rowlock.credentials" . | nindent 6 }}
+    {{- end }}
+{{- end -}}
+{{- end -}}
+
+{{/* A Job, from the same list. A Job cannot be changed, so its name depends on its spec and on the release's revision. */}}
+{{- define "rowlock.job" -}}
+{{- $root := first . -}}
+{{- $spec := include "rowlock.jobSpec" . -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "rowlock.name" $root }}-{{ first (last .) }}-{{ print $spec $root.Release.Revision | sha256sum | trunc 8 }}
+  labels:
+    {{- include "rowlock.jobLabels" $root | nindent 4 }}
+spec:
+  {{- $spec | nindent 2 }}
+{{- end -}}

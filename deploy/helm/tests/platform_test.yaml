@@ -1,0 +1,45 @@
+suite: values for platforms and handlers
+release: {name: rowlock, namespace: rowlock}
+tests:
+  - it: gives a handler a temporary directory and its volumes
+    template: worker.yaml
+    set:
+      workers: [{name: a, queues: [a], handler: {image: b, port: 1, volumeMounts: [{name: c, mountPath: /c}]}}]
+    asserts:
+      - equal:
+          path: spec.template.spec.initContainers[0].volumeMounts
+          value: [{name: handler-tmp, mountPath: /tmp}, {name: c, mountPath: /c}]
+  - it: lets a handler mount its own temporary directory
+    template: worker.yaml
+    set:
+      workers: [{name: a, queues: [a], handler: {image: b, port: 1, volumeMounts: [{name: c, mountPath: /tmp}]}}]
+    asserts:
+      - lengthEqual: {path: 'spec.template.spec.initContainers[0].volumeMounts', count: 1}
+  - it: overrides security contexts field by field, also with false
+    template: worker.yaml
+    set:
+      workers:
+        - {name: a, queues: [a], podSecurityContext: {runAsUser: 33}, handler: {image: b, port: 1, securityContext: {readOnlyRootFilesystem: false}}}
+    asserts:
+      - isSubset: {path: spec.template.spec.securityContext, content: {runAsUser: 33, runAsNonRoot: true}}
+      - isSubset:
+          path: spec.template.spec.initContainers[0].securityContext
+          content: {readOnlyRootFilesystem: false, allowPrivilegeEscalation: false}
+      - equal: {path: 'spec.template.spec.containers[0].securityContext.readOnlyRootFilesystem', value: true}
+  - it: creates an annotated service account without a role
+    template: account.yaml
+    set: {followReplicas: false, serviceAccount: {annotations: {role: backups}}}
+    asserts:
+      - hasDocuments: {count: 1}
+      - equal: {path: metadata.annotations.role, value: backups}
+  - it: gives the recovery pod the members' placement, account and volumes
+    template: stopped-member.yaml
+    set:
+      recovery: {args: [check]}
+      tolerations: [{key: storage, operator: Exists}]
+      extraVolumes: [{name: keys, emptyDir: {}}]
+      extraVolumeMounts: [{name: keys, mountPath: /keys}]
+    asserts:
+      - isSubset: {path: spec, content: {serviceAccountName: rowlock, tolerations: [{key: storage, operator: Exists}]}}
+      - contains: {path: spec.volumes, content: {name: keys, emptyDir: {}}}
+      - contains: {path: 'spec.containers[0].volumeMounts', content: {name: keys, mountPath: /keys}}

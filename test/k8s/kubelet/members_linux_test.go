@@ -1,0 +1,165 @@
+package kubelet
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// installed returns a cluster with the chart and its real timings, in which all members vote.
+func installed(t *testing.T, replicas int) *cluster {
+	t.Helper()
+	c := newCluster(t, false).view(t, "rowlock", 4)
+	c.install(replicas)
+	return c
+}
+
+func (c *cluster) install(replicas int) {
+	c.t.Helper()
+	c.sh(fmt.Sprintf("helm install rowlock deploy/helm -n rowlock --create-namespace --set replicaCount=%d", replicas))
+	c.awaitVoters(replicas)
+}
+
+// awaitVoters waits until the StatefulSet has settled and the cluster has exactly n members, all healthy voters.
+func (c *cluster) awaitVoters(n int) {
+	c.t.Helper()
+	c.sh(fmt.Sprintf("voters %d", n))
+}
+
+func (c *cluster) scale(n int) {
+	c.t.Helper()
+	c.sh(fmt.Sprintf("kubectl scale statefulset/rowlock -n rowlock --replicas=%d", n))
+}
+
+// members are the running pods of the StatefulSet, by name.
+func (c *cluster) members() map[string]*pod {
+	members := map[string]*pod{}
+	for _, p := range c.list() {
+		if p.Namespace == c.namespace && p.Labels["app.kubernetes.io/component"] == "member" {
+			members[p.Name] = p
+		}
+	}
+	return members
+}
+
+// testStart: pods that start at the same time form one cluster. All lost at once, they come back with other addresses, and with all tasks.
+func testStart(c *cluster) {
+	c.install(3)
+	l := c.startLoad()
+	l.goesOn()
+	c.sh("kubectl delete pod -n rowlock -l app.kubernetes.io/component=member --force --grace-period=0")
+	c.awaitVoters(3)
+	l.forgive()
+	l.unharmed("when they are back")
+	l.allRan()
+}
+
+// TestRollout: members are replaced one by one, and no call fails.
+func TestRollout(t *testing.T) {
+	long(t)
+	c := installed(t, 3)
+	l := c.startLoad()
+	l.unharmed("at rest")
+	before := c.members()
+	c.sh("kubectl rollout restart statefulset/rowlock -n rowlock")
+	c.awaitVoters(3)
+	l.unharmed("during the rollout")
+	for name, p := range c.members() {
+		if before[name] == p {
+			t.Errorf("%s wasn't replaced", name)
+		}
+	}
+	l.allRan()
+}
+
+// TestStuckRollout: a member that doesn't become ready stops the rollout, and the others serve on; the way back is another rollout.
+func TestStuckRollout(t *testing.T) {
+	long(t)
+	c := installed(t, 3)
+	l := c.startLoad()
+	before := c.members()
+	c.sh(`helm upgrade rowlock deploy/helm -n rowlock --set 'extraArgs={--no-such-flag}'
+		await is 'pod rowlock-2' '.status.containerStatuses[0].restartCount > 1'`)
+	for _, name := range []string{"rowlock-0", "rowlock-1"} {
+		if p := c.members()[name]; p != before[name] || !p.offered() {
+			t.Errorf("%s was touched", name)
+		}
+	}
+	l.unharmed("while the rollout is stuck")
+	c.sh("helm rollback rowlock -n rowlock")
+	c.awaitVoters(3)
+	l.unharmed("on the way back")
+	l.allRan()
+}
+
+// TestNodeLoss: the leader's node is cut off, and another member leads. When the node is given up, the pod starts elsewhere with its volume.
+func TestNodeLoss(t *testing.T) {
+	long(t)
+	c := installed(t, 3)
+	l := c.startLoad()
+	l.goesOn()
+	lost := c.members()[strings.TrimSpace(c.sh("member cluster status -o json | jq -r .leader_id"))]
+	if err := lost.lose(); err != nil {
+		t.Fatal(err)
+	}
+	c.sh(fmt.Sprintf(`moved() { kubectl exec -n rowlock "$1" -- rowlock cluster status -o json | jq -e '.leader_id // "" | . != "" and . != %q'; }
+		either() { moved rowlock-0 || moved rowlock-1; }
+		await either`, lost.Name))
+	l.goesOn()
+	l.forgive() // also calls on their way to the lost node
+	l.unharmed("without the node")
+	c.sh("kubectl delete pod -n rowlock --force --grace-period=0 " + lost.Name)
+	c.awaitVoters(3)
+	if p := c.members()[lost.Name]; p.sandbox.address == lost.sandbox.address {
+		t.Error("the pod has its old address")
+	}
+	l.unharmed("when the pod is back")
+	l.allRan()
+}
+
+// TestScale: members come and go by the number of replicas alone, also when the leader goes, when several go at once, and with volumes of
+// before; no call fails, and a set of none keeps them all.
+func TestScale(t *testing.T) {
+	long(t)
+	c := installed(t, 1)
+	l := c.startLoad()
+	scale := func(n int) {
+		t.Helper()
+		c.scale(n)
+		c.awaitVoters(n)
+		l.unharmed(fmt.Sprintf("while it was scaled to %d", n))
+	}
+	scale(3)
+	scale(5)
+	c.sh("member cluster transfer-leader rowlock-4")
+	l.unharmed("while the leadership moved")
+	scale(3)
+	scale(5) // with the volumes of before
+	scale(1)
+	scale(3)
+
+	c.scale(0)
+	c.eventually("all have stopped", func() bool { return len(c.members()) == 0 })
+	c.scale(3)
+	c.awaitVoters(3)
+	l.forgive()
+	l.unharmed("when they are back")
+	l.allRan()
+}
+
+// TestScaleUnseen: while the members cannot read the StatefulSet nobody leaves, and the cluster serves on.
+func TestScaleUnseen(t *testing.T) {
+	long(t)
+	c := installed(t, 5)
+	l := c.startLoad()
+	c.sh(`kubectl delete rolebinding rowlock -n rowlock
+		await sh -c '! kubectl auth can-i get statefulset/rowlock -n rowlock --as system:serviceaccount:rowlock:rowlock'`)
+	c.scale(3)
+	c.eventually("the pods are gone", func() bool { return len(c.members()) == 3 })
+	c.sh("await prints 'length == 5' member cluster members -o json")
+	l.unharmed("without the API server")
+	c.sh("helm upgrade rowlock deploy/helm -n rowlock --reuse-values")
+	c.awaitVoters(3)
+	l.unharmed("when it is back")
+	l.allRan()
+}

@@ -1,0 +1,41 @@
+# Backups, the loss of quorum, and the loss of the whole namespace.
+export AWS_ACCESS_KEY_ID=rowlock AWS_SECRET_ACCESS_KEY=rowlock-secret AWS_ENDPOINT_URL=http://$NODE:9000
+env | grep ^AWS_ >bucket.env
+mkdir -p s3/backups
+MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+  minio server --quiet --address "$NODE:9000" s3 >../../minio.log 2>&1 &
+install
+await bash -c ": >/dev/tcp/$NODE/9000"
+voters 3
+doc deploy/helm/README.md#backups
+voters 3
+member token create shop --role producer >shop.token
+first=$(member enqueue orders)
+doc docs/runbook/kubernetes.md#prepare
+
+# The last task is only in the archived log.
+await prints 'length > 0' rowlock backup coverage --from s3://backups/rowlock -o json
+last=$(member enqueue orders)
+archived() { rowlock backup restore --from s3://backups/rowlock --dry-run | grep '2 live tasks'; }
+await archived
+ca=$(secret rowlock-tls ca.crt)
+kubectl delete namespace rowlock
+
+doc docs/runbook/kubernetes.md#rebuild 1
+doc docs/runbook/kubernetes.md#rebuild 2
+doc docs/runbook/kubernetes.md#rebuild 3
+member task get "$first"
+member task get "$last"
+test "$ca" = "$(secret rowlock-tls ca.crt)"
+kubectl exec -i -n rowlock rowlock-0 -- rowlock token list -o json </dev/null | jq -e 'any(.[]; .name == "shop")'
+runs
+await prints 'map(.cluster_id) | unique | length == 2' rowlock backup coverage --from s3://backups/rowlock -o json
+
+cluster=$(member cluster status -o json | jq -r .cluster_id)
+doc docs/runbook/kubernetes.md#recover-from-quorum-loss 1
+doc docs/runbook/kubernetes.md#recover-from-quorum-loss 2
+doc docs/runbook/kubernetes.md#recover-from-quorum-loss 3
+voters 3
+prints ".cluster_id != \"$cluster\"" member cluster status -o json
+member task get "$last"
+runs
