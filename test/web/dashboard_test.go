@@ -150,7 +150,10 @@ func TestDashboard(t *testing.T) {
 			`[%s, "check"].every((name) => [...document.querySelectorAll("dd a")].some((a) => a.innerText === name))`, quote("close "+hostile)))
 
 		b.visit(t, "#/tasks/"+d.busy)
-		b.see(t, "page 1 is drawn "+hostile) // while it runs, without what only a terminal understands
+		b.see(t, "page 1 is drawn "+hostile) // while it runs
+		b.click(t, "Requeue")
+		b.confirm(t, "Requeue")
+		b.until(t, "both runs", `/Attempt 1 ran.*Requeued.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
 
 		b.visit(t, "#/tasks/"+d.scheduled)
 		b.click(t, "Run now")
