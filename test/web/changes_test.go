@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
@@ -84,6 +85,18 @@ func TestChanges(t *testing.T) {
 		s.click(t, "Run again")
 		s.see(t, "Enqueued to repeat task")
 		s.expectAPI(t, "queues/lost", "r.queue.pending", "1")
+	})
+
+	t.Run("delayed task", func(t *testing.T) {
+		receipt, err := s.client.Enqueue(t.Context(), args("send"), client.Queue("later"), client.Delay(time.Hour))
+		must(t, err)
+		s.visit(t, "#/tasks/"+receipt.ID)
+		s.see(t, receipt.ID)
+		s.click(t, "Edit")
+		s.fill(t, "to", "grace")
+		s.confirm(t, "Edit 1 task")
+		s.closed(t)
+		s.expectAPI(t, "tasks/"+receipt.ID, "[r.task.state, JSON.parse(atob(r.task.payload)).to]", "scheduled,grace")
 	})
 
 	t.Run("queue settings", func(t *testing.T) {

@@ -1,7 +1,10 @@
 // The buttons of a task's page.
 
-import { Ban, CopyPlus, Pencil, Play, RotateCcw, Trash2, Undo2 } from "lucide";
+import { Ban, CalendarClock, CopyPlus, FolderInput, Pencil, Play, RotateCcw, Trash2, Undo2 } from "lucide";
 import { post } from "../api";
+import { editTasks } from "../bulk/edit";
+import { moveTasks } from "../bulk/move";
+import { rescheduleTasks } from "../bulk/reschedule";
 import { finished } from "../filter";
 import { go, href } from "../route";
 import type { Task } from "../schema";
@@ -24,6 +27,8 @@ export function TaskActions({ task }: { task: Task }) {
   const [retry, retried] = finished(state)
     ? ["Run again", "Enqueued a new task"]
     : [state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
+  const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
+  const target = { tasks: [task] };
   const requeue = () =>
     ask({
       title: "Requeue this task?",
@@ -66,6 +71,17 @@ export function TaskActions({ task }: { task: Task }) {
         >
           {retry}
         </ActionButton>
+      )}
+      {notStarted && (
+        <Button {...operator} icon={Pencil} onClick={() => editTasks(target)}>
+          Edit
+        </Button>
+      )}
+      {(state === "scheduled" || state === "pending") && (
+        <Button {...operator} icon={CalendarClock} aria-label="Reschedule" title="Reschedule" onClick={() => rescheduleTasks(target)} />
+      )}
+      {(notStarted || state === "dead_letter") && (
+        <Button {...operator} icon={FolderInput} aria-label="Move" title="Move to another queue" onClick={() => moveTasks(target)} />
       )}
       {state !== "running" && (
         <Button {...operator} icon={Pencil} onClick={() => correctTask(task)}>
