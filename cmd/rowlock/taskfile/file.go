@@ -20,7 +20,7 @@ const (
 	batchTasks = 5_000
 	batchBytes = 3 << 20
 	// maxLineBytes leaves room for a payload in base64 and all else.
-	maxLineBytes = 1 << 20
+	maxLineBytes = 2 * MaxPayloadBytes
 )
 
 // File is a file of tasks that can be read more than once.

@@ -61,7 +61,7 @@ func TestBadLines(t *testing.T) {
 		{`{"payload":1,"payload_base64":"eA=="}`, "line 2: payload and payload_base64 are mutually exclusive"},
 		{`{"unique_mode":"return"}`, "line 2: a unique mode or window needs a unique key (--unique-key, unique_key)"},
 		{`{"unique_key":"k","unique_mode":"keep"}`, `line 2: unique_mode "keep": want reject, return, replace or debounce`},
-		{`{"payload":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`, "line 2: a payload of 262146 bytes exceeds the limit"},
+		{`{"payload":"` + strings.Repeat("x", MaxPayloadBytes) + `"}`, "line 2: a payload of 1048578 bytes exceeds the limit"},
 		{long, "line 2: the line is longer than"},
 		{"\x00\xff", "line 2: it contains NUL bytes"},
 	} {
