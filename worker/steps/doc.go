@@ -33,5 +33,6 @@
 // instead, the failure is recorded, and later attempts get a [StepFailedError]. A failed step may be tried again under the same name.
 //
 // Problems with the journal itself, such as a duplicate name or a value that is too large, fail the attempt even if the handler ignores
-// the error.
+// the error. So does a call that is interrupted because the attempt was cancelled, as at a shutdown: all later calls, including
+// [Cursor.Save], return its error.
 package steps

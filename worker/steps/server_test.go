@@ -251,6 +251,18 @@ func TestServerWithoutSteps(t *testing.T) {
 	}
 }
 
+func TestWriteWaitsForFeatureLevel(t *testing.T) {
+	var requests atomic.Int32
+	r := newRig(t, onWrite(func(_ *pb.WriteJournalRequest, send func() error) error {
+		if requests.Add(1) <= 3 {
+			return &client.Error{Code: codes.Unavailable, Reason: "feature_level"}
+		}
+		return send()
+	}))
+	r.work(1, func(ctx context.Context, _ *worker.RawTask) error { return steps.Sleep(ctx, "nap", 0) })
+	r.until(r.add("job"), "completed")
+}
+
 func TestStaleLeaseStopsHandler(t *testing.T) {
 	r := newRig(t, onWrite(func(req *pb.WriteJournalRequest, send func() error) error { req.Writes[0].Token++; return send() }))
 	causes := make(chan error, 1)

@@ -232,13 +232,44 @@ func TestShutdown(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	r := run(t, func(ctx context.Context) error {
 		cursor, _ := steps.Checkpoint(ctx, "cursor", 0)
-		_ = steps.Do(ctx, "interrupted", func(ctx context.Context) error {
-			cancel(worker.ErrShutdown)
-			return ctx.Err()
-		})
-		return cursor.Save(ctx, 7)
+		cancel(worker.ErrShutdown)
+		_ = cursor.Save(ctx, 7)
+		return nil
 	}, workertest.Context(ctx))
 	expect(t, r, worker.Released, "cursor:done")
+}
+
+// TestIgnoredShutdownSkipsNoWork continues after every error, as a loop that only logs its failures does.
+func TestIgnoredShutdownSkipsNoWork(t *testing.T) {
+	for journal, interrupted := range map[string]bool{"": true, "0:done": false} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		r := run(t, func(ctx context.Context) error {
+			cursor, _ := steps.Checkpoint(ctx, "cursor", 0)
+			for i := range 3 {
+				err := steps.Do(ctx, fmt.Sprint(i), func(ctx context.Context) error {
+					if cancel(worker.ErrShutdown); interrupted {
+						return ctx.Err()
+					}
+					return nil
+				})
+				if err != nil {
+					_ = cursor.Save(ctx, i+1)
+				}
+			}
+			return nil
+		}, workertest.Context(ctx))
+		expect(t, r, worker.Released, journal)
+	}
+}
+
+func TestCallersOwnCancellationCanBeHandled(t *testing.T) {
+	r := run(t, func(ctx context.Context) error {
+		own, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = steps.Sleep(own, "skipped", 0)
+		return steps.Sleep(ctx, "nap", 0)
+	})
+	expect(t, r, worker.Completed, "nap:done")
 }
 
 func TestMisuseFailsPermanently(t *testing.T) {

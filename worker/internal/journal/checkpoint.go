@@ -52,7 +52,7 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	if err := j.forget(w, old...); err != nil || ctx.Err() == nil {
 		return err
 	}
-	return interruption(ctx)
+	return j.interrupted(interruption(ctx))
 }
 
 // withPrefix returns the entries to forget. It keeps signals that this attempt has not waited for. The caller holds mu.

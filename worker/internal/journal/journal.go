@@ -129,9 +129,23 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 // enterLive is enter for operations that must not start after ctx is done.
 func enterLive(ctx context.Context, retried key) (*scope, error) {
 	if ctx.Err() != nil {
-		return nil, interruption(ctx)
+		return nil, From(ctx).interrupted(interruption(ctx))
 	}
 	return enter(ctx, retried)
+}
+
+// interrupted returns err, the error of an operation whose context is done. If the attempt itself was cancelled, it also ends with err:
+// a handler that logs errors and continues would otherwise skip its remaining steps at a shutdown, and complete. j may be nil.
+func (j *Journal) interrupted(err error) error {
+	if j == nil || j.ctx.Err() == nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.broken == nil && !j.finished && len(j.root.waits) == 0 {
+		j.broken = err
+	}
+	return err
 }
 
 // refusal returns the reason why the scope cannot start an operation, or nil. The caller holds mu.

@@ -97,9 +97,9 @@ func (s *scope) run(ctx context.Context, k key, fn func(context.Context) ([]byte
 	if err != nil {
 		if j.ctx.Err() != nil || errors.Is(inner.Err(), context.Canceled) {
 			j.release(k) // an interruption is not a failure of the step
-		} else {
-			j.noteFailure(&failure{name: k.name, err: err, message: messageOf(err), took: time.Since(begin), scope: s}, recorded)
+			return nil, j.interrupted(err)
 		}
+		j.noteFailure(&failure{name: k.name, err: err, message: messageOf(err), took: time.Since(begin), scope: s}, recorded)
 		return nil, err
 	}
 	w, err := j.valueWrite(k, value)
