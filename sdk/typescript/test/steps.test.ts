@@ -196,6 +196,15 @@ describe("durable steps", { timeout: 240_000 }, () => {
     });
   }
 
+  it("wait for the feature level after a leader change", async (t) => {
+    const replies = [refusal(503, 14, "feature_level"), ...Array(5).fill(refusal(503, 14, "stopping"))];
+    const own = await throughProxy(t, server, (path) => (path.includes("/journals") ? replies.pop() : undefined));
+    const type = task("level", { queue: "level", maxAttempts: 1 }, () => steps.step("a", () => 7));
+    const receipt = await client.enqueue(type);
+    await own.work(type, { maxTasks: 1, stopOn: [] });
+    assert.deepEqual([await client.result(receipt), replies], [7, []]);
+  });
+
   it("repeat a write that the server could not apply yet", async (t) => {
     let writes = 0;
     const busy = { status: 200, body: { results: [{ error: { code: 14, message: "try again" } }] } };

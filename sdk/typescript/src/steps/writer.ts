@@ -31,8 +31,8 @@ const FIRST_PAUSE = 20;
 const LONGEST_PAUSE = 250;
 /** A maintenance page may ask for hours. */
 const LONGEST_REQUESTED_PAUSE = 5_000;
-/** A new leader may need a moment to raise the feature level. */
-const FEATURE_LEVEL_TRIES = 5;
+/** How long a cluster that has just formed or been upgraded may need to raise its feature level. */
+const FEATURE_LEVEL_WAIT = 3_000;
 
 /** Sends the journal requests of a worker's tasks. Concurrent writes share a request; no timer delays them. */
 export class JournalWriter {
@@ -51,11 +51,12 @@ export class JournalWriter {
   }
 
   async read(path: string, holder: Holder): Promise<Page> {
+    const isTransient = retryPolicy();
     for (let failures = 1; ; failures++) {
       try {
         return (await this.link.call<{ journal?: Page }>({ method: "GET", path, retryFor: 0 })).journal ?? {};
       } catch (e) {
-        if (!isTransient(e, failures)) throw e;
+        if (!(RowlockError.is(e) && isTransient(e))) throw e;
         await pause(e, failures);
         if (!holder.isHeld) throw leaseLost();
       }
@@ -92,6 +93,7 @@ export class JournalWriter {
 
   /** Settles every write of a batch. */
   async #deliver(all: Queued[]): Promise<void> {
+    const isTransient = retryPolicy();
     for (let batch = all, failures = 1; batch.length > 0; failures++) {
       try {
         const { repeat, error } = await this.#send(batch);
@@ -99,7 +101,7 @@ export class JournalWriter {
         batch = repeat;
         throw error;
       } catch (e) {
-        if (isTransient(e, failures)) {
+        if (RowlockError.is(e) && isTransient(e)) {
           await pause(e, failures);
           // Writes that are still queued wait for the same servers.
           this.#queue.push(...held(this.#queue.splice(0)));
@@ -150,10 +152,16 @@ function leaseLost(): RowlockError {
   return new RowlockError("stale_lease", "the lease is lost");
 }
 
-function isTransient(e: unknown, failures: number): e is RowlockError {
-  if (!RowlockError.is(e)) return false;
-  if (e.reason === "feature_level") return failures < FEATURE_LEVEL_TRIES;
-  return e.code === "unavailable" || e.code === "unknown_outcome" || e.code === "overloaded";
+/** Returns a function that decides whether to repeat one request. */
+function retryPolicy(): (e: RowlockError) => boolean {
+  let levelDeadline: number | undefined;
+  return (e) => {
+    if (e.reason === "feature_level") {
+      levelDeadline ??= performance.now() + FEATURE_LEVEL_WAIT;
+      return performance.now() < levelDeadline;
+    }
+    return e.code === "unavailable" || e.code === "unknown_outcome" || e.code === "overloaded";
+  };
 }
 
 function isUnsupported(e: unknown): e is RowlockError {
