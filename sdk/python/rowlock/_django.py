@@ -1,12 +1,16 @@
-"""Gives each task fresh Django database connections, as Django does for each request."""
+"""Gives each task fresh Django database connections, as Django does for each request, and keeps steps out of transactions."""
 
 from __future__ import annotations
 
+import re
 import sys
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
+from typing import Any
 
 from rowlock.running import RunningTask
+
+_is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\b", re.IGNORECASE).match
 
 
 def in_use() -> bool:
@@ -39,3 +43,29 @@ async def async_connections(_: RunningTask) -> AsyncIterator[None]:
             yield
         finally:
             await sync_to_async(connections.close_all)()
+
+
+def open_transactions() -> list[Any]:
+    """Return this thread's connections that are in an atomic block, other than the blocks in which a TestCase runs its tests."""
+    if not in_use():
+        return []
+    from django.db import connections
+
+    return [
+        c for c in connections.all(initialized_only=True) if any(not getattr(b, "_from_testcase", False) for b in c.atomic_blocks)
+    ]
+
+
+@contextmanager
+def refusing_uncommitted_writes(error: Callable[[], Exception]) -> Iterator[None]:
+    """Raise `error()` in place of any write that would belong to a transaction that is already open."""
+
+    def guard(execute: Callable[..., Any], sql: Any, *rest: Any) -> Any:
+        if isinstance(sql, str) and _is_write(sql):
+            raise error()
+        return execute(sql, *rest)
+
+    with ExitStack() as stack:
+        for connection in open_transactions():
+            stack.enter_context(connection.execute_wrapper(guard))
+        yield

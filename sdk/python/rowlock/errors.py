@@ -242,7 +242,11 @@ class Suspended(BaseException):
 
 
 class StepFailed(Exception):
-    """Raised in place of a step's error that an earlier attempt handled. The message is the error's class and text."""
+    """Raised in place of a step's error that an earlier attempt handled.
+
+    It is also an instance of that error's class, with the same message but none of its attributes. If the class is not loaded or
+    cannot be subclassed, it is a plain `StepFailed` whose message starts with the name of the class.
+    """
 
     def __init__(self, message: str = "", *, name: str = "") -> None:
         super().__init__(message)

@@ -19,7 +19,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
-from rowlock import _trace, errors, records, tasks
+from rowlock import _django, _trace, errors, records, tasks
 from rowlock._exchange import Message
 from rowlock._steps.journal import Journal, Operation, current
 from rowlock._values import stored
@@ -66,16 +66,16 @@ def step(name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args], int
     A step runs at least once: it runs again if the worker dies before the value is recorded.
     """
     journal, hint = _blocking(), stored.return_type(fn) if into is None else into
-    with journal.operation():
+    with journal.operation(name):
         if entry := journal.run(journal.begin_step(name)):
             return cast("T", journal.run(journal.value(entry, hint)))
         started = time.monotonic()
-        with journal.executing(name):
+        with journal.executing(name), _django.refusing_uncommitted_writes(lambda: _uncommitted(journal, name)):
             value = fn(*args)
-            if inspect.iscoroutine(value):
-                value.close()
-                raise errors.Permanent(f"the function of step {name!r} is async: use astep")
-            data = journal.encode("step", name, value, hint)
+        if inspect.iscoroutine(value):
+            value.close()
+            raise errors.Permanent(f"the function of step {name!r} is async: use astep")
+        data = journal.encode("step", name, value, hint)
         return cast("T", journal.run(journal.end_step(name, data, hint, seconds=time.monotonic() - started)))
 
 
@@ -86,14 +86,25 @@ async def astep(name: str, fn: Callable[[Unpack[Args]], Plain], /, *args: Unpack
 async def astep(name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args], into: Any = None) -> Any:
     """Like `step`, for asyncio. A function that is not async runs on the event loop."""
     journal, hint = current(), stored.return_type(fn) if into is None else into
-    with journal.operation():
+    with journal.operation(name):
         if entry := await journal.arun(journal.begin_step(name)):
             return await journal.arun(journal.value(entry, hint))
         started = time.monotonic()
         with journal.executing(name):
             value = fn(*args)
-            data = journal.encode("step", name, await value if inspect.isawaitable(value) else value, hint)
+            if inspect.isawaitable(value):
+                value = await value
+        data = journal.encode("step", name, value, hint)
         return await journal.arun(journal.end_step(name, data, hint, seconds=time.monotonic() - started))
+
+
+def _uncommitted(journal: Journal, name: str) -> Exception:
+    return journal.fail(
+        errors.Permanent(
+            f"step {name!r} writes to the database inside transaction.atomic, so a rollback would undo a recorded step: "
+            "open the transaction inside the step"
+        )
+    )
 
 
 def idempotency_key(name: str) -> str:
@@ -120,7 +131,13 @@ class Cursor(Generic[T]):
         `forget` removes, in the same write, the entries whose names start with that prefix, so that the names can be used again.
         It keeps this checkpoint, and signals that this attempt has not waited for.
         """
-        _blocking(self._journal).run(self._save(value, forget))
+        journal = _blocking(self._journal)
+        if _django.open_transactions():
+            text = (
+                f"checkpoint {self.name!r} is saved inside transaction.atomic, which may still roll back: save it after the block"
+            )
+            raise journal.fail(errors.Permanent(text))
+        journal.run(self._save(value, forget))
 
     async def asave(self, value: T, *, forget: str | None = None) -> None:
         """Like `save`, for asyncio."""
@@ -138,7 +155,7 @@ class Cursor(Generic[T]):
             yield from journal.write([write])
             if revision > self._saved:
                 self._saved, self.value = revision, stored.decode(data, self._hint)
-        journal.running.check()
+        journal.check()
 
 
 @overload

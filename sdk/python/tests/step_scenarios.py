@@ -52,6 +52,14 @@ def make_invoice() -> Invoice:
     return Invoice(Decimal("1.10"), NOON)
 
 
+class DeclinedError(OSError):
+    def __init__(self, code, why):
+        self.code, self.why = code, why
+
+    def __str__(self):
+        return f"{self.code} {self.why}"
+
+
 def fail(message="broken"):
     raise ValueError(message)
 
@@ -168,8 +176,59 @@ class Scenarios:
         ident = self.begin(handles)
         self.result(ident)
         self.assertIs(caught[0], error)
-        self.assertEqual((type(caught[1]), str(caught[1]), caught[1].name), (StepFailed, "KeyError: 'card'", "charge"))
+        self.assertIsInstance(caught[1], StepFailed)
+        self.assertEqual((str(caught[1]), caught[1].name), ("'card'", "charge"))
         self.assertEqual(self.states(ident), {"charge": "failed", "child": "done", "last": "failed"})
+
+    def test_a_replayed_error_reaches_the_same_except_clause(self):
+        runs = []
+
+        def charge():
+            runs.append(1)
+            raise DeclinedError(402, "no funds")
+
+        @task
+        def handles():
+            try:
+                steps.step("charge", charge)
+            except DeclinedError as e:
+                steps.sleep("grace", 0.01)
+                return str(e)
+
+        self.assertEqual((self.result(self.begin(handles)), runs), ("402 no funds", [1]))
+
+    def test_a_catch_all_cannot_mistake_a_journal_error_for_a_failed_step(self):
+        runs = []
+        problems = {
+            "cannot be stored": lambda: steps.step("charge", lambda: NOON),
+            "used twice": lambda: [steps.step("a", int) for _ in range(2)],
+            "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
+            "does not match its type": lambda: steps.spawn_many({"a": double.new(1)}, into=Invoice)[0].result(),
+        }
+
+        @task
+        def careless(message: str):
+            try:
+                problems[message]()
+            except Exception:
+                with suppress(Exception):
+                    steps.step("refund", runs.append, message)
+
+        for message, ident in [(message, self.begin(careless, message)) for message in problems]:
+            with self.subTest(message), self.assertRaisesRegex(TaskFailedError, message):
+                self.result(ident)
+            self.assertNotIn("failed", self.states(ident).values())
+        self.assertEqual(runs, [])
+
+    def test_bytes_in_a_union(self):
+        @task
+        def receives():
+            return repr([steps.wait("a", into=bytes | None), steps.wait("b", into=bytes | int), steps.wait("c", into=bytes | int)])
+
+        ident = self.begin(receives)
+        for name, payload in (("a", b"12"), ("b", b"\xff"), ("c", 12)):
+            self.client.signal(ident, name, payload)
+        self.assertEqual(self.result(ident), repr([b"12", b"\xff", 12]))
 
     def test_an_escaped_error_runs_the_step_again(self):
         runs = Counter()

@@ -12,9 +12,11 @@ from pathlib import Path
 import django
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
+from django.test import TestCase
 from django.utils import timezone
 
 import rowlock
+from rowlock import steps
 from rowlock.django import enqueue_on_commit
 from tests.conformance import eventually
 from tests.server import Server
@@ -68,6 +70,41 @@ class Commands(unittest.TestCase):
                     self.assertEqual(len(tasks.enqueued()), order - 1)
                     transaction.set_rollback(order == 2)
             tasks.assert_enqueued(confirm, times=1)
+
+
+class StepsInTransactions(unittest.TestCase):
+    def outcome(self, handler):
+        return rowlock.testing.run(rowlock.task(handler).new())
+
+    def test_work_that_could_roll_back_is_not_recorded(self):
+        def writes():
+            with transaction.atomic():
+                steps.step("create", new_order, "rolled back")
+                steps.sleep("nap", 1)
+
+        def saves():
+            cursor = steps.checkpoint("cursor", 0)
+            with transaction.atomic():
+                cursor.save(new_order("rolled back"))
+
+        for handler in (writes, saves):
+            outcome = self.outcome(handler)
+            self.assertEqual((outcome.state, "inside transaction.atomic" in outcome.error), ("permanent", True))
+
+    def test_safe_uses(self):
+        orders = django.apps.apps.get_model("orders.Order").objects.filter(customer="safe")
+
+        def safe():
+            steps.step("create", transaction.atomic(new_order), "safe")
+            with transaction.atomic():
+                count = steps.step("count", orders.count)
+                orders.delete()
+            return count
+
+        self.assertEqual(self.outcome(safe).result, b"1")
+        blocks = TestCase._enter_atomics()
+        self.addCleanup(TestCase._rollback_atomics, blocks)
+        self.assertEqual(self.outcome(safe).result, b"1")
 
 
 @unittest.skipIf(django.VERSION < (6, 0), "newest Django only")

@@ -5,7 +5,7 @@ import json
 import logging
 import subprocess
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from unittest import mock
 
 from rowlock import Client, NewBatch, Stopped, TaskFailedError, Worker, current_task, steps, task
@@ -131,12 +131,25 @@ class Steps(Scenarios, CommandTest):
         @task
         async def mixed():
             writes = [steps.astep(str(size), "x".__mul__, size) for size in (*range(20), 30_000, 20)]
-            return [str(e) for e in await asyncio.gather(*writes, return_exceptions=True) if isinstance(e, Exception)]
+            await asyncio.gather(*writes, return_exceptions=True)
 
         self.start(mixed, client=self.through(lambda _, body: (413, b"too large") if len(body) > 20_000 else None))
-        [error] = self.result(self.begin(mixed))
-        self.assertIn("too large for the proxy", error)
+        with self.assertRaisesRegex(TaskFailedError, "too large for the proxy"):
+            self.result(ident := self.begin(mixed))
+        self.assertEqual(self.states(ident), {str(size): "done" for size in range(21)})
 
+    def test_a_write_waits_for_the_feature_level(self):
+        replies = [refusal(503, 14, "UNAVAILABLE", "feature_level")] * 2
+
+        @task
+        def early():
+            return steps.step("a", int)
+
+        self.start(early, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
+        with mock.patch("rowlock._steps.store.LEVEL_WAIT", LONGEST):
+            self.assertEqual((self.result(self.begin(early)), replies), (0, []))
+
+    @mock.patch("rowlock._steps.store.LEVEL_WAIT", 0)
     def test_older_servers(self):
         replies = [NO_SUCH_PATH, refusal(503, 14, "UNAVAILABLE", "feature_level")]
 
@@ -201,15 +214,12 @@ class Steps(Scenarios, CommandTest):
     def test_a_shutdown_keeps_progress_and_is_not_a_failure(self):
         started = threading.Semaphore(0)
 
-        def until_stopped():
-            started.release()
-            current_task().sleep(LONGEST)
-
         @task
         def interrupted():
             cursor = steps.checkpoint("cursor", 0)
             try:
-                steps.step("interrupted", until_stopped)
+                started.release()
+                current_task().sleep(LONGEST)
             except Stopped:
                 cursor.save(1)
 
@@ -218,6 +228,39 @@ class Steps(Scenarios, CommandTest):
         worker.stop()
         eventually("it is released", lambda: self.client.get(ident).state == "pending")
         self.assertEqual(self.states(ident), {"cursor": "done"})
+
+    def test_a_catch_all_cannot_skip_the_steps_that_a_shutdown_interrupts(self):
+        started = threading.Semaphore(0)
+
+        def send():
+            started.release()
+            current_task().sleep(LONGEST)
+
+        async def asend():
+            started.release()
+            await asyncio.sleep(LONGEST)
+
+        @task
+        def mails():
+            cursor = steps.checkpoint("cursor", 0)
+            for i in range(3):
+                with suppress(Exception):
+                    steps.step(f"mail/{i}", send)
+                with suppress(Exception):
+                    cursor.save(i + 1)
+
+        @task
+        async def amails():
+            for i in range(3):
+                with suppress(BaseException):
+                    await steps.astep(f"mail/{i}", asend)
+
+        worker, idents = self.start(mails, amails), [self.begin(mails), self.begin(amails)]
+        for _ in idents:
+            self.assertTrue(started.acquire(timeout=LONGEST))
+        worker.stop()
+        eventually("they end", lambda: all(self.client.get(ident).state != "running" for ident in idents))
+        self.assertEqual([(self.client.get(ident).state, self.states(ident)) for ident in idents], [("pending", {})] * 2)
 
     def test_a_member_adds_to_its_closed_batch(self):
         unknown = refusal(400, 3, "INVALID_ARGUMENT", "", 'unknown field "added_by"')

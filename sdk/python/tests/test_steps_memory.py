@@ -1,15 +1,18 @@
 """Durable steps in the test mode, and their values."""
 
+import json
 import random
 import unittest
+import urllib.error
 from datetime import timedelta
 from decimal import Decimal
 from functools import partial
 
 import rowlock.testing
-from rowlock import SignalTimeout, steps, task
+from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
+from rowlock._steps import failures
 from rowlock._values import stored
-from tests.step_scenarios import NOON, Invoice, Scenarios, double, waits_forever
+from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
 
 
 @task
@@ -108,6 +111,37 @@ class Values(unittest.TestCase):
         for _ in range(200):
             value, hint = sample(r.randrange(3))
             self.assertEqual(repr(stored.decode(stored.encode(value, hint), hint)), repr(value))
+
+    def test_errors_round_trip(self):
+        r = random.Random(31)
+        makers = [
+            ValueError,
+            KeyError,
+            Permanent,
+            lambda text: FileNotFoundError(2, text),
+            lambda text: UnicodeDecodeError("utf-8", b"x", 0, 1, text),
+            lambda text: json.JSONDecodeError(text, "", 0),
+            lambda text: urllib.error.HTTPError("", 402, text, None, None),
+            lambda text: DeclinedError(402, text),
+        ]
+        for _ in range(200):
+            error = r.choice(makers)("".join(r.choices(["a", ": ", ".", "\n", "é"], k=r.randrange(5))))
+            replayed = failures.replay("pay", failures.summary(error))
+            self.assertIsInstance(replayed, type(error))
+            self.assertEqual(
+                (str(replayed), replayed.name, failures.summary(replayed)), (str(error), "pay", failures.summary(error))
+            )
+
+    def test_errors_that_cannot_be_restored(self):
+        class LocalError(Exception):
+            pass
+
+        texts = [failures.summary(e) for e in (LocalError("x"), RetryAfter(1))]
+        for text in (*texts, "", "exit status 1", "os.system: x", "SystemExit: 1", "ExceptionGroup: x", "gone.Error: x"):
+            replayed = failures.replay("pay", text)
+            self.assertEqual((type(replayed), str(replayed)), (StepFailed, text))
+        with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
+            _ = failures.replay("pay", failures.summary(DeclinedError(402, "x"))).code
 
     def test_return_types(self):
         class Biller:

@@ -19,8 +19,9 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from rowlock import _text, _trace, errors
+from rowlock import _trace, errors
 from rowlock._exchange import Message
+from rowlock._steps import failures
 from rowlock._steps.store import Store, Write
 from rowlock._values import stored
 from rowlock.running import RunningTask, _current
@@ -31,11 +32,12 @@ Key = tuple[str, str]
 """The kind and name of an entry."""
 
 MAX_NAME = 256
-MAX_ERROR = 4 << 10
 QUIET = 0.05  # seconds without an operation after which a handler with concurrent branches suspends
 LOOP_TURNS = 8  # in which the asyncio tasks that a handler has just created reach their first operation
 
 _LEASE_KEPT = ("", "shutdown", "superseded")  # causes of a stop after which writes still succeed
+_RESULTS = (errors.SignalTimeout, errors.ChildFailed)  # errors that every replay raises too
+_CHILD_REFUSALS = (errors.QueueFullError, errors.DrainingError, errors.NoMemoryError, errors.NoSpaceError, errors.BatchClosedError)
 _has_control = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]").search
 _in_step: ContextVar[tuple[Journal, str] | None] = ContextVar("rowlock_step", default=None)
 _creation_lock = threading.Lock()
@@ -63,6 +65,8 @@ class Journal:
         self.running, self.store = running, store
         self.suspension: Message | None = None
         """Once it is set, it is the outcome of the attempt."""
+        self.broken: Exception | None = None
+        """Once it is set, no operation starts, and the attempt ends with it."""
         self._lock = threading.RLock()
         self._page: Message | None = first_page  # until all pages are loaded
         self._loading: Future[Any] | None = None
@@ -115,22 +119,50 @@ class Journal:
     # Operations
 
     @contextmanager
-    def operation(self) -> Iterator[None]:
-        """Delay the suspension and the outcome while an operation is in progress. Its first action must be `prepare`."""
+    def operation(self, step: str = "", catchable: tuple[type[Exception], ...] = _RESULTS) -> Iterator[None]:
+        """Delay the suspension and the outcome while an operation is in progress. Its first action must be `prepare`.
+
+        The handler may recover from the errors of `step` and from those that are `catchable`. Any other error fails the attempt.
+        """
         if (inside := _in_step.get()) and inside[0] is self:
-            raise errors.Permanent(f"step {inside[1]!r} uses the journal, but steps cannot be nested: move the call out of it")
+            text = f"step {inside[1]!r} uses the journal, but steps cannot be nested: move the call out of it"
+            raise self.fail(errors.Permanent(text))
         with self._lock:
             self._check_open()
             self._active += 1
             self._changes += 1
         try:
             yield
+        except BaseException as e:
+            if not isinstance(e, Exception):
+                if self.running.stopped:  # an async handler is cancelled
+                    self.fail(errors.Stopped(self.running.stopped))
+            elif not isinstance(e, catchable) and not (
+                isinstance(step, str) and any(e is own for own in self._raised.get(step, ()))
+            ):
+                self.fail(e)
+            raise
         finally:
             with self._lock:
                 self._active -= 1
                 self._changes += 1
                 if not self._active:
                     self._wake()
+
+    def fail(self, error: Exception) -> Exception:
+        """End the attempt with an error even if the handler catches it, and return the error.
+
+        Otherwise, `except Exception` would mistake a shutdown or a problem with the journal for a failed step, and skip work.
+        """
+        with self._lock:
+            if self.broken is None and self.suspension is None:
+                self.broken = error
+        return error
+
+    def check(self) -> None:
+        """Raise `Stopped`, which the handler cannot ignore, if it must stop."""
+        if self.running.stopped:
+            raise self.fail(errors.Stopped(self.running.stopped))
 
     def prepare(self, retried: str = "") -> Operation[None]:
         """Load the journal, and record the step errors that the handler has evidently handled."""
@@ -143,7 +175,11 @@ class Journal:
         if loading is not None:
             yield loading
         if self._unrecorded:
-            yield from self._record_failures(retried)
+            try:
+                yield from self._record_failures(retried)
+            except Exception as e:
+                self.fail(e)
+                raise
 
     def claim(self, kind: str, name: str) -> Message | None:
         """Take a name for this attempt, and return its entry if there is one."""
@@ -162,7 +198,7 @@ class Journal:
 
     def create(self, kind: str, names: Sequence[str], fields: Callable[[str], Message]) -> Operation[list[Message]]:
         """Return the entries with these names, and write those that do not exist. `fields` may use the codec."""
-        with self.operation():
+        with self.operation(catchable=_CHILD_REFUSALS if kind == "child" else ()):
             self.running.check()
             yield from self.prepare()
             entries: dict[str, Message | None] = {}
@@ -230,7 +266,7 @@ class Journal:
             text = (yield self._in_background(read))["task"].get("result")
         data = (yield from self._with_codec(partial(self.store.decrypt, subject, b64decode(text)))) if text else b""
         try:
-            return stored.decode(data, hint)
+            return stored.decode(data, hint, raw_bytes=kind in ("child", "signal"))
         except ValueError as e:
             raise errors.Permanent(f"the value of {kind} {name!r} does not match its type: {e}") from None
 
@@ -253,7 +289,7 @@ class Journal:
             if name in self._raised:
                 return None
             self.release("step", name)
-            self._raised[name] = [error := errors.StepFailed(entry.get("error", ""), name=name)]
+            self._raised[name] = [error := failures.replay(name, entry.get("error", ""))]
         raise error
 
     @contextmanager
@@ -268,7 +304,7 @@ class Journal:
                 self.release("step", name)
                 if isinstance(e, Exception) and not isinstance(e, (errors.Stopped, errors.Snooze)) and not self.running.stopped:
                     self._raised.setdefault(name, []).append(e)
-                    self._unrecorded[name] = {"error": _summary(e), "seconds": time.monotonic() - started}
+                    self._unrecorded[name] = {"error": failures.summary(e), "seconds": time.monotonic() - started}
             raise
         finally:
             _in_step.reset(token)
@@ -314,7 +350,7 @@ class Journal:
             while True:
                 with self._lock:
                     self._check_open()
-                    self.running.check()
+                    self.check()
                     if changes == self._changes and not self._active:
                         self.suspension = _combine(list(self._waits.values()))
                         raise errors.Suspended
@@ -326,7 +362,7 @@ class Journal:
                 del self._waits[me]
 
     def finish(self, error: BaseException | None) -> Operation[Message | None]:
-        """Settle the journal after the handler has returned or raised. Return the suspension, if any."""
+        """Settle the journal after the handler has returned or raised. Return the suspension, if any, or raise `broken`."""
         with self._lock:
             self._closed = True
             idle = self._until_idle() if self._active and not self.running.stopped else None
@@ -339,10 +375,13 @@ class Journal:
                 yield request
         # If these writes fail, the next attempt runs the step again or replays its failure once more. Both are safe.
         with suppress(Exception):
-            if error is None or self.suspension is not None:
+            if (error is None and self.broken is None) or self.suspension is not None:
                 yield from self._record_failures()
-            elif escaped := self._failed(self._escaped(error)):
+            elif error is not None and (escaped := self._failed(self._escaped(error))):
                 yield from self.write([{"forget": escaped}])
+        cancelled = self.running.stopped and isinstance(error, asyncio.CancelledError)
+        if self.broken is not None and self.broken is not error and not cancelled:
+            raise self.broken
         return self.suspension
 
     def on_stop(self) -> None:
@@ -370,6 +409,8 @@ class Journal:
     def _check_open(self) -> None:
         if self.suspension is not None:
             raise errors.Suspended
+        if self.broken is not None:
+            raise self.broken
         if self._closed:
             raise errors.Stopped(self.running.stopped or "lease_lost")
 
@@ -465,13 +506,6 @@ def _future() -> Future[Any]:
 
 def _unresolved(future: Future[Any]) -> bool:
     return not future.done()
-
-
-def _summary(e: Exception) -> str:
-    text = ""
-    with suppress(Exception):  # its own __str__ fails
-        text = str(e)
-    return _text.truncate(f"{type(e).__name__}: {text}" if text else type(e).__name__, MAX_ERROR)
 
 
 def _combine(waits: list[tuple[list[int], bool]]) -> Message:

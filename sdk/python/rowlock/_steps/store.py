@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -22,6 +23,7 @@ from rowlock.keyring import Keyring
 SENDERS = 2  # requests in flight
 MAX_WRITES = 1000  # per request
 MAX_BYTES = 768 << 10  # per request, below nginx's default limit
+LEVEL_WAIT = 3.0  # seconds in which a cluster that has just formed or been upgraded raises its feature level
 
 _TRANSIENT = ("", "UNAVAILABLE", "DEADLINE_EXCEEDED")
 
@@ -33,6 +35,19 @@ class Write:
     message: Message
     wanted: Callable[[], bool]
     done: Callable[[Any], None]
+
+
+class _Retries:
+    """Decides whether to repeat one request."""
+
+    _level_deadline: float | None = None
+
+    def allow(self, e: errors.RowlockError) -> bool:
+        if e.reason != "feature_level":
+            return _is_transient(e)
+        if self._level_deadline is None:
+            self._level_deadline = time.monotonic() + LEVEL_WAIT
+        return time.monotonic() < self._level_deadline
 
 
 class Store:
@@ -75,13 +90,13 @@ class Store:
 
     def read(self, path: str, query: Query, wanted: Callable[[], bool]) -> Any:
         """Make a GET request, blocking."""
-        failures = 0
+        failures, retries = 0, _Retries()
         while True:
             try:
                 with self._line() as line:
                     return self._client.call("GET", path, query=query, line=line)
             except errors.RowlockError as e:
-                if not _is_transient(e) or not wanted():
+                if not retries.allow(e) or not wanted():
                     raise _explained(e) from None
                 self._closed.wait(max(backoff(failures), e.retry_after))
                 failures += 1
@@ -112,16 +127,16 @@ class Store:
         return batch
 
     def _send(self, batch: list[Write]) -> None:
-        failures = 0
+        failures, retries = 0, _Retries()
         while batch := [w for w in batch if w.wanted()]:
             try:
-                batch, pause = self._request(batch), 0.0
+                batch, pause = self._request(batch, retries), 0.0
             except errors.RowlockError as e:
                 if len(batch) > 1 and _is_refused(e):  # one write must not fail the others
                     self._send(batch[: len(batch) // 2])
                     batch = batch[len(batch) // 2 :]
                     continue
-                if not _is_transient(e):
+                if not retries.allow(e):
                     for w in batch:
                         w.done(errors.Permanent(f"the journal write was refused: {e}") if _is_refused(e) else _explained(e))
                     return
@@ -134,7 +149,7 @@ class Store:
                 self._closed.wait(max(backoff(failures), pause))
                 failures += 1
 
-    def _request(self, batch: list[Write]) -> list[Write]:
+    def _request(self, batch: list[Write], retries: _Retries) -> list[Write]:
         """Make one request, and return the writes to repeat."""
         with self._line() as line:
             body = {"writes": [w.message for w in batch]}
@@ -145,7 +160,7 @@ class Store:
         for w, result in zip(batch, results, strict=True):
             if not result.get("error"):
                 w.done(result)
-            elif _is_transient(e := errors.from_status(result["error"])):
+            elif retries.allow(e := errors.from_status(result["error"])):
                 again.append(w)
             elif e.reason == "journal_full" or isinstance(e, (errors.InvalidError, errors.DeniedError)):
                 w.done(errors.Permanent(f"cannot record {w.message.get('kind')} {w.message.get('name')!r}: {e}"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 import json
+import types
 import typing
 from collections import abc
 from typing import Any
@@ -52,16 +53,23 @@ def encode(value: Any, hint: Any) -> bytes:
     return b"" if value is None else _first_verified(value, verified)
 
 
-def decode(data: bytes, hint: Any) -> Any:
-    """Decode a value, or raise ValueError. Without a type, data that is not JSON is returned as it is."""
+def decode(data: bytes, hint: Any, raw_bytes: bool = False) -> Any:
+    """Decode a value, or raise ValueError. Without a type, data that is not JSON is returned as it is.
+
+    With `raw_bytes`, the sender stores bytes unchanged whatever the type, as it does for results and signals.
+    """
     if hint is bytes:
         return data
     if not data:
         return None
+    is_union = typing.get_origin(hint) in (typing.Union, types.UnionType)
+    options = [option for option in typing.get_args(hint) if option is not type(None)] if raw_bytes and is_union else []
+    if options == [bytes]:
+        return data
     try:
         parsed = json.loads(data)
     except ValueError:
-        if hint is Any:
+        if hint is Any or bytes in options:
             return data
         raise
     return reader(hint)(parsed)

@@ -183,12 +183,19 @@ class _Attempt:
         """Report whether the task waits, even if its function caught the suspension."""
         return self._running._journal is not None and self._running._journal.suspension is not None
 
+    def _broken(self) -> Exception | None:
+        """Return the journal's error that ends the attempt, even if the function caught it."""
+        return None if self._running._journal is None else self._running._journal.broken
+
     def succeed(self, value: Any) -> None:
         if self._suspended():
             raise rowlock.Suspended
+        if (broken := self._broken()) is not None:
+            raise broken
         _update(self.result, _return_value=normalize_json(value), status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
 
     def fail(self, e: Exception) -> None:
+        e = self._broken() or e
         if isinstance(e, (rowlock.Snooze, rowlock.Stopped)) or self._suspended():
             return
         path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
