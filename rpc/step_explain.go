@@ -27,7 +27,13 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 	case total > 1:
 		text += "all of: "
 	}
-	return &pb.Reason{Code: t.Reason.String(), Message: text + strings.Join(texts, ", "), Until: message.Timestamp(t.RunAt)}
+	text += strings.Join(texts, ", ")
+	if t.Reason == task.ReasonWaitingForSignal { // the sender may have misspelled the name
+		for _, name := range v.UnexpectedSignals(t.ID, most) {
+			text += fmt.Sprintf("; it has received signal %q, which it is not waiting for", name)
+		}
+	}
+	return &pb.Reason{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}
 }
 
 func (v explainer) awaited(e *task.JournalEntry) string {

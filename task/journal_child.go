@@ -50,18 +50,27 @@ func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
 	}
 	r := m.tasks.at(s)
 	j := m.journalOf(r)
+	var own, earlier int // an entry that was copied from another cluster may have the ID of a later child
 	for offset, e := range j.all() {
-		if e.child() != child {
-			continue
+		if e.child() == child {
+			earlier, own = own, offset
 		}
-		// An operator may retry a child before its dead parent.
-		if e.state() == EntryPending || state == EntryDone && r.state == DeadLetter && e.state() == EntryFailed && j.unhandled(e) {
-			m.finishEntry(s, r, j, offset, state, value)
-			m.resumeIfReady(s, r)
-		}
+	}
+	if own == 0 {
 		return
 	}
+	e := j.at(own)
+	// An operator may retry a child before its dead parent.
+	if e.state() == EntryPending || state == EntryDone && r.state == DeadLetter && e.state() == EntryFailed && j.unhandled(e) {
+		j = m.finishEntry(s, r, j, own, state, value)
+	}
+	if earlier != 0 && j.at(earlier).state() == EntryPending {
+		m.finishEntry(s, r, j, earlier, EntryFailed, []byte(lostChild))
+	}
+	m.resumeIfReady(s, r)
 }
+
+const lostChild = "the task is no longer live, and its outcome is unknown"
 
 // failLostChildren ends the pending entries whose children cannot report any more, as after an import or a repair.
 func (m *Machine) failLostChildren(s slot, r *record) {
@@ -71,7 +80,7 @@ func (m *Machine) failLostChildren(s slot, r *record) {
 		}
 		switch child := m.liveChild(r, e); {
 		case child == nil:
-			return EntryFailed, "the task is no longer live, and its outcome is unknown"
+			return EntryFailed, lostChild
 		case child.state == DeadLetter:
 			return EntryFailed, m.deathText(child)
 		}

@@ -34,7 +34,7 @@ type Signal struct {
 }
 
 // Rewind removes the first entry with a name and all later entries, and retries the task: Items[0] = {ID, Code, State}. It keeps received
-// signals of other names, and cancels the children that it removes. A running task is refused.
+// signals of other names, also removes the losers of the races that it removes, and cancels the removed children. A running task is refused.
 type Rewind struct {
 	ID   ID
 	Name string

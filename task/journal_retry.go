@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 // unhandled reports whether nothing was written to the journal by an attempt that could see how an entry ended. Undoing that outcome
 // then contradicts no other entry. An attempt sees the journal as of its lease.
 func (j journal) unhandled(e entry) bool { return e.ended() > j.time(journalWriterStart) }
@@ -33,17 +35,11 @@ func (m *Machine) reopenFailures(r *record) {
 
 func (m *Machine) rewind(c *Rewind) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
-		var from uint32
-		for _, e := range m.journalOf(r).all() {
-			if string(e.name()) == c.Name {
-				from = e.number()
-				break
-			}
-		}
+		removed := m.journalOf(r).rewound(c.Name)
 		switch {
 		case r.state == Running:
 			return WrongState
-		case from == 0:
+		case len(removed) == 0:
 			return NoSuchStep
 		case m.sweep(s, r):
 			return NotLive
@@ -53,7 +49,7 @@ func (m *Machine) rewind(c *Rewind) Result {
 		}
 		m.touch(s, r)
 		m.removeEntries(r, func(e entry) bool {
-			if e.number() < from || survivesRewind(e.kind(), e.state(), string(e.name()) == c.Name) {
+			if !contains(removed, e.number()) {
 				return false
 			}
 			m.abandon(r, e)
@@ -66,22 +62,42 @@ func (m *Machine) rewind(c *Rewind) Result {
 	})
 }
 
-// survivesRewind reports whether a later entry is kept. The sender of a signal was told that it arrived, and will not send it again.
-func survivesRewind(kind EntryKind, state EntryState, named bool) bool {
-	return kind == EntrySignal && state == EntryDone && !named
+// rewound returns the sorted numbers of the entries that a rewind to a name removes, or none if no entry has the name.
+//
+// A later signal that has arrived is kept: its sender was told so, and will not send it again. An earlier entry is removed if it lost
+// a race that is removed, because a cancelled entry is ready and would win the next one.
+func (j journal) rewound(name string) (removed []uint32) {
+	losers := map[Time][]uint32{} // by the time of their cancellation, which is when the step that records the winner ended
+	found := false
+	for _, e := range j.all() {
+		named := string(e.name()) == name
+		if found = found || named; found && (named || e.kind() != EntrySignal || e.state() != EntryDone) {
+			removed = append(removed, e.number())
+		} else if e.state() == EntryCancelled {
+			losers[e.ended()] = append(losers[e.ended()], e.number())
+		}
+		if e.kind() == EntryStep {
+			if found {
+				removed = append(removed, losers[e.ended()]...)
+			}
+			delete(losers, e.ended())
+		}
+	}
+	slices.Sort(removed)
+	return removed
 }
 
 // StepsBefore returns the initial journal of a task that repeats a finished one from the first entry with a name, as Rewind would leave it.
 // It returns false if there is no such entry. The history keeps only small values; the other entries have Omitted set.
 func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {
+	removed := t.journal.rewound(name)
 	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
-		found = found || e.Name == name
 		switch {
-		case found && !survivesRewind(e.Kind, e.State, e.Name == name):
+		case contains(removed, e.Number):
 		case e.Kind == EntryChild && e.State == EntryPending && t.State == Cancelled: // it was cancelled with its parent
 		default:
 			steps = append(steps, e)
 		}
 	}
-	return steps, found
+	return steps, len(removed) > 0
 }

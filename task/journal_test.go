@@ -461,3 +461,84 @@ func TestTenThousandChildren(t *testing.T) {
 	rest, _ := s.machine().Journal(parent, first.Entries[len(first.Entries)-1].Number, 1<<30)
 	same(t, "pages", []any{first.More, rest.More, len(first.Entries) + len(rest.Entries)}, []any{true, false, n})
 }
+
+func TestRaceIsDecidedByDeadlines(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{})
+	late, early := s.write(l, sleepWrite("late", 2*second)), s.write(l, sleepWrite("early", second))
+	s.write(l, waitWrite("answer", hour))
+	s.suspend(l, false, s.write(l, waitWrite("other", 0)).Number)
+	s.pass(3 * second)
+	s.signal(l.ID, "answer", "")
+	e := s.replicas[0].journal(t, l.ID)
+	same(t, "ends of the timers", []task.Time{e[0].FinishedAt, e[1].FinishedAt}, []task.Time{late.Deadline, early.Deadline})
+	same(t, "the signal is later", e[2].FinishedAt > late.Deadline, true)
+}
+
+func TestLoopIterationRestartsTheAttempts(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{MaxAttempts: 2})
+	iterate := func(cursor string, forget bool) {
+		w := task.JournalWrite{Kind: task.EntryCheckpoint, Name: "at", Value: []byte(cursor)}
+		if forget {
+			w.Forget = []uint32{s.write(l, stepWrite("poll", "")).Number}
+		}
+		s.write(l, w)
+		s.finish(l, task.OutcomeFail, "no response")
+		s.pass(second)
+	}
+	for i := range 4 {
+		iterate(fmt.Sprint(i), true)
+		l = s.next()
+		same(t, "attempt", l.Attempt, 2)
+	}
+	iterate("3", true)
+	s.is(l.ID, "dead_letter attempts_exhausted")
+
+	l = s.begin(task.NewTask{MaxAttempts: 2})
+	iterate("0", false)
+	l = s.next()
+	iterate("1", false)
+	s.is(l.ID, "dead_letter attempts_exhausted")
+}
+
+func TestRewindRestartsTheLosersOfRemovedRaces(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{})
+	for _, race := range []string{"1", "2"} {
+		timer := s.write(l, sleepWrite("timer"+race, hour))
+		s.signal(l.ID, "answer"+race, "")
+		s.write(l, task.JournalWrite{Kind: task.EntryStep, Name: "race" + race, Cancel: []uint32{timer.Number}})
+	}
+	s.finish(l, task.OutcomeFailPermanent, "no")
+	s.apply(&task.Rewind{ID: l.ID, Name: "answer2"})
+	s.journal(l.ID, "timer1 cancelled", "answer1 done", "race1 done")
+}
+
+func TestCopiedEntryHasTheIDOfANewChild(t *testing.T) {
+	for state, want := range map[task.EntryState]string{
+		task.EntryDone: "old done", task.EntryPending: "old failed the task is no longer live, and its outcome is unknown",
+	} {
+		s := newStepping(t)
+		l := s.begin(task.NewTask{Steps: []task.JournalEntry{{Kind: task.EntryChild, State: state, Name: "old", Child: 2}}})
+		same(t, "child", s.write(l, childWrite("new")).Child, task.ID(2))
+		s.suspend(l, false)
+		s.finish(s.next(), task.OutcomeComplete, "result")
+		s.is(l.ID, "pending ")
+		s.journal(l.ID, want, "new done result")
+	}
+}
+
+func TestUnexpectedSignals(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{})
+	s.signal(l.ID, "consumed", "")
+	s.suspend(l, false, s.write(l, sleepWrite("nap", second)).Number)
+	s.pass(second)
+	l = s.next()
+	s.suspend(l, false, s.write(l, waitWrite("approval", 0)).Number, s.write(l, waitWrite("payment", 0)).Number)
+	s.pass(second)
+	s.signal(l.ID, "payment", "")
+	s.signal(l.ID, "aproval", "")
+	same(t, "names", s.machine().UnexpectedSignals(l.ID, 5), []string{"aproval"})
+}

@@ -152,6 +152,22 @@ func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, 
 	return entries, total, int(j.get(journalRemaining)) < total
 }
 
+// UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, without waiting for them.
+func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
+	s := m.index.get(id)
+	if s == 0 {
+		return nil
+	}
+	r := m.tasks.at(s)
+	for _, e := range m.journalOf(r).all() {
+		if e.kind() == EntrySignal && e.state() == EntryDone && e.started() == e.ended() && e.ended() > m.tasks.extra(r).started &&
+			len(names) < limit {
+			names = append(names, string(e.name()))
+		}
+	}
+	return names
+}
+
 // ReadJournal is Machine.Journal for a task from DecodeFinished or DecodeTask.
 func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 	return t.journal.page(after, budget, func(out *JournalEntry, e entry) {

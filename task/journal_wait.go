@@ -84,7 +84,11 @@ func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state En
 	if j.at(offset).has(entryAwaited) && j.get(journalRemaining) > 0 {
 		j.add(journalRemaining, -1)
 	}
-	return m.setEntry(r, j, offset, state, m.now, value)
+	ended := m.now
+	if d := j.at(offset).deadline(); d != 0 { // it may be noticed late, and a race is decided by this time
+		ended = min(ended, d)
+	}
+	return m.setEntry(r, j, offset, state, ended, value)
 }
 
 // finishEntries passes each pending entry to outcome, and ends it with the returned state and error text unless that is EntryPending.

@@ -50,6 +50,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 		return e, Existing
 	}
 
+	endsIteration := w.Kind == EntryCheckpoint && len(forget) > 0
 	revision, progress := max(w.Revision, 1), true
 	if old != nil {
 		revision, progress = max(w.Revision, old.ref()+1), !old.holds(w.Value)
@@ -71,6 +72,10 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	if progress {
 		j.setTime(journalWrittenAt, m.now)
 		j.setTime(journalWriterStart, m.tasks.extra(r).started)
+	}
+	if progress && endsIteration { // otherwise occasional failures would add up and end any endless loop
+		x := m.tasks.extend(r)
+		x.attempt, x.failures = 1, 0
 	}
 	return j.at(offset), OK
 }
