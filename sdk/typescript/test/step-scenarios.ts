@@ -45,6 +45,20 @@ const VALUES = [
 ];
 
 export const scenarios: Record<string, Scenario> = {
+  "a loop that forgets its iterations outlives maxAttempts": {
+    async handler(_ran, t) {
+      const cursor = await steps.checkpoint("cursor", 0);
+      while (cursor.value < 4) {
+        // The journal decides, because a sandbox does not keep its memory.
+        const polled = await steps.checkpoint("it/polled", false);
+        if (!polled.value) await polled.save(true).then(() => fail("no response"));
+        await cursor.save(cursor.value + 1, { forget: "it/" });
+      }
+      return t.attempt;
+    },
+    result: 2,
+    failures: 4,
+  },
   "a recorded step does not run again": {
     async handler(ran, t) {
       const key = await steps.step("a", (key) => ran("a", key));

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, it, type TestContext } from "node:test";
 import {
+  ChildFailed,
   type Client,
   handle,
   keyringOf,
@@ -117,6 +118,25 @@ describe("durable steps", { timeout: 240_000 }, () => {
     assert.deepEqual(await client.result(receipt), [1, 2]);
     const { newId = "" } = await client.retryFromStep(receipt, "b");
     assert.deepEqual(await client.result(newId), [1, 3]);
+  });
+
+  it("do not report a failure as final if the last attempt finished an iteration", async (t) => {
+    const type = task(
+      "loop",
+      { queue: "loop", maxAttempts: 2, backoff: { delays: [1] } },
+      async (_: undefined, { attempt }) => {
+        const cursor = await steps.checkpoint("cursor", 0);
+        if (cursor.value === 1) return;
+        await steps.step("it/poll", () => {});
+        if (attempt === 2) await cursor.save(1, { forget: "it/" });
+        throw new Error("no response");
+      },
+    );
+    const final: boolean[] = [];
+    start(t, client, type).on("failed", (_task, _error, last) => final.push(last));
+    await client.result(await client.enqueue(type));
+    await until(() => final.length === 2);
+    assert.deepEqual(final, [false, false]);
   });
 
   it("let middleware return, and do not report a suspension as a failure", async (t) => {
@@ -346,6 +366,43 @@ describe("steps in tests", () => {
     assert.deepEqual(
       (await client.enqueued(double)).map((t) => t.reason),
       [undefined, "parent_cancelled"],
+    );
+  });
+
+  it("restart the losers of a race that is retried", async () => {
+    const race = task("race", async () => {
+      const handles = [await steps.timer("reminder", "1d"), await steps.signal("approval")];
+      return (await steps.first("race", handles)).name;
+    });
+    const client = new TestClient();
+    const { id } = await client.enqueue(race);
+    await client.run(race);
+    await client.signal(id, "approval");
+    await client.run(race);
+    const { newId = "" } = await client.retryFromStep(id, "approval");
+    await client.run(race);
+    assert.equal((await client.get(newId)).reason, "waiting_for_signal");
+  });
+
+  it("compensate only after a child has used its attempts", async () => {
+    let calls = 0;
+    const ship = task("ship", { maxAttempts: 3 }, () => Promise.reject(new Error(`no carrier ${++calls}`)));
+    const order = task("order", async () => {
+      try {
+        await (await steps.spawn("ship", ship)).result();
+      } catch (e) {
+        if (e instanceof ChildFailed) await steps.step("refund", () => calls);
+        throw e;
+      }
+    });
+    const client = new TestClient();
+    const { id } = await client.enqueue(order);
+    await client.run([order, ship], { scheduled: true });
+    await client.retry(id);
+    await client.run([order, ship], { scheduled: true });
+    assert.deepEqual(
+      [calls, (await client.steps(id)).at(-1)?.value, (await client.get(id)).state],
+      [3, 3, "dead_letter"],
     );
   });
 

@@ -73,7 +73,10 @@ export class LeaseStore implements JournalStore {
     }
     const write = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
     try {
-      return await this.access.writer.write(write, this.lease);
+      const entry = await this.access.writer.write(write, this.lease);
+      // The server restarts the count when a loop finishes an iteration, so this may no longer be the last attempt.
+      if (kind === "checkpoint" && forget?.length) this.lease.given.attempt = 1;
+      return entry;
     } catch (e) {
       return this.#fail(e);
     }

@@ -32,6 +32,8 @@ interface Journal {
   /** By kind and name, in the order of their numbers. */
   entries: Map<string, Entry>;
   last: number;
+  /** The number of the step that cancelled each loser of a race, by the loser's number. */
+  losers: Map<number, number>;
   /** The entries that had ended when the current attempt started, and when the last attempt that wrote anything started. */
   seen?: Set<Entry>;
   handled?: Set<Entry> | undefined;
@@ -81,9 +83,19 @@ export class Journals {
       journal.handled = journal.seen;
       const forget = new Set(w.forget);
       const cancel = new Set(w.cancel);
+      if (
+        w.kind === "checkpoint" &&
+        forget.size > 0 &&
+        journal.entries.get(`checkpoint:${w.name}`)?.value !== (w.value ?? "")
+      ) {
+        Object.assign(t, { attempt: 1, retry_count: 0 }); // a loop has finished an iteration
+      }
       for (const [key, e] of forget.size + cancel.size > 0 ? journal.entries : []) {
         if (forget.has(e.number)) journal.entries.delete(key);
-        else if (cancel.has(e.number)) this.#cancel(e);
+        else if (cancel.has(e.number) && e.state === "pending") {
+          journal.losers.set(e.number, journal.last + 1);
+          this.#cancel(e);
+        }
       }
       return w.kind ? { entry: this.#create(t, w.kind, w) } : {};
     } catch (e) {
@@ -173,20 +185,24 @@ export class Journals {
     }
   }
 
-  /** Removes an entry and all later ones, except received signals. `retry` retries the task, and returns the ID that will run. */
+  /**
+   * Removes an entry, all later ones except received signals, and the losers of the removed races. `retry` retries the task, and returns
+   * the ID that will run.
+   */
   rewind(t: Stored, name: string, retry: () => string): string {
-    const { entries, last } = this.#journal(t.id);
+    const { entries, last, losers } = this.#journal(t.id);
     const from = [...entries.values()].find((e) => e.name === name)?.number;
     if (t.state === "running") throw errorOf({ code: 9, message: `task ${t.id} is running`, reason: "wrong_state" });
     if (from === undefined) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
     const kept: Journal["entries"] = new Map();
     for (const [key, e] of entries) {
-      if (e.number < from || (e.number > from && e.kind === "signal" && e.state === "done")) kept.set(key, { ...e });
+      if ((losers.get(e.number) ?? e.number) < from || (e.number > from && e.kind === "signal" && e.state === "done"))
+        kept.set(key, { ...e });
       else this.#cancel(e);
     }
-    this.#journals.set(t.id, { entries, last, handled: new Set(entries.values()) });
+    this.#journals.set(t.id, { entries, last, losers, handled: new Set(entries.values()) });
     const id = retry();
-    this.#journals.set(id, { entries: kept, last, handled: new Set(kept.values()) });
+    this.#journals.set(id, { entries: kept, last, losers: new Map(losers), handled: new Set(kept.values()) });
     return id;
   }
 
@@ -195,7 +211,7 @@ export class Journals {
   }
 
   #journal(id: string): Journal {
-    const journal = this.#journals.get(id) ?? { entries: new Map(), last: 0 };
+    const journal = this.#journals.get(id) ?? { entries: new Map(), last: 0, losers: new Map() };
     this.#journals.set(id, journal);
     return journal;
   }
