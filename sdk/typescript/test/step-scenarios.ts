@@ -232,6 +232,14 @@ export const scenarios: Record<string, Scenario> = {
     ran: ["RangeError declined", "charge declined"],
     journal: ["signal go done", "step charge failed"],
   },
+  "a value that cannot be stored fails the attempt even if it is caught": {
+    async handler(ran) {
+      for (const name of ["a", "b"]) await steps.step(name, () => ran(name, new Map())).catch(() => {});
+    },
+    error: /the value of step "a"/,
+    ran: ["a"],
+    journal: [],
+  },
   "a caught error is recorded when the handler completes": {
     handler: () => steps.step("a", () => fail("no")).catch(() => {}),
     journal: ["step a failed"],

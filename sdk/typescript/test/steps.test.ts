@@ -178,25 +178,30 @@ describe("durable steps", { timeout: 240_000 }, () => {
     });
   }
 
-  it("save a checkpoint during a shutdown, and do not record the interrupted step", async (t) => {
-    const type = task("deploy", { queue: "deploy" }, async (_, t) => {
-      const cursor = await steps.checkpoint("cursor", 0);
-      const interrupted = async (): Promise<void> => {
-        await worker.stop();
-        await once(t.signal, "abort");
-        throw new Error("aborted");
-      };
-      await steps.step("a", interrupted).catch(() => {});
-      for (;;) await cursor.save(cursor.value + 1);
+  for (const [queue, title, want] of [
+    ["outside", "save a checkpoint during a shutdown", [["cursor", 1, 1]]],
+    ["inside", "record neither an interrupted step nor a checkpoint after it", []],
+  ] as const) {
+    it(title, async (t) => {
+      const type = task("deploy", { queue }, async (_, t) => {
+        const cursor = await steps.checkpoint("cursor", 0);
+        const interrupted = async (): Promise<void> => {
+          await worker.stop();
+          await once(t.signal, "abort");
+          throw new Error("aborted");
+        };
+        await (queue === "inside" ? steps.step("a", interrupted) : interrupted()).catch(() => {});
+        for (;;) await cursor.save(cursor.value + 1);
+      });
+      const { id } = await client.enqueue(type);
+      const worker = start(t, client, type, { gracePeriod: 0 });
+      await until(() => worker.stats.released === 1);
+      assert.deepEqual(
+        (await client.steps(id)).map((e) => [e.name, e.value, e.revision]),
+        want,
+      );
     });
-    const { id } = await client.enqueue(type);
-    const worker = start(t, client, type, { gracePeriod: 0 });
-    await until(() => worker.stats.released === 1);
-    assert.deepEqual(
-      (await client.steps(id)).map((e) => [e.name, e.value, e.revision]),
-      [["cursor", 1, 1]],
-    );
-  });
+  }
 
   for (const response of [
     refusal(404, 5, "no_such_path"),
@@ -404,6 +409,16 @@ describe("steps in tests", () => {
       [calls, (await client.steps(id)).at(-1)?.value, (await client.get(id)).state],
       [3, 3, "dead_letter"],
     );
+  });
+
+  it("do not complete a handler that swallows a shutdown", async () => {
+    const careless = task("careless", async () => {
+      const cursor = await steps.checkpoint("cursor", 0);
+      await steps.step("a", () => {}).catch(() => {});
+      await cursor.save(1).catch(() => {});
+    });
+    const { outcome, steps: journal } = await runTask(careless, undefined, { stop: "shutdown" });
+    assert.deepEqual([outcome, journal], ["released", undefined]);
   });
 
   it("do not record a snooze as a failure", async () => {

@@ -55,6 +55,7 @@ export class Flow {
       this.owner.abandon();
       return never();
     }
+    if (this.journal.problem) throw this.journal.problem.error;
     this.#active++;
     try {
       if (!this.journal.isLoaded) await this.journal.load();

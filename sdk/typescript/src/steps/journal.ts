@@ -15,6 +15,7 @@ export class Journal {
   /** By `keyOf`. */
   readonly #entries = new Map<string, Entry>();
   readonly #used = new Set<string>();
+  #problem: { error: unknown } | undefined;
   #last = 0;
   #more = false;
   #loading: Promise<void> | undefined;
@@ -25,6 +26,20 @@ export class Journal {
 
   get isLoaded(): boolean {
     return !this.#more;
+  }
+
+  /** The first error that `abort` has thrown. */
+  get problem(): { error: unknown } | undefined {
+    return this.#problem;
+  }
+
+  /**
+   * Throws an error that a later attempt could not replay, such as a refused write or an interruption. It ends the attempt even if the
+   * handler catches it, because the handler would otherwise skip work that is not done.
+   */
+  abort(error: unknown): never {
+    this.#problem ??= { error };
+    throw error;
   }
 
   /** Reads the pages that did not come with the lease. */
@@ -46,14 +61,14 @@ export class Journal {
   claim(kind: StepKind, name: string): Entry | undefined {
     if (typeof name !== "string" || !NAME.test(name) || Buffer.byteLength(name) > MAX_NAME) {
       const shown = typeof name === "string" ? JSON.stringify(name.slice(0, 40)) : `of type ${typeof name}`;
-      throw new Permanent(
-        `the ${kind} name ${shown} is invalid: use 1 to ${MAX_NAME} bytes without control characters`,
+      this.abort(
+        new Permanent(`the ${kind} name ${shown} is invalid: use 1 to ${MAX_NAME} bytes without control characters`),
       );
     }
     const key = keyOf(kind, name);
     if (this.#used.has(key)) {
       const advice = "in a loop, include the loop variable in the name";
-      throw new Permanent(`the ${kind} name ${JSON.stringify(name)} is used twice in one attempt: ${advice}`);
+      this.abort(new Permanent(`the ${kind} name ${JSON.stringify(name)} is used twice in one attempt: ${advice}`));
     }
     this.#used.add(key);
     return this.#entries.get(key);
@@ -116,13 +131,13 @@ export class Journal {
     try {
       return encodeRecorded(value, `the value of ${kind} "${name}"`, this.store.strictValues);
     } catch (e) {
-      throw new Permanent(e);
+      this.abort(new Permanent(e));
     }
   }
 
   throwIfStopped(): void {
     const { stopped } = this.store;
-    if (stopped) throw new Stopped(stopped);
+    if (stopped) this.abort(new Stopped(stopped));
   }
 
   #add({ entries = [], more = false }: Page): void {
@@ -133,11 +148,11 @@ export class Journal {
 
   /** Converts an error of the store to what the handler receives. */
   #raise(e: unknown): never {
-    if (!RowlockError.is(e)) throw e;
-    if (e.code === "stale_lease") throw new Stopped(this.store.stopped ?? "lease_lost");
+    if (!RowlockError.is(e)) this.abort(e);
+    if (e.code === "stale_lease") this.abort(new Stopped(this.store.stopped ?? "lease_lost"));
     if (e.reason === "missing_key" || e.reason === "later_format") throw new MissingKey(e.message);
     const denied = e.code === "denied" && e.reason !== "unauthenticated";
-    throw denied || e.code === "invalid" || e.reason === "journal_full" ? new Permanent(e) : e;
+    this.abort(denied || e.code === "invalid" || e.reason === "journal_full" ? new Permanent(e) : e);
   }
 }
 

@@ -99,13 +99,15 @@ async function step(name: string, fn: (idempotencyKey: string) => unknown): Prom
       if (replayed) throw replayed;
       journal.throwIfStopped();
       const start = performance.now();
-      let value: Uint8Array;
+      let result: unknown;
       try {
-        value = journal.encode("step", name, await flow.call(name, () => fn(keyOf(flow, name))));
+        result = await flow.call(name, () => fn(keyOf(flow, name)));
       } catch (e) {
         failures.add(name, e, secondsSince(start), journal.store.stopped);
+        if (journal.store.stopped) journal.abort(e);
         throw e;
       }
+      const value = journal.encode("step", name, result);
       await journal.write({ kind: "step", name, value, seconds: secondsSince(start) }, entry && [entry]);
       return decodeRecorded(value);
     } catch (e) {

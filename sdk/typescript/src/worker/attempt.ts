@@ -50,6 +50,7 @@ export async function attempt(
       thrown = { error };
     }
     if (scope.flow) await scope.flow.close(thrown);
+    if (scope.flow?.journal.problem) throw scope.flow.journal.problem.error;
     if (scope.flow?.interruption) return scope.flow.interruption;
     if (thrown) throw thrown.error;
     const outcome = returned(value);
