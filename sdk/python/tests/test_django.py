@@ -139,6 +139,10 @@ class Backend(unittest.TestCase):
         self.assertEqual((result.return_value, result.attempts), ([1, "eve", True], 1))
         self.assertEqual(self.signals(result), ["RUNNING", "RUNNING", "SUCCESSFUL"])
 
+    def test_a_hidden_journal_error_is_reported_as_a_failure(self):
+        result = self.finish(self.jobs.hides_a_journal_error.enqueue())
+        self.assertEqual((result.status, self.signals(result)), ("FAILED", ["RUNNING", "FAILED", "Permanent"]))
+
     def test_async(self):
         result = self.finish(asyncio.run(self.jobs.customer_of.aenqueue(new_order("bob"))))
         self.assertEqual(result.return_value, "bob")

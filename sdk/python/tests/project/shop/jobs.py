@@ -49,6 +49,12 @@ def approved_order(customer):
         return [Order.objects.filter(customer=customer).count(), Order.objects.get(pk=order).customer, steps.wait("approval")]
 
 
+@task
+def hides_a_journal_error():
+    with suppress(Exception):
+        steps.step("unstorable", object)
+
+
 @receiver([signals.task_started, signals.task_finished])
 def record(sender, task_result, **kwargs):
     with open(f"{os.environ['SHOP_DATABASE']}-{task_result.id}", "a") as log:
