@@ -467,6 +467,9 @@ class Memory:
             self._end(t, "cancelled", "parent_cancelled")
 
     def _write_journals(self, body: Any) -> Any:
+        for w in body["writes"]:
+            if (t := self._find(w["task_id"])).state == "running" and self._journals.ends_iteration(w):
+                t.attempt = 1
         lost = {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
         return {
             "results": [self._journals.write(w) if self._find(w["task_id"]).state == "running" else lost for w in body["writes"]]

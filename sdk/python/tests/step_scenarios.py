@@ -443,6 +443,28 @@ class Scenarios:
             errors = self.client.wait(self.begin(grouped, max_attempts=2), LONGEST).errors
             self.assertEqual([(e.cause, e.message[:14]) for e in errors], [("permanent", "the signal 'a'")])
 
+    def test_a_loop_outlives_max_attempts(self):
+        @task
+        def polling():
+            cursor = steps.checkpoint("cursor", 0)
+            while cursor.value < 3:
+                if not (polled := steps.checkpoint("it/polled", False)).value:
+                    polled.save(True)
+                    raise ConnectionError
+                cursor.save(cursor.value + 1, forget="it/")
+            return cursor.value
+
+        self.assertEqual(self.result(self.begin(polling, max_attempts=2)), 3)
+
+    def test_a_repeated_race_restarts_its_losers(self):
+        @task
+        def race():
+            return steps.first("race", [steps.timer("late", "1h"), steps.timer("early", 0.01), steps.signal("go")]).name
+
+        ident = self.begin(race)
+        self.assertEqual(self.result(ident), "early")
+        self.assertEqual(self.result(self.client.retry_from_step(ident, "early").new_id), "early")
+
     def test_operators_retry_a_timeout_and_from_a_step(self):
         runs, timeout = [], 0.01
 

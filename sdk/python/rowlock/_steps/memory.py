@@ -56,7 +56,10 @@ class Journals:
         with self._lock:
             j, key = self._expired(w["task_id"]), (w.get("kind", ""), w.get("name", ""))
             if cancel := set(w.get("cancel", ())):
-                self._abandon(e for e in j.entries.values() if e["number"] in cancel)
+                losers = [e for e in j.entries.values() if e["number"] in cancel and e["state"] == "pending"]
+                self._abandon(losers)
+                for e in losers:
+                    e["lost_at"] = j.last + 1  # the number of the step that records the winner
             if forget := set(w.get("forget", ())):
                 j.entries = {k: e for k, e in j.entries.items() if e["number"] not in forget}
             if not key[0]:
@@ -84,6 +87,12 @@ class Journals:
             elif key[0] == "sleep":
                 self._end(entry, "done")
             return {"entry": dict(entry)}
+
+    def ends_iteration(self, w: Message) -> bool:
+        """Report whether a JournalWrite saves a new value and forgets entries, which restarts the count of attempts."""
+        with self._lock:
+            old = self._journals[w["task_id"]].entries.get(("checkpoint", w.get("name", "")))
+            return w.get("kind") == "checkpoint" and bool(w.get("forget")) and (not old or old.get("value") != w.get("value"))
 
     def signal(self, task_id: str, name: str, payload: str, finished: bool) -> bool:
         """Deliver a signal, and report whether it is a duplicate."""
@@ -144,7 +153,7 @@ class Journals:
         if not start:
             raise errors.NotFoundError(f"task {task_id} has no step {name!r}", status="NOT_FOUND", reason="no_such_step")
         arrived = {k for k, e in j.entries.items() if e["kind"] == "signal" and e["state"] == "done" and e["name"] != name}
-        kept = {k: e for k, e in j.entries.items() if e["number"] < start or k in arrived}
+        kept = {k: e for k, e in j.entries.items() if (e.get("lost_at") or e["number"]) < start or k in arrived}
         self._abandon(e for k, e in j.entries.items() if k not in kept)
         self._journals[ident := target()] = _Journal(kept, j.last)
         return ident
