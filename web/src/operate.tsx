@@ -8,7 +8,8 @@ import { count, num, plural } from "./format";
 import { useGet } from "./query";
 import { go, href } from "./route";
 import type { Operation, Selection } from "./schema";
-import { Problem, State } from "./ui/basics";
+import { TaskState } from "./task/state";
+import { Problem } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
 import { Field } from "./ui/field";
 import "./operate.css";
@@ -75,7 +76,7 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
             <ul>
               {n.examples.slice(0, 3).map((t) => (
                 <li key={t.id}>
-                  <code>{t.id}</code> {t.queue} {t.kind && `· ${t.kind}`} <State of={t.state} />
+                  <code>{t.id}</code> {t.queue} {t.kind && `· ${t.kind}`} <TaskState task={t} />
                 </li>
               ))}
             </ul>

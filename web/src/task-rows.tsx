@@ -3,12 +3,14 @@
 import type { ComponentChildren } from "preact";
 import { type SearchParams, showTasks } from "./filter";
 import { bytes, died, duration, isEncrypted, plural, word } from "./format";
+import { isSuspended } from "./journal/entries";
 import { usePoll } from "./query";
 import { go, href } from "./route";
 import type { Task } from "./schema";
+import { TaskState } from "./task/state";
 import { changedAt, previewBytes, searchPage } from "./task-search";
 import { unix, useNow } from "./time";
-import { Panel, Pending, State, When } from "./ui/basics";
+import { Panel, Pending, When } from "./ui/basics";
 import "./task-rows.css";
 
 interface RowProps {
@@ -42,8 +44,8 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
         {t.kind && <small>{t.id}</small>}
       </td>
       {queue && <td class="where">{t.queue}</td>}
-      <td class="how">
-        <State of={t.state} />
+      <td class="how" data-suspended={isSuspended(t)}>
+        <TaskState task={t} />
       </td>
       <td class="detail">
         <div class="contents" title={contents}>
@@ -88,6 +90,14 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
       )}
     </>
   );
+  if (isSuspended(t))
+    return after(
+      t.run_at && (
+        <>
+          {t.reason === "sleeping" ? "Resumes" : "Next deadline"} <When at={t.run_at} />
+        </>
+      ),
+    );
   switch (t.state) {
     case "running":
       return after(
@@ -97,7 +107,11 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
         </>,
       );
     case "completed":
-      return after(t.started_at && t.finished_at && `Took ${duration(unix(t.finished_at) - unix(t.started_at))}`);
+      return after(
+        t.started_at &&
+          t.finished_at &&
+          `${t.journal?.total ? "Last run took" : "Took"} ${duration(unix(t.finished_at) - unix(t.started_at))}`,
+      );
     case "cancelled":
       return after(t.reason !== "cancelled" && word(t.reason));
     case "scheduled":

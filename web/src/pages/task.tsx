@@ -1,14 +1,19 @@
 import { CircleQuestionMark, TriangleAlert } from "lucide";
 import { showTasks } from "../filter";
 import { died } from "../format";
+import { expectedSignal } from "../journal/entries";
+import { useJournal } from "../journal/load";
+import { SignalButton } from "../journal/signal";
+import { StepsPanel } from "../journal/steps";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Task } from "../schema";
 import { TaskActions } from "../task/actions";
 import { TaskDetails } from "../task/details";
+import { TaskState } from "../task/state";
 import { Message, Timeline } from "../task/timeline";
 import { relative, useNow } from "../time";
-import { CopyButton, Page, Panel, State } from "../ui/basics";
+import { CopyButton, Page, Panel } from "../ui/basics";
 import { Icon } from "../ui/icon";
 import { Unavailable } from "../ui/unavailable";
 import { OutputPanel } from "../viewer/output";
@@ -28,6 +33,8 @@ export function TaskPage({ route }: { route: Route }) {
 
 function TaskView({ task: t }: { task: Task }) {
   const output = useOutput(t);
+  const journal = useJournal(t);
+  const hasSteps = Boolean(t.journal?.total);
   return (
     <Page
       above={
@@ -37,10 +44,17 @@ function TaskView({ task: t }: { task: Task }) {
       }
       title={
         <>
-          {t.kind || "Task"} <State of={t.state} />
+          {t.kind || "Task"} <TaskState task={t} />
         </>
       }
-      actions={<TaskActions task={t} />}
+      actions={
+        <>
+          {hasSteps && (
+            <SignalButton task={t} name={expectedSignal(journal.entries)} look={t.reason === "waiting_for_signal" ? "main" : undefined} />
+          )}
+          <TaskActions task={t} />
+        </>
+      }
     >
       <div class="id">
         <code>{t.id}</code>
@@ -62,8 +76,9 @@ function TaskView({ task: t }: { task: Task }) {
               <Stored base64={t.result} what="result" owner={t.id} />
             </Panel>
           )}
+          {hasSteps && <StepsPanel key={t.id} task={t} journal={journal} />}
           <Panel title="Timeline">
-            <Timeline task={t} runs={output?.runs} />
+            <Timeline task={t} runs={output?.runs} entries={journal.entries} />
           </Panel>
           {output && <OutputPanel id={t.id} output={output} />}
         </div>

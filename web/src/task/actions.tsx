@@ -6,6 +6,7 @@ import { editTasks } from "../bulk/edit";
 import { moveTasks } from "../bulk/move";
 import { rescheduleTasks } from "../bulk/reschedule";
 import { finished } from "../filter";
+import { isSuspended } from "../journal/entries";
 import { go, href } from "../route";
 import type { Task } from "../schema";
 import { correctTask, taskLike } from "../task-form";
@@ -28,6 +29,7 @@ export function TaskActions({ task }: { task: Task }) {
     ? ["Run again", "Enqueued a new task"]
     : [state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
+  const suspended = isSuspended(task); // the server refuses to run it before its wait ends
   const target = { tasks: [task] };
   const requeue = () =>
     ask({
@@ -43,7 +45,9 @@ export function TaskActions({ task }: { task: Task }) {
       text:
         state === "running"
           ? `Worker ${task.worker_id} will be told to stop.`
-          : "The task will not run, nor will tasks that require it to complete.",
+          : suspended
+            ? "The task will not resume. Its unfinished children are cancelled, and tasks that require it to complete will not run."
+            : "The task will not run, nor will tasks that require it to complete.",
       action: "Cancel the task",
       danger: true,
       run: (request) => change("cancel", id, request),
@@ -60,7 +64,7 @@ export function TaskActions({ task }: { task: Task }) {
     });
   return (
     <>
-      {(state === "scheduled" || state === "dead_letter" || finished(state)) && (
+      {((state === "scheduled" && !suspended) || state === "dead_letter" || finished(state)) && (
         <ActionButton
           key={retry}
           {...operator}
@@ -83,7 +87,7 @@ export function TaskActions({ task }: { task: Task }) {
       {(notStarted || state === "dead_letter") && (
         <Button {...operator} icon={FolderInput} aria-label="Move" title="Move to another queue" onClick={() => moveTasks(target)} />
       )}
-      {state !== "running" && (
+      {state !== "running" && !suspended && (
         <Button {...operator} icon={Pencil} onClick={() => correctTask(task)}>
           Edit and run
         </Button>

@@ -7,7 +7,8 @@ import type { Failure } from "../http";
 import { useGet, usePoll } from "../query";
 import { href } from "../route";
 import type { Task } from "../schema";
-import { Fact, Facts, State, Tag, When } from "../ui/basics";
+import { Fact, Facts, Tag, When } from "../ui/basics";
+import { TaskState } from "./state";
 
 /** Returns the tasks that a task depends on. One that was deleted, or that the user may not see, has only its ID. */
 function useParents(task: Task): { task_id: string; task: Task | undefined }[] {
@@ -52,12 +53,13 @@ export function TaskDetails({ task: t }: { task: Task }) {
       <Fact name="Workflow">{t.workflow_id && <a href={href(["workflows", t.workflow_id])}>{workflow || t.workflow_id}</a>}</Fact>
       <Fact name="Step">{t.ref}</Fact>
       <Fact name="Batch">{t.batch_id && <a href={href(["batches", t.batch_id])}>{t.batch_id}</a>}</Fact>
+      <Fact name="Parent">{t.spawned_by && <a href={href(["tasks", t.spawned_by])}>{t.spawned_by}</a>}</Fact>
       <Fact name="Repeats">{t.retry_of && <a href={href(["tasks", t.retry_of])}>{t.retry_of}</a>}</Fact>
       <Fact name={t.state === "blocked" ? "Waits for" : "Runs after"}>
         {parents.length > 0 &&
           parents.map((p) => (
             <div key={p.task_id}>
-              <a href={href(["tasks", p.task_id])}>{p.task?.ref || p.task?.kind || p.task_id}</a> {p.task && <State of={p.task.state} />}
+              <a href={href(["tasks", p.task_id])}>{p.task?.ref || p.task?.kind || p.task_id}</a> {p.task && <TaskState task={p.task} />}
             </div>
           ))}
       </Fact>

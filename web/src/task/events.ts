@@ -1,8 +1,10 @@
-// Reconstructs a task's history from the task, its output and the audit log. timeline.tsx renders it.
+// Reconstructs a task's history from the task, its journal, its output and the audit log. timeline.tsx renders it.
 
 import { died, duration, plural, word } from "../format";
-import type { AuditRecord, Task, TaskError } from "../schema";
-import { unix } from "../time";
+import { isSuspended, isWait } from "../journal/entries";
+import { journalEvents } from "../journal/events";
+import type { AuditRecord, JournalEntry, Task, TaskError } from "../schema";
+import { relative, unix } from "../time";
 import type { Run } from "../viewer/log";
 
 export interface TaskEvent {
@@ -25,12 +27,29 @@ export interface Sources {
   runs?: Pick<Run, "token" | "attempt" | "firstAt" | "lastAt">[];
   /** The audit records that name the task, if the user may read them. */
   changes?: AuditRecord[];
+  entries?: JournalEntry[];
 }
 
-export function taskEvents({ task, runs = [], changes = [] }: Sources, now: number): TaskEvent[] {
+export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sources, now: number): TaskEvent[] {
   const audited = changes.filter((c) => !c.error && c.changed > 0);
-  const past = [...failures(task, audited), ...interruptions(task, runs), ...audited.map(change), ...lastStart(task, audited)];
+  const waits = entries.filter(isWait);
+  const past = [
+    ...failures(task, audited),
+    ...interruptions(task, runs, waits.length > 0),
+    ...audited.map(change),
+    ...lastStart(task, audited, waits),
+    ...stepEvents(entries),
+  ];
   return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now)];
+}
+
+/** The timeline renders every second, and a journal can have 20,000 entries. */
+const summaries = new WeakMap<JournalEntry[], TaskEvent[]>();
+
+function stepEvents(entries: JournalEntry[]): TaskEvent[] {
+  const events = summaries.get(entries) ?? journalEvents(entries);
+  summaries.set(entries, events);
+  return events;
 }
 
 function enqueued({ enqueued_at: at, schedule, retry_of }: Task): TaskEvent {
@@ -83,7 +102,7 @@ function failures({ errors }: Task, changes: AuditRecord[]): TaskEvent[] {
 const on = (worker: string) => worker && ` on ${worker}`;
 
 /** A lease that ended without an error, as after a restart, a snooze or a requeue, leaves a trace only in the output. */
-function interruptions({ errors, started_at }: Task, runs: NonNullable<Sources["runs"]>): TaskEvent[] {
+function interruptions({ errors, started_at }: Task, runs: NonNullable<Sources["runs"]>, suspends: boolean): TaskEvent[] {
   return runs.flatMap((run, i) => {
     const next = runs[i + 1];
     if (!next && unix(run.lastAt) >= unix(started_at) - maxClockSkew) return []; // the latest lease
@@ -91,8 +110,9 @@ function interruptions({ errors, started_at }: Task, runs: NonNullable<Sources["
     const from = unix(run.firstAt) - maxClockSkew;
     if (errors.some((e) => e.attempt === run.attempt && unix(e.at) >= from && unix(e.at) <= until)) return [];
     if (from < unix(errors[0]?.at) && run.attempt < (errors[0]?.attempt ?? 0)) return []; // its error is no longer kept
-    const remark = `wrote output for ${duration(unix(run.lastAt) - unix(run.firstAt))}, then returned to the queue`;
-    return [{ at: run.firstAt, tone: "running", title: `Attempt ${run.attempt} ran`, remark }];
+    const remark = `wrote output for ${duration(unix(run.lastAt) - unix(run.firstAt))}`;
+    if (suspends) return [{ at: run.firstAt, tone: "running", title: "Ran", remark }];
+    return [{ at: run.firstAt, tone: "running", title: `Attempt ${run.attempt} ran`, remark: `${remark}, then returned to the queue` }];
   });
 }
 
@@ -118,24 +138,38 @@ const change = (c: AuditRecord): TaskEvent => ({
 /** Whether the last lease has not ended in an error. */
 const startedAfterErrors = (t: Task) => unix(t.started_at) > unix(t.errors.at(-1)?.at);
 
-function lastStart(t: Task, changes: AuditRecord[]): TaskEvent[] {
+function lastStart(t: Task, changes: AuditRecord[], waits: JournalEntry[]): TaskEvent[] {
   const last = t.errors.at(-1);
   if (!startedAfterErrors(t)) return last && t.state !== "dead_letter" && wasReset(last, t.attempt + 1) ? reset(last, "9999", changes) : [];
+  // A lease that ends in a suspension is not counted. A cancelled task does not say whether it was suspended.
+  const attempt = t.attempt + (t.state === "scheduled" || t.state === "blocked" || t.state === "pending" ? 1 : 0);
+  const uncertain = t.state === "cancelled" && waits.length > 0;
+  const [failedAt, startedAt] = [unix(last?.at), unix(t.started_at)];
+  const resumed = waits.some((e) => unix(e.started_at) > failedAt && unix(e.started_at) < startedAt);
   const start: TaskEvent = {
     at: t.started_at,
     tone: "running",
-    title: `Attempt ${t.attempt} started${on(t.worker_id)}`,
+    title: (resumed ? "Resumed" : uncertain ? "Started" : `Attempt ${attempt} started`) + on(t.worker_id),
     // The task may have run before, so this is not necessarily time spent waiting.
     remark: `${duration(Math.max(0, unix(t.started_at) - unix(t.enqueued_at)))} after enqueueing`,
     summary: t.state === "running" && t.progress?.at ? `${t.progress.percent}% ${t.progress.message}` : undefined,
   };
-  return [...(last && wasReset(last, t.attempt) ? reset(last, t.started_at, changes) : []), start];
+  return [...(last && !uncertain && wasReset(last, attempt) ? reset(last, t.started_at, changes) : []), start];
 }
 
 function present(t: Task, now: number): TaskEvent {
-  const ran = t.finished_at && startedAfterErrors(t) ? `ran for ${duration(unix(t.finished_at) - unix(t.started_at))}` : undefined;
+  const ran =
+    t.finished_at && startedAfterErrors(t)
+      ? `${t.journal?.total ? "the last run took" : "ran for"} ${duration(unix(t.finished_at) - unix(t.started_at))}`
+      : undefined;
   const end = { at: t.finished_at, tone: t.state, remark: ran };
   const current = { tone: t.state, current: true };
+  if (isSuspended(t))
+    return {
+      ...current,
+      title: word(t.reason),
+      remark: t.run_at && t.reason === "sleeping" ? `resumes ${relative(t.run_at, now)}` : undefined,
+    };
   switch (t.state) {
     case "completed":
       return { ...end, title: "Completed" };

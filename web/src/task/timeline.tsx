@@ -3,13 +3,13 @@
 import { isAdmin } from "../access";
 import { get } from "../api";
 import { usePoll } from "../query";
-import type { Task } from "../schema";
+import type { JournalEntry, Task } from "../schema";
 import { dateTime, moment, relative, useNow } from "../time";
 import type { Run } from "../viewer/log";
 import { retried, taskEvents } from "./events";
 import "./timeline.css";
 
-export function Timeline({ task, runs }: { task: Task; runs: Run[] | undefined }) {
+export function Timeline({ task, runs, entries }: { task: Task; runs: Run[] | undefined; entries: JournalEntry[] }) {
   const now = useNow();
   const query = { target: `task ${task.id}`, since: task.enqueued_at, limit: 50 };
   // The audit log adds detail but is not essential, and searching it is too expensive for the live stream.
@@ -17,7 +17,7 @@ export function Timeline({ task, runs }: { task: Task; runs: Run[] | undefined }
   const changes = usePoll(isAdmin() ? ["task changes", task.id] : null, load, { every: 60_000 }).data;
   return (
     <ol class="timeline">
-      {taskEvents({ task, runs, changes }, now).map((e, i) => (
+      {taskEvents({ task, runs, changes, entries }, now).map((e, i) => (
         <li key={i} class={`${e.tone ? `is-${e.tone}` : ""} ${e.current ? "now" : ""}`}>
           <i />
           <div>

@@ -53,11 +53,11 @@ export function Button({ icon, look, small, needs, queue, children, ...rest }: B
   );
 }
 
-export function State({ of }: { of: string }) {
+export function State({ of, label = word(of) }: { of: string; label?: string | undefined }) {
   return (
     <span class={`state is-${of}`}>
       <i />
-      {word(of)}
+      {label}
     </span>
   );
 }

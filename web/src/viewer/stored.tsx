@@ -11,7 +11,7 @@ import { DownloadButton, linesPerPage, Viewer } from "./viewer";
 
 interface Props {
   base64: string;
-  what: "payload" | "result";
+  what: "payload" | "result" | "value";
   /** The ID or name with which the name of a downloaded file begins. */
   owner: string;
 }

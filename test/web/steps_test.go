@@ -1,0 +1,132 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
+)
+
+// refund catches a failed step and a timeout, waits for a signal, and then sleeps.
+func refund(ctx context.Context, _ *worker.RawTask) error {
+	if _, err := steps.Step(ctx, "quote <b>", func(context.Context) (string, error) { return "<i>42 euros</i>", nil }); err != nil {
+		return err
+	}
+	_ = steps.Do(ctx, "notify", func(context.Context) error { return errors.New("the mailbox is full") })
+	if _, err := steps.Wait[bool](ctx, "veto", time.Millisecond); !errors.Is(err, steps.ErrSignalTimeout) {
+		return err
+	}
+	if _, err := steps.Wait[int64](ctx, "approval", 72*time.Hour); err != nil {
+		return err
+	}
+	return steps.Sleep(ctx, "settle", time.Hour)
+}
+
+// fanOut waits for children in a queue without a worker. Their long names make the journal exceed the page that a task includes.
+func fanOut(ctx context.Context, _ *worker.RawTask) error {
+	children := make([]steps.Child, 1100)
+	for i := range children {
+		name := fmt.Sprint("page-", i, "/", strings.Repeat("x", 240))
+		children[i] = steps.Child{Name: name, Args: client.Raw("page", nil), Options: []client.Option{client.Queue("pages")}}
+	}
+	futures, err := steps.SpawnAll[int](ctx, children)
+	if err == nil {
+		_, err = steps.All(ctx, futures...)
+	}
+	return err
+}
+
+func TestDurableSteps(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	log := slog.New(slog.DiscardHandler)
+	w, err := worker.New(s.client, worker.Config{Queues: map[string]int{"durable": 1}, Logger: log, GracePeriod: -1})
+	must(t, err)
+	w.HandleFunc("refund", refund)
+	w.HandleFunc("crawl", fanOut)
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- w.Run(ctx) }()
+	t.Cleanup(func() { stop(); <-done })
+	start := func(kind string) {
+		receipt, err := s.client.Enqueue(ctx, client.Raw(kind, nil), client.Queue("durable"))
+		must(t, err)
+		s.visit(t, "#/tasks/"+receipt.ID)
+	}
+	state := func(want string) {
+		s.until(t, "the state "+want, `document.querySelector("h1 .state")?.textContent === `+quote(want))
+	}
+	signal := func(name, result string) {
+		s.fill(t, "Name", name)
+		s.click(t, "Send")
+		s.see(t, result)
+	}
+	openValue := func(which int) {
+		s.clickOn(t, "a value", fmt.Sprintf(`document.querySelectorAll(".journal summary")[%d]`, which))
+	}
+
+	start("refund")
+	s.see(t, `is waiting for signal "approval"`)
+	state("Waiting for signal")
+	s.see(t, "Step “quote <b>” completed")
+	s.see(t, "the mailbox is full")
+	openValue(0)
+	s.see(t, "42 euros")
+	s.inspect(t, "steps")
+
+	s.click(t, "Send signal")
+	s.until(t, "the signal's name", `document.querySelector("dialog[open] input")?.value === "approval"`)
+	s.fill(t, "Payload", "{")
+	signal("veto", "is not valid JSON")
+	s.fill(t, "Payload", "9007199254740993")
+	signal("veto", "too late")
+	signal("approval", "Sent the signal")
+	state("Sleeping")
+	s.see(t, "Resumed")
+	s.gone(t, "Run now")
+	openValue(1)
+	s.see(t, "9007199254740993")
+	s.click(t, "Send signal")
+	signal("approval", "this one was not delivered")
+	s.click(t, "Cancel")
+
+	s.click(t, "Retry from this step: approval")
+	s.see(t, "permanently removes 2 entries: “approval”, “settle”")
+	s.confirm(t, "Retry")
+	s.gone(t, "Retry from this step?")
+	state("Waiting for signal")
+
+	s.click(t, "Cancel")
+	s.confirm(t, "Cancel the task")
+	state("Cancelled")
+	s.click(t, "Retry from this step: approval")
+	s.see(t, "A new task is enqueued")
+	s.confirm(t, "Retry")
+	s.see(t, "Enqueued to repeat task")
+	state("Waiting for signal")
+
+	start("crawl")
+	state("Waiting for children")
+	s.see(t, "1–25 of 1,100")
+	s.see(t, "Spawned 1,100 children")
+	s.click(t, "Next")
+	s.see(t, "26–50 of 1,100")
+	s.picture(t, "steps-children")
+	s.clickOn(t, "the search field", `document.querySelector(".journal-bar input[type=search]")`)
+	s.press(t, "-1099")
+	s.click(t, "page-1099")
+	state("Pending")
+	s.clickOn(t, "the parent", `[...document.querySelectorAll("dt")].find((e) => e.textContent === "Parent")?.nextSibling.firstChild`)
+	state("Waiting for children")
+	s.visit(t, "#/tasks?queue=durable")
+	s.see(t, "Waiting for signal")
+	s.picture(t, "steps-list")
+	s.quiet(t, "400")
+}

@@ -1,0 +1,82 @@
+import { afterEach, expect, test, vi } from "vitest";
+import type { JournalEntry, Task } from "../schema";
+import { type Sources, taskEvents } from "../task/events";
+import { expectedSignal, planRewind } from "./entries";
+import { journalEvents } from "./events";
+import { readJournal } from "./load";
+
+afterEach(() => vi.unstubAllGlobals());
+
+const at = (seconds: number) => new Date(1.8e12 + seconds * 1000).toISOString();
+const entry = (kind: string, name: string, state: string, from = 1, to?: number) =>
+  ({ kind, name, state, started_at: at(from), finished_at: to === undefined ? undefined : at(to) }) as JournalEntry;
+const base = { enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const titles = (task: object, entries: JournalEntry[], more: Partial<Sources> = {}) =>
+  taskEvents({ task: { ...base, ...task } as unknown as Task, entries, ...more }, 1.8e9 + 1000)
+    .slice(1)
+    .map((e) => e.title);
+const errors = [{ at: at(5), attempt: 1, message: "boom", cause: "failed", worker_id: "" }];
+
+test("a suspension after a failure is neither a manual retry nor a backoff", () => {
+  const task = { state: "scheduled", reason: "sleeping", attempt: 1, started_at: at(10), errors };
+  expect(titles(task, [entry("sleep", "nap", "pending", 11)])).toEqual([
+    "Attempt 1 failed",
+    "Attempt 2 started",
+    "Sleep “nap” started",
+    "Sleeping",
+  ]);
+});
+
+test("a resume is not a new attempt", () => {
+  const runs = [{ token: "1", attempt: 1, firstAt: at(1), lastAt: at(2) }];
+  expect(titles({ state: "completed", attempt: 1, started_at: at(60) }, [entry("signal", "ok", "done", 3, 59)], { runs })).toEqual([
+    "Ran",
+    "Wait for signal “ok” started",
+    "Signal “ok” received",
+    "Resumed",
+    "Completed",
+  ]);
+});
+
+test("a retry after a failure, or a first start after an early signal, is not a resume", () => {
+  const running = { state: "running", started_at: at(10) };
+  expect(titles({ ...running, attempt: 2, errors }, [entry("sleep", "nap", "done", 1, 3)])).toContain("Attempt 2 started");
+  expect(titles({ ...running, attempt: 1 }, [entry("signal", "ok", "done", 2, 2)])).toContain("Attempt 1 started");
+});
+
+test("a task that was cancelled while suspended has no attempt 0", () => {
+  expect(titles({ state: "cancelled", started_at: at(1) }, [entry("sleep", "nap", "pending", 2)])[0]).toBe("Started");
+});
+
+test("long journals make short timelines", () => {
+  const many = (kind: string) => Array.from({ length: 10_000 }, (_, i) => entry(kind, `n${i}`, i === 7 ? "failed" : "done", i, i + 1));
+  expect(journalEvents(many("child"))).toMatchObject([{ title: "Spawned 10,000 children" }, { at: at(10_000), remark: "1 failed" }]);
+  const steps = journalEvents(many("step")).map((e) => e.title);
+  expect([steps.length, steps[0], steps.at(-1)]).toEqual([30, "9,971 earlier step events", "Step “n9999” completed"]);
+});
+
+test("a retry starts at the first entry with the name, and keeps other signals that have arrived", () => {
+  const entries = [
+    entry("step", "quote", "done"),
+    entry("step", "pay", "done"),
+    entry("signal", "approval", "done"),
+    entry("signal", "pay", "done"),
+    entry("child", "mail", "pending"),
+    entry("signal", "receipt", "pending"),
+  ];
+  expect(planRewind(entries, "pay")).toEqual({
+    removed: [1, 3, 4, 5].map((i) => entries[i]),
+    keptSignals: [entries[2]],
+    unfinishedChildren: 1,
+  });
+  expect(expectedSignal(entries)).toBe("receipt");
+  expect(expectedSignal([...entries, { ...entry("signal", "now", "pending"), awaited: true }])).toBe("now");
+});
+
+test("all pages are read", async () => {
+  vi.stubGlobal("fetch", async (url: string) => {
+    const after = Number(/after=(\d+)/.exec(url)?.[1] ?? 0);
+    return new Response(JSON.stringify({ journal: { entries: [{ number: after + 2 }], more: after < 4 } }));
+  });
+  expect((await readJournal("id")).map((e) => e.number)).toEqual([2, 4, 6]);
+});
