@@ -90,6 +90,9 @@ func named(t *rowlockv1.Task) []string {
 	if t.GetRetryOf() != "" {
 		ids = append(ids, t.GetRetryOf())
 	}
+	if t.GetSpawnedBy() != "" {
+		ids = append(ids, t.GetSpawnedBy())
+	}
 	return ids
 }
 
@@ -103,7 +106,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 	partial := PartialError{Total: len(tasks)}
 	var families Families
 	for _, t := range tasks {
-		families.Expect(&rowlockv1.Task{DependsOn: t.DependsOn, Dependencies: t.dependencies(), RetryOf: t.RetryOf})
+		families.Expect(&rowlockv1.Task{DependsOn: t.DependsOn, Dependencies: t.dependencies(), RetryOf: t.RetryOf, SpawnedBy: t.SpawnedBy})
 	}
 	for part := 0; len(tasks) > 0; part++ {
 		req := &rowlockv1.ImportTasksRequest{RequestId: requestPart(ctx, part)}

@@ -11,7 +11,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func withActivityFile(n *raftfsm.Config, c *Config) { c.ActivityFile = filepath.Join(n.DataDir, "activity.log") }
+func withActivityFile(n *raftfsm.Config, c *Config) {
+	c.ActivityFile = filepath.Join(n.DataDir, "activity.log")
+}
 
 // activityTotal returns the member's activity over seven days.
 func (m *member) activityTotal() *pb.ActivityTotal {

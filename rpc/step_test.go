@@ -185,6 +185,38 @@ func TestExportAndImportKeepTheJournal(t *testing.T) {
 	}
 }
 
+func TestImportUnderNewIDsKeepsChildren(t *testing.T) {
+	from := start(t)
+	from.enqueue(&pb.NewTask{Queue: "q"})
+	l := from.leaseNext(from.session("q"))
+	spawn := func(name string) *pb.JournalWrite {
+		return &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: name, Child: &pb.NewTask{Queue: "children"}}
+	}
+	from.record(l, spawn("new ID"), spawn("same ID"))
+	from.suspendAll(l)
+	list, err := from.tasks.ListTasks(from.ctx(), &pb.ListTasksRequest{Where: "priority == 5"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	parent, children := list.GetTasks()[0], list.GetTasks()[1:]
+
+	m := start(t)
+	m.enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"})
+	m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{parent}})
+	m.importTasks(&pb.ImportTasksRequest{
+		Tasks: children, Parents: []*pb.ImportTasksRequest_Parent{{Id: parent.GetId(), EnqueuedAt: parent.GetEnqueuedAt()}},
+	})
+	session, worker := m.session("q"), m.session("children")
+	m.suspendAll(m.leaseNext(session))
+	for range children {
+		m.completeWith(m.leaseNext(worker), []byte("result"))
+	}
+	entries := m.leaseNext(session).GetJournal().GetEntries()
+	if len(entries) != 2 || string(entries[0].GetValue()) != "result" || string(entries[1].GetValue()) != "result" {
+		t.Errorf("journal after the import: %v", entries)
+	}
+}
+
 func TestRetryOfAFinishedTaskFromAStep(t *testing.T) {
 	m := start(t)
 	id, session := m.enqueue(&pb.NewTask{Queue: "q"})[0], m.session("q")

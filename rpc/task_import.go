@@ -225,6 +225,9 @@ func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *messag
 			return err
 		}
 	}
+	if err := c.prepareJournal(k, t, moved); err != nil {
+		return err
+	}
 	t.Edges = nil
 	for _, e := range item.Edges {
 		settled := slices.Contains(item.Settled, e.Parent)
@@ -237,6 +240,30 @@ func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *messag
 		}
 		if there || !settled {
 			t.Edges = append(t.Edges, e)
+		}
+	}
+	return nil
+}
+
+// prepareJournal translates the IDs of the task that spawned t, and of the children that may still report to t. A completed child keeps its
+// ID, because its encrypted result is bound to it.
+func (c *importCall) prepareJournal(k *kinReader, t *task.ImportedTask, moved bool) (err error) {
+	if t.SpawnedBy != 0 {
+		if t.SpawnedBy, err = c.kin(k, t.SpawnedBy, moved); err != nil {
+			return err
+		}
+	}
+	t.Steps = slices.Clone(t.Steps) // the next round starts from the original IDs
+	for i := range t.Steps {
+		e := &t.Steps[i]
+		if e.Child == 0 || e.State != task.EntryPending && e.State != task.EntryFailed {
+			continue
+		}
+		if _, known := c.times[e.Child]; !known { // it may follow in a later request
+			c.times[e.Child] = e.StartedAt
+		}
+		if e.Child, err = c.kin(k, e.Child, moved); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -152,7 +152,7 @@ var codeTexts = [codeCount]string{
 	JournalFull: "the journal is full (limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
 		"forget old entries when you save a checkpoint, or move work into children",
 	SignalTooLate: "the signal is too late: the task's wait for it has timed out or was cancelled",
-	NoSuchStep:    "the journal has no entry with this name: list the entries with 'rowlock task steps'; " +
+	NoSuchStep: "the journal has no entry with this name: list the entries with 'rowlock task steps'; " +
 		"a step whose error failed the task has no entry, and a plain retry runs it again",
 	TaskSuspended: "it is waiting for a sleep, signal or child: see 'rowlock task explain'; " +
 		"'rowlock task reschedule' ends a sleep, and 'rowlock task signal' ends a wait",

@@ -1,6 +1,9 @@
 package task
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // A child is an ordinary task whose cold fields name the task that spawned it. Its outcome is copied to that task's journal.
 
@@ -25,12 +28,18 @@ func (m *Machine) spawnerOf(r *record) ID {
 	return m.coldOf(r).spawner
 }
 
-// liveChild returns the task of a child entry, if it is live. After an import, its ID may belong to an unrelated task.
+// liveChild returns the task of a child entry, if it is live. After an import, its ID may belong to an unrelated task, or be lower than
+// its parent's. A child must be younger than its parent, so that imported tasks cannot form a cycle.
 func (m *Machine) liveChild(parent *record, e entry) *record {
-	if s := m.index.get(e.child()); s != 0 && e.child() > parent.id && m.spawnerOf(m.tasks.at(s)) == parent.id {
-		return m.tasks.at(s)
+	s := m.index.get(e.child())
+	if s == 0 {
+		return nil
 	}
-	return nil
+	child := m.tasks.at(s)
+	if m.spawnerOf(child) != parent.id || cmp.Or(cmp.Compare(child.enqueued, parent.enqueued), cmp.Compare(child.id, parent.id)) <= 0 {
+		return nil
+	}
+	return child
 }
 
 // deathText is the error of a dead letter, as its parent sees it.
