@@ -69,9 +69,9 @@ func TestApprovalOverHTTP(t *testing.T) {
 		`{`+lease+`,"kind":"signal","name":"approval","seconds":3600}]}`)
 	exchange := fmt.Sprintf("/v1/sessions/%d:exchange", session)
 	m.json("POST", exchange, `{"outcomes":[{`+lease+`,"suspended":{}}]}`)
-	m.json("POST", "/v1/tasks/"+id+":signal", `{"name":"aproval"}`)
+	m.json("POST", "/v1/tasks/"+id+":signal", `{"name":"approve"}`)
 	if _, text := m.call("GET", "/v1/tasks/"+id+":explain", ""); !strings.Contains(text, `is waiting for signal \"approval\" until`) ||
-		!strings.Contains(text, `it has received signal \"aproval\", which it is not waiting for`) {
+		!strings.Contains(text, `it has received signal \"approve\", which it is not waiting for`) {
 		t.Errorf("explanation: %s", text)
 	}
 	signal := `{"queue":"q","unique_key":"order-1","name":"approval","payload_json":true}`

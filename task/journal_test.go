@@ -539,6 +539,6 @@ func TestUnexpectedSignals(t *testing.T) {
 	s.suspend(l, false, s.write(l, waitWrite("approval", 0)).Number, s.write(l, waitWrite("payment", 0)).Number)
 	s.pass(second)
 	s.signal(l.ID, "payment", "")
-	s.signal(l.ID, "aproval", "")
-	same(t, "names", s.machine().UnexpectedSignals(l.ID, 5), []string{"aproval"})
+	s.signal(l.ID, "approve", "")
+	same(t, "names", s.machine().UnexpectedSignals(l.ID, 5), []string{"approve"})
 }

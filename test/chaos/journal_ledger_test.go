@@ -23,7 +23,9 @@ func TestJournalLedger(t *testing.T) {
 			t.Errorf("an entry that was %s went unnoticed", what)
 		}
 	}
-	if l.childRan("T/a", "A") != nil || l.childRan("T/a", "A") != nil || l.childRan("T/a", "B") == nil {
-		t.Error("only a second task for one child is a violation")
+	for i, id := range []string{"A", "A", "B"} {
+		if err := l.childRan("T/a", id); (err != nil) != (id == "B") {
+			t.Errorf("run %d of the child, as task %s: %v", i, id, err)
+		}
 	}
 }
