@@ -95,8 +95,14 @@ func (d *Doctor) backupAge(known bool, last float64) {
 	if len(d.members) == 0 {
 		return
 	}
-	if !known || last == 0 {
-		d.add(Warning, "backup", "group", mend, "scheduled backups are not enabled")
+	if last == 0 {
+		// The leader has no backup metrics until it has listed the destination.
+		if configured, _ := d.newest("rowlock_backup_configured"); known || configured > 0 {
+			d.add(Warning, "backup", "group", "check the leader's log: the destination may be missing or rejecting the credentials; "+
+				"a new cluster saves its first backup once it is in use", "scheduled backups are enabled, but no valid backup was found")
+		} else {
+			d.add(Warning, "backup", "group", mend, "scheduled backups are not enabled")
+		}
 		return
 	}
 	age := d.Now().Sub(time.Unix(int64(last), 0))

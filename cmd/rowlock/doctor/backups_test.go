@@ -65,3 +65,23 @@ func TestOtherHistory(t *testing.T) {
 		}
 	}
 }
+
+// A cluster that cannot reach its destination is not told to enable backups.
+func TestNoBackup(t *testing.T) {
+	const configured, success = "rowlock_backup_configured", "rowlock_backup_last_success_timestamp_seconds"
+	for name, c := range map[string]struct {
+		leader map[string]float64
+		fix    string
+	}{
+		"disabled":      {map[string]float64{configured: 0}, "enable scheduled backups"},
+		"never listed":  {map[string]float64{configured: 1}, "leader's log"},
+		"nothing saved": {map[string]float64{configured: 1, success: 0}, "leader's log"},
+	} {
+		d := newDoctor()
+		d.members = []*member{gauges(nil), gauges(c.leader)}
+		d.backups()
+		if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Mend, c.fix) {
+			t.Errorf("%s: %+v", name, f)
+		}
+	}
+}
