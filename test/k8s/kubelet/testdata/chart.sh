@@ -37,6 +37,7 @@ grep rowlock-renew schedules.json
 # An upgrade keeps the credentials.
 before=$(kubectl get secret -n rowlock -l rowlock/generated -o yaml)
 doc deploy/helm/README.md#upgrade
+fails grep enqueue <(helm get notes rowlock -n rowlock) # the queues are in use by now
 jobs_complete
 test "$before" = "$(kubectl get secret -n rowlock -l rowlock/generated -o yaml)"
 
@@ -44,6 +45,8 @@ test "$before" = "$(kubectl get secret -n rowlock -l rowlock/generated -o yaml)"
 doc deploy/helm/README.md#backups 2 >irsa.yaml
 doc deploy/helm/README.md#openshift 1 >openshift.yaml
 doc deploy/helm/README.md#workers 1 >pool.yaml
+doc deploy/helm/README.md#run-a-script 2 >script.yaml
+helm template rowlock deploy/helm -f script.yaml | grep -e --exec=/report.sh
 kubectl create namespace examples
 kubectl label namespace examples pod-security.kubernetes.io/warn=restricted
 await kubectl get serviceaccount default -n examples
