@@ -59,8 +59,9 @@ voters 5
 member task get "$kept"
 runs
 
-# The quota keeps the test from starting 15 workers.
+# The quota keeps the test from starting 15 workers. It needs a status, and its controller is not running.
 kubectl create quota workers -n rowlock --hard=pods=0
+kubectl patch quota workers -n rowlock --subresource=status -p '{"status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}}'
 rowlock() { member "$@"; }
 doc docs/runbook/capacity.md#more-or-fewer-workers
 is 'deployment rowlock-worker' '.spec.replicas == 15'
