@@ -113,8 +113,9 @@ func TestChanges(t *testing.T) {
 	})
 
 	t.Run("schedule", func(t *testing.T) {
-		s.cli(t, "schedule", "put", "payroll", "books", "--cron", "0 9 * * *", "--except", "*-12-25", "--paused")
+		s.cli(t, "schedule", "put", "payroll", "books", "--cron", "0 9 * * *", "--except", "*-12-25", "--paused", "--label", "team=hr")
 		s.visit(t, "#/schedules/payroll")
+		s.see(t, "team=hr")
 		s.click(t, "Edit")
 		s.fill(t, "Cron expression", "quartz: 0 30 8 ? * 6L")
 		s.fill(t, "Payload", "{{nominal_tme}}")

@@ -207,6 +207,7 @@ func TestDashboard(t *testing.T) {
 	t.Run("dead letters", func(t *testing.T) {
 		b.visit(t, "#/dead-letters")
 		b.until(t, "the cause", `document.querySelector(".causes li").innerText.includes("i/o timeout")`)
+		b.see(t, "Also others, such as dial tcp")
 		b.click(t, "Delete all")
 		b.see(t, "such as:")
 		b.press(t, kb.Escape)

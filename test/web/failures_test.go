@@ -134,6 +134,7 @@ func TestFailures(t *testing.T) {
 			const box = document.querySelector(".canvas").getBoundingClientRect();
 			return step.top > box.top && step.bottom < Math.min(box.bottom, innerHeight);
 		})()`)
+		s.until(t, "only the cause marked as failed", `document.querySelectorAll(".node.failed").length === 1`)
 		s.inspect(t, "failed-workflow")
 		s.click(t, "Fit the graph")
 		s.until(t, "the whole graph", `document.querySelector(".canvas").scrollHeight <= document.querySelector(".canvas").clientHeight + 1`)

@@ -34,6 +34,9 @@ export const isAdmin = () =>
 /** Whether the user may see only some queues. */
 export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
 
+/** The queue patterns to which the user is limited. It is empty if the user may see all queues. */
+export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => g.queues))] : []);
+
 /** Returns the name of a queue for which the user has a right. */
 export function anyQueue(right: Right): string {
   const grants = known?.access_control ? known.grants.filter((g) => rights[g.role]?.includes(right)) : [];

@@ -11,6 +11,7 @@ import {
   Layers,
   LayoutDashboard,
   ListChecks,
+  Lock,
   LogOut,
   Menu,
   Search,
@@ -21,7 +22,7 @@ import {
   X,
 } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { isAdmin, know, signedIn, signOut } from "./access";
+import { isAdmin, know, scope, signedIn, signOut } from "./access";
 import { Banners, useStatus } from "./banners";
 import { useCounted } from "./counted";
 import { count, num } from "./format";
@@ -84,7 +85,7 @@ function Frame({ route }: { route: Route }) {
   const who = useGet("whoami", {}, { every: 60_000 });
   know(who.data);
   const seen = places.filter((p) => !p.open || p.open());
-  const place = seen.find((p) => p.path === here);
+  const place = places.find((p) => p.path === here);
   const name = place?.name ?? "Page not found";
   const where = route.path.join("/");
   const first = useRef(true);
@@ -143,7 +144,13 @@ function Frame({ route }: { route: Route }) {
       </aside>
       <main id="main" tabIndex={-1}>
         <Banners />
-        {who.loading ? null : Shown ? (
+        <Scope />
+        {who.loading ? null : place && !seen.includes(place) ? (
+          <Empty icon={Lock} title="You do not have access to this page">
+            <p>{place.name} requires the admin role for all queues.</p>
+            <a href={href("")}>Go to the overview</a>
+          </Empty>
+        ) : Shown ? (
           <Shown route={route} key={where} />
         ) : (
           <Empty icon={Compass} title="Page not found">
@@ -155,6 +162,16 @@ function Frame({ route }: { route: Route }) {
       <Notes />
     </div>
   );
+}
+
+/** Without this, a quiet page looks as if it covered the whole cluster. */
+function Scope() {
+  const patterns = scope().join(", ");
+  return patterns ? (
+    <p class="scope" title={patterns}>
+      Your access is limited to these queues: {patterns}
+    </p>
+  ) : null;
 }
 
 const dead: Selection = { states: ["dead_letter"] };

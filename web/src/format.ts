@@ -11,6 +11,14 @@ export const count = (value: string | number | undefined) => plain.format(num(va
 /** For tiles and axes: 12.3K instead of 12,345. */
 export const compact = (value: number) => (value < 10_000 ? plain.format(Math.round(value * 10) / 10) : short.format(value));
 
+/** Formats rates, given per second, in one unit so that they can be compared. */
+export function formatRates(rates: (number | undefined)[]): string[] {
+  const perSecond = rates.some((rate) => (rate ?? 0) >= 100);
+  const format = (rate: number) =>
+    perSecond ? `${compact(rate < 10 ? rate : Math.round(rate))}/s` : `${compact(Math.round(rate * 60))}/min`;
+  return rates.map((rate) => (rate === undefined ? "–" : format(rate)));
+}
+
 export const plural = (n: string | number, one: string, many = `${one}s`) => `${count(n)} ${num(n) === 1 ? one : many}`;
 
 export function bytes(value: string | number | undefined): string {

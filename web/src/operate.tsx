@@ -1,5 +1,6 @@
 // The dialog that previews and starts a bulk operation.
 
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "./api";
 import { StateCounts } from "./bulk/state-counts";
@@ -19,6 +20,8 @@ interface Change {
   selection: Selection;
   /** Describes the tasks, after the verb in the title. */
   what: string;
+  /** Identifies the tasks further, below the title. */
+  about?: ComponentChildren;
 }
 
 export const verbs = { retry: "Retry", cancel: "Cancel", delete: "Delete" };
@@ -31,7 +34,7 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-function Operate({ action, selection, what, close }: Change & { close: () => void }) {
+function Operate({ action, selection, what, about, close }: Change & { close: () => void }) {
   const [rate, setRate] = useState("");
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -61,6 +64,7 @@ function Operate({ action, selection, what, close }: Change & { close: () => voi
       close={close}
       run={run}
     >
+      {about}
       {error && !n && <Problem error={error} />}
       <div class="preview operation-preview" aria-live="polite">
         {matched === 0 && (n ? counting : !error) && <p class="faint">Counting…</p>}

@@ -51,7 +51,7 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
         <div class="contents" title={contents}>
           {contents}
         </div>
-        <div>
+        <div class="status">
           <Status task={t} held={held} />
         </div>
       </td>
@@ -79,13 +79,15 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
   const now = useNow();
   const last = t.errors.at(-1);
   const summary = last?.summary ?? last?.message;
+  // The error of a task that has run again since must not look like the outcome of that run.
+  const earlier = t.state === "completed" || t.state === "running";
   const after = (text: ComponentChildren) => (
     <>
       {text}
       {text && summary && " · "}
       {summary && (
-        <span class="last-error" title={`${plural(t.retry_count, "failed attempt")}: ${summary}`}>
-          {summary}
+        <span class={earlier ? undefined : "last-error"} title={`${plural(t.retry_count, "failed attempt")}: ${summary}`}>
+          {earlier ? `Earlier error: ${summary}` : summary}
         </span>
       )}
     </>

@@ -72,3 +72,9 @@ test("a slowdown is told apart from noise", () => {
     expect(Math.abs((found?.first ?? 0) - 90), `seed ${seed}`).toBeLessThan(3);
   }
 });
+
+test("a backlog with a stalled queue has no estimated end", () => {
+  const activity = response([10, 20], { pending: [600, 500], started: [100, 100] });
+  expect(backlogTrend(activity)).toBe("done in ~50 s");
+  expect(backlogTrend(activity, true)).toBe("shrinking");
+});

@@ -3,7 +3,7 @@ import type { Loaded } from "../query";
 import type { GetActivityResponse } from "../schema";
 import { Problem } from "../ui/basics";
 import { Chart, type ChartSpec } from "../ui/chart";
-import { type Subject, tasksIn } from "./data";
+import { type Subject, tasksIn, tasksStartedIn } from "./data";
 import type { Range } from "./range";
 import { Timeline } from "./series";
 import "./charts.css";
@@ -52,7 +52,7 @@ function chartsOf(a: GetActivityResponse, timeline: Timeline, subject: Subject):
       { name: "Median", color: "--accent", values: timeline.durations(a.waited_median_seconds, a.started) },
       { name: "95th percentile", color: "--violet", values: waited },
     ],
-    link: (i) => tasks("enqueued", i, (waited[i] ?? 0) * 1.125), // the upper end of the histogram's bucket
+    link: (i) => tasksStartedIn(subject, (timeline.at[i] ?? 0) - a.step_seconds, timeline.at[i] ?? 0),
   };
   const run: ChartSpec = {
     title: "Run time",

@@ -53,5 +53,13 @@ const selections = {
 export const tasksIn = (what: keyof typeof selections, subject: Subject, from: number, to?: number) =>
   href("tasks", { ...selections[what], ...subject, from: timestamp(Math.floor(from)), to: to && timestamp(to) });
 
+/** Links to the tasks whose latest attempt started in a period, however long ago they were enqueued. */
+export const tasksStartedIn = (subject: Subject, from: number, to: number) =>
+  href("tasks", {
+    ...subject,
+    where: `started_at >= timestamp("${timestamp(from)}") && started_at < timestamp("${timestamp(to)}")`,
+    from: timestamp(from),
+  });
+
 export const tasksInRange = (what: keyof typeof selections, subject: Subject, range: Range) =>
   tasksIn(what, subject, range.from, range.live ? undefined : range.to);

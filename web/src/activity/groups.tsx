@@ -85,7 +85,7 @@ export function GroupTable({ range, subject, by, filter = "" }: { range: Range; 
             <th>{by === "kind" ? "Kind" : "Queue"}</th>
             <th class="n">Completed</th>
             <th class="n">Failed attempts</th>
-            <th class="n">Dead letters</th>
+            <th class="n">New dead letters</th>
             <th class="n">Median</th>
             <th class="n">95th percentile</th>
             <th>Run time trend</th>
@@ -118,7 +118,7 @@ function Row({ entry, range, timeline }: { entry: Entry; range: Range; timeline:
       <td class={`n ${num(total?.failed_attempts) ? "failing" : ""}`} data-is="Failed attempts">
         {tasks(total?.failed_attempts, "failed")}
       </td>
-      <td class={`n ${num(total?.dead_lettered) ? "failing" : ""}`} data-is="Dead letters">
+      <td class={`n ${num(total?.dead_lettered) ? "failing" : ""}`} data-is="New dead letters">
         {tasks(total?.dead_lettered, "dead")}
       </td>
       <td class="n" data-is="Median">

@@ -57,8 +57,11 @@ export function rate(activity: GetActivityResponse, list: number[]): number | un
   return observed > 0 && (sum(list) > 0 || !activity.truncated.includes(true)) ? sum(list) / observed : undefined;
 }
 
-/** Describes how the backlog develops. Enqueued minus completed would not do, because tasks also fail or are scheduled for later. */
-export function backlogTrend(activity: GetActivityResponse): string {
+/**
+ * Describes how the backlog develops. Enqueued minus completed would not do, because tasks also fail or are scheduled for later.
+ * If a part of the backlog is stalled, it has no predictable end.
+ */
+export function backlogTrend(activity: GetActivityResponse, stalled = false): string {
   const known = activity.pending.flatMap((pending, i) => (activity.backlog_known[i] ? [{ pending, at: unix(activity.at[i]) }] : []));
   const [first, last] = [known[0], known.at(-1)];
   if (!first || !last || first === last) return "";
@@ -66,5 +69,6 @@ export function backlogTrend(activity: GetActivityResponse): string {
   const noise = 1 + first.pending / 50;
   if (last.pending > first.pending + noise) return "growing";
   if (last.pending >= first.pending - noise) return "steady";
+  if (stalled) return "shrinking";
   return `done in ~${brief(Math.max(1, Math.round((last.pending / (first.pending - last.pending)) * (last.at - first.at))))}`;
 }

@@ -1,5 +1,6 @@
 // Edits payload fields of many tasks, and optionally retries them.
 
+import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decode, encode, plural } from "../format";
@@ -11,7 +12,8 @@ import { chunks, loadTarget, type Step, type Target, unchanged } from "./target"
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 import "./edit.css";
 
-export const editTasks = (target: Target) => show((close) => <Edit target={target} close={close} />);
+export const editTasks = (target: Target, about?: ComponentChildren) =>
+  show((close) => <Edit target={target} about={about} close={close} />);
 
 const states: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
 const maxFields = 30;

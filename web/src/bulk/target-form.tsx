@@ -11,6 +11,8 @@ import { loadTarget, planRunner, report, type Step, type Target } from "./target
 
 export interface DialogProps {
   target: Target;
+  /** Identifies the tasks, below the title. */
+  about?: ComponentChildren;
   close: () => void;
 }
 
@@ -35,7 +37,7 @@ interface Props extends DialogProps {
 }
 
 /** A dialog that counts tasks by state, changes them, and reports the outcome. */
-export function TargetForm({ target, loaded, tasks = loaded.data, verb, done, blocked, plan, children, ...form }: Props) {
+export function TargetForm({ target, about, loaded, tasks = loaded.data, verb, done, blocked, plan, children, ...form }: Props) {
   const [runPlan] = useState(planRunner);
   const run = async (id: string) => {
     const shown = tasks ?? [];
@@ -45,6 +47,7 @@ export function TargetForm({ target, loaded, tasks = loaded.data, verb, done, bl
   const omitted = "tasks" in target && loaded.data ? target.tasks.length - loaded.data.length : 0;
   return (
     <Form {...form} action={tasks?.length ? `${verb} ${plural(tasks.length, "task")}` : verb} blocked={blocked || !tasks?.length} run={run}>
+      {about}
       <div aria-live="polite">
         {loaded.data ? (
           <StateCounts of={countByState(tasks?.length ? tasks : loaded.data)} />

@@ -1,6 +1,7 @@
 import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucide";
 import { editTasks } from "../bulk/edit";
 import { exportTasks } from "../bulk/export";
+import { CauseVariants } from "../cause-variants";
 import { ChooseQueue } from "../choose-queue";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
 import { count, died, plural, quote } from "../format";
@@ -120,21 +121,34 @@ interface Scope {
   range: Range;
 }
 
+/** Each sample of error messages is a search, so only the first causes have one. */
+const maxSampled = 10;
+
 const Causes = ({ of: groups, ...scope }: Scope & { of: DeadLetterGroup[] }) => (
   <ul class="causes">
-    {groups.map((g) => (
-      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} {...scope} />
+    {groups.map((g, i) => (
+      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} sampled={i < maxSampled} {...scope} />
     ))}
   </ul>
 );
 
-function Cause({ of: g, filter: page, range }: Scope & { of: DeadLetterGroup }) {
+function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetterGroup; sampled: boolean }) {
   // An empty kind in a selection means any kind, so a group without a kind needs a condition.
   const where = [...page.where, `fingerprint == ${quote(g.fingerprint)}`, ...(g.kind ? [] : ['kind == ""'])];
   const filter = { ...page, queue: g.queue, kind: g.kind, where, sort: "" };
   const tasks = showTasks(filter);
+  const search = searchParams(filter, range);
+  const message = (g.example_summary ?? g.example_error) || died(g.example_reason);
+  const variants = sampled && <CauseVariants of={g} search={search} />;
+  const about = (
+    <div class="about-cause">
+      <div class="error-text">{message}</div>
+      {variants}
+      <small>{[g.queue, g.kind].filter(Boolean).join(" · ")}</small>
+    </div>
+  );
   const start = (action: "retry" | "delete") => () =>
-    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error` });
+    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error`, about });
   const access = { needs: "operate", queue: g.queue, small: true } as const;
   return (
     <li>
@@ -143,8 +157,9 @@ function Cause({ of: g, filter: page, range }: Scope & { of: DeadLetterGroup }) 
       </a>
       <div class="grow">
         <a class="error-text" href={tasks}>
-          {(g.example_summary ?? g.example_error) || died(g.example_reason)}
+          {message}
         </a>
+        {variants}
         <small>
           <a href={href(["queues", g.queue])}>{g.queue}</a>
           {g.kind && ` · ${g.kind}`}
@@ -162,7 +177,7 @@ function Cause({ of: g, filter: page, range }: Scope & { of: DeadLetterGroup }) 
         <Button {...access} icon={RotateCcw} onClick={start("retry")}>
           Retry
         </Button>
-        <Button {...access} icon={Pencil} onClick={() => editTasks({ search: searchParams(filter, range) })}>
+        <Button {...access} icon={Pencil} onClick={() => editTasks({ search }, about)}>
           Edit and retry
         </Button>
         <Button {...access} icon={Trash2} aria-label="Delete" title="Delete" onClick={start("delete")} />

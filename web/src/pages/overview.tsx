@@ -6,7 +6,7 @@ import { NotableKinds } from "../activity/groups";
 import type { Range } from "../activity/range";
 import { RangeTabs, useRange } from "../activity/range-tabs";
 import { backlogTrend, rate, sum } from "../activity/series";
-import { brief, compact, count, duration, num } from "../format";
+import { brief, count, duration, formatRates, num } from "../format";
 import { useGet } from "../query";
 import { QueueMarks } from "../queue-marks";
 import { href } from "../route";
@@ -60,11 +60,6 @@ function Tile(props: { name: string; value: string; to: string; bad?: boolean; c
   );
 }
 
-function formatRate(perSecond: number | undefined): string {
-  if (perSecond === undefined) return "–";
-  return perSecond >= 100 ? `${compact(Math.round(perSecond))}/s` : `${compact(Math.round(perSecond * 60))}/min`;
-}
-
 /** The failures in the range, and the period that they cover, which is shorter if the range has gaps. */
 function failuresOf(activity: GetActivityResponse | undefined, range: Range) {
   if (!activity?.total || activity.at.length === 0) return undefined;
@@ -87,12 +82,15 @@ function Tiles({ activity, range, queues }: { activity: GetActivityResponse | un
   const recent = useLastMinute().data;
   const total = (field: "pending" | "running" | "dead_letter") => sum(queues.map((q) => num(q[field])));
   const oldest = Math.min(...queues.map((q) => (q.oldest_pending_at ? unix(q.oldest_pending_at) : now)));
-  const backlog = [`Oldest ${brief(Math.floor(Math.max(0, now - oldest)))}`, recent && backlogTrend(recent)].filter(Boolean).join(" · ");
+  const stalled = queues.some((q) => num(q.pending) > 0 && (q.paused || !q.workers));
+  const trend = recent && backlogTrend(recent, stalled);
+  const backlog = [`Oldest ${brief(Math.floor(Math.max(0, now - oldest)))}`, trend].filter(Boolean).join(" · ");
   const failures = failuresOf(activity, range);
+  const [completed = "–", enqueued] = formatRates([recent && rate(recent, recent.completed), recent && rate(recent, recent.enqueued)]);
   return (
     <div class="tiles">
-      <Tile name="Completed" value={formatRate(recent && rate(recent, recent.completed))} to={href("tasks", { state: "completed" })}>
-        {formatRate(recent && rate(recent, recent.enqueued))} enqueued
+      <Tile name="Completed" value={completed} to={href("tasks", { state: "completed" })}>
+        {enqueued} enqueued
       </Tile>
       <Tile name="Pending" value={count(total("pending"))} to={href("tasks", { state: "pending" })}>
         {total("pending") === 0 ? "No backlog" : backlog}

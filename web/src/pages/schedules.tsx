@@ -166,6 +166,7 @@ function One({ name }: { name: string }) {
       </Unavailable>
     );
   const s = data.schedule;
+  const labels = Object.entries(s.task?.labels ?? {}).map(([key, value]) => `${key}=${value}`);
   const trigger = async (request_id: string) => {
     const to = targetOf(await post("schedules/{name}:trigger", { name, request_id }));
     if (to) go(href(to));
@@ -245,6 +246,8 @@ function One({ name }: { name: string }) {
               <Fact name="Enqueues">
                 <Template of={s} />
               </Fact>
+              <Fact name="Priority">{s.task?.priority}</Fact>
+              <Fact name="Labels">{labels.length > 0 && labels.map((label) => <Tag key={label}>{label}</Tag>)}</Fact>
               <Fact name="On overlap">{overlaps[s.overlap]}</Fact>
               <Fact name="Missed ticks">{misfires[s.misfire?.policy ?? "fire_once"]}</Fact>
               <Fact name="Jitter">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>

@@ -106,6 +106,12 @@ function NoMatches({ filter: f }: { filter: Filter }) {
         </p>
       )}
       {f.text && <p>Encrypted payloads are not searched, nor are payloads and errors that your token may not read.</p>}
+      {f.state === "dead_letter" && (f.from || f.to) && <p>Charts also count dead letters that have since been retried or deleted.</p>}
+      {f.on === "failed" && f.to && (
+        <p>
+          A task is listed under its last failure. <a href={showTasks({ ...f, to: "" })}>Include tasks that failed again later</a>
+        </p>
+      )}
       {f.state && <a href={showTasks({ ...f, state: "" })}>Search all states</a>}
       {(f.from || f.to) && <a href={showTasks({ ...f, from: "", to: "" })}>Search any time</a>}
       <a href={href("tasks")}>Show all tasks</a>
@@ -122,7 +128,7 @@ function useRowHeight(): number {
     phone.addEventListener("change", changed);
     return () => phone.removeEventListener("change", changed);
   }, []);
-  return narrow ? 98 : 54;
+  return narrow ? 116 : 54;
 }
 
 interface TableProps extends Props {

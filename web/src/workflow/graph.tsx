@@ -7,7 +7,7 @@ import { href } from "../route";
 import type { Task } from "../schema";
 import { Button } from "../ui/basics";
 import { layOut, nodeSize, type Point } from "./layout";
-import { drawnSteps, focusOf, nameOf } from "./steps";
+import { drawnSteps, focusOf, isRootFailure, nameOf } from "./steps";
 import "./graph.css";
 
 /** The layout of more steps would block the page for seconds. */
@@ -110,7 +110,7 @@ function Node({ step, center, matched }: { step: Task; center: Point; matched: b
     <a href={href(["tasks", step.id])}>
       <g
         transform={`translate(${center.x - width / 2} ${center.y - height / 2})`}
-        class={`node is-${step.state} ${matched ? "" : "context"}`}
+        class={`node is-${step.state} ${isRootFailure(step) ? "failed" : ""} ${matched ? "" : "context"}`}
       >
         <title>{`${nameOf(step)}: ${error?.summary ?? error?.message ?? word(step.state)}`}</title>
         <rect width={width} height={height} rx="8" />
