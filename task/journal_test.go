@@ -542,3 +542,11 @@ func TestUnexpectedSignals(t *testing.T) {
 	s.signal(l.ID, "approve", "")
 	same(t, "names", s.machine().UnexpectedSignals(l.ID, 5), []string{"approve"})
 }
+
+func TestIterationResetsFailuresInTheSummaryIndex(t *testing.T) {
+	s := newStepping(t)
+	imported := task.ImportedTask{ID: 7, NewTask: task.NewTask{Queue: "q"}, State: task.Pending, Failures: 1} // without errors
+	same(t, "import", s.apply(&task.ImportTasks{Next: 1, Tasks: []task.ImportedTask{imported}}).Items[0].Code, task.OK)
+	l := s.next()
+	s.write(l, task.JournalWrite{Kind: task.EntryCheckpoint, Name: "at", Value: []byte("1"), Forget: []uint32{1}})
+}
