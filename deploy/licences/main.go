@@ -84,7 +84,10 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return text.Bytes(), writeDashboard(ctx, text)
+	if err := writeDashboard(ctx, text); err != nil {
+		return nil, err
+	}
+	return text.Bytes(), nil
 }
 
 // writeDashboard adds the licences of the npm packages in the embedded dashboard, which its build has collected.
