@@ -196,7 +196,10 @@ func TestCompanions(t *testing.T) {
 }
 
 func TestEntriesAreBounded(t *testing.T) {
-	p, log := testProposer(t, func(p *proposer) { p.config.InFlight = 1; p.config.EntryBytes = 1000 })
+	p, log := testProposer(t, func(p *proposer) {
+		p.config.InFlight, p.config.EntryBytes = 1, 1000
+		p.level = func() uint32 { return LevelLargeEntries - 1 }
+	})
 	blocker := submit(p, []task.Command{beat()}, false)
 	e := take(t, log.entries)
 	var answers []chan answer
