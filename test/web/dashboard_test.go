@@ -332,6 +332,8 @@ func TestDashboard(t *testing.T) {
 	})
 
 	t.Run("worker", func(t *testing.T) {
+		_, err := d.client.Enqueue(ctx, args("slow"), client.Queue("images")) // earlier subtests have changed the first one
+		must(t, err)
 		b.visit(t, "#/workers")
 		b.clickOn(t, "tbody a", `document.querySelector("tbody a")`)
 		b.see(t, "page 2 of 5")
