@@ -100,7 +100,7 @@ def a_request_that_may_have_been_applied_is_not_split(run):
 def a_task_that_is_too_large_fails_alone(run):
     run.connect(run.nginx().address)
     assert errors(result := run.enqueue([10, 10_000 * KB])) == [None, "invalid"], result
-    result = run.enqueue_many([10, 300 * KB, 10])
+    result = run.enqueue_many([10, 1100 * KB, 10])
     assert (result.get("error"), errors(result)) == ("partial", [None, "invalid", None]), result
     run.check_stored()
 
