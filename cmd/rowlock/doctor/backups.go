@@ -91,7 +91,7 @@ func (d *Doctor) backups() {
 }
 
 func (d *Doctor) backupAge(known bool, last float64) {
-	const mend = "enable scheduled backups and test them: see " + manual.Backups
+	const fix = "enable scheduled backups and test them: see " + manual.Backups
 	if len(d.members) == 0 {
 		return
 	}
@@ -101,7 +101,7 @@ func (d *Doctor) backupAge(known bool, last float64) {
 			d.add(Warning, "backup", "group", "check the leader's log: the destination may be missing or rejecting the credentials; "+
 				"a new cluster saves its first backup once it is in use", "scheduled backups are enabled, but no valid backup was found")
 		} else {
-			d.add(Warning, "backup", "group", mend, "scheduled backups are not enabled")
+			d.add(Warning, "backup", "group", fix, "scheduled backups are not enabled")
 		}
 		return
 	}
