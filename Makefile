@@ -258,7 +258,7 @@ cluster-test: build ## Run the docs' helm and kubectl commands against a real co
 	@.ci/kubernetes $(TOOLS) -short
 
 .PHONY: rollout-test
-rollout-test: build ## Test the chart under load: start, rollout, scaling, a lost node (Linux, as root; needs micromamba)
+rollout-test: build ## Test the chart under load: rollout, scaling, a lost node (Linux, as root; needs micromamba)
 	@.ci/kubernetes $(TOOLS) -skip TestDocs
 
 .PHONY: manifests

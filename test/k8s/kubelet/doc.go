@@ -10,5 +10,5 @@
 // "doc PAGE#HEADING N >FILE" writes the block to a file. TestEveryBlockRuns fails if a block with a helm or kubectl command is not used.
 //
 // Everything runs in private network and mount namespaces that cannot reach other networks and are removed with the test. This requires
-// root. Run it with `make cluster-test`, or with `make rollout-test` to include the slow tests under load.
+// root. `make cluster-test` runs TestDocs, and `make rollout-test` runs the slow tests under load.
 package kubelet
