@@ -144,15 +144,13 @@ func (t *searchTerm) matches(in *task.Task, document []byte) bool {
 	case t.key != nil:
 		return bytes.Contains(document, t.label) || containsMember(document, t.key, t.value) || containsWhole(document, t.text, isWordByte)
 	case t.number:
-		return containsWhole(document, t.text, isDigitByte)
+		return containsWhole(document, t.text, isDigit)
 	}
 	return bytes.Contains(document, t.text)
 }
 
-func isDigitByte(c byte) bool { return c >= '0' && c <= '9' }
-
 func isWordByte(c byte) bool {
-	return isDigitByte(c) || c >= 'a' && c <= 'z' || c == '_' || c == '-' || c >= utf8.RuneSelf
+	return isDigit(c) || c >= 'a' && c <= 'z' || c == '_' || c == '-' || c >= utf8.RuneSelf
 }
 
 // containsWhole reports whether part occurs in document with no byte of the given class next to it.
