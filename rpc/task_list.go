@@ -117,10 +117,9 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 		}
 	}
 	for i, w := range req.GetStates() {
-		st, ok := message.ParseState(w)
-		if !ok {
-			return l, fault.Invalid("states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, "+
-				"cancelled or dead_letter", i)
+		st, err := message.RequestedState(i, w)
+		if err != nil {
+			return l, err
 		}
 		if i > 0 && st.Finished() != l.finished {
 			return l, fault.Invalid("states mixes finished states (completed, cancelled) with others: list them separately")

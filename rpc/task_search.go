@@ -121,10 +121,9 @@ func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
 		}
 	}
 	for i, w := range req.GetStates() {
-		st, ok := message.ParseState(w)
-		if !ok {
-			return nil, fault.Invalid("states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, "+
-				"cancelled or dead_letter", i)
+		st, err := message.RequestedState(i, w)
+		if err != nil {
+			return nil, err
 		}
 		q.states = append(q.states, st)
 	}

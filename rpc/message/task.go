@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
@@ -30,6 +31,16 @@ func ParseState(s pb.Task_State) (task.State, bool) {
 		}
 	}
 	return task.None, false
+}
+
+// RequestedState parses element i of a request's states field.
+func RequestedState(i int, s pb.Task_State) (task.State, error) {
+	state, ok := ParseState(s)
+	if !ok {
+		return task.None, fault.Invalid("states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, "+
+			"cancelled or dead_letter", i)
+	}
+	return state, nil
 }
 
 // Timestamp shows a time; 0 is none.

@@ -163,10 +163,9 @@ func newWatch(req *pb.WatchRequest) (*watch, error) {
 		}
 	}
 	for i, word := range req.GetStates() {
-		st, ok := message.ParseState(word)
-		if !ok {
-			return nil, fault.Invalid("states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, "+
-				"cancelled or dead_letter", i)
+		st, err := message.RequestedState(i, word)
+		if err != nil {
+			return nil, err
 		}
 		w.filter.States = append(w.filter.States, st)
 	}
