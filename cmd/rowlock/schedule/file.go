@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -139,10 +140,7 @@ func exportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			enc := json.NewEncoder(p.Stdout)
-			enc.SetEscapeHTML(false)
-			enc.SetIndent("", "  ")
-			return enc.Encode(list)
+			return render.Write(p.Stdout, render.JSON, list)
 		})
 	}
 	return cmd

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/schedule/cronfile"
 	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/render"
 )
 
 func importCommand(p *cli.Program) *cobra.Command {
@@ -60,10 +60,7 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 		if len(schedules) == 0 {
 			return cli.Usagef("found no crontab entry or CronJob to convert")
 		}
-		enc := json.NewEncoder(p.Stdout)
-		enc.SetEscapeHTML(false)
-		enc.SetIndent("", "  ")
-		return enc.Encode(schedules)
+		return render.Write(p.Stdout, render.JSON, schedules)
 	}
 	return cmd
 }
