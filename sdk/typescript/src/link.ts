@@ -280,6 +280,6 @@ function ended(error: RowlockError, doubts: Set<Member> | undefined): RowlockErr
 }
 
 /** Doubles with every failure, with jitter so that clients do not return together. */
-function backoff(failures: number): number {
+export function backoff(failures: number): number {
   return Math.min(FIRST_PAUSE * 2 ** Math.min(failures - 1, 10), LONGEST_PAUSE) * (0.5 + Math.random() / 2);
 }

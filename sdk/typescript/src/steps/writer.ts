@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
-import type { Caller } from "../link.js";
+import { backoff, type Caller } from "../link.js";
 import type { Entry, Page } from "./store.js";
 
 /** A lease, as its journal's requests see it. */
@@ -27,8 +27,6 @@ const MAX_WRITES = 1_000;
 const MAX_BYTES = 512 << 10;
 /** Writes accumulate while this many requests are in flight, which is what batches them. */
 const MAX_IN_FLIGHT = 2;
-const FIRST_PAUSE = 20;
-const LONGEST_PAUSE = 250;
 /** A maintenance page may ask for hours. */
 const LONGEST_REQUESTED_PAUSE = 5_000;
 /** How long a cluster that has just formed or been upgraded may need to raise its feature level. */
@@ -176,6 +174,5 @@ function unsupported(cause: RowlockError): RowlockError {
 }
 
 function pause({ retryAfter = 0 }: RowlockError, failures: number): Promise<void> {
-  const backoff = Math.min(FIRST_PAUSE * 2 ** Math.min(failures - 1, 10), LONGEST_PAUSE) * (0.5 + Math.random() / 2);
-  return sleep(Math.max(backoff, Math.min(retryAfter, LONGEST_REQUESTED_PAUSE)));
+  return sleep(Math.max(backoff(failures), Math.min(retryAfter, LONGEST_REQUESTED_PAUSE)));
 }
