@@ -1,11 +1,9 @@
-import { truncate } from "../values/text.js";
+import { MAX_MESSAGE, truncate } from "../values/text.js";
 import { chainOf, failed, type StopCause } from "../worker/outcome.js";
 import { StepFailed } from "./errors.js";
 import type { Journal } from "./journal.js";
 import type { Entry } from "./store.js";
 
-/** The server keeps this much of an error message. */
-const MAX_MESSAGE = 4 << 10;
 /** How many members of nested AggregateErrors are examined. */
 const MAX_ERRORS = 100_000;
 

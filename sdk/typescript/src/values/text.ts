@@ -1,3 +1,6 @@
+/** The server keeps this much of an error message. */
+export const MAX_MESSAGE = 4 << 10;
+
 /** Returns valid Unicode of at most `limit` bytes in UTF-8. Lone surrogates, which the server rejects, become U+FFFD. */
 export function truncate(text: string, limit: number): string {
   const bytes = Buffer.from(text.slice(0, limit + 1));

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
 import { messageOf, RowlockError } from "../errors.js";
-import { truncate } from "../values/text.js";
+import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
 import { type ApiOutcome, Exchange, type ExchangeRequest, type ExchangeResponse } from "./exchange.js";
@@ -33,8 +33,6 @@ const MAX_BYTES = 512 << 10;
 const MAX_TASKS = 1_000;
 /** Outcomes accumulate while this many requests with outcomes are in flight, which is what batches them. */
 const MAX_IN_FLIGHT = 2;
-/** The server keeps this much of an error message. */
-const MAX_MESSAGE = 4 << 10;
 const CLOSE_TIMEOUT = 2_000;
 
 /** A worker's registration with the cluster. It holds the leases, and batches their starts and outcomes into requests. */
