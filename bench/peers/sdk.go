@@ -87,10 +87,15 @@ type sdkResults struct {
 	absent   *missingError
 }
 
+// comparisonHeading describes the machine and the rounds. Call it before measuring, because it includes the current load.
+func comparisonHeading(c config) string {
+	return fmt.Sprintf("%s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d alternating rounds, up to %s each.\n",
+		time.Now().Format(time.DateOnly), runtime.NumCPU(), processor(), loadAverage(), c.rounds, c.each)
+}
+
 // compareSDKs measures every language, prints the table and, if -out is set, writes it to the README.
 func compareSDKs(ctx context.Context, c config) error {
-	heading := fmt.Sprintf("%s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d alternating rounds, up to %s each.\n",
-		time.Now().Format(time.DateOnly), runtime.NumCPU(), processor(), loadAverage(), c.rounds, c.each)
+	heading := comparisonHeading(c)
 	var all []sdkResults
 	for _, l := range languages(c) {
 		r := sdkResults{language: l, rates: make([][2][]float64, len(l.workloads))}

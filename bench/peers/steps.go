@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 const (
@@ -55,8 +53,7 @@ func compareSteps(ctx context.Context, c config) error {
 		{name: "Restate", script: "restate.mjs", serve: restate},
 		{name: "DBOS", script: "dbos.mjs", serve: servePostgres},
 	}
-	heading := fmt.Sprintf("%s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d alternating rounds, up to %s each.\n",
-		time.Now().Format(time.DateOnly), runtime.NumCPU(), processor(), loadAverage(), c.rounds, c.each)
+	heading := comparisonHeading(c)
 	for round := range c.rounds {
 		for turn := range systems {
 			s := systems[(round+turn)%len(systems)]
