@@ -246,14 +246,19 @@ func (c *coding) corrections(ctx context.Context, list []*rowlockv1.Correction) 
 
 // imports encodes what isn't encoded yet: a task may come from a file with what the servers had, or from a client that decoded it.
 func (c *coding) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
+	type field struct {
+		subject string
+		data    *[]byte
+	}
 	for _, t := range tasks {
-		if err := c.importedJournal(ctx, t); err != nil {
-			return err
+		var fields []field
+		for _, e := range t.GetJournal().GetEntries() {
+			if e != nil {
+				fields = append(fields, field{EntrySubject(e), &e.Value})
+			}
 		}
-		for _, x := range []struct {
-			subject string
-			data    *[]byte
-		}{{PayloadSubject(t.GetKind()), &t.Payload}, {ResultSubject(t.GetId()), &t.Result}} {
+		fields = append(fields, field{PayloadSubject(t.GetKind()), &t.Payload}, field{ResultSubject(t.GetId()), &t.Result})
+		for _, x := range fields {
 			if len(*x.data) == 0 {
 				continue
 			}

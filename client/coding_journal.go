@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -33,23 +32,6 @@ func (c *coding) journalWrites(ctx context.Context, writes []*rowlockv1.JournalW
 		}
 		if err := c.newTasks(ctx, w.GetChild()); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// importedJournal encodes the values that are not encoded yet.
-func (c *coding) importedJournal(ctx context.Context, t *rowlockv1.Task) error {
-	for _, e := range t.GetJournal().GetEntries() {
-		if len(e.GetValue()) == 0 {
-			continue
-		}
-		encoded, err := isEncoded(ctx, c.codec, EntrySubject(e), e.GetValue())
-		if err == nil && !encoded {
-			e.Value, err = encodeData(ctx, c.codec, EntrySubject(e), e.GetValue())
-		}
-		if err != nil {
-			return fmt.Errorf("task %s: %w", t.GetId(), err)
 		}
 	}
 	return nil
