@@ -1,6 +1,7 @@
-import { go, href, type Route, useRoute } from "../route";
+import { useRoute } from "../route";
 import { useStore } from "../store";
 import { utc } from "../time";
+import { setParams } from "../ui/listing";
 import { Tabs } from "../ui/tabs";
 import { type Range, rangeChoices, rangeOf, spanParameter } from "./range";
 
@@ -10,13 +11,7 @@ export function useRange(): Range {
   return rangeOf(useRoute().query.get("span"), Date.now() / 1000);
 }
 
-/** Returns the current URL with some parameters replaced. */
-export const withQuery = (route: Route, query: Record<string, string>) =>
-  href(route.path, { ...Object.fromEntries(route.query), ...query });
-
 export function RangeTabs({ range }: { range: Range }) {
   const route = useRoute();
-  return (
-    <Tabs label="Time range" of={rangeChoices} at={range.id} choose={(id) => go(withQuery(route, { span: spanParameter(id) }), true)} />
-  );
+  return <Tabs label="Time range" of={rangeChoices} at={range.id} choose={(id) => setParams(route, { span: spanParameter(id) })} />;
 }

@@ -2,11 +2,12 @@ import { useState } from "preact/hooks";
 import { tasksInRange } from "../activity/data";
 import { GroupTable } from "../activity/groups";
 import { spanParameter } from "../activity/range";
-import { RangeTabs, useRange, withQuery } from "../activity/range-tabs";
+import { RangeTabs, useRange } from "../activity/range-tabs";
 import { ActivitySection } from "../activity/section";
-import { go, href, type Route } from "../route";
+import { href, type Route } from "../route";
 import { dayTime } from "../time";
 import { Page, Panel } from "../ui/basics";
+import { setParams } from "../ui/listing";
 import { Tabs } from "../ui/tabs";
 import "./kinds.css";
 
@@ -27,7 +28,7 @@ function AllKinds({ route }: { route: Route }) {
   return (
     <Page title="Kinds" actions={<RangeTabs range={range} />}>
       <div class="kinds-bar">
-        <Tabs label="Grouping" of={groupings} at={by} choose={(id) => go(withQuery(route, { by: id === "kind" ? "" : id }), true)} />
+        <Tabs label="Grouping" of={groupings} at={by} choose={(id) => setParams(route, { by: id === "kind" ? "" : id })} />
         <input type="search" aria-label="Filter by name" placeholder="Filter by name" onInput={(e) => setFilter(e.currentTarget.value)} />
       </div>
       <Panel
