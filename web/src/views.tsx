@@ -1,10 +1,11 @@
 // Saved views are named filters of the tasks page. They are stored in this browser; their URLs can be shared.
 
 import { Bookmark, Pencil, Trash2 } from "lucide";
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { type Filter, showTasks } from "./filter";
 import { word } from "./format";
 import { href } from "./route";
+import { Store, useStore } from "./store";
 import { presets } from "./time-range";
 import { Button, CopyButton } from "./ui/basics";
 import { ask, Form, show } from "./ui/dialog";
@@ -32,37 +33,22 @@ function read(): View[] {
   }
 }
 
-let views = read();
-const listeners = new Set<() => void>();
-const changed = () => {
-  for (const listener of listeners) listener();
-};
+const views = new Store(read());
 addEventListener("storage", (e) => {
-  if (e.key !== key && e.key !== null) return;
-  views = read(); // another tab has changed them
-  changed();
+  if (e.key === key || e.key === null) views.set(read()); // another tab has changed them
 });
 
 function store(next: View[]) {
-  views = next.sort((a, b) => a.name.localeCompare(b.name));
+  views.set(next.sort((a, b) => a.name.localeCompare(b.name)));
   try {
-    if (views.length) localStorage.setItem(key, JSON.stringify(views));
+    if (next.length) localStorage.setItem(key, JSON.stringify(next));
     else localStorage.removeItem(key);
   } catch {
     note("Browser storage is unavailable: the view is lost when you close the tab.", true);
   }
-  changed();
 }
 
-export function useViews(): View[] {
-  const [shown, set] = useState(views);
-  useEffect(() => {
-    const listener = () => set(views);
-    listeners.add(listener);
-    return () => void listeners.delete(listener);
-  }, []);
-  return shown;
-}
+export const useViews = () => useStore(views);
 
 /** It is always shown, so that the first filter does not move the page. */
 export function SaveView({ filter }: { filter: Filter }) {
@@ -123,7 +109,7 @@ const remove = (view: View) =>
     text: "Its tasks are not affected.",
     action: "Delete",
     danger: true,
-    run: async () => store(views.filter((v) => v.name !== view.name)),
+    run: async () => store(views.value.filter((v) => v.name !== view.name)),
     done: `Deleted ${view.name}`,
   });
 
@@ -133,8 +119,8 @@ const describe = (f: Filter) =>
 function ViewName({ view, suggested = view.name, close }: { view: View; suggested?: string; close: () => void }) {
   const [name, setName] = useState(suggested);
   const text = name.trim();
-  const other = views.some((v) => v.name === text && v.name !== view.name);
-  const run = async () => store([...views.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
+  const other = views.value.some((v) => v.name === text && v.name !== view.name);
+  const run = async () => store([...views.value.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
   return (
     <Form title={view.name ? `Rename ${view.name}` : "Save this view"} action="Save" blocked={!text} close={close} run={run}>
       <Field
