@@ -8,6 +8,7 @@ import { go, href } from "./route";
 import type { Task } from "./schema";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
+import { nameInput } from "./ui/draft";
 import { Field } from "./ui/field";
 import { indent } from "./viewer/json";
 
@@ -81,15 +82,7 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
     >
       <div class="columns">
         <Field label="Queue">
-          <input
-            required
-            maxLength={128}
-            pattern="[A-Za-z0-9][A-Za-z0-9._\-]*"
-            title="Letters, digits, dots, underscores and hyphens"
-            autocomplete="off"
-            value={queue}
-            onInput={(e) => setQueue(e.currentTarget.value)}
-          />
+          <input {...nameInput} maxLength={128} value={queue} onInput={(e) => setQueue(e.currentTarget.value)} />
         </Field>
         {use === "correct" ? (
           <Field label="Kind">

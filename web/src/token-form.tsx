@@ -7,6 +7,7 @@ import type { Grant } from "./schema";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
+import { nameInput } from "./ui/draft";
 import { Field } from "./ui/field";
 import "./token-form.css";
 
@@ -84,16 +85,7 @@ function Create({ close }: { close: () => void }) {
     <Form title="New token" action="Create" close={made.close} run={run}>
       <div class="columns">
         <Field label="Name">
-          <input
-            required
-            maxLength={64}
-            pattern="[A-Za-z0-9][A-Za-z0-9._\-]*"
-            title="Letters, digits, dots, underscores and hyphens"
-            autocomplete="off"
-            placeholder="billing"
-            value={name}
-            onInput={(e) => setName(e.currentTarget.value)}
-          />
+          <input {...nameInput} maxLength={64} placeholder="billing" value={name} onInput={(e) => setName(e.currentTarget.value)} />
         </Field>
         <Field label="Description">
           <input
