@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { type SearchParams, showTasks } from "./filter";
-import { bytes, died, duration, isEncrypted, plural, word } from "./format";
+import { bytes, died, duration, fromBase64, isEncrypted, plural, word } from "./format";
 import { isSuspended } from "./journal/entries";
 import { usePoll } from "./query";
 import { go, href } from "./route";
@@ -66,7 +66,7 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
 export function payloadPreview(t: Task): string {
   if (!t.payload) return "";
   if (isEncrypted(t.payload)) return "Encrypted payload";
-  const raw = Uint8Array.from(atob(t.payload), (c) => c.charCodeAt(0)).subarray(0, previewBytes);
+  const raw = fromBase64(t.payload).subarray(0, previewBytes);
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(raw, { stream: true }).replace(/[\s\p{Cc}]+/gu, " ");
     return raw.length < t.payload_bytes ? `${text}…` : text;

@@ -8,11 +8,12 @@ import { useGet, usePoll } from "../query";
 import { href } from "../route";
 import type { Task } from "../schema";
 import { Fact, Facts, Tag, When } from "../ui/basics";
+import { parentsOf } from "../workflow/steps";
 import { TaskState } from "./state";
 
 /** Returns the tasks that a task depends on. One that was deleted, or that the user may not see, has only its ID. */
 function useParents(task: Task): { task_id: string; task: Task | undefined }[] {
-  const ids = task.dependencies.length ? task.dependencies.map((d) => d.task_id) : task.depends_on;
+  const ids = parentsOf(task).map((p) => p.task_id);
   const load = (id: string, signal: AbortSignal) =>
     get("tasks/{id}", { id, omit_payload: true }, signal).then(
       (response) => response.task,
