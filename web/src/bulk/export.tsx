@@ -1,5 +1,6 @@
 // Exports tasks as JSON lines, in the format of 'rowlock task export'.
 
+import { saveFile } from "../download";
 import { states } from "../filter";
 import { decode, encode, plural } from "../format";
 import type { Task } from "../schema";
@@ -49,11 +50,7 @@ function Export({ target, close }: DialogProps) {
   const refusal = tasks && exportRefusal(tasks);
   const run = async () => {
     const lines = [...(tasks ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)).map(exportLine); // dependencies come first
-    const link = document.createElement("a");
-    link.href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
-    link.download = "tasks.jsonl";
-    link.click();
-    setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+    saveFile("tasks.jsonl", new Blob(lines, { type: "application/jsonl" }));
   };
   const action = tasks?.length ? `Download ${plural(tasks.length, "task")}` : "Download";
   return (

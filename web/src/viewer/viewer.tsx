@@ -1,6 +1,7 @@
 import { Download } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { saveFile } from "../download";
 import { plural } from "../format";
 import { toFailure } from "../http";
 import { Button, CopyButton } from "../ui/basics";
@@ -56,11 +57,7 @@ export function DownloadButton({ what, file }: { what: string; file: File }) {
   const download = async () => {
     setBusy(true);
     try {
-      const link = document.createElement("a");
-      link.href = URL.createObjectURL(new Blob([await file.content()], { type: "application/octet-stream" }));
-      link.download = file.name;
-      link.click();
-      setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+      saveFile(file.name, new Blob([await file.content()], { type: "application/octet-stream" }));
     } catch (e) {
       note(toFailure(e).message, true);
     }
