@@ -12,7 +12,7 @@ import { exportTasks } from "./export";
 import { moveTasks } from "./move";
 import { rescheduleTasks } from "./reschedule";
 import { type ActionName, actions, changeSelected } from "./selected";
-import type { Target } from "./target";
+import { editable, type Target } from "./target";
 import "./bar.css";
 
 interface Props {
@@ -22,8 +22,6 @@ interface Props {
   clear: () => void;
   changed: () => void;
 }
-
-const waiting: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
 
 /** The actions for the selected tasks, or for all tasks that match the filter. */
 export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
@@ -51,8 +49,8 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
         <input type="checkbox" checked={all} onChange={(e) => setAll(e.currentTarget.checked)} /> All that match
       </label>
       {action("retry", RotateCcw, "operate")}
-      {button("Edit", Pencil, "operate", waiting, () => editTasks(target))}
-      {button("Move", FolderInput, "operate", waiting, () => moveTasks(target))}
+      {button("Edit", Pencil, "operate", editable, () => editTasks(target))}
+      {button("Move", FolderInput, "operate", editable, () => moveTasks(target))}
       {button("Reschedule", CalendarClock, "produce", ["scheduled", "pending"], () => rescheduleTasks(target))}
       <Button small icon={Download} onClick={() => exportTasks(target)}>
         Export

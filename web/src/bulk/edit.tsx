@@ -4,18 +4,17 @@ import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decode, encode, plural } from "../format";
-import type { Task, TaskState } from "../schema";
+import type { Task } from "../schema";
 import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { editPayload, leavesOf, type PayloadEdit, valuesByPath } from "./payload-fields";
-import { chunks, loadTarget, type Step, type Target, unchanged } from "./target";
+import { chunks, editable, loadTarget, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 import "./edit.css";
 
 export const editTasks = (target: Target, about?: ComponentChildren) =>
   show((close) => <Edit target={target} about={about} close={close} />);
 
-const states: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
 const maxFields = 30;
 
 function parse(task: Task) {
@@ -28,7 +27,7 @@ const changes = (parsed: ReturnType<typeof parse>[], edit: PayloadEdit) =>
 
 function Edit(dialog: DialogProps) {
   const { target } = dialog;
-  const loaded = useTarget(target, states, true);
+  const loaded = useTarget(target, editable, true);
   const parsed = useMemo(() => (loaded.data ?? []).map(parse), [loaded.data]);
   const fields = useMemo(() => [...valuesByPath(parsed.map((p) => p.leaves))], [parsed]);
   const [edit, setEdit] = useState<PayloadEdit>({ values: new Map() });
@@ -41,7 +40,7 @@ function Edit(dialog: DialogProps) {
 
   const plan = async (shown: Task[]): Promise<Step[]> => {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
-    const current = unchanged(shown, await loadTarget(target, { states, payloads: true }));
+    const current = unchanged(shown, await loadTarget(target, { states: editable, payloads: true }));
     const all = changes(current.map(parse), edit).map((p) => ({ id: p.task.id, payload: encode(p.edited) }));
     return chunks(all, (c) => c.payload.length).map(
       (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id }),

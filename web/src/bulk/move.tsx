@@ -3,13 +3,13 @@ import { post } from "../api";
 import { useGet } from "../query";
 import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
-import { chunks, type Target } from "./target";
+import { chunks, editable, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const moveTasks = (target: Target) => show((close) => <Move target={target} close={close} />);
 
 function Move(dialog: DialogProps) {
-  const loaded = useTarget(dialog.target, ["scheduled", "blocked", "pending", "dead_letter"]);
+  const loaded = useTarget(dialog.target, editable);
   const [typed, setTyped] = useState("");
   const queue = typed.trim();
   const queues = useGet("queues", { limit: 1000 }, { every: 30_000 }).data?.queues;

@@ -11,6 +11,9 @@ import { note } from "../ui/notes";
 /** The tasks that the user has selected, or all that match a search. */
 export type Target = ({ tasks: Task[] } | { search: SearchParams }) & { changed?: () => void };
 
+/** The states in which a task can be edited or moved. */
+export const editable: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
+
 export const maxTasks = 50_000;
 const maxPayloadBytes = 128 << 20;
 const parallel = 4;
