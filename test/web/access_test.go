@@ -18,7 +18,6 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/rpc/access/oidctest"
 )
 
@@ -87,9 +86,7 @@ func secured(t *testing.T) (address, root string) {
 	}
 	text, err := os.ReadFile(file)
 	must(t, err)
-	server, err := clienttest.Start(binary, "--bootstrap-token-file", file)
-	must(t, err)
-	t.Cleanup(func() { must(t, server.Stop()) })
+	server := serve(t, "--bootstrap-token-file", file)
 	return proxy(t, server.HTTPAddr), strings.TrimSpace(string(text))
 }
 
@@ -329,10 +326,8 @@ func TestSignInByIssuer(t *testing.T) {
 	}
 	root, err := os.ReadFile(file)
 	must(t, err)
-	server, err := clienttest.Start(binary, "--bootstrap-token-file", file, "--oidc-issuer", provider.URL, "--oidc-ca", provider.CA, "--oidc-client-id", "dashboard",
+	server := serve(t, "--bootstrap-token-file", file, "--oidc-issuer", provider.URL, "--oidc-ca", provider.CA, "--oidc-client-id", "dashboard",
 		"--oidc-issuer", other.URL+",ca="+other.CA+",client-id=jobs")
-	must(t, err)
-	t.Cleanup(func() { must(t, server.Stop()) })
 	address, admin := new(gate).before(t, server.HTTPAddr), strings.TrimSpace(string(root))
 	call(t, http.MethodPost, address+"v1/tokens", admin, `{"name": "ada", "subject": "sub-1", "grants": [{"role": "operator"}]}`, "")
 	call(t, http.MethodPost, address+"v1/tokens", admin, `{"name": "bob", "subject": "`+other.URL+`#sub-1", "grants": [{"role": "operator"}]}`, "")
