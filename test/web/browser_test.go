@@ -142,12 +142,6 @@ func (b *browser) text() string {
 // until waits for an expression of JavaScript to be true.
 func (b *browser) until(t *testing.T, what, expression string) {
 	t.Helper()
-	b.within(t, patience, what, expression)
-}
-
-// within is for what comes later than other things.
-func (b *browser) within(t *testing.T, patience time.Duration, what, expression string) {
-	t.Helper()
 	for end := time.Now().Add(patience); !ask[bool](t, b, "Boolean("+expression+")"); {
 		if time.Now().After(end) {
 			t.Fatalf("not after %s: %s\n%s", patience, what, b.text())
