@@ -18,10 +18,7 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 				continue
 			}
 			key := recordKey(task.KindJournalValue, task.JournalValueKey(id, e.Number))
-			var framed []byte
-			if b := v.tx.Bucket([]byte(name)); b != nil {
-				framed = b.Get(key)
-			}
+			framed := v.framed(name, key)
 			if framed == nil {
 				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, ErrNotFound)
 			}

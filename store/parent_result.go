@@ -14,10 +14,7 @@ func (v *View) ParentResult(id task.ID) (result []byte, err error) {
 	name, idKey := bucketOf(task.KindParent), taskKey(id)
 	key := recordKey(task.KindParent, idKey[:])
 	err = guard(func() error {
-		var framed []byte
-		if b := v.tx.Bucket([]byte(name)); b != nil {
-			framed = b.Get(key)
-		}
+		framed := v.framed(name, key)
 		if framed == nil {
 			return fmt.Errorf("result of task %s: %w", id, ErrNotFound)
 		}

@@ -124,3 +124,11 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 	}
 	return n, nil
 }
+
+// framed returns a record as it is stored, or nil if it or its bucket does not exist.
+func (v *View) framed(bucket string, key []byte) []byte {
+	if b := v.tx.Bucket([]byte(bucket)); b != nil {
+		return b.Get(key)
+	}
+	return nil
+}
