@@ -26,7 +26,7 @@
 //	dependencies                edge.go, depend.go, parent.go; graph.go and workflow.go for whole graphs
 //	batches                     batch.go, batch_count.go, batch_callback.go, batch_results.go
 //	durable steps               journal.go (encoding), journal_edit.go, journal_value.go; journal_write.go, journal_wait.go,
-//	                            journal_child.go, journal_retry.go
+//	                            journal_child.go, journal_retry.go, journal_import.go
 //	limits and eviction         evict.go, usage.go
 //	schedules                   schedule.go, schedule_fire.go, schedule_overlap.go, schedule_ledger.go
 //	corrections                 correct.go

@@ -156,16 +156,13 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	}
 	j := m.journalOf(r)
 	for _, e := range j.all() {
-		if _, lost := slices.BinarySearch(missing, e.number()); lost {
+		if contains(missing, e.number()) {
 			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
 			j.add(journalValueBytes, -e.storedBytes())
 			e[entryFlags] = entryOmitted
 		}
 	}
-	m.removeEntries(r, func(e entry) bool {
-		_, lost := slices.BinarySearch(missing, e.number())
-		return lost && e.kind() != EntryChild
-	})
+	m.removeEntries(r, func(e entry) bool { return contains(missing, e.number()) && e.kind() != EntryChild })
 	return true, nil
 }
 

@@ -108,16 +108,21 @@ func (e entry) view() JournalEntry {
 	return out
 }
 
-// copyValue adds the value to an entry of a live task. Without a machine, every external value is OnDisk.
+// copyValue adds the value to an entry of a live task, from the cache if it is external.
 func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
-	value := []byte(e[e.nameEnd():])
-	if e.has(entryExternal) && m != nil {
-		value = m.cachedValue(valueKey{id, e.number()})
+	if e.has(entryExternal) {
+		out.fill(e, m.cachedValue(valueKey{id, e.number()}))
+	} else {
+		out.fill(e, e[e.nameEnd():])
 	}
+}
+
+// fill sets a copy of the value. An external entry without one is OnDisk.
+func (e *JournalEntry) fill(stored entry, value []byte) {
 	if len(value) > 0 {
-		out.Value = slices.Clone(value)
-	} else if e.has(entryExternal) {
-		out.OnDisk, out.sum = true, e.valueSum()
+		e.Value = slices.Clone(value)
+	} else if stored.has(entryExternal) {
+		e.OnDisk, e.sum = true, stored.valueSum()
 	}
 }
 
@@ -175,7 +180,7 @@ func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 			out.Omitted = true
 			return
 		}
-		(*Machine)(nil).copyValue(out, t.ID, e)
+		out.fill(e, e[e.nameEnd():])
 	})
 }
 
