@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"slices"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -31,14 +30,8 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 	if err != nil {
 		return nil, err
 	}
-	for i := range tasks { // NewGraph has reordered them
-		if tasks[i].Batch == 0 {
-			continue
-		}
-		at := slices.IndexFunc(req.GetTasks(), func(t *pb.NewTask) bool { return t.GetRef() == tasks[i].Ref })
-		if err := message.SetAddedBy(tasks[i:i+1], req.GetTasks()[at:at+1], func() uint32 { return featureLevel(s.node) }); err != nil {
-			return nil, err
-		}
+	if err := s.setAddedBy(tasks, req.GetTasks()); err != nil {
+		return nil, err
 	}
 	cmd := &task.EnqueueGraph{Name: req.GetName(), Tasks: tasks}
 	if n := len(task.AppendCommand(nil, cmd)); n > message.MaxGraphBytes {
@@ -57,6 +50,26 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 		out.TaskIds[tasks[i].Ref] = res.Items[i].ID.String()
 	}
 	return out, nil
+}
+
+// setAddedBy is message.SetAddedBy for the tasks of a graph, which NewGraph has reordered.
+func (s *workflowService) setAddedBy(tasks []task.NewTask, in []*pb.NewTask) error {
+	byRef := map[string]*pb.NewTask{}
+	for _, t := range in {
+		if t.GetAddedBy() != nil {
+			byRef[t.GetRef()] = t
+		}
+	}
+	for i := range tasks {
+		t := byRef[tasks[i].Ref]
+		if t == nil {
+			continue
+		}
+		if err := message.SetAddedBy(tasks[i:i+1], []*pb.NewTask{t}, func() uint32 { return featureLevel(s.node) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // proposeGraph proposes a graph, again with what the history says while it depends on tasks that finish meanwhile.
