@@ -251,7 +251,7 @@ fuzz: ## Fuzz every decoder for FUZZTIME each
 
 .PHONY: k8s-test
 k8s-test: ## Test deploy/k8s and deploy/helm with the API server's validation and helm-unittest
-	cd test/k8s && go test -count=1 . && go tool helm-unittest --strict ../../deploy/helm
+	cd test/k8s && go test -count=1 . && go test -count=1 -run TestEveryBlockRuns ./kubelet && go tool helm-unittest --strict ../../deploy/helm
 
 .PHONY: cluster-test
 cluster-test: build ## Run the docs' helm and kubectl commands against a real control plane (Linux, as root; needs micromamba)

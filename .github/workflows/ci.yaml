@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-privileged, mutation, rollout-test, fuzz, prove]
+        target: [test-privileged, mutation, cluster-test, rollout-test, fuzz, prove]
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
