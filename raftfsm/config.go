@@ -116,8 +116,8 @@ type ProposalConfig struct {
 
 // RaftConfig has the protocol's times and the log's bounds.
 type RaftConfig struct {
-	// HeartbeatTimeout and ElectionTimeout: default 0.75 s each. A dead leader is replaced when the timers of a majority
-	// have run out, each after one to two of it. LeaderLeaseTimeout: default 0.5 s. CommitTimeout: default 50 ms.
+	// HeartbeatTimeout and ElectionTimeout: default 0.75 s each. A leader that hangs or is cut off is replaced when the timers of a
+	// majority have run out, each after one to two of it. LeaderLeaseTimeout: default 0.5 s. CommitTimeout: default 50 ms.
 	HeartbeatTimeout, ElectionTimeout, LeaderLeaseTimeout, CommitTimeout time.Duration
 	// TrailingLogs and TrailingBytes bound the entries that are kept behind the state file for members that lag.
 	// Defaults 2048 and 64 MiB.
@@ -151,6 +151,9 @@ const (
 	MaxLargeEntryBytes = 1536<<10 - 1
 )
 
+// defaultLeaderLease is the default of RaftConfig.LeaderLeaseTimeout.
+const defaultLeaderLease = 500 * time.Millisecond
+
 // maxEvents bounds the memory for events: 800 MB.
 const maxEvents = 1 << 24
 
@@ -175,7 +178,7 @@ func (c Config) withDefaults() (Config, error) {
 	set(&c.BackupRate, disk.DefaultBackupRate)
 	set(&c.Raft.HeartbeatTimeout, 750*time.Millisecond)
 	set(&c.Raft.ElectionTimeout, 750*time.Millisecond)
-	set(&c.Raft.LeaderLeaseTimeout, 500*time.Millisecond)
+	set(&c.Raft.LeaderLeaseTimeout, defaultLeaderLease)
 	set(&c.Raft.CommitTimeout, 50*time.Millisecond)
 	set(&c.Raft.stall, stallTimeout)
 	set(&c.Raft.settle, settle)

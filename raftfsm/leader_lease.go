@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaderLease knows until when no other member can have become leader: a majority that answered a heartbeat elects
-// nobody else for the heartbeat timeout, of which the lease uses less to allow for clocks that differ in speed.
+// leaderLease bounds how long a replaced leader can keep renewing worker sessions: it holds for its length from the start of a
+// round that a quorum acknowledged, so it ends at most that long after a successor's election. It does not rule out a successor, which
+// an early election or a leadership transfer can produce at any time. Reads therefore use confirm, never valid.
 //
 // Asking the majority is coalesced: all who ask while one round is on its way share the next.
 type leaderLease struct {

@@ -37,6 +37,7 @@ type Node struct {
 	proposer     *proposer
 	checkpoints  *checkpointer
 	leadership   *leadership
+	failover     *failover
 	transfers    *transferGuard
 	peerMonitor  *peerMonitor
 	executed     *appliedLog

@@ -144,6 +144,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	sessions := session.New(session.Member{
 		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.refusal, Logger: c.Logger,
 		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses,
+		Overlap: max(c.Raft.LeaderLeaseTimeout, defaultLeaderLease), // the previous leader may have had the default profile
 	})
 	n.peerMonitor = newPeerMonitor(identity.ServerID(n.identity))
 	n.peerMonitor.progress = n.progress
@@ -171,6 +172,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		return err
 	}
 	r.Store(n.raft)
+	n.failover = &failover{node: n}
+	n.transport.receiver.failover.Store(n.failover)
 	n.peerMonitor.raft = n.raft
 	n.held.Store(n.identity.Standby)
 	n.proposer.log, n.leadership.raft = n.raft, n.raft

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -279,6 +280,19 @@ func (t *transport) Close() error {
 	return err
 }
 
+// spawn runs fn on a goroutine that Close waits for, unless the transport is closed.
+func (t *transport) spawn(fn func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	select {
+	case <-t.closed:
+		return false
+	default:
+		t.wg.Go(fn)
+		return true
+	}
+}
+
 // receiver decides what raft gets to see of other servers' requests, and answers the rest.
 type receiver struct {
 	self    raft.ServerID
@@ -286,6 +300,8 @@ type receiver struct {
 	raft    *atomic.Pointer[raft.Raft]
 	replica *replica
 	log     *raftLog
+
+	failover atomic.Pointer[failover] // nil until raft has started
 }
 
 var (
@@ -332,6 +348,17 @@ func (t *transport) pass(rpc raft.RPC) bool {
 	return true
 }
 
+// deliver gives raft a request from this member itself, and reports whether raft handled it before ctx was done.
+func (t *transport) deliver(ctx context.Context, request any) bool {
+	response := make(chan raft.RPCResponse, 1)
+	select {
+	case t.requests <- raft.RPC{Command: request, RespChan: response}:
+	case <-ctx.Done():
+		return false
+	}
+	return (<-response).Error == nil
+}
+
 // answer answers in raft's place, when the sender has sent all of it.
 func (t *transport) answer(rpc raft.RPC, answer any, err error) {
 	if rpc.Reader == nil {
@@ -357,11 +384,12 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 			rpc.Respond(nil, err)
 			return
 		}
+		t.heartbeats.RLock()
 		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !t.receiver.follows(q.Term) {
+			t.heartbeats.RUnlock()
 			t.pass(rpc) // a closed transport needs no answer
 			return
 		}
-		t.heartbeats.RLock()
 		defer t.heartbeats.RUnlock()
 		handle(rpc)
 	})
@@ -392,6 +420,12 @@ func (r *receiver) look(request any) (answer any, err error) {
 			return nil, err
 		}
 		r.narrow(q)
+	case *raft.RequestPreVoteRequest:
+		if f := r.failover.Load(); f != nil {
+			if response := f.respond(q); response != nil {
+				return response, nil
+			}
+		}
 	case *raft.RequestVoteRequest:
 		if _, ok := named(*addressee(q)); !ok && !r.votes(q.Term) {
 			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errUnnamed)

@@ -69,11 +69,14 @@ func (g *group) close() error {
 	return errors.Join(errs...)
 }
 
-// leader is the member that leads.
+// leader is the member that leads. It waits for an election, which a starved machine can cause between trials.
 func (g *group) leader(ctx context.Context) (*member, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	status, err := g.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+	for err == nil && status.GetLeaderId() == "" && sleep(ctx, askPause) == nil {
+		status, err = g.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+	}
 	if err != nil {
 		return nil, fmt.Errorf("asking who leads: %w", err)
 	}

@@ -29,6 +29,7 @@ var ErrUnknown = errors.New("unknown or expired worker session")
 type Member struct {
 	TTL     time.Duration // how long a session lives without a renewal
 	Valid   func() bool   // whether the leader lease holds
+	Overlap time.Duration // how long after this member's election the previous leader's lease can hold
 	Read    func(fn func(*task.Machine))
 	Submit  func(cs []task.Command, urgent bool, done func([]task.Result, error))
 	Now     func() task.Time // the state's time
@@ -43,6 +44,8 @@ type Member struct {
 //
 // Invariants:
 //   - A session is renewed only while this leader's lease holds, so that an old leader that wakes up renews nothing.
+//   - The previous leader may renew sessions until its lease ends. A new leader adds that time to every deadline, so that the worker
+//     still times out first.
 //   - Time during which renewals could not arrive (this process stood still, the leader lease was lost) counts for no
 //     session.
 //   - Once the expiry of a session has been proposed it is never renewed. The expiry carries the term, under another it
@@ -194,7 +197,7 @@ func (s *Keeper) Lead(term uint64) {
 		if since := open[i].SilentSince; since != 0 {
 			x.inherit(now, time.Duration(state-since)*time.Microsecond, s.member.TTL)
 		}
-		x.deadline = x.deadline.Add(rand.N(s.member.TTL / spreadPart))
+		x.deadline = x.deadline.Add(s.member.Overlap + rand.N(s.member.TTL/spreadPart))
 		s.all[open[i].ID] = x
 	}
 }

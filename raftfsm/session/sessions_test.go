@@ -174,6 +174,28 @@ func TestSessionsExpire(t *testing.T) {
 	})
 }
 
+// The previous leader can renew a session until its lease ends, and the worker then counts a full TTL.
+func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newLessorTest(t)
+		x.member.Overlap = x.TTL() // more than the random spread
+		id := x.openSession()
+		x.Lead(x.term)
+		for end := time.Now().Add(x.member.Overlap + x.TTL()); time.Now().Before(end); spend(time.Second) {
+			x.look()
+		}
+		if !x.isOpen(id) {
+			t.Fatal("the session expired while its worker could still rely on it")
+		}
+		for end := time.Now().Add(x.TTL()); time.Now().Before(end); spend(time.Second) {
+			x.look()
+		}
+		if x.isOpen(id) {
+			t.Error("the session did not expire")
+		}
+	})
+}
+
 // TestNoRenewalAfterProposal: once the expiry is on its way a renewal would be a promise that can't be kept
 // (etcd#15247); and the expiry is repeated until it is executed.
 func TestNoRenewalAfterProposal(t *testing.T) {

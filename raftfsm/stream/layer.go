@@ -36,6 +36,8 @@ type Layer struct {
 	closing  sync.Once
 	wg       sync.WaitGroup
 
+	disconnects chan struct{} // see Disconnects
+
 	mu    sync.Mutex             // guards conns
 	conns map[net.Conn]*tls.Conn // nil: it isn't encrypted
 }
@@ -87,6 +89,8 @@ func Listen(c Config) (*Layer, error) {
 		prefaces:  make(chan struct{}, maxPrefaces),
 		closed:    make(chan struct{}),
 		conns:     map[net.Conn]*tls.Conn{},
+
+		disconnects: make(chan struct{}, 1),
 	}
 	s.Enter(c.ClusterID)
 	s.wg.Add(1)
@@ -197,7 +201,7 @@ func (c *memberConn) Close() error {
 func (s *Layer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.accepted:
-		return c, nil
+		return inboundConn{c, s.disconnects}, nil
 	case <-s.closed:
 		return nil, net.ErrClosed
 	}

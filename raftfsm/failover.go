@@ -1,0 +1,221 @@
+package raftfsm
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+const (
+	// levelEarlyElection is the feature level from which every possible leader allows for its predecessor's lease (session.Member.Overlap).
+	levelEarlyElection = task.LevelSteps
+	// reconnectGrace is how long a leader has to reconnect before it is probed.
+	reconnectGrace = 75 * time.Millisecond
+	// pollInterval is the pause between two polls of a voter.
+	pollInterval = 15 * time.Millisecond
+	// pollPatience is how long a member that has a quorum waits for the remaining voters, one of which may be a better candidate.
+	pollPatience = 200 * time.Millisecond
+	// pollPrefix marks a pre-vote request as a poll. It takes the place of the sender's address and is followed by the suspected leader's ID.
+	pollPrefix = "without "
+)
+
+// failover starts an election as soon as a quorum finds that the leader's process has ended, without waiting for raft's timers.
+//
+//  1. A voter suspects the leader if an inbound Raft connection has closed, the leader has been silent since, and its address refuses a
+//     new connection. A slow or frozen leader is never suspected, because its connections stay open.
+//  2. It polls the other voters. A voter endorses it only if it suspects the same leader and is a worse candidate. Polls change no Raft state.
+//  3. With a quorum of endorsements it campaigns as if the leader had transferred leadership to it.
+//
+// A suspicion can be wrong, for example behind a firewall that rejects connections. That costs an election but is safe: votes follow
+// the usual rules, reads are confirmed by a quorum, and the new leader allows for the old leader's lease. See docs/adr/0020-early-elections.md.
+type failover struct {
+	node      *Node
+	suspicion atomic.Pointer[suspicion] // nil: the leader is not suspected
+}
+
+// suspicion is one voter's belief that the leader of a term has ended.
+type suspicion struct {
+	leader  raft.Server
+	term    uint64
+	since   time.Time   // when a connection closed
+	yielded atomic.Bool // this member has endorsed another
+}
+
+// rank orders candidates as Raft does, with the server ID as the tie-breaker.
+type rank struct {
+	term, index uint64 // of the last log entry
+	id          raft.ServerID
+}
+
+func (r rank) above(other rank) bool {
+	return cmp.Or(cmp.Compare(r.term, other.term), cmp.Compare(r.index, other.index), cmp.Compare(other.id, r.id)) > 0
+}
+
+func (f *failover) rank() rank {
+	return rank{term: f.node.lastTerm(), index: f.node.raft.LastIndex(), id: f.self()}
+}
+
+func (f *failover) self() raft.ServerID { return f.node.transport.receiver.self }
+
+func (f *failover) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.self())}
+}
+
+// run watches for closed connections until ctx is done.
+func (f *failover) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-f.node.network.Disconnects():
+		}
+		s := f.suspect(ctx)
+		if s == nil {
+			continue
+		}
+		f.suspicion.Store(s)
+		if f.canvass(ctx, s) {
+			f.campaign(ctx, s)
+		}
+		f.suspicion.Store(nil)
+	}
+}
+
+// suspect examines the leader after a connection has closed. It returns nil unless the leader appears to have ended.
+func (f *failover) suspect(ctx context.Context) *suspicion {
+	n := f.node
+	s := &suspicion{term: n.raft.CurrentTerm(), since: time.Now()}
+	s.leader.Address, s.leader.ID = n.raft.LeaderWithID()
+	votes := slices.ContainsFunc(votersOf(n.servers()), func(v raft.Server) bool { return v.ID == f.self() })
+	if s.leader.ID == "" || !votes || n.replica.level() < levelEarlyElection || !f.holds(s) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, reconnectGrace+n.config.Raft.HeartbeatTimeout)
+	defer cancel()
+	if !sleep(ctx, reconnectGrace) || !f.holds(s) || !n.network.Refuses(ctx, string(s.leader.Address)) {
+		return nil
+	}
+	// Raft may still be writing the leader's last entries, which change this member's rank. A request of term 0 waits for them.
+	if !n.transport.deliver(ctx, &raft.AppendEntriesRequest{RPCHeader: f.header()}) || !f.holds(s) {
+		return nil
+	}
+	return s
+}
+
+// holds reports whether this member still follows the suspected leader and has not heard from it.
+func (f *failover) holds(s *suspicion) bool {
+	r := f.node.raft
+	_, leader := r.LeaderWithID()
+	return r.State() == raft.Follower && leader == s.leader.ID && r.CurrentTerm() == s.term && r.LastContact().Before(s.since)
+}
+
+// verdict is a voter's latest response to a poll.
+type verdict struct {
+	voter               raft.ServerID
+	reachable, endorses bool
+}
+
+// canvass polls the other voters while the suspicion holds, and reports whether this member should campaign.
+func (f *failover) canvass(ctx context.Context, s *suspicion) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	voters := votersOf(f.node.servers())
+	verdicts := make(chan verdict)
+	awaited := map[raft.ServerID]bool{} // voters that may be better candidates
+	for _, v := range voters {
+		if v.ID != f.self() && v.ID != s.leader.ID {
+			awaited[v.ID] = true
+			f.node.transport.spawn(func() { f.poll(ctx, s, v, verdicts) })
+		}
+	}
+	endorsed := map[raft.ServerID]bool{f.self(): true}
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for start := time.Now(); f.holds(s); {
+		unopposed := count(awaited) == 0 || time.Since(start) > pollPatience
+		if count(endorsed) > len(voters)/2 && unopposed && !s.yielded.Load() {
+			return true
+		}
+		select {
+		case v := <-verdicts:
+			endorsed[v.voter], awaited[v.voter] = v.endorses, v.reachable && !v.endorses
+		case <-tick.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return false
+}
+
+func count(set map[raft.ServerID]bool) (n int) {
+	for _, member := range set {
+		if member {
+			n++
+		}
+	}
+	return n
+}
+
+// poll asks one voter repeatedly until ctx is done.
+func (f *failover) poll(ctx context.Context, s *suspicion, voter raft.Server, verdicts chan<- verdict) {
+	own := f.rank()
+	request := raft.RequestPreVoteRequest{RPCHeader: f.header(), Term: s.term + 1, LastLogTerm: own.term, LastLogIndex: own.index}
+	request.Addr = []byte(pollPrefix + string(s.leader.ID))
+	for again := true; again; again = sleep(ctx, pollInterval) {
+		var response raft.RequestPreVoteResponse
+		err := f.node.transport.RequestPreVote(voter.ID, voter.Address, &request, &response)
+		select {
+		case verdicts <- verdict{voter: voter.ID, reachable: err == nil, endorses: err == nil && response.Granted}:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// respond returns the response to a poll, or nil if the request is for raft. That includes polls of a member without a leader, which
+// raft treats as ordinary pre-votes.
+func (f *failover) respond(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
+	suspected, polls := strings.CutPrefix(string(q.Addr), pollPrefix)
+	r := f.node.raft
+	if _, leader := r.LeaderWithID(); !polls || leader == "" {
+		return nil
+	}
+	response := &raft.RequestPreVoteResponse{RPCHeader: f.header(), Term: r.CurrentTerm()}
+	candidate := rank{term: q.LastLogTerm, index: q.LastLogIndex, id: raft.ServerID(q.ID)}
+	s := f.suspicion.Load()
+	if s != nil && string(s.leader.ID) == suspected && q.Term == s.term+1 && f.holds(s) && candidate.above(f.rank()) {
+		s.yielded.Store(true)
+		response.Granted = true
+	}
+	return response
+}
+
+// campaign makes raft start an election. TimeoutNow is the only way to do that early, and voters that still have a leader accept its votes.
+func (f *failover) campaign(ctx context.Context, s *suspicion) {
+	t := f.node.transport
+	ctx, cancel := context.WithTimeout(ctx, pollPatience)
+	defer cancel()
+	t.heartbeats.Lock() // a concurrent heartbeat could write the old term over the new one
+	started := f.holds(s) && t.deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: f.header()})
+	t.heartbeats.Unlock()
+	if started {
+		f.node.config.Logger.Warn("a quorum has lost its connections to the leader; starting an election",
+			"leader", s.leader.ID, "after", time.Since(s.since))
+	}
+}
+
+// sleep reports whether d passed before ctx was done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

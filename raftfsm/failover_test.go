@@ -1,0 +1,164 @@
+package raftfsm
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// untimed disables raft's timers, so that any election is an early one.
+func untimed(c *Config) {
+	steadfast(c)
+	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = time.Hour, time.Hour, time.Hour/2
+	c.ChecksumInterval = time.Hour
+}
+
+// untimedGroup starts voters behind relays. The first one leads, and all have applied the feature level.
+func untimedGroup(t *testing.T, n int, level uint32) (*group, []*relay) {
+	t.Helper()
+	var relays []*relay
+	g := &group{t: t}
+	for i := range n {
+		g.add(i == 0, func(c *Config) {
+			untimed(c)
+			c.SupportedLevel = level
+			relays = append(relays, newRelay(t, c))
+		})
+	}
+	t.Cleanup(func() { // a leader would wait for its lease to end
+		for _, m := range g.running() {
+			_ = m.raft.Shutdown().Error()
+		}
+	})
+	for i := 1; i < n; i++ {
+		g.join(i, true)
+	}
+	g.converge()
+	for _, m := range g.members {
+		eventually(t, "the feature level is applied", func() bool { return m.replica.level() == level })
+	}
+	return g, relays
+}
+
+// mute stops an idle leader from sending, as a stalled disk does.
+func (m *member) mute() { m.log.speed.begin(time.Now().Add(-time.Hour)) }
+
+// successor waits until a member other than the first serves.
+func (g *group) successor() (next *member) {
+	g.t.Helper()
+	eventually(g.t, "a new leader", func() bool {
+		next = g.leader()
+		return next != g.members[0]
+	})
+	return next
+}
+
+// expectNoElection checks that the term stays the same for longer than an early election takes.
+func (g *group) expectNoElection(term uint64) {
+	g.t.Helper()
+	pass(reconnectGrace + 2*pollPatience)
+	for _, m := range g.running() {
+		if got := m.raft.CurrentTerm(); got != term {
+			g.t.Errorf("%s is in term %d, want %d", m.identity.NodeID, got, term)
+		}
+	}
+}
+
+func TestEarlyElection(t *testing.T) {
+	t.Parallel()
+	g, _ := untimedGroup(t, 5, task.SupportedLevel)
+	term := g.members[0].raft.CurrentTerm()
+	g.members[0].network.Close()
+	if got := g.successor().raft.CurrentTerm(); got <= term {
+		t.Errorf("the new leader is in term %d, want more than %d", got, term)
+	}
+}
+
+// The survivor with the longer log is elected in one term, although the other would win the tie-break.
+func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
+	t.Parallel()
+	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	term := g.members[0].raft.CurrentTerm()
+	relays[0].block(true)
+	relays[1].block(true)
+	eventually(t, "the isolated follower suspects the leader", func() bool { return g.members[1].failover.suspicion.Load() != nil })
+	g.insist(enqueue("q", 1))
+	g.members[0].network.Close()
+	relays[1].block(false)
+	next := g.successor()
+	if next != g.members[2] || next.raft.CurrentTerm() != term+1 || next.enqueued("q") != 1 {
+		t.Errorf("%s leads in term %d with %d tasks, want n3 in term %d with 1",
+			next.identity.NodeID, next.raft.CurrentTerm(), next.enqueued("q"), term+1)
+	}
+}
+
+// A follower that has lost the leader is not endorsed by one that still hears from it, even if it is the better candidate.
+func TestNoEarlyElectionByOneFollower(t *testing.T) {
+	t.Parallel()
+	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	term := g.members[0].raft.CurrentTerm()
+	relays[0].block(true)
+	relays[1].block(true)
+	eventually(t, "the isolated follower suspects the leader", func() bool { return g.members[1].failover.suspicion.Load() != nil })
+	g.expectNoElection(term)
+	relays[1].block(false)
+	eventually(t, "the suspicion ends", func() bool { return g.members[1].failover.suspicion.Load() == nil })
+	g.expectNoElection(term)
+}
+
+// Both followers lose their connections and hear nothing, but the leader's address still accepts connections.
+func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
+	t.Parallel()
+	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	term := g.members[0].raft.CurrentTerm()
+	g.members[0].mute()
+	relays[1].block(false)
+	relays[2].block(false)
+	g.expectNoElection(term)
+}
+
+// A released version does not allow for its predecessor's lease, so a cluster that may contain one waits for the timers.
+func TestNoEarlyElectionInAMixedCluster(t *testing.T) {
+	t.Parallel()
+	g, _ := untimedGroup(t, 3, levelEarlyElection-1)
+	term := g.members[0].raft.CurrentTerm()
+	g.members[0].network.Close()
+	g.expectNoElection(term)
+}
+
+// A leader that stops gracefully has transferred leadership, and its closed connections cause no second election.
+func TestNoEarlyElectionAfterAGracefulStop(t *testing.T) {
+	t.Parallel()
+	g, _ := untimedGroup(t, 3, task.SupportedLevel)
+	term := g.members[0].raft.CurrentTerm()
+	g.members[0].close(t)
+	g.successor()
+	g.expectNoElection(term + 1)
+}
+
+// The leader is replaced while it runs and its lease holds. It must not serve a read, which would miss the new leader's write.
+func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
+	t.Parallel()
+	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	old := g.members[0]
+	if err := old.leadership.lease.confirm(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	old.mute()
+	for i, r := range relays {
+		r.block(i == 0)
+	}
+	propose(t, g.successor().Node, enqueue("q", 1))
+	if old.raft.State() != raft.Leader || !old.leadership.lease.valid() {
+		t.Fatal("the old leader has learned of its successor")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if err := old.Read(ctx, false, func(*View) error { return nil }); err == nil {
+		t.Error("the old leader served a read")
+	}
+}

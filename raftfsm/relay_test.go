@@ -1,0 +1,73 @@
+package raftfsm
+
+import (
+	"io"
+	"net"
+	"sync"
+	"testing"
+)
+
+// relay is a TCP proxy in front of a member's Raft port. The member advertises it and listens on another loopback address.
+type relay struct {
+	mu      sync.Mutex // guards the rest
+	blocked bool
+	conns   []net.Conn
+}
+
+// newRelay puts a relay in front of the member that will be started with c.
+func newRelay(t testing.TB, c *Config) *relay {
+	t.Helper()
+	listener, err := net.Listen("tcp", c.RaftAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	host, port, _ := net.SplitHostPort(c.RaftAddr)
+	target := net.JoinHostPort("127.0.0.2", port)
+	c.AdvertiseHost, c.RaftAddr = host, target
+	r := &relay{}
+	t.Cleanup(func() {
+		_ = listener.Close()
+		r.block(true)
+	})
+	go func() {
+		for {
+			in, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			r.connect(in, target)
+		}
+	}()
+	return r
+}
+
+func (r *relay) connect(in net.Conn, target string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.blocked {
+		_ = in.Close()
+		return
+	}
+	out, err := net.Dial("tcp", target)
+	if err != nil {
+		_ = in.Close()
+		return
+	}
+	r.conns = append(r.conns, in, out)
+	forward := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from)
+		_ = to.Close()
+	}
+	go forward(in, out)
+	go forward(out, in)
+}
+
+// block closes all connections to the member, and sets whether new ones are closed too.
+func (r *relay) block(blocked bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.conns {
+		_ = c.Close()
+	}
+	r.blocked, r.conns = blocked, nil
+}
