@@ -120,11 +120,13 @@ func (p *proposer) submit(cs []task.Command, urgent bool, done func([]task.Resul
 
 // submitSeen is submit for what somebody proposes because of what he has seen.
 func (p *proposer) submitSeen(cs []task.Command, s seen, urgent bool, done func([]task.Result, error)) {
-	if err := p.enqueue(cs, s, urgent, done); err != nil && !p.refuse(done, err) {
+	switch err := p.enqueue(cs, s, urgent, done); {
+	case err == nil:
+	case p.refuse(done, err):
+		p.signal()
+	default:
 		done(nil, err)
-		return
 	}
-	p.signal()
 }
 
 // refuse has the flusher call done; false: it has ended.
@@ -220,6 +222,9 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	b.memory += pr.memory
 	p.bytes += size
 	p.commands += len(cs)
+	if p.slots < p.config.InFlight { // otherwise release wakes the flusher
+		p.signal()
+	}
 	return nil
 }
 
@@ -288,8 +293,11 @@ func (p *proposer) release(b *batch) {
 	p.slots--
 	p.bytes -= b.bytes
 	p.commands -= len(b.commands)
+	queued := len(p.queue) > 0
 	p.mu.Unlock()
-	p.signal()
+	if queued {
+		p.signal()
+	}
 }
 
 // abandon claims everything in flight: raft is down and will not answer.

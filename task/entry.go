@@ -176,10 +176,7 @@ func (s *spareTasks) take(n int) []NewTask {
 		return make([]NewTask, n)
 	}
 	if s.used+n > len(s.all) {
-		if s.used > 0 { // the part in use stays as it is
-			return make([]NewTask, n)
-		}
-		s.all = make([]NewTask, n)
+		s.all, s.used = make([]NewTask, min(max(n, 2*len(s.all)), maxSpareTasks)), 0 // the part in use stays as it is
 	}
 	tasks := s.all[s.used : s.used+n : s.used+n]
 	s.used += n

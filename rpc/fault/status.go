@@ -91,6 +91,9 @@ var codeStatus = map[task.Code]codeReason{
 
 // Status maps any error to what callers see. It is nil for nil.
 func Status(err error) *status.Status {
+	if err == nil { // before the targets of errors.As, which are allocated
+		return nil
+	}
 	var (
 		own     *Error
 		onTask  *Task
@@ -104,8 +107,6 @@ func Status(err error) *status.Status {
 		onImport *Import
 	)
 	switch {
-	case err == nil:
-		return nil
 	case errors.As(err, &member):
 		return memberStatus(member)
 	case errors.As(err, &own):
@@ -273,8 +274,7 @@ func (e *hintedError) Unwrap() error { return e.error }
 
 // WithLeader adds the leader's API address to a NotLeaderError, if it is known.
 func WithLeader(err error, leaderAPI func() string) error {
-	var other *raftfsm.NotLeaderError
-	if !errors.As(err, &other) || other.Leader == "" {
+	if other, ok := errors.AsType[*raftfsm.NotLeaderError](err); !ok || other.Leader == "" {
 		return err
 	}
 	return &hintedError{err, leaderAPI()}

@@ -256,8 +256,8 @@ func pass(from, to messages, kind protoreflect.MessageType) error {
 
 // isNotLeader reports whether this member did nothing, as it doesn't lead any more.
 func isNotLeader(err error) bool {
-	var moved *raftfsm.NotLeaderError
-	return errors.As(err, &moved) || err != nil && fault.Reason(status.Convert(err)) == "not_leader"
+	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
+	return moved || err != nil && fault.Reason(status.Convert(err)) == "not_leader"
 }
 
 // waits reports whether a call may wait for long at a leader. When that one leads no longer, the caller makes it again, for the time that is left.

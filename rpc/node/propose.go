@@ -43,8 +43,8 @@ func Whole(ctx context.Context, err error) error {
 
 // refuses reports whether a member didn't take a step of a call.
 func refuses(err error) bool {
-	var moved *raftfsm.NotLeaderError
-	return errors.As(err, &moved) || errors.Is(err, raftfsm.ErrStopped) || errors.Is(err, raftfsm.ErrOverloaded) ||
+	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
+	return moved || errors.Is(err, raftfsm.ErrStopped) || errors.Is(err, raftfsm.ErrOverloaded) ||
 		errors.Is(err, raftfsm.ErrNoSpace) || errors.Is(err, raftfsm.ErrNoMemory)
 }
 
