@@ -106,7 +106,9 @@ func (s *Server) bareGRPC(port access.Port, more ...grpc.ServerOption) registrar
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
 	g := registrar{server, i, directMethods{}}
-	pb.RegisterTaskServiceServer(g, &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.Now})
+	tasks := &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.Now}
+	pb.RegisterTaskServiceServer(g, tasks)
+	pb.RegisterProducerServiceServer(g, &producerService{interceptor: i, tasks: tasks, within: s.watch.Within})
 	pb.RegisterWorkflowServiceServer(g, &workflowService{node: s.cfg.Node, limits: s.cfg.Limits})
 	pb.RegisterQueueServiceServer(g, &queueService{node: s.cfg.Node})
 	pb.RegisterScheduleServiceServer(g, s.schedules)
@@ -139,7 +141,7 @@ func (s *Server) setHealth(serving bool) {
 		pb.ScheduleService_ServiceDesc.ServiceName, pb.OperationService_ServiceDesc.ServiceName, pb.WatchService_ServiceDesc.ServiceName, pb.ActivityService_ServiceDesc.ServiceName, pb.OutputService_ServiceDesc.ServiceName,
 		pb.WorkflowService_ServiceDesc.ServiceName, pb.BatchService_ServiceDesc.ServiceName, pb.BackupService_ServiceDesc.ServiceName,
 		pb.MaintenanceService_ServiceDesc.ServiceName, pb.RestoreService_ServiceDesc.ServiceName, pb.ArchiveService_ServiceDesc.ServiceName,
-		pb.StepService_ServiceDesc.ServiceName,
+		pb.StepService_ServiceDesc.ServiceName, pb.ProducerService_ServiceDesc.ServiceName,
 		pb.AccessService_ServiceDesc.ServiceName, pb.AlertService_ServiceDesc.ServiceName, externalscaler.ExternalScaler_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, status)
 	}

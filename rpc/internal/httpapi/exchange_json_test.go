@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -27,17 +28,31 @@ func TestExchangeJSON(t *testing.T) {
 		for _, task := range response.GetTasks() {
 			task.PayloadJson = nil // never set in an exchange
 		}
-		got, err := newMarshaler().Marshal(response)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(response)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var gotValue, wantValue any
-		if json.Unmarshal(got, &gotValue) != nil || json.Unmarshal(want, &wantValue) != nil || !reflect.DeepEqual(gotValue, wantValue) {
-			t.Fatalf("got  %s\nwant %s", got, want)
-		}
+		checkEncoding(t, response)
+	}
+}
+
+func TestEnqueueJSON(t *testing.T) {
+	random := rand.New(rand.NewPCG(2, 0))
+	for range 500 {
+		response := &pb.EnqueueResponse{}
+		fill(random, response.ProtoReflect(), 3)
+		checkEncoding(t, response)
+	}
+}
+
+func checkEncoding(t *testing.T, response proto.Message) {
+	t.Helper()
+	got, err := newMarshaler().Marshal(response)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(response)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var gotValue, wantValue any
+	if json.Unmarshal(got, &gotValue) != nil || json.Unmarshal(want, &wantValue) != nil || !reflect.DeepEqual(gotValue, wantValue) {
+		t.Fatalf("got  %s\nwant %s", got, want)
 	}
 }

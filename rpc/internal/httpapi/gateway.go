@@ -44,8 +44,9 @@ func (s *Server) newGateway() (http.Handler, error) {
 	}
 	s.gateway = conn
 	parseQueries()
+	marshaler := newMarshaler()
 	mux := runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
 		runtime.WithForwardResponseOption(releaseBody),
 		runtime.WithWriteContentLength(),
 		runtime.WithErrorHandler(gatewayError),
@@ -72,7 +73,7 @@ func (s *Server) newGateway() (http.Handler, error) {
 	); err != nil {
 		return nil, fmt.Errorf("api: gateway: %w", err)
 	}
-	return mux, nil
+	return s.withDirectRoutes(mux, marshaler), nil
 }
 
 // nameText says which text of a path or a query it is that keeps a call from being encoded.

@@ -53,8 +53,11 @@ type marshaler struct {
 
 // Marshal writes an answer, which is the marshaler's own.
 func (m *marshaler) Marshal(answer any) ([]byte, error) {
-	if exchange, ok := answer.(*pb.ExchangeResponse); ok {
-		return m.marshalExchange(exchange)
+	switch r := answer.(type) {
+	case *pb.ExchangeResponse:
+		return m.marshalExchange(r)
+	case *pb.EnqueueResponse:
+		return m.marshalEnqueue(r)
 	}
 	v := verbatim{mark: m.mark}
 	v.fill(answer)

@@ -66,11 +66,19 @@ func (f *frameReader) next() error {
 	if err != nil {
 		return err
 	}
-	size := binary.BigEndian.Uint32(f.header[1:])
-	if size > message.MaxMessage { // the same status as grpc-go's
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, message.MaxMessage)
+	size := int64(binary.BigEndian.Uint32(f.header[1:]))
+	if err := CheckSize(size); err != nil {
+		return err
 	}
 	f.left = int(size)
+	return nil
+}
+
+// CheckSize refuses a message that is too large for the protocol, with the same status as grpc-go.
+func CheckSize(size int64) error {
+	if size > message.MaxMessage {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, message.MaxMessage)
+	}
 	return nil
 }
 
@@ -188,6 +196,7 @@ func (r *Request) readMessage(s *share, f *frameReader, limit int) ([]byte, erro
 // Stream is a server stream whose messages are read within a budget. Each holds its memory until the next one is requested.
 type Stream struct {
 	grpc.ServerStream
+	ctx     context.Context
 	budget  *Budget
 	frames  *frameReader
 	single  bool
@@ -204,8 +213,24 @@ func (b *Budget) NewStream(in grpc.ServerStream, info *grpc.StreamServerInfo) (*
 	if err != nil {
 		return nil, err
 	}
-	return &Stream{ServerStream: in, budget: b, frames: f, single: !info.IsClientStream}, nil
+	s := &Stream{ServerStream: in, budget: b, frames: f, single: !info.IsClientStream}
+	s.ctx = context.WithValue(in.Context(), streamKey{}, s)
+	return s, nil
 }
+
+type streamKey struct{}
+
+// StreamOf returns the stream from whose context ctx is derived.
+func StreamOf(ctx context.Context) *Stream {
+	s, _ := ctx.Value(streamKey{}).(*Stream)
+	return s
+}
+
+// Context implements grpc.ServerStream.
+func (s *Stream) Context() context.Context { return s.ctx }
+
+// Finish ends the stream with the status of err, which may be nil. Unlike returning from the handler, it interrupts RecvMsg.
+func (s *Stream) Finish(err error) { s.frames.fail(err) }
 
 // RecvMsg implements grpc.ServerStream. As in grpc-go, any error but io.EOF closes the stream.
 func (s *Stream) RecvMsg(into any) error {
@@ -213,7 +238,7 @@ func (s *Stream) RecvMsg(into any) error {
 	if !ok {
 		return fmt.Errorf("cannot decode into a %T", into)
 	}
-	s.releaseMessage()
+	s.ReleaseMessage()
 	if s.single && s.started {
 		return io.EOF
 	}
@@ -221,7 +246,7 @@ func (s *Stream) RecvMsg(into any) error {
 	r := s.budget.NewRequest()
 	err := r.decodeProto(s.Context(), s.frames, m, s.single)
 	if s.held.Store(r); err != nil || s.released.Load() {
-		s.releaseMessage()
+		s.ReleaseMessage()
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		s.frames.fail(err)
@@ -232,10 +257,11 @@ func (s *Stream) RecvMsg(into any) error {
 // Release returns the stream's memory to the budget.
 func (s *Stream) Release() {
 	s.released.Store(true)
-	s.releaseMessage()
+	s.ReleaseMessage()
 }
 
-func (s *Stream) releaseMessage() {
+// ReleaseMessage returns the memory of the last message to the budget.
+func (s *Stream) ReleaseMessage() {
 	if r := s.held.Swap(nil); r != nil {
 		r.Release()
 	}
