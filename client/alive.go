@@ -57,6 +57,13 @@ type patience struct {
 func (l *life) wait(ctx context.Context) *patience {
 	p := &patience{life: l}
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
+	p.begin()
+	return p
+}
+
+// begin starts waiting. A stream waits once for each response.
+func (p *patience) begin() {
+	l := p.life
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.waiting == nil {
@@ -71,19 +78,23 @@ func (l *life) wait(ctx context.Context) *patience {
 			l.timer.Reset(look)
 		}
 	}
-	return p
 }
 
-// end stops waiting.
+// end stops waiting, and cancels the context.
 func (p *patience) end() {
+	p.pause()
+	p.cancel(nil)
+}
+
+// pause stops waiting until the next begin.
+func (p *patience) pause() {
 	l := p.life
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	delete(l.waiting, p)
 	if len(l.waiting) == 0 {
 		l.timer.Stop()
 	}
-	l.mu.Unlock()
-	p.cancel(nil)
 }
 
 // measure checks whether anything has arrived since the last measurement.

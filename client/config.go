@@ -50,7 +50,8 @@ type Config struct {
 	TransportCredentials credentials.TransportCredentials
 	// CallCredentials, such as Token, are sent with every request. They are optional.
 	CallCredentials credentials.PerRPCCredentials
-	// DialOptions are appended to the client's own options.
+	// DialOptions are appended to the client's own options. With any of them, every enqueue is a unary request, which interceptors see.
+	// Without, frequent small requests share a stream, which is faster.
 	DialOptions []grpc.DialOption
 	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent unchanged.
 	Codec Codec

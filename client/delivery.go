@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -134,6 +136,7 @@ type delivery struct {
 	batch    *batch
 	tasks    []encoded // all or some of the batch's tasks
 	sent     []encoded // the tasks in the request
+	size     int       // of those tasks, in bytes
 	request  *rowlockv1.EnqueueRequest
 	session  *session // nil if the request has an ID, or no session yet
 	sessions int      // how many the servers have forgotten
@@ -152,30 +155,80 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	if e != nil {
 		return nil, e
 	}
-	ctx, cancel := context.WithTimeoutCause(p.ctx, limit, ErrUnavailable)
-	defer cancel()
-	if d.request.GetRequestId() == "" {
-		if d.session == nil {
-			s, e := p.sessions.get(ctx)
-			if e != nil {
-				d.arrive(begin, false, e)
-				return nil, e
-			}
-			d.session = s
-			d.request.ProducerId, d.request.Sequence = s.id, s.begin()
-		}
+	ep, e := d.prepare(begin.Add(limit))
+	if e != nil {
+		d.arrive(begin, false, e)
+		return nil, e
+	}
+	if d.session != nil {
 		d.request.AckedBelow = d.session.ackedBelow()
 	}
-	var resp rowlockv1.EnqueueResponse
-	ep := p.pool.current.Load()
-	ep.connect(ctx) // until then, callers can still withdraw their tasks
 	if !d.depart() {
-		return &resp, nil
+		return &rowlockv1.EnqueueResponse{}, nil
 	}
-	left, e := p.pool.once(ctx, ep, rowlockv1.TaskService_Enqueue_FullMethodName, d.request, &resp)
+	resp, left, e := d.send(ep, begin.Add(limit))
 	d.fate.note(ep, left, e)
 	d.arrive(begin, left, e)
-	return &resp, e
+	return resp, e
+}
+
+// send sends the request on the producer's stream if that is possible, and as a unary request otherwise. It reports whether the
+// request may have been sent.
+func (d *delivery) send(ep *endpoint, deadline time.Time) (_ *rowlockv1.EnqueueResponse, left bool, _ *Error) {
+	p := d.producer
+	if s := p.streams.take(ep, d.size); s != nil {
+		resp, e := s.enqueue(d.request, deadline)
+		p.streams.put(s, e)
+		switch e {
+		case errStreamEnded:
+		case errStreamBroken: // the request is idempotent, and a unary attempt shows whether more than the stream is at fault
+			d.fate.note(ep, true, e)
+			left = true
+		default:
+			return resp, true, e
+		}
+	}
+	ctx, cancel := context.WithDeadlineCause(p.ctx, deadline, ErrUnavailable)
+	defer cancel()
+	var resp rowlockv1.EnqueueResponse
+	sent, e := p.pool.once(ctx, ep, rowlockv1.TaskService_Enqueue_FullMethodName, d.request, &resp)
+	if e == nil {
+		p.streams.consider(ep, d.size)
+	}
+	return &resp, left || sent, e
+}
+
+// prepare opens a session if the request needs one, and waits for the connection. Until then, callers can still withdraw their tasks.
+func (d *delivery) prepare(deadline time.Time) (*endpoint, *Error) {
+	p := d.producer
+	needsSession := d.request.GetRequestId() == "" && d.session == nil
+	if needsSession {
+		d.join(p.sessions.peek())
+		needsSession = d.session == nil
+	}
+	if ep := p.pool.current.Load(); !needsSession && ep.conn.GetState() == connectivity.Ready {
+		return ep, nil
+	}
+	ctx, cancel := context.WithDeadlineCause(p.ctx, deadline, ErrUnavailable)
+	defer cancel()
+	if needsSession {
+		s, e := p.sessions.get(ctx)
+		if e != nil {
+			return nil, e
+		}
+		d.join(s)
+	}
+	ep := p.pool.current.Load()
+	ep.connect(ctx)
+	return ep, nil
+}
+
+// join assigns the request a sequence of the session, unless that is nil.
+func (d *delivery) join(s *session) {
+	if s != nil {
+		d.session = s
+		d.request.ProducerId, d.request.Sequence = s.id, s.begin()
+	}
 }
 
 // depart fills the request with the tasks whose callers still wait, which can then no longer be withdrawn. It reports false if there
@@ -188,7 +241,7 @@ func (d *delivery) depart() bool {
 	d.sent = waiting(d.tasks)
 	d.batch.away = d.batch.away || len(d.sent) > 0
 	d.producer.mu.Unlock()
-	put(d.request, d.sent, len(d.producer.config.DialOptions) > 0)
+	d.size = put(d.request, d.sent, len(d.producer.config.DialOptions) > 0)
 	return len(d.sent) > 0
 }
 

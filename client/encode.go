@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -90,24 +91,26 @@ func refuse(format string, args ...any) error {
 }
 
 // put makes the encoded tasks those of a request. They stay as they are where nobody looks at them on their way; shown, they are its Tasks,
-// for a program's interceptors.
-func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) {
-	size := 0
+// for a program's interceptors. It returns their size.
+func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) (size int) {
 	for _, t := range tasks {
 		size += len(t)
 	}
-	all := make([]byte, 0, size)
-	for _, t := range tasks {
-		all = append(all, t...)
+	var all []byte
+	if len(tasks) == 1 {
+		all = tasks[0]
+	} else {
+		all = slices.Concat(tasks...)
 	}
 	if !shown {
 		r.ProtoReflect().SetUnknown(all)
-		return
+		return size
 	}
 	r.Tasks = nil
 	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(all, r); err != nil {
 		panic(fmt.Sprintf("client: a task that was encoded here doesn't decode: %v", err))
 	}
+	return size
 }
 
 // checkText refuses a message that can't be sent as it has a text which isn't UTF-8.

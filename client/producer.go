@@ -17,6 +17,7 @@ type producer struct {
 	config   Config
 	pool     *pool
 	sessions sessions
+	streams  *enqueueStreams
 	ctx      context.Context // of the senders
 	cancel   context.CancelFunc
 	senders  sync.WaitGroup
@@ -36,6 +37,7 @@ type producer struct {
 func newProducer(config Config, pool *pool) *producer {
 	p := &producer{config: config, pool: pool, sessions: sessions{name: config.Name, pool: pool}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.streams = newEnqueueStreams(p.ctx, pool)
 	p.work.L = &p.mu
 	return p
 }
@@ -54,6 +56,7 @@ func (p *producer) close() {
 	p.mu.Unlock()
 	p.cancel()
 	p.senders.Wait()
+	p.streams.close()
 }
 
 // place is the position of a task in a batch.

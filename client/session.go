@@ -71,6 +71,15 @@ func (s *sessions) get(ctx context.Context) (*session, *Error) {
 	return s.current, nil
 }
 
+// peek returns the session, or nil if none is open or one is being opened.
+func (s *sessions) peek() *session {
+	if !s.mu.TryLock() {
+		return nil
+	}
+	defer s.mu.Unlock()
+	return s.current
+}
+
 // forget drops a session that the servers no longer know.
 func (s *sessions) forget(old *session) {
 	s.mu.Lock()
