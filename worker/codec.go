@@ -72,8 +72,8 @@ const (
 // worker without the keys from going through a long queue faster than those that have them.
 const tellTime = 2 * time.Second
 
-// outcome is what becomes of a task that can't be decoded. No handler has seen it: where another worker, or the same one later, may be
-// able to, it waits for that and burns no attempt.
+// outcome classifies the error of decoding a task's payload or journal. If another worker, or this one later, may be able to decode it,
+// the task is snoozed.
 func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 	var missing *keyring.MissingKeyError
 	switch {

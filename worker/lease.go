@@ -42,6 +42,7 @@ type lease struct {
 	progress bool // percent and message wait to be sent
 
 	journal     journal.Journal // has its own mutex
+	codec       journalCodec    // set before the handler starts
 	shortResult []byte          // see RawTask; set before the lease ends
 
 	outcome rowlockv1.Outcome // of an ended lease, as it is sent

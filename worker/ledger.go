@@ -171,8 +171,11 @@ func (g *ledger) finish(l *lease, o Outcome, took time.Duration) {
 		g.about(l, o.Err.Error()).Warn("cannot decode a task; leaving it for a worker that can", "wait", o.Delay)
 	}
 	if o.Kind == Failed || o.Kind == FailedForGood {
-		t := l.given
-		forGood := o.Kind == FailedForGood || (t.GetMaxAttempts() > 0 && t.GetAttempt() >= t.GetMaxAttempts())
+		attempt, limit := l.given.GetAttempt(), l.given.GetMaxAttempts()
+		if l.journal.Restarted() {
+			attempt = 1
+		}
+		forGood := o.Kind == FailedForGood || (limit > 0 && attempt >= limit)
 		g.about(l, o.Err.Error()).Warn("a task failed", "for_good", forGood)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -15,25 +14,24 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	if batch := l.given.GetRelated().GetBatchId(); batch != "" {
 		ctx = client.AsBatchMember(ctx, batch, l.given.GetId(), l.given.GetToken())
 	}
-	l.task.journal = &l.journal
+	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
-		Task: l.given, Store: w.journals, Codec: (*journalCodec)(&w.coder), TraceContext: &l.task.TraceContext, Cancel: cancel,
+		Task: l.given, Store: w.journals, Codec: &l.codec, TraceContext: &l.task.TraceContext, Cancel: cancel,
 	})
 }
 
 // journalCodec treats a value that can't be decoded as coder treats such a payload.
-type journalCodec coder
+type journalCodec struct {
+	*coder
+	task *RawTask
+}
 
 func (c *journalCodec) Decode(ctx context.Context, subject string, data []byte) ([]byte, error) {
-	plain, err := coder(*c).plain(ctx, subject, data)
-	var missing *keyring.MissingKeyError
-	switch {
-	case errors.As(err, &missing), errors.Is(err, keyring.ErrFormat):
-		return nil, &snoozeError{delay: firstKeyWait, why: err}
-	case errors.Is(err, keyring.ErrAltered), errors.Is(err, ErrPlain):
-		return nil, Permanent(err)
+	plain, err := c.plain(ctx, subject, data)
+	if err != nil {
+		return nil, c.outcome(ctx, c.task, err)
 	}
-	return plain, err
+	return plain, nil
 }
 
 // stemsFrom returns a function that reports whether a handler's error wraps a step's. Comparing the texts also covers wrapping with %v,

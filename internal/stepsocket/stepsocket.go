@@ -50,6 +50,16 @@ type Request struct {
 	Forget   []string      `json:"forget,omitempty"`
 	Handles  []string      `json:"handles,omitempty"`
 	Keep     bool          `json:"keep,omitempty"`
+	Retries  *Retries      `json:"retries,omitempty"`
+}
+
+// Retries is the retry policy of a step.
+type Retries struct {
+	MaxAttempts int             `json:"max_attempts"`
+	Initial     time.Duration   `json:"initial,omitempty"`
+	Maximum     time.Duration   `json:"maximum,omitempty"`
+	Multiplier  float64         `json:"multiplier,omitempty"`
+	Delays      []time.Duration `json:"delays,omitempty"`
 }
 
 // Response is what the command prints, and its exit code.

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/stepsocket"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 	"github.com/rowlock/rowlock/worker/steps"
 )
@@ -41,7 +42,7 @@ func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand)
 	}
 	switch req.Op {
 	case stepsocket.Run:
-		return runStep(ctx, req.Name, run)
+		return runStep(ctx, req.Name, req.Retries, run)
 	case stepsocket.Checkpoint, stepsocket.Save:
 		return s.checkpoint(ctx, req)
 	case stepsocket.Sleep:
@@ -62,17 +63,24 @@ func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand)
 	return nil, fmt.Errorf("the worker does not support 'rowlock step %s': upgrade it", req.Op)
 }
 
-func runStep(ctx context.Context, name string, run runCommand) ([]byte, error) {
+func runStep(ctx context.Context, name string, r *stepsocket.Retries, run runCommand) ([]byte, error) {
+	var options []steps.StepOption
+	if r != nil {
+		backoff := client.BackoffPolicy{Initial: r.Initial, Maximum: r.Maximum, Multiplier: r.Multiplier, Delays: r.Delays}
+		options = append(options, steps.MaxAttempts(r.MaxAttempts), steps.Backoff(backoff))
+	}
 	return steps.Step(ctx, name, func(ctx context.Context) ([]byte, error) {
 		outcome, err := run(steps.IdempotencyKey(ctx, name))
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("'rowlock step run' ended before its command: %w", err)
+		case outcome.Code == ExitPermanent && r != nil:
+			return nil, worker.Permanent(&commandError{outcome.Program, outcome.Code})
 		case outcome.Code != 0:
 			return nil, &commandError{outcome.Program, outcome.Code}
 		}
 		return outcome.Output, nil
-	})
+	}, options...)
 }
 
 // commandError is the failure of a step's command. A replay recovers the exit code from its text.
@@ -235,8 +243,8 @@ func exitCode(err error) int {
 	return stepsocket.ExitError
 }
 
-// blame attaches to a script's failure the errors that escaped it: those of its last step commands. A timeout or a failed child, which
-// makes the failure permanent, counts only if the script exited with that command's code.
+// blame attaches to a script's failure the errors that escaped it: those of its last step commands. An error that makes the failure
+// permanent, such as a timeout or a failed child, counts only if the script exited with that command's code.
 func (s *script) blame(failure error, code int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

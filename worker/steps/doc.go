@@ -32,6 +32,9 @@
 // A step's error is returned unchanged. If the handler returns it, even wrapped, the retry runs the step again. If the handler continues
 // instead, the failure is recorded, and later attempts get a [StepFailedError]. A failed step may be tried again under the same name.
 //
+// With [MaxAttempts], a step retries by itself, and the handler sees only its final failure, which every replay returns too. Use it for
+// any step whose failure the handler compensates.
+//
 // Problems with the journal itself, such as a duplicate name or a value that is too large, fail the attempt even if the handler ignores
 // the error. So does a call that is interrupted because the attempt was cancelled, as at a shutdown: all later calls, including
 // [Cursor.Save], return its error.

@@ -37,6 +37,7 @@ type rig struct {
 	*client.Client
 	t     *testing.T
 	queue string
+	log   io.Writer // of its workers
 }
 
 var queues atomic.Int32
@@ -48,7 +49,7 @@ func newRig(t *testing.T, config client.Config) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return &rig{c, t, fmt.Sprint("q", queues.Add(1))}
+	return &rig{c, t, fmt.Sprint("q", queues.Add(1)), io.Discard}
 }
 
 // onWrite is a configuration that passes each WriteJournal request through fn.
@@ -72,7 +73,7 @@ func (r *rig) check(err error) {
 
 func (r *rig) work(concurrency int, handler worker.HandlerFunc) *worker.Worker {
 	w, err := worker.New(r.Client, worker.Config{
-		Queues: map[string]int{r.queue: 1}, Concurrency: concurrency, Logger: slog.New(slog.DiscardHandler),
+		Queues: map[string]int{r.queue: 1}, Concurrency: concurrency, Logger: slog.New(slog.NewTextHandler(r.log, nil)),
 	})
 	r.check(err)
 	w.HandleFunc(worker.AnyKind, handler)
@@ -84,7 +85,8 @@ func (r *rig) work(concurrency int, handler worker.HandlerFunc) *worker.Worker {
 
 func (r *rig) add(kind string, options ...client.Option) string {
 	r.t.Helper()
-	receipt, err := r.Enqueue(r.t.Context(), client.Raw(kind, nil), append(options, client.Queue(r.queue), client.MaxAttempts(1))...)
+	options = append([]client.Option{client.Queue(r.queue), client.MaxAttempts(1)}, options...)
+	receipt, err := r.Enqueue(r.t.Context(), client.Raw(kind, nil), options...)
 	r.check(err)
 	return receipt.ID
 }
@@ -137,11 +139,7 @@ func TestOperatorSignalsAndRetries(t *testing.T) {
 
 // TestEncryptedLargeValues also covers a journal of several pages, and a child under a concurrency of 1.
 func TestEncryptedLargeValues(t *testing.T) {
-	keys, err := keyring.Parse(keyring.Format([]*keyring.Key{keyring.NewKey(time.Now())}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newRig(t, client.Config{Codec: keys})
+	r := newRig(t, client.Config{Codec: newKeys(t)})
 	large := bytes.Repeat([]byte("s"), steps.MaxValueBytes-keyring.Overhead)
 	var runs atomic.Int32
 	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
@@ -189,6 +187,31 @@ func TestEncryptedLargeValues(t *testing.T) {
 	stored, err = r.Steps(client.AsStored(t.Context()), id)
 	if r.check(err); keyring.KeyID(stored[4].Value) == "" {
 		t.Errorf("the signal is stored as %q", stored[4].Value)
+	}
+}
+
+// failureLog receives the log lines about failed tasks.
+type failureLog chan string
+
+func (l failureLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("for_good")) {
+		l <- string(line)
+	}
+	return len(line), nil
+}
+
+func TestLogKnowsThatAttemptsRestart(t *testing.T) {
+	r, lines := newRig(t, client.Config{}), make(failureLog, 10)
+	r.log = lines
+	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
+		if cursor, err := steps.Checkpoint(ctx, "cursor", 0); err == nil && t.Attempt == 2 {
+			_, _ = steps.Sleep(ctx, "it/nap", 0), cursor.Save(ctx, 1, steps.Forget("it/"))
+		}
+		return io.EOF
+	})
+	r.until(r.add("job", client.MaxAttempts(2), client.Backoff(quick)), "dead_letter")
+	if all := <-lines + <-lines + <-lines; strings.Count(all, "for_good=true") != 1 {
+		t.Errorf("want one final failure:\n%s", all)
 	}
 }
 
@@ -344,7 +367,7 @@ func TestWebhookUsesRoutes(t *testing.T) {
 	}))
 	t.Cleanup(endpoint.Close)
 	c, err := server.Connect(client.Config{})
-	r := &rig{c, t, fmt.Sprint("q", queues.Add(1))}
+	r := &rig{c, t, fmt.Sprint("q", queues.Add(1)), io.Discard}
 	r.check(err)
 	t.Cleanup(func() { c.Close() })
 	handler, err := webhook.Handler(webhook.Config{URL: endpoint.URL})

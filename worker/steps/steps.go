@@ -23,7 +23,8 @@ var (
 )
 
 type (
-	// StepFailedError replays the error of a step that an earlier attempt handled. It has the step's Name and the error's Message.
+	// StepFailedError is the final failure of a step with MaxAttempts, or replays the error of another step that an earlier attempt
+	// handled. It has the step's Name and the error's Message. If the handler returns a final failure, the task fails permanently.
 	StepFailedError = journal.StepFailedError
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's Name, task ID and error Message. If
 	// the handler returns it, the task fails permanently.
@@ -33,8 +34,8 @@ type (
 // Step returns the recorded value of the named step. If there is none, it runs fn and returns once its value is durable. fn runs at least
 // once, and never again after that. The value is always decoded from its encoding, so the first run and a replay return the same. fn must
 // not call functions of this package, except IdempotencyKey.
-func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error)) (T, error) {
-	data, err := journal.Step(ctx, name, func(ctx context.Context) ([]byte, error) {
+func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
+	data, err := step(ctx, name, options, func(ctx context.Context) ([]byte, error) {
 		value, err := fn(ctx)
 		if err != nil {
 			return nil, err
@@ -45,9 +46,17 @@ func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, 
 }
 
 // Do is Step for a function without a value.
-func Do(ctx context.Context, name string, fn func(context.Context) error) error {
-	_, err := journal.Step(ctx, name, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
+func Do(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
+	_, err := step(ctx, name, options, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
 	return err
+}
+
+func step(ctx context.Context, name string, options []StepOption, fn func(context.Context) ([]byte, error)) ([]byte, error) {
+	policy, err := policyOf(options)
+	if err != nil {
+		return nil, journal.Fail(ctx, fmt.Errorf("step %q: %w", name, err))
+	}
+	return journal.Step(ctx, name, policy, fn)
 }
 
 // IdempotencyKey returns "TASK_ID/NAME", which is the same in every attempt. Pass it to other systems, because a step runs again if its

@@ -22,6 +22,7 @@ import (
 const (
 	maxEntries  = 20_000
 	maxChildren = 10_000
+	maxBytes    = 64 << 20
 )
 
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
@@ -32,9 +33,11 @@ type Journal struct {
 	elapsed  time.Duration
 	entries  []*pb.JournalEntry
 	last     uint32 // the highest entry number so far
-	children int
 	events   []event
-	spawned  []spawn // not run yet
+	children []*spawn
+	lostTo   map[uint32]uint32 // by the number of a cancelled entry: the step that recorded the winner
+	// The entries that had ended when the current attempt started, and when the last attempt that made progress started.
+	seen, handled map[uint32]bool
 }
 
 // event is something that happens when the clock reaches at. apply is called with mu held.
@@ -44,8 +47,10 @@ type event struct {
 }
 
 type spawn struct {
-	entry *pb.JournalEntry
-	task  *pb.NewTask
+	entry   *pb.JournalEntry
+	task    *pb.NewTask
+	journal Journal
+	started bool
 }
 
 // Signal sends a signal now, with a payload as for client.Client.Signal. It reports whether the task already had the signal, and returns
@@ -86,6 +91,18 @@ func (j *Journal) page() *pb.Journal {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return proto.CloneOf(&pb.Journal{Entries: j.entries, Total: uint32(len(j.entries))})
+}
+
+// lease starts an attempt, and returns its journal.
+func (j *Journal) lease() *pb.Journal {
+	page := j.page()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.seen = map[uint32]bool{}
+	for _, e := range page.GetEntries() {
+		j.seen[e.Number] = e.State != pb.JournalEntry_pending
+	}
+	return page
 }
 
 // schedule adds an event, d after the current time.
@@ -166,35 +183,56 @@ func (j *Journal) signal(name string, value []byte) (duplicate bool, err error) 
 	return false, nil
 }
 
-func (j *Journal) write(w *pb.JournalWrite) *pb.JournalWriteResult {
-	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
-		if slices.Contains(w.Cancel, e.Number) {
-			j.finish(e, pb.JournalEntry_cancelled, nil, "")
+// admits reports whether a write's entry fits beside those that stay.
+func (j *Journal) admits(w *pb.JournalWrite, replaced *pb.JournalEntry) bool {
+	entries, children, size := 0, 0, len(w.Value)+len(w.Error)
+	for _, e := range j.entries {
+		if e == replaced || slices.Contains(w.Forget, e.Number) {
+			continue
 		}
-		forget := slices.Contains(w.Forget, e.Number) || w.Kind == pb.JournalEntry_checkpoint && e.Kind == w.Kind && e.Name == w.Name
-		if forget && e.Kind == pb.JournalEntry_child {
-			j.children--
+		if entries, size = entries+1, size+len(e.Value)+len(e.Error); e.Kind == pb.JournalEntry_child {
+			children++
 		}
-		return forget
-	})
-	if e := j.find(w.Kind, w.Name); e != nil || w.Kind == pb.JournalEntry_kind_unspecified {
-		return &pb.JournalWriteResult{Entry: proto.CloneOf(e), Existing: e != nil}
 	}
-	if len(j.entries) == maxEntries || w.Child != nil && j.children == maxChildren {
+	return entries < maxEntries && size <= maxBytes && (w.Child == nil || children < maxChildren)
+}
+
+func (j *Journal) forgetAndCancel(w *pb.JournalWrite, replaced *pb.JournalEntry) {
+	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
+		if e.State == pb.JournalEntry_pending && slices.Contains(w.Cancel, e.Number) {
+			j.finish(e, pb.JournalEntry_cancelled, nil, "")
+			if j.lostTo == nil {
+				j.lostTo = map[uint32]uint32{}
+			}
+			j.lostTo[e.Number] = j.last + 1
+		}
+		return e == replaced || slices.Contains(w.Forget, e.Number)
+	})
+}
+
+func (j *Journal) write(w *pb.JournalWrite) *pb.JournalWriteResult {
+	old := j.find(w.Kind, w.Name)
+	exists := old != nil && !slices.Contains(w.Forget, old.Number) && (w.Kind != pb.JournalEntry_checkpoint || w.Revision <= old.Revision)
+	if exists || w.Kind == pb.JournalEntry_kind_unspecified {
+		j.forgetAndCancel(w, nil)
+		return &pb.JournalWriteResult{Entry: proto.CloneOf(old), Existing: exists}
+	}
+	if !j.admits(w, old) {
 		return &pb.JournalWriteResult{Error: &pb.Status{
 			Code: int32(codes.FailedPrecondition), Reason: "journal_full",
-			Message: fmt.Sprintf("the journal is full (limit %d entries and %d children)", maxEntries, maxChildren),
+			Message: fmt.Sprintf("the journal is full (limit %d entries, %d children and %d MiB)", maxEntries, maxChildren, maxBytes>>20),
 		}}
 	}
+	j.forgetAndCancel(w, old)
+	j.handled = j.seen
 	e := j.add(w.Kind, w.Name)
 	d := time.Duration(w.Seconds * float64(time.Second))
 	switch {
 	case w.Error != "":
 		j.finish(e, pb.JournalEntry_failed, nil, w.Error)
 	case w.Child != nil:
-		j.children++
 		e.ChildId = fmt.Sprintf("%s.%d", w.TaskId, e.Number)
-		j.spawned = append(j.spawned, spawn{e, w.Child})
+		j.children = append(j.children, &spawn{entry: e, task: w.Child})
 	case w.Kind == pb.JournalEntry_signal && d == 0:
 	case w.Kind == pb.JournalEntry_signal:
 		j.expire(e, d, pb.JournalEntry_timed_out)

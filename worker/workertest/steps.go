@@ -68,18 +68,21 @@ func (a *attempt) sendSignals(tb TB) {
 }
 
 // run runs a task, and resumes it after each suspension for as long as it can continue.
-func (a *attempt) run(tb TB, handler worker.HandlerFunc, task worker.RawTask, j *Journal, progress func(int, string)) worker.Outcome {
+func (a *attempt) run(tb TB, handler worker.HandlerFunc, task *worker.RawTask, j *Journal, progress func(int, string)) worker.Outcome {
 	tb.Helper()
 	for _, m := range slices.Backward(a.middleware) {
 		handler = m(handler)
 	}
 	for range maxResumes {
-		t, view := task, &journal.Journal{}
+		t, view := *task, &journal.Journal{}
 		ctx := view.Start(a.ctx, journal.Attempt{
-			Task: &pb.LeasedTask{Id: t.ID, Queue: t.Queue, Token: t.Token, Journal: j.page()}, Store: store{j}, Codec: &keyring.Keyring{},
+			Task: &pb.LeasedTask{Id: t.ID, Queue: t.Queue, Token: t.Token, Journal: j.lease()}, Store: store{j}, Codec: &keyring.Keyring{},
 			TraceContext: &t.TraceContext, Cancel: func(error) {},
 		})
 		outcome := worker.Try(ctx, handler, &t, progress)
+		if view.Restarted() {
+			task.Attempt = 1
+		}
 		if outcome.Kind != worker.Suspended || a.once {
 			return outcome
 		}
@@ -96,19 +99,19 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, task worker.RawTask, j 
 func (a *attempt) runChildren(tb TB, j *Journal) {
 	tb.Helper()
 	j.mu.Lock()
-	spawned := j.spawned
-	j.spawned = nil
-	j.mu.Unlock()
-	for _, s := range spawned {
-		handler := a.children[s.task.GetKind()]
-		if handler == nil {
-			continue
+	var ready []*spawn
+	for _, s := range j.children {
+		if !s.started && s.entry.GetState() == pb.JournalEntry_pending && a.children[s.task.GetKind()] != nil {
+			s.started, ready = true, append(ready, s)
 		}
-		task, own := newTask(s.task.GetKind(), s.task.GetPayload()), &Journal{}
+	}
+	j.mu.Unlock()
+	for _, s := range ready {
+		task, before := newTask(s.task.GetKind(), s.task.GetPayload()), s.journal.Elapsed()
 		task.ID, task.Queue = s.entry.GetChildId(), s.task.GetQueue()
 		task.Labels, task.TraceContext = s.task.GetLabels(), s.task.GetTraceContext()
-		outcome := a.run(tb, handler, task, own, nil)
-		took := own.Elapsed() + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
+		outcome := a.run(tb, a.children[task.Kind], &task, &s.journal, nil)
+		took := s.journal.Elapsed() - before + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
 		switch outcome.Kind {
 		case worker.Completed:
 			j.schedule(took, func() { j.finish(s.entry, pb.JournalEntry_done, outcome.Result, "") })

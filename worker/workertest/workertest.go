@@ -25,6 +25,8 @@ type Result struct {
 	// Steps is the task's journal, and Elapsed is the time that was skipped.
 	Steps   []client.Step
 	Elapsed time.Duration
+	// Attempt is the attempt number at the end of the run. It is 1 after a checkpoint has saved a new value and forgotten entries.
+	Attempt int
 }
 
 // Progress is one call to Task.Progress.
@@ -87,8 +89,10 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 		o(&a)
 	}
 	a.sendSignals(tb)
-	outcome := a.run(tb, handler, a.task, a.journal, record.take)
-	return Result{Outcome: outcome, Progress: record.taken(), Steps: a.journal.Steps(), Elapsed: a.journal.Elapsed()}
+	outcome := a.run(tb, handler, &a.task, a.journal, record.take)
+	return Result{
+		Outcome: outcome, Progress: record.taken(), Steps: a.journal.Steps(), Elapsed: a.journal.Elapsed(), Attempt: a.task.Attempt,
+	}
 }
 
 func newTask(kind string, payload []byte) worker.RawTask {

@@ -59,7 +59,7 @@ Exit codes:
 }
 
 func runCommand(p *cli.Program) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "run NAME -- COMMAND [ARG…]",
 		Short: "Run a command once, and print its recorded output",
 		Long: `Run a command once, and print its recorded output.
@@ -69,16 +69,49 @@ It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to
 
 If the command fails, 'step run' exits with the same code. If the script then fails too, the retry runs the
 command again. If the script continues to another step command or completes, the failure is recorded, and
-later attempts get the same exit code.`,
+later attempts get the same exit code.
+
+With --max-attempts, the step retries by itself, and the task is suspended in between. The default backoff is
+1s, doubling up to 1h. After the last attempt, or if the command exits with code 100, the failure is final:
+this and all later attempts of the task get that exit code.`,
 		Example: `  invoice=$(rowlock step run invoice -- ./create-invoice "$order")
-  rowlock step run pay -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
-				return cli.Usagef("want 'rowlock step run NAME -- COMMAND [ARG…]'")
-			}
-			return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Run, Name: args[0]}, args[1:]...)
-		},
+  rowlock step run pay -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'
+  rowlock step run ship --max-attempts 5 -- ./ship "$order"`,
 	}
+	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: retry with the task)")
+	var backoff cli.BackoffFlags
+	backoff.Add(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+			return cli.Usagef("want 'rowlock step run NAME -- COMMAND [ARG…]'")
+		}
+		retries, err := retriesOf(cmd.Flags(), int(*attempts), &backoff)
+		if err != nil {
+			return err
+		}
+		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Run, Name: args[0], Retries: retries}, args[1:]...)
+	}
+	return cmd
+}
+
+// retriesOf returns the retry policy of 'step run', or nil if it has none.
+func retriesOf(flags *pflag.FlagSet, attempts int, backoff *cli.BackoffFlags) (*stepsocket.Retries, error) {
+	b, err := backoff.Value(flags)
+	switch {
+	case err != nil, b == nil && !flags.Changed("max-attempts"):
+		return nil, err
+	case attempts < 1:
+		return nil, cli.Usagef("retries require --max-attempts of at least 1")
+	}
+	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+	r := &stepsocket.Retries{
+		MaxAttempts: attempts, Initial: duration(b.GetInitialSeconds()), Maximum: duration(b.GetMaximumSeconds()),
+		Multiplier: b.GetMultiplier(),
+	}
+	for _, seconds := range b.GetDelaysSeconds() {
+		r.Delays = append(r.Delays, duration(seconds))
+	}
+	return r, nil
 }
 
 func checkpointCommand(p *cli.Program) *cobra.Command {

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"context"
 	"strings"
 	"sync"
@@ -11,7 +12,8 @@ import (
 // Checkpoint is an entry that can be overwritten.
 type Checkpoint struct {
 	key    key
-	saving sync.Mutex // orders the revisions
+	saving sync.Mutex // orders the revisions, and guards value
+	value  []byte     // as recorded, without the codec
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
@@ -26,8 +28,8 @@ func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []by
 	if err != nil || e == nil {
 		return c, nil, false, err
 	}
-	value, err = s.journal.value(e)
-	return c, value, true, err
+	c.value, err = s.journal.value(e)
+	return c, c.value, true, err
 }
 
 // Save overwrites the checkpoint, and removes the entries whose names start with one of the prefixes. It also writes after ctx is done, so
@@ -46,14 +48,27 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	c.saving.Lock()
 	defer c.saving.Unlock()
 	j.mu.Lock()
-	w.Revision = j.entries[c.key].GetRevision() + 1
-	old := j.withPrefix(prefixes, c.key)
+	recorded, old := j.entries[c.key], j.withPrefix(prefixes, c.key)
 	j.mu.Unlock()
-	if err := j.forget(w, old...); err != nil || ctx.Err() == nil {
+	// An unchanged value keeps its revision, so that the servers do not count it as progress. They cannot compare encrypted values.
+	changed := recorded == nil || !bytes.Equal(value, c.value)
+	if w.Revision = recorded.GetRevision(); changed {
+		w.Revision++
+	}
+	if err := j.forget(w, old...); err != nil {
 		return err
+	}
+	if c.value = value; changed && len(old) > 0 {
+		j.restarted.Store(true)
+	}
+	if ctx.Err() == nil {
+		return nil
 	}
 	return j.interrupted(interruption(ctx))
 }
+
+// Restarted reports whether a checkpoint has restarted the count of attempts, which makes this attempt the first.
+func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
 // withPrefix returns the entries to forget. It keeps signals that this attempt has not waited for. The caller holds mu.
 func (j *Journal) withPrefix(prefixes []string, except key) (entries []*pb.JournalEntry) {

@@ -19,7 +19,7 @@ var (
 	errFinished = errors.New("steps: the handler has already returned")
 )
 
-// StepFailedError is the replay of a step's recorded error.
+// StepFailedError is a step's recorded error.
 type StepFailedError struct{ Name, Message string }
 
 func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode"
 	"unicode/utf8"
 
@@ -59,6 +60,8 @@ type Journal struct {
 	ctx     context.Context
 	root    scope
 	loading sync.Once
+
+	restarted atomic.Bool
 
 	mu       sync.Mutex // guards what follows, and all scopes
 	entries  map[key]*pb.JournalEntry

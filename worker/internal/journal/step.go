@@ -40,8 +40,8 @@ func WithInterceptor(ctx context.Context, i Interceptor) context.Context {
 	return context.WithValue(ctx, interceptorKey{}, i)
 }
 
-// Step returns the recorded value of a step, or runs fn and records its value.
-func Step(ctx context.Context, name string, fn func(context.Context) ([]byte, error)) ([]byte, error) {
+// Step returns the recorded value of a step, or runs fn and records its value. policy is nil for a step without retries of its own.
+func Step(ctx context.Context, name string, policy Policy, fn func(context.Context) ([]byte, error)) ([]byte, error) {
 	k := key{pb.JournalEntry_step, name}
 	s, err := enterLive(ctx, k)
 	if err != nil {
@@ -53,6 +53,9 @@ func Step(ctx context.Context, name string, fn func(context.Context) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
+	if limit := maxNameBytes - len(retrySuffix); policy != nil && len(name) > limit {
+		return nil, j.fail(permanentf("%s has retries, so its name is limited to %d bytes", k, limit))
+	}
 	j.mu.Lock()
 	before, recorded := len(j.failures), j.recorded
 	j.failures = slices.DeleteFunc(j.failures, func(f *failure) bool { return f.name == name })
@@ -62,6 +65,10 @@ func Step(ctx context.Context, name string, fn func(context.Context) ([]byte, er
 	case e == nil:
 	case e.GetState() == pb.JournalEntry_done:
 		return j.value(e)
+	case policy != nil:
+		if err := s.awaitRetry(e); err != nil {
+			return nil, err
+		}
 	case !retry:
 		err := &StepFailedError{Name: name, Message: e.GetError()}
 		j.noteFailure(&failure{name: name, err: err}, 0)
@@ -74,11 +81,11 @@ func Step(ctx context.Context, name string, fn func(context.Context) ([]byte, er
 		j.used[k] = true
 		j.mu.Unlock()
 	}
-	return s.run(ctx, k, fn, recorded)
+	return s.run(ctx, k, policy, fn, recorded)
 }
 
 // run runs the function of a step whose name is claimed.
-func (s *scope) run(ctx context.Context, k key, fn func(context.Context) ([]byte, error), recorded int) ([]byte, error) {
+func (s *scope) run(ctx context.Context, k key, policy Policy, fn func(context.Context) ([]byte, error), recorded int) ([]byte, error) {
 	j := s.journal
 	inner, stop := j.shield(context.WithValue(ctx, scopeKey{}, &scope{journal: j, step: k.name}))
 	defer stop()
@@ -99,7 +106,10 @@ func (s *scope) run(ctx context.Context, k key, fn func(context.Context) ([]byte
 			j.release(k) // an interruption is not a failure of the step
 			return nil, j.interrupted(err)
 		}
-		j.noteFailure(&failure{name: k.name, err: err, message: messageOf(err), took: time.Since(begin), scope: s}, recorded)
+		if policy != nil {
+			return nil, s.failAttempt(k.name, policy, err, time.Since(begin))
+		}
+		j.noteFailure(&failure{name: k.name, err: err, message: messageOf(err.Error()), took: time.Since(begin), scope: s}, recorded)
 		return nil, err
 	}
 	w, err := j.valueWrite(k, value)
@@ -107,7 +117,11 @@ func (s *scope) run(ctx context.Context, k key, fn func(context.Context) ([]byte
 		return nil, err
 	}
 	w.Seconds = time.Since(begin).Seconds()
-	if _, err := j.write(w); err != nil {
+	var retries []*pb.JournalEntry
+	if policy != nil {
+		retries = j.existing(k, retryKey(k.name))
+	}
+	if err := j.forget(w, retries...); err != nil {
 		return nil, err
 	}
 	return value, nil
@@ -138,8 +152,8 @@ func (j *Journal) shield(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-func messageOf(err error) string {
-	text := strings.ToValidUTF8(err.Error(), "\uFFFD")
+func messageOf(text string) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
 	if len(text) > maxErrorBytes {
 		text = strings.ToValidUTF8(text[:maxErrorBytes], "")
 	}
@@ -205,24 +219,24 @@ func (j *Journal) forgetEscaped(escaped func(error) bool) {
 	}
 }
 
-// forget sends a write that also removes entries, and frees their names.
+// forget sends a write that also removes entries, and frees the names that it does not write again.
 func (j *Journal) forget(w *pb.JournalWrite, entries ...*pb.JournalEntry) error {
 	for _, e := range entries {
 		w.Forget = append(w.Forget, e.GetNumber())
 	}
-	if _, err := j.write(w); err != nil {
+	if _, err := j.write(w); err != nil || len(entries) == 0 {
 		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, e := range entries {
-		delete(j.entries, keyOf(e))
-		delete(j.used, keyOf(e))
+		if k := keyOf(e); k != (key{w.GetKind(), w.GetName()}) {
+			delete(j.entries, k)
+			delete(j.used, k)
+		}
 	}
-	if len(entries) > 0 {
-		j.failures = slices.DeleteFunc(j.failures, func(f *failure) bool {
-			return f.scope == nil && j.entries[key{pb.JournalEntry_step, f.name}] == nil
-		})
-	}
+	j.failures = slices.DeleteFunc(j.failures, func(f *failure) bool {
+		return f.scope == nil && j.entries[key{pb.JournalEntry_step, f.name}] == nil
+	})
 	return nil
 }
