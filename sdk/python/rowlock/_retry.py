@@ -24,6 +24,11 @@ def backoff(failures: int) -> float:
     return min(FIRST_PAUSE * 2.0 ** min(failures, 30), LONGEST_PAUSE) * random.uniform(0.5, 1)
 
 
+def requested_pause(error: errors.RowlockError) -> float:
+    """Return the pause that a response asks for. Only a server's is unlimited."""
+    return error.retry_after if error.status else min(error.retry_after, LONGEST_PROXY_PAUSE)
+
+
 class Route:
     """The members of a cluster, and the one that calls go to."""
 
@@ -123,9 +128,9 @@ class Call:
         pause = backoff(self._failures)
         self._failures += 1
         if error.status:
-            pause = max(pause, error.retry_after)
+            pause = max(pause, requested_pause(error))
         elif self._failures % len(route.members) == 0:  # a proxy speaks only for its own address
-            pause = max(pause, min(error.retry_after, LONGEST_PROXY_PAUSE, remaining / 2))
+            pause = max(pause, min(requested_pause(error), remaining / 2))
         if pause > remaining:
             raise self.error(error) from None
         route.warn(error, self._retry_for)

@@ -9,7 +9,6 @@ import logging
 import math
 import sys
 import threading
-import time
 import traceback
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -85,10 +84,8 @@ def read_task(message: Message) -> RunningTask:
 
 def log_failure(running: RunningTask, error: BaseException | None, serious: bool) -> None:
     """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
-    # Attempts that ended in a worker death do not count against max_attempts.
-    last = running.attempt - running.worker_deaths >= running.max_attempts
     log.log(
-        logging.ERROR if serious or last else logging.WARNING,
+        logging.ERROR if serious or running._is_last_attempt() else logging.WARNING,
         "task %s (%s) failed, attempt %d of %d", running.id, running.kind, running.attempt, running.max_attempts,
         exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
     )  # fmt: skip
@@ -302,10 +299,8 @@ class Runner:
 
 
 def _leave_to_others(running: RunningTask, requirement: str) -> Outcome:
-    """Snooze a task that only another worker can run, for longer the older it is."""
-    age = time.time() - running.enqueued_at.timestamp() if running.enqueued_at else 0.0
-    running.progress(0, f"waits for a worker {requirement}")
-    return Outcome("snoozed", delay=min(max(age, 10.0), 300.0))
+    """Snooze a task that only another worker can run."""
+    return Outcome("snoozed", delay=running._wait_for_worker(requirement))
 
 
 def _raise_in_thread(thread: int, exception: type[BaseException] | None) -> None:

@@ -242,10 +242,11 @@ class Suspended(BaseException):
 
 
 class StepFailed(Exception):
-    """Raised in place of a step's error that an earlier attempt handled.
+    """Raised in place of a step's error that an earlier attempt handled, and for the final failure of a step with `max_attempts`.
 
     It is also an instance of that error's class, with the same message but none of its attributes. If the class is not loaded or
-    cannot be subclassed, it is a plain `StepFailed` whose message starts with the name of the class.
+    cannot be subclassed, it is a plain `StepFailed` whose message starts with the name of the class. A final failure is also
+    `Permanent`.
     """
 
     def __init__(self, message: str = "", *, name: str = "") -> None:

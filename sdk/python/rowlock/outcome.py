@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar
 
 from rowlock import _text, _trace
+from rowlock._steps.failures import FinalFailure
 from rowlock._steps.journal import members
 from rowlock._threads import AsyncThread
 from rowlock._values.stored import MAX_VALUE
@@ -228,7 +229,7 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
 
 def _failed_wait(e: BaseException) -> BaseException | None:
     """Find a failure that every retry would replay, also in an exception group."""
-    if isinstance(e, (SignalTimeout, ChildFailed)):
+    if isinstance(e, (SignalTimeout, ChildFailed, FinalFailure)):
         return e
     return next(filter(None, map(_failed_wait, members(e))), None)
 

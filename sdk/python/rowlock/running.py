@@ -78,6 +78,17 @@ class RunningTask:
         self._first_page: dict[str, Any] | None = None  # of the journal
         self._journal: Journal | None = None  # created by the first use of steps
         self._branch: object = None  # the thread or asyncio task that calls the handler
+        self._restarted = False  # a checkpoint has restarted the count of attempts
+
+    def _is_last_attempt(self) -> bool:
+        # Attempts that ended in a worker death do not count against max_attempts.
+        return (1 if self._restarted else self.attempt - self.worker_deaths) >= self.max_attempts
+
+    def _wait_for_worker(self, requirement: str) -> float:
+        """Report that only another worker can run the task, and return its snooze, which is longer the older it is."""
+        age = time.time() - self.enqueued_at.timestamp() if self.enqueued_at else 0.0
+        self.progress(0, f"waits for a worker {requirement}")
+        return min(max(age, 10.0), 300.0)
 
     @property
     def stopped(self) -> str:

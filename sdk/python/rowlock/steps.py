@@ -21,10 +21,11 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overlo
 
 from rowlock import _django, _trace, errors, records, tasks
 from rowlock._exchange import Message
+from rowlock._steps import retries
 from rowlock._steps.journal import Journal, Operation, current
 from rowlock._values import stored
 from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, Suspended
-from rowlock.options import NewTask, TaskOptions
+from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.running import current_task
 from rowlock.tasks import Task
 
@@ -45,6 +46,7 @@ T_co = TypeVar("T_co", covariant=True)
 # If this matched coroutines too, mypy would find the overloads of `astep` ambiguous and infer Any.
 Plain = TypeVar("Plain", bound="str | float | Collection[Any] | None")
 H = TypeVar("H", bound="Handle[Any]")
+_Backoff = BackoffPolicy | Sequence[Duration]
 
 _SHORTEST_TIMEOUT = 0.001  # to the server, 0 means no timeout
 
@@ -59,43 +61,72 @@ def _blocking(journal: Journal | None = None) -> Journal:
 # Steps
 
 
-def step(name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args], into: Any = None) -> T:
+def step(
+    name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args],
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+) -> T:  # fmt: skip
     """Return the recorded value of a step, or call `fn(*args)` and return its value once that is durable.
 
     The value's type is `into`, or else the return annotation of `fn`. Without either, as for a lambda, it must be a JSON value.
     A step runs at least once: it runs again if the worker dies before the value is recorded.
+
+    `max_attempts` gives the step attempts of its own, and the task is suspended between them for `backoff` (by default 1 s,
+    doubling up to 1 h). After the last one, or after `Permanent`, this and every later attempt of the task raise `StepFailed`.
     """
     journal, hint = _blocking(), stored.return_type(fn) if into is None else into
     with journal.operation(name):
-        if entry := journal.run(journal.begin_step(name)):
+        policy = retries.policy(name, max_attempts, backoff)
+        if (entry := journal.run(journal.begin_step(name, policy))) is None:
+            started = time.monotonic()
+            try:
+                with journal.executing(name, policy), _django.refusing_uncommitted_writes(lambda: _uncommitted(journal, name)):
+                    value = fn(*args)
+            except retries.AttemptError as attempt:
+                entry = journal.run(journal.fail_attempt(name, attempt))
+            else:
+                if inspect.iscoroutine(value):
+                    value.close()
+                    raise errors.Permanent(f"the function of step {name!r} is async: use astep")
+                data = journal.encode("step", name, value, hint)
+                return cast("T", journal.run(journal.end_step(name, data, hint, seconds=time.monotonic() - started)))
+        if entry["kind"] == "step":
             return cast("T", journal.run(journal.value(entry, hint)))
-        started = time.monotonic()
-        with journal.executing(name), _django.refusing_uncommitted_writes(lambda: _uncommitted(journal, name)):
-            value = fn(*args)
-        if inspect.iscoroutine(value):
-            value.close()
-            raise errors.Permanent(f"the function of step {name!r} is async: use astep")
-        data = journal.encode("step", name, value, hint)
-        return cast("T", journal.run(journal.end_step(name, data, hint, seconds=time.monotonic() - started)))
+    return cast("T", journal.run(journal.suspend([entry], first=False)))
 
 
 @overload
-async def astep(name: str, fn: Callable[[Unpack[Args]], Awaitable[T]], /, *args: Unpack[Args], into: Any = None) -> T: ...
+async def astep(
+    name: str, fn: Callable[[Unpack[Args]], Awaitable[T]], /, *args: Unpack[Args],
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+) -> T: ...  # fmt: skip
 @overload
-async def astep(name: str, fn: Callable[[Unpack[Args]], Plain], /, *args: Unpack[Args], into: Any = None) -> Plain: ...
-async def astep(name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args], into: Any = None) -> Any:
+async def astep(
+    name: str, fn: Callable[[Unpack[Args]], Plain], /, *args: Unpack[Args],
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+) -> Plain: ...  # fmt: skip
+async def astep(
+    name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args],
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+) -> Any:  # fmt: skip
     """Like `step`, for asyncio. A function that is not async runs on the event loop."""
     journal, hint = current(), stored.return_type(fn) if into is None else into
     with journal.operation(name):
-        if entry := await journal.arun(journal.begin_step(name)):
+        policy = retries.policy(name, max_attempts, backoff)
+        if (entry := await journal.arun(journal.begin_step(name, policy))) is None:
+            started = time.monotonic()
+            try:
+                with journal.executing(name, policy):
+                    value = fn(*args)
+                    if inspect.isawaitable(value):
+                        value = await value
+            except retries.AttemptError as attempt:
+                entry = await journal.arun(journal.fail_attempt(name, attempt))
+            else:
+                data = journal.encode("step", name, value, hint)
+                return await journal.arun(journal.end_step(name, data, hint, seconds=time.monotonic() - started))
+        if entry["kind"] == "step":
             return await journal.arun(journal.value(entry, hint))
-        started = time.monotonic()
-        with journal.executing(name):
-            value = fn(*args)
-            if inspect.isawaitable(value):
-                value = await value
-        data = journal.encode("step", name, value, hint)
-        return await journal.arun(journal.end_step(name, data, hint, seconds=time.monotonic() - started))
+    return await journal.arun(journal.suspend([entry], first=False))
 
 
 def _uncommitted(journal: Journal, name: str) -> Exception:
@@ -118,12 +149,13 @@ def idempotency_key(name: str) -> str:
 class Cursor(Generic[T]):
     """A value that a long loop overwrites, from `checkpoint`."""
 
-    def __init__(self, journal: Journal, name: str, value: T, hint: Any, revision: int) -> None:
+    def __init__(self, journal: Journal, name: str, value: T, hint: Any, revision: int, data: bytes | None = None) -> None:
         self.name = name
         self.value = value
         """The last saved value, or the initial one."""
         self._journal, self._hint = journal, hint
         self._sent = self._saved = revision
+        self._data = data  # of the revision that was sent last
 
     def save(self, value: T, *, forget: str | None = None) -> None:
         """Store a value, and return when it is durable. Then raise `Stopped` if the handler must stop.
@@ -147,7 +179,9 @@ class Cursor(Generic[T]):
         journal = self._journal
         with journal.operation():
             data = journal.encode("checkpoint", self.name, value, self._hint)
-            revision = self._sent = self._sent + 1
+            # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
+            revision = self._sent = self._sent + (data != self._data)
+            self._data = data
             yield from journal.prepare()
             write = (yield from journal.seal("checkpoint", self.name, data)) | {"revision": revision}
             if forget is not None:
@@ -189,7 +223,8 @@ def _checkpoint(journal: Journal, name: str, initial: Any, into: Any) -> Operati
         yield from journal.prepare()
         if (entry := journal.claim("checkpoint", name)) is None:
             return Cursor(journal, name, initial, hint, 0)
-        return Cursor(journal, name, (yield from journal.value(entry, hint)), hint, int(entry["revision"]))
+        data = yield from journal.data(entry)
+        return Cursor(journal, name, journal.decode(entry, data, hint), hint, int(entry["revision"]), data)
 
 
 # Handles

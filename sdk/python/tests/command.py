@@ -70,7 +70,7 @@ class CommandTest(unittest.TestCase):
         self.assertEqual(process.wait(LONGEST), status, "\n".join(self.lines("log")))
 
     def proxy(self, intercept):
-        """Start a proxy to the server. `intercept(path, body)` returns a status and a body, or None to forward the request."""
+        """Start a proxy to the server. `intercept(path, body)` returns a status, a body and any headers, or None to forward."""
         upstream = self.server.address
 
         class Handler(BaseHTTPRequestHandler):
@@ -83,7 +83,8 @@ class CommandTest(unittest.TestCase):
                         response = connection.getresponse()
                         reply = response.status, response.read()
                     self.send_response(reply[0])
-                    self.send_header("Content-Length", str(len(reply[1])))
+                    for header in (("Content-Length", str(len(reply[1]))), *reply[2:]):
+                        self.send_header(*header)
                     self.end_headers()
                     self.wfile.write(reply[1])
                 except OSError:

@@ -456,6 +456,71 @@ class Scenarios:
 
         self.assertEqual(self.result(self.begin(polling, max_attempts=2)), 3)
 
+    def test_a_step_retries_without_using_attempts_of_the_task(self):
+        runs = Counter()
+
+        def flaky(name):
+            runs[name] += 1
+            return runs[name] if runs[name] == 3 else fail()
+
+        @task
+        async def shipping():
+            return await asyncio.gather(
+                steps.astep("a", flaky, "a", max_attempts=3, backoff=[0.001]),
+                steps.astep("b", flaky, "b", max_attempts=3, backoff={"initial": "20ms"}),
+            )
+
+        ident = self.begin(shipping, max_attempts=1)
+        self.assertEqual((self.result(ident), self.states(ident)), ([3, 3], {"a": "done", "b": "done"}))
+
+    def test_a_compensated_step_runs_again_only_after_a_rewind(self):
+        runs = []
+
+        def work(name, failures):
+            runs.append(name)
+            if runs.count(name) <= failures:
+                raise DeclinedError(503, "no carrier")
+
+        @task
+        def order():
+            try:
+                steps.step("ship", work, "ship", 3, max_attempts=2, backoff=[0.001])
+            except StepFailed as e:
+                runs.append((e.name, str(e), isinstance(e, DeclinedError)))
+                steps.step("refund", work, "refund", 1)
+                raise
+
+        ident, failure = self.begin(order, max_attempts=5), ("ship", "503 no carrier", True)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.client.retry(ident)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.assertEqual(runs, ["ship", "ship", failure, "refund", failure, "refund", failure])
+        self.client.retry_from_step(ident, "ship")
+        self.result(ident)
+        self.assertEqual((runs[7:], self.states(ident)), (["ship", "ship"], {"ship": "done"}))
+
+    def test_permanent_errors_and_invalid_policies_are_not_retried(self):
+        runs = []
+
+        def refuse():
+            runs.append(1)
+            raise Permanent("refused")
+
+        @task
+        def shipping(name, options):
+            steps.step(name, refuse, **options)
+
+        for name, options, message in (
+            ("a", {"max_attempts": 9}, "refused"),
+            ("a", {"backoff": [1]}, "require max_attempts"),
+            ("a", {"max_attempts": 2, "backoff": {"multiplier": 0.5}}, "multiplier of at least 1"),
+            ("a", {"max_attempts": 2, "backoff": {"delay": 1}}, "unknown backoff option"),
+            ("a" * 249, {"max_attempts": 2}, "limited to 248 bytes"),
+        ):
+            with self.assertRaisesRegex(TaskFailedError, message):
+                self.result(self.begin(shipping, name, options, max_attempts=5))
+        self.assertEqual(runs, [1])
+
     def test_a_repeated_race_restarts_its_losers(self):
         @task
         def race():

@@ -8,7 +8,7 @@ import threading
 from contextlib import contextmanager, suppress
 from unittest import mock
 
-from rowlock import Client, NewBatch, Stopped, TaskFailedError, Worker, current_task, steps, task
+from rowlock import Client, NewBatch, Permanent, Stopped, TaskFailedError, Worker, current_task, steps, task
 from rowlock.keyring import Keyring
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -137,6 +137,17 @@ class Steps(Scenarios, CommandTest):
         with self.assertRaisesRegex(TaskFailedError, "too large for the proxy"):
             self.result(ident := self.begin(mixed))
         self.assertEqual(self.states(ident), {str(size): "done" for size in range(21)})
+
+    @mock.patch("rowlock._retry.LONGEST_PROXY_PAUSE", 0.01)
+    def test_a_proxy_cannot_pause_a_write_for_hours(self):
+        replies = [(503, b"<h1>Maintenance</h1>", ("Retry-After", "7200"))]
+
+        @task
+        def patient():
+            return steps.step("a", int)
+
+        self.start(patient, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
+        self.assertEqual((self.result(self.begin(patient)), replies), (0, []))
 
     def test_a_write_waits_for_the_feature_level(self):
         replies = [refusal(503, 14, "UNAVAILABLE", "feature_level")] * 2
@@ -276,6 +287,44 @@ class Steps(Scenarios, CommandTest):
         batch = self.client.batches.create(NewBatch())
         self.result(self.begin(member, in_batch=batch.id))
         self.assertEqual(self.client.batches.wait(batch.id, LONGEST).completed, 3)
+
+    def encrypt(self):
+        keys = str(self.directory / "keys")
+        subprocess.run([BINARY, "key", "create", keys], check=True, capture_output=True)
+        self.client = Client(self.server.address, codec=Keyring(keys))
+        self.addCleanup(self.client.close)
+
+    def test_only_a_new_checkpoint_restarts_the_attempts(self):
+        attempts = []
+
+        @task
+        def stuck():
+            attempts.append(current_task().attempt)
+            cursor = steps.checkpoint("cursor", 0)
+            if len(attempts) > 1:
+                steps.step("it/poll", int)
+                cursor.save(1, forget="it/")
+            raise Permanent("the loop does not end") if len(attempts) > 5 else ConnectionError
+
+        self.encrypt()
+        with self.assertLogs("rowlock.worker", "WARNING") as logs:
+            self.client.wait(self.begin(stuck, max_attempts=2), LONGEST)
+        levels = [r.levelname for r in logs.records if "failed, attempt" in r.msg]
+        self.assertEqual((attempts, levels), ([1, 2, 2], ["WARNING", "WARNING", "ERROR"]))
+
+    def test_a_value_without_its_key_leaves_the_task_to_another_worker(self):
+        @task
+        def blind():
+            with suppress(Exception):
+                steps.wait("secret")
+
+        self.start(blind)
+        ident = self.begin(blind)
+        self.encrypt()
+        self.client.signal(ident, "secret", 1)
+        eventually("the attempt ends", lambda: self.client.get(ident).state in ("scheduled", "dead_letter"))
+        info = self.client.get(ident)
+        self.assertEqual((info.state, info.errors), ("scheduled", []))
 
     def test_encryption(self):
         class Slow(Keyring):

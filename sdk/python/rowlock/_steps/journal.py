@@ -21,9 +21,10 @@ from typing import Any, TypeVar, cast
 
 from rowlock import _trace, errors
 from rowlock._exchange import Message
-from rowlock._steps import failures
+from rowlock._steps import failures, retries
 from rowlock._steps.store import Store, Write
 from rowlock._values import stored
+from rowlock.keyring import UnreadableError
 from rowlock.running import RunningTask, _current
 
 T = TypeVar("T")
@@ -36,7 +37,7 @@ QUIET = 0.05  # seconds without an operation after which a handler with concurre
 LOOP_TURNS = 8  # in which the asyncio tasks that a handler has just created reach their first operation
 
 _LEASE_KEPT = ("", "shutdown", "superseded")  # causes of a stop after which writes still succeed
-_RESULTS = (errors.SignalTimeout, errors.ChildFailed)  # errors that every replay raises too
+_RESULTS = (errors.SignalTimeout, errors.ChildFailed, failures.FinalFailure)  # errors that every replay raises too
 _CHILD_REFUSALS = (errors.QueueFullError, errors.DrainingError, errors.NoMemoryError, errors.NoSpaceError, errors.BatchClosedError)
 _has_control = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]").search
 _in_step: ContextVar[tuple[Journal, str] | None] = ContextVar("rowlock_step", default=None)
@@ -259,12 +260,23 @@ class Journal:
 
     def value(self, entry: Message, hint: Any) -> Operation[Any]:
         """Return the decoded value of an entry that is done."""
+        return self.decode(entry, (yield from self.data(entry)), hint)
+
+    def data(self, entry: Message) -> Operation[bytes]:
+        """Return the value of an entry that is done, as `encode` returned it."""
         kind, name, text = entry["kind"], entry["name"], entry.get("value")
         subject = f"result:{entry['child_id']}" if kind == "child" else f"{kind}:{name}"
         if kind == "child" and entry.get("value_omitted"):
             read = partial(self.store.read, f"/v1/tasks/{entry['child_id']}", {}, self._holds_lease)
             text = (yield self._in_background(read))["task"].get("result")
-        data = (yield from self._with_codec(partial(self.store.decrypt, subject, b64decode(text)))) if text else b""
+        try:
+            return (yield from self._with_codec(partial(self.store.decrypt, subject, b64decode(text)))) if text else b""
+        except UnreadableError as e:
+            raise errors.Snooze(self.running._wait_for_worker(e.lacking)) from e
+
+    def decode(self, entry: Message, data: bytes, hint: Any) -> Any:
+        """Convert the data of an entry to its type."""
+        kind, name = entry["kind"], entry["name"]
         try:
             return stored.decode(data, hint, raw_bytes=kind in ("child", "signal"))
         except ValueError as e:
@@ -277,15 +289,24 @@ class Journal:
 
     # Steps
 
-    def begin_step(self, name: str) -> Operation[Message | None]:
-        """Claim a step, and return its entry unless it must run. A recorded failure is replayed once."""
+    def begin_step(self, name: str, policy: retries.Policy | None = None) -> Operation[Message | None]:
+        """Claim a step, and return its entry unless it must run. Without a policy, a recorded failure is replayed once.
+
+        If the step waits for a retry, the entry is that of its sleep.
+        """
         self.running.check()
         yield from self.prepare(retried=name)
         with self._lock:
             entry = self.claim("step", name)
             self._unrecorded.pop(name, None)
+            if policy and len(name.encode()) > (limit := MAX_NAME - len(retries.SUFFIX)):
+                raise errors.Permanent(f"step {name!r} has retries, so its name is limited to {limit} bytes")
             if entry is None or entry["state"] == "done":
                 return entry
+            if policy:
+                if (backoff := self._entries.get(("sleep", name + retries.SUFFIX))) is None:
+                    raise failures.replay(name, entry.get("error", ""), final=True)
+                return backoff if backoff["state"] == "pending" else None
             if name in self._raised:
                 return None
             self.release("step", name)
@@ -293,21 +314,41 @@ class Journal:
         raise error
 
     @contextmanager
-    def executing(self, name: str) -> Iterator[None]:
-        """Surround the function of a step, and remember its error."""
+    def executing(self, name: str, policy: retries.Policy | None) -> Iterator[None]:
+        """Surround the function of a step, and remember its error. With a policy, raise `AttemptError` instead."""
         started, token = time.monotonic(), _in_step.set((self, name))
         try:
             with _trace.step_span(self.running, name):
                 yield
         except BaseException as e:
+            failed = isinstance(e, Exception) and not isinstance(e, (errors.Stopped, errors.Snooze)) and not self.running.stopped
+            if failed and policy and self.broken is None:
+                raise retries.AttemptError(policy, cast("Exception", e), time.monotonic() - started) from None
             with self._lock:
                 self.release("step", name)
-                if isinstance(e, Exception) and not isinstance(e, (errors.Stopped, errors.Snooze)) and not self.running.stopped:
+                if failed and not policy and isinstance(e, Exception):
                     self._raised.setdefault(name, []).append(e)
                     self._unrecorded[name] = {"error": failures.summary(e), "seconds": time.monotonic() - started}
             raise
         finally:
             _in_step.reset(token)
+
+    def fail_attempt(self, name: str, attempt: retries.AttemptError) -> Operation[Message]:
+        """Record the failure of a step that has a policy. Return the sleep before its retry, or raise the final failure."""
+        number = retries.failures_in(self._entries.get(("step", name), {}).get("error", "")) + 1
+        write = {"kind": "step", "name": name, "error": failures.summary(attempt.error), "seconds": attempt.seconds}
+        if (delay := attempt.policy.delay(number, attempt.error)) is None:
+            yield from self.write([write | {"forget": self._failed([name]) + self._backoff(name)}])
+            raise failures.replay(name, failures.summary(attempt.error), final=True) from attempt.error
+        # The sleep comes first, because a failure without it is final.
+        sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay, "forget": self._backoff(name)}
+        [backoff] = yield from self.write([sleep])
+        error = failures.summary(attempt.error, retries.prefix(number))
+        yield from self.write([write | {"error": error, "forget": self._failed([name])}])
+        return backoff
+
+    def _backoff(self, name: str) -> list[int]:
+        return [entry["number"]] if (entry := self._entries.get(("sleep", name + retries.SUFFIX))) else []
 
     def end_step(self, name: str, data: bytes, hint: Any, **fields: Any) -> Operation[Any]:
         """Record a step's value, and return the value that a replay will return."""
@@ -315,7 +356,7 @@ class Journal:
             write = (yield from self.seal("step", name, data)) | fields
             entry = None
             while entry is None or entry["state"] == "failed":  # another branch may be recording the previous failure
-                [entry] = yield from self.write([write | {"forget": self._failed([name])}])
+                [entry] = yield from self.write([write | {"forget": self._failed([name]) + self._backoff(name)}])
         except BaseException:
             self.release("step", name)
             raise
@@ -398,7 +439,7 @@ class Journal:
         seen: set[int] = set()
         queue: list[BaseException | None] = [error]
         while queue:
-            if (e := queue.pop()) is not None and id(e) not in seen:
+            if (e := queue.pop()) is not None and id(e) not in seen and not isinstance(e, failures.FinalFailure):
                 seen.add(id(e))
                 queue += [e.__cause__, *members(e)]
                 # A journal operation that fails in an except block does not wrap the error that the block handles.
@@ -485,6 +526,9 @@ class Journal:
             if entry := result.get("entry"):
                 entry["value"] = (write.get("value") if entry.get("value_omitted") else entry.get("value")) or ""
                 key = entry["kind"], entry["name"]
+                known = int(self._entries.get(key, {}).get("revision", 0))
+                if forgotten and known < write.get("revision", 0) == int(entry["revision"]):
+                    self.running._restarted = True
                 if key not in self._entries or self._entries[key]["number"] <= entry["number"]:
                     self._entries[key] = entry
             self._resolve(future, entry)

@@ -92,7 +92,9 @@ class Journals:
         """Report whether a JournalWrite saves a new value and forgets entries, which restarts the count of attempts."""
         with self._lock:
             old = self._journals[w["task_id"]].entries.get(("checkpoint", w.get("name", "")))
-            return w.get("kind") == "checkpoint" and bool(w.get("forget")) and (not old or old.get("value") != w.get("value"))
+            if w.get("kind") != "checkpoint" or not w.get("forget"):
+                return False
+            return not old or (w["revision"] > old["revision"] and old.get("value") != w.get("value"))
 
     def signal(self, task_id: str, name: str, payload: str, finished: bool) -> bool:
         """Deliver a signal, and report whether it is a duplicate."""

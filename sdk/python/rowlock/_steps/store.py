@@ -15,7 +15,7 @@ from rowlock import errors
 from rowlock._exchange import Message, is_unacceptable
 from rowlock._failures import is_retryable
 from rowlock._http import Line, Query
-from rowlock._retry import backoff
+from rowlock._retry import backoff, requested_pause
 from rowlock._threads import ThreadPool
 from rowlock.client import Client
 from rowlock.keyring import Keyring
@@ -98,7 +98,7 @@ class Store:
             except errors.RowlockError as e:
                 if not retries.allow(e) or not wanted():
                     raise _explained(e) from None
-                self._closed.wait(max(backoff(failures), e.retry_after))
+                self._closed.wait(max(backoff(failures), requested_pause(e)))
                 failures += 1
 
     def write(self, writes: list[Write]) -> None:
@@ -140,7 +140,7 @@ class Store:
                     for w in batch:
                         w.done(errors.Permanent(f"the journal write was refused: {e}") if _is_refused(e) else _explained(e))
                     return
-                pause = e.retry_after
+                pause = requested_pause(e)
             except Exception as e:
                 for w in batch:
                     w.done(e)

@@ -200,7 +200,7 @@ class _Attempt:
             return
         path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
         self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(e))))
-        if isinstance(e, rowlock.Permanent) or self._running.attempt >= self._running.max_attempts:
+        if isinstance(e, rowlock.Permanent) or self._running._is_last_attempt():
             _update(self.result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
 
 
