@@ -33,6 +33,7 @@ export {
 export { ChildFailed, SignalTimeout, StepFailed, Suspended } from "./steps/errors.js";
 export type { Child, Handle } from "./steps/handles.js";
 export type { StepInfo } from "./steps/info.js";
+export type { StepOptions } from "./steps/retries.js";
 export { type Checkpoint, type SignalOptions, type Steps, steps } from "./steps/steps.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
 export type { StandardSchema } from "./values/schema.js";

@@ -131,8 +131,16 @@ const checkDebounce = optionCheck(
   { id: "use key", ttl: "use delay" },
 );
 
+/** A Backoff message. */
+export interface ApiBackoff {
+  initial_seconds?: number | undefined;
+  maximum_seconds?: number | undefined;
+  multiplier?: number | undefined;
+  delays_seconds?: (number | undefined)[] | undefined;
+}
+
 /** Converts a backoff to the API's form. */
-export function apiBackoff(b: Backoff | undefined): object | undefined {
+export function apiBackoff(b: Backoff | undefined): ApiBackoff | undefined {
   if (!b) return undefined;
   if (typeof b !== "object" || Array.isArray(b))
     throw new RowlockError("invalid", `backoff must be an object: ${BACKOFF_ADVICE}`);

@@ -59,6 +59,61 @@ export const scenarios: Record<string, Scenario> = {
     result: 2,
     failures: 4,
   },
+  "a loop that fails at the same cursor uses up its attempts": {
+    async handler(ran, t) {
+      const cursor = await steps.checkpoint("cursor", 0);
+      const runs = await steps.checkpoint("runs", 0);
+      if (runs.value === 6) return "the loop does not end";
+      await runs.save(runs.value + 1);
+      await steps.step("it/poll", () => ran(`attempt ${t.attempt}`));
+      await cursor.save(0, { forget: "it/" });
+      return fail("stuck");
+    },
+    error: /stuck/,
+    ran: ["attempt 1", "attempt 2", "attempt 3"],
+    failures: 3,
+  },
+  "a problem with the journal overrides the handler's error": {
+    handler: () => steps.step("", () => {}).catch(() => fail("a retryable error")),
+    error: /the step name "" is invalid/,
+  },
+  "a step's retries use no attempts of the task": {
+    async handler(ran) {
+      const resumes = await steps.checkpoint("resumes", 0);
+      await resumes.save(resumes.value + 1);
+      const ship = () => (ran("ship", resumes.value) < 4 ? fail("no carrier") : "shipped");
+      return steps.step("ship", ship, { maxAttempts: 4, backoff: { initial: 2 } });
+    },
+    result: "shipped",
+    ran: ["ship", "ship", "ship", "ship"],
+    journal: ["checkpoint resumes done", "step ship done"],
+  },
+  "a final failure is the same in every attempt": {
+    async handler(ran, t) {
+      try {
+        await steps.step("ship", () => fail(ran("ship", "no carrier")), { maxAttempts: 2, backoff: { delays: [1] } });
+      } catch (e) {
+        if (e instanceof StepFailed) ran(`${e.step}: ${e.message}`);
+        await steps.step("refund", () => (ran("refund", t.attempt) === 1 ? fail("no bank") : undefined));
+        throw e;
+      }
+    },
+    error: /no carrier: step "ship" is not retried/,
+    ran: ["ship", "ship", "ship: no carrier", "refund", "ship: no carrier", "refund"],
+    failures: 2,
+    journal: ["step refund done", "step ship failed"],
+  },
+  "a permanent error ends a step's retries": {
+    handler: (ran) =>
+      steps.step("ship", () => Promise.reject(new Permanent(ran("ship", "refused"))), { maxAttempts: 9 }),
+    error: /refused/,
+    ran: ["ship"],
+    journal: ["step ship failed"],
+  },
+  "a backoff without maxAttempts is refused": {
+    handler: () => steps.step("ship", () => {}, { backoff: { initial: 1 } }).catch(() => {}),
+    error: /retries require maxAttempts/,
+  },
   "a recorded step does not run again": {
     async handler(ran, t) {
       const key = await steps.step("a", (key) => ran("a", key));

@@ -1,15 +1,17 @@
 // The parts of durable steps that step-modes.test.ts does not cover: requests, faults, hooks, the client and runTask.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { after, before, describe, it, type TestContext } from "node:test";
 import {
-  ChildFailed,
   type Client,
   handle,
   keyringOf,
+  RetryAfter,
   RowlockError,
   SignalTimeout,
   Snooze,
+  StepFailed,
   Stopped,
   Suspended,
   steps,
@@ -139,6 +141,20 @@ describe("durable steps", { timeout: 240_000 }, () => {
     assert.deepEqual(final, [false, false]);
   });
 
+  it("report a failure as final if the last attempt saved an unchanged checkpoint", async (t) => {
+    const type = task("stuck", { queue: "stuck", maxAttempts: 2, backoff: { delays: [1] } }, async () => {
+      const cursor = await steps.checkpoint("cursor", 0);
+      await steps.step("it/poll", () => {});
+      await cursor.save(0, { forget: "it/" });
+      throw new Error("no response");
+    });
+    const final: boolean[] = [];
+    start(t, client, type).on("failed", (_task, _error, last) => final.push(last));
+    await client.enqueue(type);
+    await until(() => final.length === 2);
+    assert.deepEqual(final, [false, true]);
+  });
+
   it("let middleware return, and do not report a suspension as a failure", async (t) => {
     const seen: unknown[] = [];
     const type = task("hooks", { queue: "hooks" }, () => steps.wait("go"));
@@ -254,7 +270,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     assert.match(errors[0]?.message ?? "", /drain/);
   });
 
-  it("encrypt their values, and leave a task to a worker that has the key", async () => {
+  it("encrypt their values, and leave a task to a worker that has the key", async (t) => {
     const codec = keyringOf(
       "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
     );
@@ -276,9 +292,11 @@ describe("durable steps", { timeout: 240_000 }, () => {
       (await client.steps(id)).map((e) => e.value instanceof Uint8Array),
       [true, true, true],
     );
+    const now = Date.now;
+    t.mock.method(Date, "now", () => now() + 3_600_000); // an older task is snoozed for longer
     await client.work(type, { maxTasks: 1, stopOn: [] });
-    const { state, errors } = await client.get(id);
-    assert.deepEqual([state, errors], ["scheduled", []]);
+    const { state, errors, runAt, enqueuedAt } = await client.get(id);
+    assert.deepEqual([state, errors, Number(runAt) - Number(enqueuedAt) >= 300_000], ["scheduled", [], true]);
     keyed.close();
   });
 
@@ -389,26 +407,46 @@ describe("steps in tests", () => {
     assert.equal((await client.get(newId)).reason, "waiting_for_signal");
   });
 
-  it("compensate only after a child has used its attempts", async () => {
-    let calls = 0;
-    const ship = task("ship", { maxAttempts: 3 }, () => Promise.reject(new Error(`no carrier ${++calls}`)));
-    const order = task("order", async () => {
-      try {
-        await (await steps.spawn("ship", ship)).result();
-      } catch (e) {
-        if (e instanceof ChildFailed) await steps.step("refund", () => calls);
-        throw e;
-      }
-    });
+  it("compensate as in the guide, and ship again only after a retry from that step", async () => {
+    const guide = readFileSync(new URL("../../../../docs/guides/steps.md", import.meta.url), "utf8");
+    const code = /### Retries and compensation.*?```ts\n(.*?)```/s.exec(guide)?.[1] ?? assert.fail("no example");
+    const calls: string[] = [];
+    const ship = () => assert.ok(calls.push("ship") > 6, "no carrier");
+    const given = { steps, StepFailed, order: 7, ship, refund: () => calls.push("refund") };
+    const example = new Function(...Object.keys(given), `return async () => { ${code} }`)(...Object.values(given));
+    const order = task("order", example as () => Promise<void>);
     const client = new TestClient();
     const { id } = await client.enqueue(order);
-    await client.run([order, ship], { scheduled: true });
+    const run = async () => {
+      await client.run(order, { scheduled: true });
+      return `${calls} ${(await client.get(id)).state}`;
+    };
+    assert.equal(await run(), "ship,ship,ship,ship,ship,refund dead_letter");
     await client.retry(id);
-    await client.run([order, ship], { scheduled: true });
-    assert.deepEqual(
-      [calls, (await client.steps(id)).at(-1)?.value, (await client.get(id)).state],
-      [3, 3, "dead_letter"],
-    );
+    assert.equal(await run(), "ship,ship,ship,ship,ship,refund dead_letter");
+    await client.retryFromStep(id, "ship");
+    assert.equal(await run(), "ship,ship,ship,ship,ship,refund,ship completed");
+  });
+
+  it("wait for a step's backoff, or as long as its error asks", async () => {
+    const client = new TestClient();
+    const errors = [new Error("busy"), new RetryAfter("busy", "1d"), new Snooze("1h"), new Error("busy")];
+    const work = () => Promise.reject(errors.shift());
+    const type = task("backoff", () => steps.step("a", work, { maxAttempts: 4, backoff: { delays: ["1m", "1h"] } }));
+    const { id } = await client.enqueue(type);
+    const seen: unknown[] = [];
+    for (let i = 0; i < 4; i++) {
+      await client.run(type);
+      const [sleep, step] = await client.steps(id);
+      seen.push([sleep?.name, Math.round((Number(sleep?.deadline) - Number(sleep?.startedAt)) / 60_000), step?.error]);
+      client.advance("1d");
+    }
+    assert.deepEqual(seen, [
+      ["a (retry)", 1, "attempt 1 failed: busy"],
+      ["a (retry)", 1440, "attempt 2 failed: busy"],
+      ["a (retry)", 1440, "attempt 2 failed: busy"],
+      ["a (retry)", 60, "attempt 3 failed: busy"],
+    ]);
   });
 
   it("do not complete a handler that swallows a shutdown", async () => {

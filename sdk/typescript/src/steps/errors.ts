@@ -10,7 +10,10 @@ function brand(type: abstract new (...args: never[]) => Error, name: string): vo
   });
 }
 
-/** Replays the error of a step that failed in an earlier attempt, and that the handler caught. It has the error's message. */
+/**
+ * The final failure of a step with `maxAttempts`, or the replay of another step's error that an earlier attempt caught. It has the error's
+ * message. Unless a final failure is caught, the task becomes a dead letter.
+ */
 export class StepFailed extends Error {
   static {
     brand(StepFailed, "StepFailed");
@@ -20,8 +23,9 @@ export class StepFailed extends Error {
   constructor(
     readonly step: string,
     message: string,
+    options?: ErrorOptions,
   ) {
-    super(message);
+    super(message, options);
   }
 }
 

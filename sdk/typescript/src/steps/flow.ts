@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate } from "node:timers";
 import { inSpan } from "../trace.js";
-import { type Outcome, Permanent } from "../worker/outcome.js";
+import { type Outcome, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { StepFailures } from "./failures.js";
 import { Journal, MissingKey } from "./journal.js";
@@ -16,9 +16,6 @@ export interface FlowOwner {
   /** Stops waiting for the handler or middleware, which will never return. */
   abandon(): void;
 }
-
-/** The snooze of a task whose journal has a value that this worker cannot decrypt, in milliseconds. */
-const KEY_WAIT = 10_000;
 
 const currentStep = new AsyncLocalStorage<{ flow: Flow | undefined; name: string }>();
 
@@ -64,7 +61,7 @@ export class Flow {
     } catch (e) {
       if (!(e instanceof MissingKey)) throw e;
       this.owner.task.progress(0, `waiting for another worker: ${e.message}`);
-      this.interrupt({ kind: "snoozed", delay: KEY_WAIT });
+      this.interrupt(waitForKey(this.owner.task.enqueuedAt));
       return never();
     } finally {
       this.#leave();

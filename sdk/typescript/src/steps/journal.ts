@@ -3,7 +3,7 @@ import { decodeRecorded, encodeRecorded } from "../values/recorded.js";
 import { Permanent, Stopped } from "../worker/outcome.js";
 import type { Entry, JournalStore, Page, StepKind, Write } from "./store.js";
 
-const MAX_NAME = 256;
+export const MAX_NAME = 256;
 const NAME = /^[^\p{Cc}\p{Cs}]+$/u;
 const EMPTY = new Uint8Array();
 
@@ -95,7 +95,8 @@ export class Journal {
 
   /** Saves a checkpoint and forgets the entries with a prefix, except signals that this attempt has not waited for. */
   async save(name: string, value: Uint8Array, revision: number, prefix: string | undefined): Promise<void> {
-    const write: Write = { kind: "checkpoint", name, value, revision };
+    const changed = revision > Number(this.get("checkpoint", name)?.revision ?? 0);
+    const write: Write = { kind: "checkpoint", name, value, revision, changed };
     if (prefix === undefined) return void (await this.write(write));
     const own = keyOf("checkpoint", name);
     const forget: Entry[] = [];

@@ -59,6 +59,7 @@ export class LeaseStore implements JournalStore {
     error,
     seconds,
     revision,
+    changed,
     child,
     forget,
     cancel,
@@ -75,7 +76,7 @@ export class LeaseStore implements JournalStore {
     try {
       const entry = await this.access.writer.write(write, this.lease);
       // The server restarts the count when a loop finishes an iteration, so this may no longer be the last attempt.
-      if (kind === "checkpoint" && forget?.length) this.lease.given.attempt = 1;
+      if (changed && forget?.length && Number(entry?.revision) === revision) this.lease.given.attempt = 1;
       return entry;
     } catch (e) {
       return this.#fail(e);

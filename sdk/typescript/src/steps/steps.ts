@@ -10,6 +10,7 @@ import { decodeResult, type StandardSchema, validateDecoded } from "../values/sc
 import { Permanent } from "../worker/outcome.js";
 import type { Flow } from "./flow.js";
 import { type Child, EntryHandle, type Handle, type Handles, type Results } from "./handles.js";
+import { Retries, type StepOptions } from "./retries.js";
 import { flowOf } from "./scope.js";
 import type { StepKind, Write } from "./store.js";
 
@@ -45,7 +46,7 @@ export interface Steps {
    * Returns the recorded value of a step, or runs `fn` and resolves when its value is durable. `fn` runs at least once, and never again
    * once it is recorded. It receives the step's idempotency key.
    */
-  step<T>(name: string, fn: (idempotencyKey: string) => T): Promise<Awaited<T>>;
+  step<T>(name: string, fn: (idempotencyKey: string) => T, options?: StepOptions): Promise<Awaited<T>>;
   /** Returns a key that is the same in every attempt of a step, for systems that deduplicate requests. */
   idempotencyKey(name: string): string;
   /** Loads a checkpoint. */
@@ -87,15 +88,17 @@ function keyOf(flow: Flow, name: string): string {
   return `${flow.owner.task.id}/${name}`;
 }
 
-async function step(name: string, fn: (idempotencyKey: string) => unknown): Promise<unknown> {
+async function step(name: string, fn: (idempotencyKey: string) => unknown, options?: StepOptions): Promise<unknown> {
   const flow = flowOf();
   const { journal, failures } = flow;
   const operation = async (): Promise<unknown> => {
     const entry = journal.claim("step", name);
+    const retries = options && Retries.of(flow, name, options);
     if (entry?.state === "done") return journal.value(entry);
+    if (entry && retries) await retries.due(entry);
     try {
       if (typeof fn !== "function") throw new Permanent(`step "${name}" needs a function, as in () => work()`);
-      const replayed = entry && failures.replay(entry);
+      const replayed = entry && !retries && failures.replay(entry);
       if (replayed) throw replayed;
       journal.throwIfStopped();
       const start = performance.now();
@@ -103,12 +106,14 @@ async function step(name: string, fn: (idempotencyKey: string) => unknown): Prom
       try {
         result = await flow.call(name, () => fn(keyOf(flow, name)));
       } catch (e) {
-        failures.add(name, e, secondsSince(start), journal.store.stopped);
+        if (!retries) failures.add(name, e, secondsSince(start), journal.store.stopped);
         if (journal.store.stopped) journal.abort(e);
+        if (retries) return retries.fail(e, secondsSince(start)); // not awaited, so the name stays in use
         throw e;
       }
       const value = journal.encode("step", name, result);
-      await journal.write({ kind: "step", name, value, seconds: secondsSince(start) }, entry && [entry]);
+      const replaced = retries ? retries.entries() : entry && [entry];
+      await journal.write({ kind: "step", name, value, seconds: secondsSince(start) }, replaced);
       return decodeRecorded(value);
     } catch (e) {
       journal.release("step", name);
@@ -129,12 +134,15 @@ async function checkpoint(name: string, initial: unknown): Promise<Checkpoint<un
     const entry = journal.claim("checkpoint", name);
     let revision = Number(entry?.revision ?? 0);
     let saved = revision;
+    let sent = entry && (await journal.open(entry));
     const cursor = {
-      value: entry ? await journal.value(entry) : decodeRecorded(journal.encode("checkpoint", name, initial)),
+      value: decodeRecorded(sent ?? journal.encode("checkpoint", name, initial)),
       async save(next: unknown, options: { forget?: string | undefined } = {}): Promise<void> {
         checkSave(options, console);
         const value = journal.encode("checkpoint", name, next);
-        const own = ++revision;
+        // An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
+        const own = sent && Buffer.compare(sent, value) === 0 ? revision : ++revision;
+        sent = value;
         await flow.run(async () => {
           await journal.save(name, value, own, options.forget);
           if (own > saved) [saved, cursor.value] = [own, decodeRecorded(value)];

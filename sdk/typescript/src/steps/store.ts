@@ -37,6 +37,8 @@ export interface Write {
   error?: string;
   seconds?: number;
   revision?: number;
+  /** Whether a checkpoint has a new value. It is not sent. */
+  changed?: boolean;
   /** From `encodeChild`. */
   child?: object;
   forget?: number[] | undefined;

@@ -83,11 +83,9 @@ export class Journals {
       journal.handled = journal.seen;
       const forget = new Set(w.forget);
       const cancel = new Set(w.cancel);
-      if (
-        w.kind === "checkpoint" &&
-        forget.size > 0 &&
-        journal.entries.get(`checkpoint:${w.name}`)?.value !== (w.value ?? "")
-      ) {
+      const old = journal.entries.get(`checkpoint:${w.name}`);
+      const changed = !old || ((w.revision ?? 0) > Number(old.revision) && old.value !== (w.value ?? ""));
+      if (w.kind === "checkpoint" && forget.size > 0 && changed) {
         Object.assign(t, { attempt: 1, retry_count: 0 }); // a loop has finished an iteration
       }
       for (const [key, e] of forget.size + cancel.size > 0 ? journal.entries : []) {

@@ -7,7 +7,7 @@ import { bytesOf } from "../values/json.js";
 import { decodePayload } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
-import { failed, type Outcome, Permanent, returned } from "./outcome.js";
+import { failed, type Outcome, Permanent, returned, type StopCause } from "./outcome.js";
 import { asCurrent, hintsOf, type RunningTask, stoppedBy } from "./running.js";
 
 const EMPTY = new Uint8Array();
@@ -22,12 +22,13 @@ export type Settled =
  */
 export type WorkerMiddleware = (payload: unknown, task: RunningTask, next: () => Promise<unknown>) => unknown;
 
-/** Runs a handler and returns its outcome. It never rejects. */
+/** Runs a handler and returns its outcome. It never rejects. `outcomeOf` receives the error that ends the attempt. */
 export async function attempt(
   codec: Codec,
   type: AnyHandledTask,
   task: RunningTask,
   middleware: readonly WorkerMiddleware[] = [],
+  outcomeOf: (error: unknown, stopped: StopCause | undefined, timeout: number) => Settled = failed,
 ): Promise<Settled> {
   try {
     let payload = decodePayload({ bytes: task.bytes, hints: hintsOf(task) });
@@ -59,7 +60,7 @@ export async function attempt(
     const bytes = result === undefined && !type.result ? EMPTY : await encodeResult(codec, type, task, result);
     return { kind: "completed", result, bytes };
   } catch (error) {
-    return failed(error, stoppedBy(task.signal), task.timeout);
+    return outcomeOf(error, stoppedBy(task.signal), task.timeout);
   }
 }
 

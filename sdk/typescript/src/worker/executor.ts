@@ -12,7 +12,7 @@ import { truncate } from "../values/text.js";
 import { attempt, type Settled } from "./attempt.js";
 import type { WorkerConfig } from "./config.js";
 import type { Lease } from "./lease.js";
-import { type Failure, failed, traceOf } from "./outcome.js";
+import { type Failure, failed, traceOf, waitForKey } from "./outcome.js";
 import { aside, type RunningTask, runningTask, type Surroundings, type TaskLog } from "./running.js";
 import { SandboxPool, sandboxOf } from "./sandbox.js";
 
@@ -20,9 +20,6 @@ import { SandboxPool, sandboxOf } from "./sandbox.js";
 const CHUNK = 64 << 10;
 /** The server keeps this much of a progress message. */
 const MAX_PROGRESS = 1 << 10;
-/** The bounds of the snooze of a task whose payload key is missing. */
-const MIN_KEY_WAIT = 10_000;
-const MAX_KEY_WAIT = 300_000;
 
 export interface ExecutorListener {
   active(task: RunningTask): void;
@@ -174,10 +171,7 @@ class LeaseSurroundings implements Surroundings {
   }
 }
 
-/**
- * Returns the outcome of a task that could not be decoded. If a key is missing, another worker may have it, so the task is snoozed for
- * as long as it has existed, within bounds.
- */
+/** Returns the outcome of a task that could not be decoded. */
 async function undecodable(error: unknown, lease: Lease, surroundings: Surroundings): Promise<Settled> {
   const reason = RowlockError.is(error) ? error.reason : undefined;
   if (reason !== "missing_key" && reason !== "later_format") {
@@ -186,6 +180,5 @@ async function undecodable(error: unknown, lease: Lease, surroundings: Surroundi
   const needed = reason === "missing_key" ? `with its payload key: ${messageOf(error)}` : "of a later version";
   surroundings.progress(0, `waiting for a worker ${needed}`);
   await sleep(2_000, lease.signal); // also keeps a worker without keys from draining the queue faster than workers that have them
-  const age = Date.now() - Date.parse(lease.given.enqueued_at);
-  return { kind: "snoozed", delay: Math.min(Math.max(age, MIN_KEY_WAIT), MAX_KEY_WAIT) };
+  return waitForKey(new Date(lease.given.enqueued_at));
 }

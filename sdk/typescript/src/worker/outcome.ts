@@ -6,6 +6,9 @@ import { messageOf } from "../errors.js";
 const brand = Symbol.for("rowlock.outcome");
 /** How many causes of an error are examined. Chains can be circular. */
 const MAX_CAUSES = 20;
+/** The bounds of the snooze of a task whose payload key is missing. */
+const MIN_KEY_WAIT = 10_000;
+const MAX_KEY_WAIT = 300_000;
 
 /** Throw it if a retry is pointless: the task becomes a dead letter. */
 export class Permanent extends Error {
@@ -156,4 +159,9 @@ export function returned(value: unknown): Outcome {
   return typeof value === "object" && find(chainOf(value), "snooze")
     ? failed(value)
     : { kind: "completed", result: value };
+}
+
+/** Returns the outcome of a task whose key another worker may have: a snooze for as long as the task has existed, within bounds. */
+export function waitForKey(enqueuedAt: Date): { kind: "snoozed"; delay: number } {
+  return { kind: "snoozed", delay: Math.min(Math.max(Date.now() - enqueuedAt.getTime(), MIN_KEY_WAIT), MAX_KEY_WAIT) };
 }

@@ -52,21 +52,13 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
     output: (output) => report({ output }),
     progress: (percent, message) => report({ percent, message }),
   });
-  let thrown: { error: unknown } | undefined;
-  const noteError = (_: unknown, __: unknown, next: () => Promise<unknown>): Promise<unknown> =>
-    next().catch((error) => {
-      thrown = { error };
-      throw error;
-    });
-  const settled = await attempt(PLAIN, type, task, [noteError]);
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.
-  const o = thrown && settled.kind !== "suspended" ? failed(thrown.error) : settled;
+  const o = await attempt(PLAIN, type, task, [], (error) => failed(error));
   let outcome: SandboxOutcome;
   if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: o.result instanceof Uint8Array };
   else if (o.kind === "snoozed" || o.kind === "suspended") outcome = o;
   else {
-    // A handler that was told to stop is released by the worker, which needs an error for that.
-    const { error, permanent, retryAfter } = (o.kind === "released" ? failed(own.signal.reason) : o) as Failure;
+    const { error, permanent, retryAfter } = o as Failure;
     outcome = { kind: "failed", chain: describe(error), permanent, retryAfter };
   }
   controller = store = undefined;

@@ -346,16 +346,16 @@ export class Worker extends EventEmitter<WorkerEvents> {
     else if (outcome.kind === "snoozed") this.#notify("snoozed", task, outcome.delay);
     else if (outcome.kind === "suspended") this.#notify("suspended", task);
     else if (outcome.kind === "failed" && outcome.crashed) {
-      const report = this.#crashed(task, outcome.error).finally(() => this.#crashReports.delete(report));
+      const report = this.#crashed(task, given.attempt, outcome.error).finally(() => this.#crashReports.delete(report));
       this.#crashReports.add(report);
     } else if (outcome.kind === "failed") this.#notify("failed", task, outcome.error, outcome.permanent || last);
   }
 
   /** Reports the crash of a sandbox. A lease lacks the limit on worker deaths, so only the server can tell whether it was the last. */
-  async #crashed(task: RunningTask, error: unknown): Promise<void> {
+  async #crashed(task: RunningTask, attempt: number | undefined, error: unknown): Promise<void> {
     const options = { omitPayload: true, signal: AbortSignal.timeout(STOP_TIMEOUT) };
     const now = await this.client.get(task.id, options).catch(() => undefined);
-    const final = now?.state === "dead_letter" && now.attempt === task.attempt;
+    const final = now?.state === "dead_letter" && now.attempt === attempt;
     if (final) this.#warn(`task ${task.id} (${task.kind}) is a dead letter, because it crashed its sandbox`);
     this.#notify("failed", task, error, final);
   }
