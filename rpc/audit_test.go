@@ -1,13 +1,17 @@
 package rpc
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -146,4 +150,68 @@ func TestAuditOfFinishedTasks(t *testing.T) {
 			t.Errorf("record %v, want one change and no error", r)
 		}
 	}
+}
+
+// auditCounts returns the changes and errors of the audit records for an action.
+func (m *member) auditCounts(action string) (counts []string) {
+	m.t.Helper()
+	list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{Action: action, After: new(uint64)})
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	for _, r := range list.GetRecords() {
+		counts = append(counts, cmp.Or(r.GetError(), fmt.Sprint(r.GetChanged())))
+	}
+	return counts
+}
+
+func TestAuditCountsBulkChanges(t *testing.T) {
+	m := start(t)
+	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelAuditGroup })
+	expect := func(action string, want ...string) {
+		t.Helper()
+		if got := m.auditCounts(action); !slices.Equal(got, want) {
+			t.Errorf("%s: the audit log counts %q, want %q", action, got, want)
+		}
+	}
+	ids := m.enqueue(some(301, "q")...)
+	m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 1}) // the first correction is refused
+	m.cancelAll(ids[300])                                             // and the last one enqueues a copy
+	for range 2 {
+		m.correctPayload("once", ids[1:]...)
+	}
+	m.correctPayload("", ids...)
+	m.correctPayload("", ids[0], "00000000000ZZ")
+	expect("correct", "300", "300", task.WrongState.Err().Error())
+
+	large := &pb.EditTasksRequest{}
+	for _, id := range ids[1:13] {
+		large.Corrections = append(large.Corrections, &pb.Correction{Id: id, Payload: make([]byte, 100<<10)})
+	}
+	if _, err := m.tasks.EditTasks(m.ctx(), large); err != nil {
+		t.Fatal(err)
+	}
+	expect("edit", "2", "2", "2", "2", "2", "2")
+
+	if _, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: []string{"00000000000ZZ"}, RequestId: "missing"}); err != nil {
+		t.Fatal(err)
+	}
+	expect("delete", task.NotLive.Err().Error())
+
+	foreign := m.get(ids[20])
+	foreign.Id = "0000000ZZZZZZ" // the cluster must advance its counters first
+	m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{foreign}})
+	expect("import", "1")
+}
+
+// unreadable fails the test if the state is read.
+type unreadable struct{ t *testing.T }
+
+func (u unreadable) Read(context.Context, bool, func(*raftfsm.View) error) error {
+	u.t.Error("the state was read")
+	return nil
+}
+
+func TestNoReadWithoutAudit(t *testing.T) {
+	(&change{ids: []task.ID{1}}).auditLive(t.Context(), unreadable{t}, task.None)
 }

@@ -78,6 +78,9 @@ func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) e
 // auditLive returns the context for the first command of a request that handles finished tasks with a second one. If all tasks have
 // finished (in state only, unless that is None), the first command finds none of them, and the audit log must not show that as a failure.
 func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) context.Context {
+	if !node.Audits(ctx) {
+		return ctx
+	}
 	var live bool
 	err := n.Read(ctx, true, func(v *raftfsm.View) error {
 		live = slices.ContainsFunc(c.ids, func(id task.ID) bool {
@@ -328,6 +331,9 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 func (s *taskService) deleteFinished(ctx context.Context, c *change, refs []task.FinishedRef) error {
 	if len(refs) == 0 && c.request == "" {
 		return nil
+	}
+	if len(refs) == 0 { // it only fetches an earlier response, and changes nothing
+		ctx = node.Noted(ctx)
 	}
 	res, err := node.Propose(ctx, s.node, node.Once(message.RequestPart(c.request, 1), &task.DeleteFinished{Refs: refs}), false)
 	if err != nil {

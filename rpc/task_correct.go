@@ -76,7 +76,7 @@ func (s *taskService) correct(ctx context.Context, list []*pb.Correction, reques
 	if err != nil {
 		return nil, err
 	}
-	if err := s.proposeCorrections(ctx, c, plan); err != nil {
+	if err := s.proposeCorrections(ctx, c, plan, level); err != nil {
 		return nil, err
 	}
 	if level < task.LevelReplace {
@@ -147,7 +147,7 @@ func (s *taskService) correctedCopy(t *task.Task, edit *task.Correct) task.NewTa
 }
 
 // proposeCorrections replicates the plan. Each command is deduplicated by its place in the request, because a retry may plan differently.
-func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []correction) error {
+func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []correction, level uint32) error {
 	cs := make([]task.Command, len(plan))
 	for k, t := range plan {
 		cs[k] = node.Once(message.RequestPart(c.request, t.place+1), t.command)
@@ -155,19 +155,33 @@ func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []
 	if err := permit.From(ctx).Commands(ctx, cs...); err != nil { // all of them, before the first is proposed
 		return err
 	}
-	for from, to := 0, min(1, len(cs)); from < len(cs); from, to = to, len(cs) { // the first command carries the audit record
-		results, err := node.Submit(ctx, s.node, cs[from:to], false)
-		if err != nil {
+	submit := node.SubmitGrouped
+	if level < task.LevelAuditGroup {
+		submit = submitUngrouped
+	}
+	results, err := submit(ctx, s.node, cs)
+	if err != nil {
+		return err
+	}
+	for k := range plan {
+		if err := s.recordCorrection(c, &plan[k], results[k]); err != nil {
 			return err
 		}
-		for k := from; k < to; k++ {
-			if err := s.recordCorrection(c, &plan[k], results[k-from]); err != nil {
-				return err
-			}
-		}
-		ctx = node.Noted(ctx)
 	}
 	return nil
+}
+
+// submitUngrouped is for a cluster that is being upgraded. An audit record can only count one command there, so the first carries it.
+func submitUngrouped(ctx context.Context, n node.Writer, cs []task.Command) ([]task.Result, error) {
+	if len(cs) == 0 {
+		return nil, nil
+	}
+	first, err := node.Submit(ctx, n, cs[:1], false)
+	if err != nil {
+		return nil, err
+	}
+	rest, err := node.Submit(node.Noted(ctx), n, cs[1:], false)
+	return slices.Concat(first, rest), err
 }
 
 // recordCorrection converts the result of one command into the task's part of the response.

@@ -139,7 +139,7 @@ func (s *taskService) importPart(ctx context.Context, c *importCall, part int, p
 			return c.answer(places, cmd.Tasks, dry)
 		}
 		if reserve != nil { // before somebody enqueues a task that gets one of the IDs
-			if _, err := node.Submit(ctx, s.node, []task.Command{reserve}, false); err != nil {
+			if _, err := node.Submit(node.Noted(ctx), s.node, []task.Command{reserve}, false); err != nil {
 				return err
 			}
 			continue

@@ -29,6 +29,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	if want {
 		results = make([]Result, 0, len(cs))
 	}
+	var group auditGroup
 	for i, c := range cs {
 		m.position, m.lastChanged = i+1, 0
 		var r Result
@@ -37,6 +38,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 		} else {
 			r = intercept(m.position, c, func(c Command) Result { return m.execute(c, want) })
 		}
+		group.observe(m, c, &r, i == len(cs)-1)
 		m.stepCallbacks(m.bounds.callbacks)
 		m.evictExcess()
 		if want {
@@ -163,6 +165,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.rewind(c)
 	case *Audited:
 		return m.executeAudited(c, want)
+	case *AuditGroup: // see auditGroup.observe
+		return Result{}
 	}
 	panic("task: a command without an executor")
 }

@@ -86,6 +86,11 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 			r.Changed = 0
 		}
 	}
+	m.addAudit(r)
+	return res
+}
+
+func (m *Machine) addAudit(r AuditRecord) {
 	for _, text := range []*string{&r.Who, &r.From, &r.Action, &r.Target, &r.Outcome} {
 		*text = bounded(*text, maxAuditText)
 	}
@@ -93,7 +98,6 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 	m.audit.add(auditEntry{at: m.now, value: r.append(nil, m.audit.last)})
 	m.dirty.bytes += len(m.audit.entries[len(m.audit.entries)-1].value)
 	m.trimAudit()
-	return res
 }
 
 // isSo reports whether a command asks for what is so already, and changes nothing.

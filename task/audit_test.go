@@ -228,3 +228,21 @@ func TestAuditBounds(t *testing.T) {
 		check(d, 4, 1)
 	})
 }
+
+func TestAuditGroup(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.LevelAuditGroup})
+	group := func(who string, commands uint32) task.Command {
+		return &task.AuditGroup{Note: task.AuditNote{Who: who}, Commands: commands}
+	}
+	put, refused := &task.PutDocument{Space: task.SpaceView, Name: "v"}, &task.Cancel{IDs: []task.ID{9}}
+	once := &task.Request{ID: "r", Command: put}
+	d.do(group("mixed", 4), refused, put, once, refused, put, group("refused", 1), refused, group("empty", 0), put)
+	d.do(group("replayed", 1), once, group("cut short", 5), put)
+	d.do(put)
+	var got []string
+	for _, r := range d.replicas[0].machine.Audit(0, 10) {
+		got = append(got, fmt.Sprintf("%d %s %d %t", r.Sequence, r.Who, r.Changed, r.Code == task.OK))
+	}
+	same(t, "the audit log", got, []string{"1 mixed 2 true", "2 refused 0 false", "3 cut short 1 true"})
+}

@@ -56,6 +56,8 @@ func LevelOf(c Command) uint32 {
 		return levelDocuments
 	case *Audited:
 		return max(LevelAudit, LevelOf(c.Command))
+	case *AuditGroup:
+		return LevelAuditGroup
 	case *Replace:
 		return LevelReplace
 	case *Correct:

@@ -95,6 +95,7 @@ func TestLaterFieldsNeedTheirLevel(t *testing.T) {
 		{&task.CreateBatch{Owner: &task.BatchOwner{Name: "shop"}}, 5},
 		{&task.Correct{}, 5},
 		{&task.Audited{Command: &task.Correct{}}, 5},
+		{&task.AuditGroup{}, 5},
 		{&task.Request{Owner: "o", Command: &task.Cancel{}}, 5},
 		{&task.OpenProducer{Owner: "o"}, 5},
 		{&task.Enqueue{Owner: "o"}, 5},

@@ -59,6 +59,7 @@ const (
 	opWriteJournal
 	opSignal
 	opRewind
+	opAuditGroup
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -116,6 +117,7 @@ func (*EvictFinished) opcode() opcode     { return opEvictFinished }
 func (*WriteJournal) opcode() opcode      { return opWriteJournal }
 func (*Signal) opcode() opcode            { return opSignal }
 func (*Rewind) opcode() opcode            { return opRewind }
+func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 
 // newCommand returns an empty command to decode into; nil for an unknown number.
 func newCommand(op opcode) decodable {
@@ -230,6 +232,8 @@ func newCommand(op opcode) decodable {
 		return new(Signal)
 	case opRewind:
 		return new(Rewind)
+	case opAuditGroup:
+		return new(AuditGroup)
 	}
 	return nil
 }

@@ -7,6 +7,9 @@ import (
 
 // RequestBegun reports whether a command, or another part of the same enqueue request, has been applied and is still remembered.
 func (m *Machine) RequestBegun(c Command) bool {
+	if _, ok := c.(*AuditGroup); ok { // the commands of the group decide
+		return true
+	}
 	e, _ := Inner(c).(*Enqueue)
 	if e != nil && e.Producer != 0 {
 		p := m.producers[e.Producer]

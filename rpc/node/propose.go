@@ -63,7 +63,7 @@ func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, d
 		done(nil, err)
 		return
 	}
-	cs = audited(ctx, cs)
+	cs, done = audited(ctx, cs, done)
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		n.SubmitSeen(c.timeline, cs, urgent, func(rs []task.Result, err error) {
 			if slices.ContainsFunc(rs, changes) {
