@@ -459,3 +459,31 @@ func TestReschedule(t *testing.T) {
 		t.Errorf("preferred: %v", got)
 	}
 }
+
+func TestInterruptionsAreKept(t *testing.T) {
+	for level, want := range map[uint32]int{task.LevelCorrected: 0, task.SupportedLevel: 5} {
+		m := start(t, withSupportedLevel(level))
+		m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= level })
+		ids, session := m.enqueue(some(1, "q")...), m.session("q")
+		var last *pb.Task
+		for range 6 {
+			m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 1})
+			last = m.get(ids[0])
+			if _, err := m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		m.cancelAll(ids...)
+		got := m.get(ids[0]).GetInterruptions()
+		if len(got) != want {
+			t.Fatalf("level %d: got %v, want %d interruptions", level, got, want)
+		}
+		if want == 0 {
+			continue
+		}
+		if i := got[want-1]; !i.GetStartedAt().AsTime().Equal(last.GetStartedAt().AsTime()) || i.GetAttempt() != 1 ||
+			i.GetWorkerId() != last.GetWorkerId() || i.GetEndedAt().AsTime().Before(i.GetStartedAt().AsTime()) {
+			t.Errorf("the last interruption is %v, for the lease of %v", i, last)
+		}
+	}
+}

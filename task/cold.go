@@ -35,6 +35,8 @@ type cold struct {
 	ordered      bool   // it keeps the order of its singleton key
 	spawner      ID     // the task whose child it is
 	journal      journal
+
+	interruptions []Interruption // oldest first
 }
 
 // tickRef names a tick of a schedule.
@@ -78,7 +80,8 @@ const (
 	coldAgain
 	coldOrdered
 	coldSpawner
-	coldJournal // always the last: it takes the remaining bytes
+	coldJournal // always encoded last: it takes the remaining bytes
+	coldInterruptions
 )
 
 func newCold(t *NewTask, l *lineage) cold {
@@ -164,6 +167,9 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.spawner != 0 {
 		b = appendUint(append(b, coldSpawner), uint64(c.spawner))
+	}
+	if len(c.interruptions) > 0 {
+		b = appendInterruptions(append(b, coldInterruptions), c.interruptions)
 	}
 	if c.journal != nil {
 		b = append(append(b, coldJournal), c.journal...)
@@ -272,6 +278,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.ordered = true
 	case coldSpawner:
 		c.spawner = ID(r.uint())
+	case coldInterruptions:
+		c.interruptions = r.interruptions()
 	case coldJournal:
 		if c.journal, r.b = r.b, nil; len(c.journal) < journalHeader {
 			c.journal = nil
@@ -358,6 +366,9 @@ func cut(s string, n int) string {
 
 // clone makes the fields independent of the arena.
 func (c *cold) clone() {
+	for i := range c.interruptions {
+		c.interruptions[i].Worker = strings.Clone(c.interruptions[i].Worker)
+	}
 	c.uniqueKey, c.fairKey, c.trace = strings.Clone(c.uniqueKey), strings.Clone(c.fairKey), strings.Clone(c.trace)
 	c.labels = cloneLabels(c.labels)
 	c.backoff.Delays = slices.Clone(c.backoff.Delays)

@@ -87,6 +87,10 @@ func (m *model) endLease(t *modelTask) {
 
 // giveBack ends a lease that doesn't count as an attempt.
 func (m *model) giveBack(t *modelTask) {
+	if m.level >= 5 {
+		run := task.Interruption{StartedAt: t.StartedAt, EndedAt: m.now, Attempt: t.Attempt, Worker: t.Worker}
+		t.Interruptions = append(slices.Clone(t.Interruptions[max(0, len(t.Interruptions)-4):]), run)
+	}
 	m.endLease(t)
 	t.Attempt--
 	m.toPending(t, true)

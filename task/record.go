@@ -190,7 +190,7 @@ func DecodeFinished(b []byte) (Task, error) {
 func (t *Task) setCold(c *cold) {
 	t.UniqueKey, t.UniqueWindow, t.FairKey, t.Labels, t.TraceContext = c.uniqueKey, c.uniqueWindow, c.fairKey, c.labels, c.trace
 	t.Backoff, t.DependsOn, t.RetryOf = c.backoff, c.waits, c.retryOf
-	t.Errors, t.Progress = c.errors, c.progress
+	t.Errors, t.Interruptions, t.Progress = c.errors, c.interruptions, c.progress
 	t.SingletonKey, t.Ordered, t.StickyKey, t.Require = c.singleton, c.ordered, c.sticky, c.require
 	t.Schedule, t.NominalTime = c.tick.schedule, c.tick.nominal
 	t.OriginQueue = c.origin

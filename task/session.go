@@ -234,7 +234,9 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 
 // giveBack makes a running task pending as if it hadn't been leased, before all others of its priority.
 func (m *Machine) giveBack(s slot, r *record) {
+	worker := m.sessions.all[r.owner].worker
 	m.leave(s, r)
+	m.noteInterruption(r, worker)
 	m.tasks.extend(r).attempt--
 	m.placeFirst(r)
 	m.transit(s, r, Pending)

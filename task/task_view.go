@@ -51,6 +51,7 @@ type Task struct {
 	Schedule        string         // that made it; empty: none
 	NominalTime     Time           // of the schedule's tick
 	Errors          []AttemptError // oldest first
+	Interruptions   []Interruption // the most recent, oldest first
 	Result          []byte
 	Progress        ProgressNote
 	Batch           ID // that it was added to; 0: none

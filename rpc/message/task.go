@@ -90,6 +90,11 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 	if t.SpawnedBy != 0 {
 		out.SpawnedBy = t.SpawnedBy.String()
 	}
+	for _, i := range t.Interruptions {
+		out.Interruptions = append(out.Interruptions, &pb.Interruption{
+			StartedAt: Timestamp(i.StartedAt), EndedAt: Timestamp(i.EndedAt), Attempt: uint32(i.Attempt), WorkerId: i.Worker,
+		})
+	}
 	out.Journal = ViewJournal(&t.Journal)
 	setBatch(t, out)
 	if t.State == task.Running {
@@ -166,6 +171,9 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 	}
 	for i := range t.Errors {
 		n += 64 + len(t.Errors[i].Message) + min(len(t.Errors[i].Message), 300) // with its summary
+	}
+	for _, i := range t.Interruptions {
+		n += 40 + len(i.Worker)
 	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)

@@ -269,7 +269,7 @@ func (x Dependency_When) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dependency_When.Descriptor instead.
 func (Dependency_When) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // OnConflict is the action to take when a live task has the same ID.
@@ -322,7 +322,7 @@ func (x ImportTasksRequest_OnConflict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ImportTasksRequest_OnConflict.Descriptor instead.
 func (ImportTasksRequest_OnConflict) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42, 0}
 }
 
 // Task is a snapshot of a unit of work.
@@ -406,6 +406,8 @@ type Task struct {
 	Journal *Journal `protobuf:"bytes,52,opt,name=journal,proto3" json:"journal,omitempty"`
 	// The task that spawned this one as a child.
 	SpawnedBy string `protobuf:"bytes,53,opt,name=spawned_by,json=spawnedBy,proto3" json:"spawned_by,omitempty"`
+	// The five most recent interruptions, oldest first. They are kept from feature level 5, and are not imported.
+	Interruptions []*Interruption `protobuf:"bytes,59,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -793,6 +795,13 @@ func (x *Task) GetSpawnedBy() string {
 	return ""
 }
 
+func (x *Task) GetInterruptions() []*Interruption {
+	if x != nil {
+		return x.Interruptions
+	}
+	return nil
+}
+
 func (x *Task) GetRedacted() bool {
 	if x != nil && x.Redacted != nil {
 		return *x.Redacted
@@ -887,6 +896,76 @@ func (x *TaskError) GetSummary() string {
 	return ""
 }
 
+// Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released it, its session closed,
+// or an operator reset it.
+type Interruption struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StartedAt     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	WorkerId      string                 `protobuf:"bytes,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interruption) Reset() {
+	*x = Interruption{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interruption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interruption) ProtoMessage() {}
+
+func (x *Interruption) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interruption.ProtoReflect.Descriptor instead.
+func (*Interruption) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Interruption) GetStartedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartedAt
+	}
+	return nil
+}
+
+func (x *Interruption) GetEndedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndedAt
+	}
+	return nil
+}
+
+func (x *Interruption) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Interruption) GetWorkerId() string {
+	if x != nil {
+		return x.WorkerId
+	}
+	return ""
+}
+
 // Progress is a worker's report on a running task.
 type Progress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -900,7 +979,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +991,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1004,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{2}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Progress) GetPercent() uint32 {
@@ -964,7 +1043,7 @@ type Backoff struct {
 
 func (x *Backoff) Reset() {
 	*x = Backoff{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1055,7 @@ func (x *Backoff) String() string {
 func (*Backoff) ProtoMessage() {}
 
 func (x *Backoff) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1068,7 @@ func (x *Backoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backoff.ProtoReflect.Descriptor instead.
 func (*Backoff) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{3}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Backoff) GetInitialSeconds() float64 {
@@ -1077,7 +1156,7 @@ type NewTask struct {
 
 func (x *NewTask) Reset() {
 	*x = NewTask{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1168,7 @@ func (x *NewTask) String() string {
 func (*NewTask) ProtoMessage() {}
 
 func (x *NewTask) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1181,7 @@ func (x *NewTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewTask.ProtoReflect.Descriptor instead.
 func (*NewTask) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{4}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NewTask) GetQueue() string {
@@ -1319,7 +1398,7 @@ type BatchMember struct {
 
 func (x *BatchMember) Reset() {
 	*x = BatchMember{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1410,7 @@ func (x *BatchMember) String() string {
 func (*BatchMember) ProtoMessage() {}
 
 func (x *BatchMember) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1423,7 @@ func (x *BatchMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchMember.ProtoReflect.Descriptor instead.
 func (*BatchMember) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{5}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchMember) GetTaskId() string {
@@ -1375,7 +1454,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1466,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1479,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Dependency) GetTaskId() string {
@@ -1434,7 +1513,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1525,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1538,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OpenProducerRequest) GetName() string {
@@ -1480,7 +1559,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1571,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1584,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -1542,7 +1621,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1633,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1646,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EnqueueRequest) GetTasks() []*NewTask {
@@ -1624,7 +1703,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1715,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1728,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EnqueueResponse) GetResults() []*EnqueueResult {
@@ -1680,7 +1759,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1771,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1784,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EnqueueResult) GetTaskId() string {
@@ -1744,7 +1823,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1835,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1848,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Status) GetCode() int32 {
@@ -1806,7 +1885,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1818,7 +1897,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1831,7 +1910,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetTaskRequest) GetId() string {
@@ -1871,7 +1950,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1883,7 +1962,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1896,7 +1975,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetTaskResponse) GetTask() *Task {
@@ -1947,7 +2026,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2038,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2051,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Lag) GetEntries() uint64 {
@@ -2016,7 +2095,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2107,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2120,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListTasksRequest) GetQueue() string {
@@ -2145,7 +2224,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2236,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2249,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListTasksResponse) GetTasks() []*Task {
@@ -2238,7 +2317,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2329,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2342,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SearchTasksRequest) GetText() string {
@@ -2368,7 +2447,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2459,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2472,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SearchTasksResponse) GetTasks() []*Task {
@@ -2440,7 +2519,7 @@ type ExplainTaskRequest struct {
 
 func (x *ExplainTaskRequest) Reset() {
 	*x = ExplainTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2531,7 @@ func (x *ExplainTaskRequest) String() string {
 func (*ExplainTaskRequest) ProtoMessage() {}
 
 func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2544,7 @@ func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskRequest.ProtoReflect.Descriptor instead.
 func (*ExplainTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExplainTaskRequest) GetId() string {
@@ -2488,7 +2567,7 @@ type ExplainTaskResponse struct {
 
 func (x *ExplainTaskResponse) Reset() {
 	*x = ExplainTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2579,7 @@ func (x *ExplainTaskResponse) String() string {
 func (*ExplainTaskResponse) ProtoMessage() {}
 
 func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2592,7 @@ func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskResponse.ProtoReflect.Descriptor instead.
 func (*ExplainTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExplainTaskResponse) GetTask() *Task {
@@ -2555,7 +2634,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2646,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2659,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Reason) GetCode() string {
@@ -2624,7 +2703,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2715,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2728,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TaskResult) GetId() string {
@@ -2684,7 +2763,7 @@ type CancelTasksRequest struct {
 
 func (x *CancelTasksRequest) Reset() {
 	*x = CancelTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2775,7 @@ func (x *CancelTasksRequest) String() string {
 func (*CancelTasksRequest) ProtoMessage() {}
 
 func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2788,7 @@ func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
 func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelTasksRequest) GetIds() []string {
@@ -2737,7 +2816,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2828,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2841,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelTasksResponse) GetResults() []*TaskResult {
@@ -2790,7 +2869,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2881,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2894,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RetryTasksRequest) GetIds() []string {
@@ -2843,7 +2922,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2934,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +2947,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RetryTasksResponse) GetResults() []*TaskResult {
@@ -2904,7 +2983,7 @@ type Correction struct {
 
 func (x *Correction) Reset() {
 	*x = Correction{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +2995,7 @@ func (x *Correction) String() string {
 func (*Correction) ProtoMessage() {}
 
 func (x *Correction) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3008,7 @@ func (x *Correction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correction.ProtoReflect.Descriptor instead.
 func (*Correction) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Correction) GetId() string {
@@ -2985,7 +3064,7 @@ type CorrectTasksRequest struct {
 
 func (x *CorrectTasksRequest) Reset() {
 	*x = CorrectTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3076,7 @@ func (x *CorrectTasksRequest) String() string {
 func (*CorrectTasksRequest) ProtoMessage() {}
 
 func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3089,7 @@ func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksRequest.ProtoReflect.Descriptor instead.
 func (*CorrectTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CorrectTasksRequest) GetCorrections() []*Correction {
@@ -3039,7 +3118,7 @@ type CorrectTasksResponse struct {
 
 func (x *CorrectTasksResponse) Reset() {
 	*x = CorrectTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3130,7 @@ func (x *CorrectTasksResponse) String() string {
 func (*CorrectTasksResponse) ProtoMessage() {}
 
 func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3143,7 @@ func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksResponse.ProtoReflect.Descriptor instead.
 func (*CorrectTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CorrectTasksResponse) GetResults() []*TaskResult {
@@ -3092,7 +3171,7 @@ type EditTasksRequest struct {
 
 func (x *EditTasksRequest) Reset() {
 	*x = EditTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3183,7 @@ func (x *EditTasksRequest) String() string {
 func (*EditTasksRequest) ProtoMessage() {}
 
 func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3196,7 @@ func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksRequest.ProtoReflect.Descriptor instead.
 func (*EditTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EditTasksRequest) GetCorrections() []*Correction {
@@ -3146,7 +3225,7 @@ type EditTasksResponse struct {
 
 func (x *EditTasksResponse) Reset() {
 	*x = EditTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3237,7 @@ func (x *EditTasksResponse) String() string {
 func (*EditTasksResponse) ProtoMessage() {}
 
 func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3250,7 @@ func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksResponse.ProtoReflect.Descriptor instead.
 func (*EditTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EditTasksResponse) GetResults() []*TaskResult {
@@ -3202,7 +3281,7 @@ type RescheduleTaskRequest struct {
 
 func (x *RescheduleTaskRequest) Reset() {
 	*x = RescheduleTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3293,7 @@ func (x *RescheduleTaskRequest) String() string {
 func (*RescheduleTaskRequest) ProtoMessage() {}
 
 func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3306,7 @@ func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RescheduleTaskRequest) GetId() string {
@@ -3275,7 +3354,7 @@ type RescheduleTaskResponse struct {
 
 func (x *RescheduleTaskResponse) Reset() {
 	*x = RescheduleTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3366,7 @@ func (x *RescheduleTaskResponse) String() string {
 func (*RescheduleTaskResponse) ProtoMessage() {}
 
 func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3379,7 @@ func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RescheduleTaskResponse) GetReplayed() bool {
@@ -3322,7 +3401,7 @@ type MoveTasksRequest struct {
 
 func (x *MoveTasksRequest) Reset() {
 	*x = MoveTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3413,7 @@ func (x *MoveTasksRequest) String() string {
 func (*MoveTasksRequest) ProtoMessage() {}
 
 func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3426,7 @@ func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksRequest.ProtoReflect.Descriptor instead.
 func (*MoveTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MoveTasksRequest) GetIds() []string {
@@ -3382,7 +3461,7 @@ type MoveTasksResponse struct {
 
 func (x *MoveTasksResponse) Reset() {
 	*x = MoveTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3473,7 @@ func (x *MoveTasksResponse) String() string {
 func (*MoveTasksResponse) ProtoMessage() {}
 
 func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3486,7 @@ func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksResponse.ProtoReflect.Descriptor instead.
 func (*MoveTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MoveTasksResponse) GetResults() []*TaskResult {
@@ -3438,7 +3517,7 @@ type DeleteTasksRequest struct {
 
 func (x *DeleteTasksRequest) Reset() {
 	*x = DeleteTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3529,7 @@ func (x *DeleteTasksRequest) String() string {
 func (*DeleteTasksRequest) ProtoMessage() {}
 
 func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3542,7 @@ func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeleteTasksRequest) GetIds() []string {
@@ -3498,7 +3577,7 @@ type DeleteTasksResponse struct {
 
 func (x *DeleteTasksResponse) Reset() {
 	*x = DeleteTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3589,7 @@ func (x *DeleteTasksResponse) String() string {
 func (*DeleteTasksResponse) ProtoMessage() {}
 
 func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3602,7 @@ func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteTasksResponse) GetResults() []*TaskResult {
@@ -3554,7 +3633,7 @@ type ResetTasksRequest struct {
 
 func (x *ResetTasksRequest) Reset() {
 	*x = ResetTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3566,7 +3645,7 @@ func (x *ResetTasksRequest) String() string {
 func (*ResetTasksRequest) ProtoMessage() {}
 
 func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3579,7 +3658,7 @@ func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksRequest.ProtoReflect.Descriptor instead.
 func (*ResetTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResetTasksRequest) GetIds() []string {
@@ -3614,7 +3693,7 @@ type ResetTasksResponse struct {
 
 func (x *ResetTasksResponse) Reset() {
 	*x = ResetTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3705,7 @@ func (x *ResetTasksResponse) String() string {
 func (*ResetTasksResponse) ProtoMessage() {}
 
 func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3718,7 @@ func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksResponse.ProtoReflect.Descriptor instead.
 func (*ResetTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ResetTasksResponse) GetResults() []*TaskResult {
@@ -3679,7 +3758,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +3770,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +3783,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*Task {
@@ -3761,7 +3840,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3773,7 +3852,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3786,7 +3865,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportTasksResponse) GetResults() []*ImportResult {
@@ -3823,7 +3902,7 @@ type ImportResult struct {
 
 func (x *ImportResult) Reset() {
 	*x = ImportResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3914,7 @@ func (x *ImportResult) String() string {
 func (*ImportResult) ProtoMessage() {}
 
 func (x *ImportResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3927,7 @@ func (x *ImportResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResult.ProtoReflect.Descriptor instead.
 func (*ImportResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{43}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ImportResult) GetId() string {
@@ -3904,7 +3983,7 @@ type ImportTasksRequest_Parent struct {
 
 func (x *ImportTasksRequest_Parent) Reset() {
 	*x = ImportTasksRequest_Parent{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[48]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3916,7 +3995,7 @@ func (x *ImportTasksRequest_Parent) String() string {
 func (*ImportTasksRequest_Parent) ProtoMessage() {}
 
 func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[48]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3929,7 +4008,7 @@ func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest_Parent.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest_Parent) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42, 0}
 }
 
 func (x *ImportTasksRequest_Parent) GetId() string {
@@ -3951,7 +4030,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xac\x11\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xec\x11\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4015,7 +4094,8 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\aordered\x183 \x01(\bR\aordered\x12-\n" +
 	"\ajournal\x184 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12\x1d\n" +
 	"\n" +
-	"spawned_by\x185 \x01(\tR\tspawnedBy\x12\x1f\n" +
+	"spawned_by\x185 \x01(\tR\tspawnedBy\x12>\n" +
+	"\rinterruptions\x18; \x03(\v2\x18.rowlock.v1.InterruptionR\rinterruptions\x12\x1f\n" +
 	"\bredacted\x18< \x01(\bH\x00R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4041,7 +4121,13 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\tworker_id\x18\x05 \x01(\tR\bworkerId\x12\x1d\n" +
 	"\asummary\x18\x06 \x01(\tH\x00R\asummary\x88\x01\x01B\n" +
 	"\n" +
-	"\b_summary\"j\n" +
+	"\b_summary\"\xb7\x01\n" +
+	"\fInterruption\x129\n" +
+	"\n" +
+	"started_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
+	"\bended_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x1b\n" +
+	"\tworker_id\x18\x04 \x01(\tR\bworkerId\"j\n" +
 	"\bProgress\x12\x18\n" +
 	"\apercent\x18\x01 \x01(\rR\apercent\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
@@ -4368,7 +4454,7 @@ func file_rpc_rowlockv1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(ParentFailure)(0),                 // 0: rowlock.v1.ParentFailure
 	(UniqueMode)(0),                    // 1: rowlock.v1.UniqueMode
@@ -4377,160 +4463,164 @@ var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(ImportTasksRequest_OnConflict)(0), // 4: rowlock.v1.ImportTasksRequest.OnConflict
 	(*Task)(nil),                       // 5: rowlock.v1.Task
 	(*TaskError)(nil),                  // 6: rowlock.v1.TaskError
-	(*Progress)(nil),                   // 7: rowlock.v1.Progress
-	(*Backoff)(nil),                    // 8: rowlock.v1.Backoff
-	(*NewTask)(nil),                    // 9: rowlock.v1.NewTask
-	(*BatchMember)(nil),                // 10: rowlock.v1.BatchMember
-	(*Dependency)(nil),                 // 11: rowlock.v1.Dependency
-	(*OpenProducerRequest)(nil),        // 12: rowlock.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),       // 13: rowlock.v1.OpenProducerResponse
-	(*EnqueueRequest)(nil),             // 14: rowlock.v1.EnqueueRequest
-	(*EnqueueResponse)(nil),            // 15: rowlock.v1.EnqueueResponse
-	(*EnqueueResult)(nil),              // 16: rowlock.v1.EnqueueResult
-	(*Status)(nil),                     // 17: rowlock.v1.Status
-	(*GetTaskRequest)(nil),             // 18: rowlock.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),            // 19: rowlock.v1.GetTaskResponse
-	(*Lag)(nil),                        // 20: rowlock.v1.Lag
-	(*ListTasksRequest)(nil),           // 21: rowlock.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),          // 22: rowlock.v1.ListTasksResponse
-	(*SearchTasksRequest)(nil),         // 23: rowlock.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),        // 24: rowlock.v1.SearchTasksResponse
-	(*ExplainTaskRequest)(nil),         // 25: rowlock.v1.ExplainTaskRequest
-	(*ExplainTaskResponse)(nil),        // 26: rowlock.v1.ExplainTaskResponse
-	(*Reason)(nil),                     // 27: rowlock.v1.Reason
-	(*TaskResult)(nil),                 // 28: rowlock.v1.TaskResult
-	(*CancelTasksRequest)(nil),         // 29: rowlock.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),        // 30: rowlock.v1.CancelTasksResponse
-	(*RetryTasksRequest)(nil),          // 31: rowlock.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),         // 32: rowlock.v1.RetryTasksResponse
-	(*Correction)(nil),                 // 33: rowlock.v1.Correction
-	(*CorrectTasksRequest)(nil),        // 34: rowlock.v1.CorrectTasksRequest
-	(*CorrectTasksResponse)(nil),       // 35: rowlock.v1.CorrectTasksResponse
-	(*EditTasksRequest)(nil),           // 36: rowlock.v1.EditTasksRequest
-	(*EditTasksResponse)(nil),          // 37: rowlock.v1.EditTasksResponse
-	(*RescheduleTaskRequest)(nil),      // 38: rowlock.v1.RescheduleTaskRequest
-	(*RescheduleTaskResponse)(nil),     // 39: rowlock.v1.RescheduleTaskResponse
-	(*MoveTasksRequest)(nil),           // 40: rowlock.v1.MoveTasksRequest
-	(*MoveTasksResponse)(nil),          // 41: rowlock.v1.MoveTasksResponse
-	(*DeleteTasksRequest)(nil),         // 42: rowlock.v1.DeleteTasksRequest
-	(*DeleteTasksResponse)(nil),        // 43: rowlock.v1.DeleteTasksResponse
-	(*ResetTasksRequest)(nil),          // 44: rowlock.v1.ResetTasksRequest
-	(*ResetTasksResponse)(nil),         // 45: rowlock.v1.ResetTasksResponse
-	(*ImportTasksRequest)(nil),         // 46: rowlock.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),        // 47: rowlock.v1.ImportTasksResponse
-	(*ImportResult)(nil),               // 48: rowlock.v1.ImportResult
-	nil,                                // 49: rowlock.v1.Task.LabelsEntry
-	nil,                                // 50: rowlock.v1.Task.RequireEntry
-	nil,                                // 51: rowlock.v1.NewTask.LabelsEntry
-	nil,                                // 52: rowlock.v1.NewTask.RequireEntry
-	(*ImportTasksRequest_Parent)(nil),  // 53: rowlock.v1.ImportTasksRequest.Parent
-	(*timestamppb.Timestamp)(nil),      // 54: google.protobuf.Timestamp
-	(*Journal)(nil),                    // 55: rowlock.v1.Journal
-	(*structpb.Value)(nil),             // 56: google.protobuf.Value
+	(*Interruption)(nil),               // 7: rowlock.v1.Interruption
+	(*Progress)(nil),                   // 8: rowlock.v1.Progress
+	(*Backoff)(nil),                    // 9: rowlock.v1.Backoff
+	(*NewTask)(nil),                    // 10: rowlock.v1.NewTask
+	(*BatchMember)(nil),                // 11: rowlock.v1.BatchMember
+	(*Dependency)(nil),                 // 12: rowlock.v1.Dependency
+	(*OpenProducerRequest)(nil),        // 13: rowlock.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),       // 14: rowlock.v1.OpenProducerResponse
+	(*EnqueueRequest)(nil),             // 15: rowlock.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 16: rowlock.v1.EnqueueResponse
+	(*EnqueueResult)(nil),              // 17: rowlock.v1.EnqueueResult
+	(*Status)(nil),                     // 18: rowlock.v1.Status
+	(*GetTaskRequest)(nil),             // 19: rowlock.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),            // 20: rowlock.v1.GetTaskResponse
+	(*Lag)(nil),                        // 21: rowlock.v1.Lag
+	(*ListTasksRequest)(nil),           // 22: rowlock.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),          // 23: rowlock.v1.ListTasksResponse
+	(*SearchTasksRequest)(nil),         // 24: rowlock.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),        // 25: rowlock.v1.SearchTasksResponse
+	(*ExplainTaskRequest)(nil),         // 26: rowlock.v1.ExplainTaskRequest
+	(*ExplainTaskResponse)(nil),        // 27: rowlock.v1.ExplainTaskResponse
+	(*Reason)(nil),                     // 28: rowlock.v1.Reason
+	(*TaskResult)(nil),                 // 29: rowlock.v1.TaskResult
+	(*CancelTasksRequest)(nil),         // 30: rowlock.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),        // 31: rowlock.v1.CancelTasksResponse
+	(*RetryTasksRequest)(nil),          // 32: rowlock.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),         // 33: rowlock.v1.RetryTasksResponse
+	(*Correction)(nil),                 // 34: rowlock.v1.Correction
+	(*CorrectTasksRequest)(nil),        // 35: rowlock.v1.CorrectTasksRequest
+	(*CorrectTasksResponse)(nil),       // 36: rowlock.v1.CorrectTasksResponse
+	(*EditTasksRequest)(nil),           // 37: rowlock.v1.EditTasksRequest
+	(*EditTasksResponse)(nil),          // 38: rowlock.v1.EditTasksResponse
+	(*RescheduleTaskRequest)(nil),      // 39: rowlock.v1.RescheduleTaskRequest
+	(*RescheduleTaskResponse)(nil),     // 40: rowlock.v1.RescheduleTaskResponse
+	(*MoveTasksRequest)(nil),           // 41: rowlock.v1.MoveTasksRequest
+	(*MoveTasksResponse)(nil),          // 42: rowlock.v1.MoveTasksResponse
+	(*DeleteTasksRequest)(nil),         // 43: rowlock.v1.DeleteTasksRequest
+	(*DeleteTasksResponse)(nil),        // 44: rowlock.v1.DeleteTasksResponse
+	(*ResetTasksRequest)(nil),          // 45: rowlock.v1.ResetTasksRequest
+	(*ResetTasksResponse)(nil),         // 46: rowlock.v1.ResetTasksResponse
+	(*ImportTasksRequest)(nil),         // 47: rowlock.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),        // 48: rowlock.v1.ImportTasksResponse
+	(*ImportResult)(nil),               // 49: rowlock.v1.ImportResult
+	nil,                                // 50: rowlock.v1.Task.LabelsEntry
+	nil,                                // 51: rowlock.v1.Task.RequireEntry
+	nil,                                // 52: rowlock.v1.NewTask.LabelsEntry
+	nil,                                // 53: rowlock.v1.NewTask.RequireEntry
+	(*ImportTasksRequest_Parent)(nil),  // 54: rowlock.v1.ImportTasksRequest.Parent
+	(*timestamppb.Timestamp)(nil),      // 55: google.protobuf.Timestamp
+	(*Journal)(nil),                    // 56: rowlock.v1.Journal
+	(*structpb.Value)(nil),             // 57: google.protobuf.Value
 }
 var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	2,  // 0: rowlock.v1.Task.state:type_name -> rowlock.v1.Task.State
-	49, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
-	54, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
-	54, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
-	54, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	54, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
-	54, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
-	54, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
+	50, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
+	55, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
+	55, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
+	55, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	55, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
+	55, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
+	55, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
 	6,  // 8: rowlock.v1.Task.errors:type_name -> rowlock.v1.TaskError
-	7,  // 9: rowlock.v1.Task.progress:type_name -> rowlock.v1.Progress
-	8,  // 10: rowlock.v1.Task.backoff:type_name -> rowlock.v1.Backoff
-	50, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
-	54, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
-	11, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
+	8,  // 9: rowlock.v1.Task.progress:type_name -> rowlock.v1.Progress
+	9,  // 10: rowlock.v1.Task.backoff:type_name -> rowlock.v1.Backoff
+	51, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
+	55, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
+	12, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
 	0,  // 14: rowlock.v1.Task.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	55, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
-	54, // 16: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	54, // 17: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	56, // 18: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	54, // 19: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 20: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	51, // 21: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	8,  // 22: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	52, // 23: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	11, // 24: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 25: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	10, // 26: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
-	3,  // 27: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	9,  // 28: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	54, // 29: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	16, // 30: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	17, // 31: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 32: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	20, // 33: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	56, // 34: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	56, // 35: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 36: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 37: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	20, // 38: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 39: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
-	54, // 40: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
-	54, // 41: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
-	5,  // 42: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
-	20, // 43: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 44: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	27, // 45: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	54, // 46: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	17, // 47: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	28, // 48: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	28, // 49: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	56, // 50: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	33, // 51: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	28, // 52: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	33, // 53: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	28, // 54: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	54, // 55: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	28, // 56: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 57: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	28, // 58: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	28, // 59: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 60: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 61: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	53, // 62: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	48, // 63: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 64: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	17, // 65: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	54, // 66: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	12, // 67: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	14, // 68: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	18, // 69: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	21, // 70: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	23, // 71: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
-	25, // 72: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	29, // 73: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	31, // 74: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	34, // 75: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	36, // 76: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	38, // 77: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	40, // 78: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	42, // 79: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	44, // 80: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	46, // 81: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	13, // 82: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	15, // 83: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	19, // 84: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	22, // 85: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	24, // 86: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
-	26, // 87: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	30, // 88: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	32, // 89: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	35, // 90: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	37, // 91: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	39, // 92: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	41, // 93: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	43, // 94: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	45, // 95: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	47, // 96: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	82, // [82:97] is the sub-list for method output_type
-	67, // [67:82] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	56, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
+	7,  // 16: rowlock.v1.Task.interruptions:type_name -> rowlock.v1.Interruption
+	55, // 17: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	55, // 18: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
+	55, // 19: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
+	55, // 20: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	57, // 21: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	55, // 22: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 23: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	52, // 24: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	9,  // 25: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	53, // 26: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	12, // 27: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 28: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	11, // 29: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	3,  // 30: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	10, // 31: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	55, // 32: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	17, // 33: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	18, // 34: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 35: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	21, // 36: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	57, // 37: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	57, // 38: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 39: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 40: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 41: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 42: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	55, // 43: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	55, // 44: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 45: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 46: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 47: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	28, // 48: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	55, // 49: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	18, // 50: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	29, // 51: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 52: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	57, // 53: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	34, // 54: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 55: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	34, // 56: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 57: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	55, // 58: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	29, // 59: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 60: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	29, // 61: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 62: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 63: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 64: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	54, // 65: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	49, // 66: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 67: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	18, // 68: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	55, // 69: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	13, // 70: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	15, // 71: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	19, // 72: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	22, // 73: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	24, // 74: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	26, // 75: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	30, // 76: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	32, // 77: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	35, // 78: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	37, // 79: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	39, // 80: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	41, // 81: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	43, // 82: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	45, // 83: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	47, // 84: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	14, // 85: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	16, // 86: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	20, // 87: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	23, // 88: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	25, // 89: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	27, // 90: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	31, // 91: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	33, // 92: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	36, // 93: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	38, // 94: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	40, // 95: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	42, // 96: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	44, // 97: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	46, // 98: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	48, // 99: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	85, // [85:100] is the sub-list for method output_type
+	70, // [70:85] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }
@@ -4541,26 +4631,26 @@ func file_rpc_rowlockv1_task_proto_init() {
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[1].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[4].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[10].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[25].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[27].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[5].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[11].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[26].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[28].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[30].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[32].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[29].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[31].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[33].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[34].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[36].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[38].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[40].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[42].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[35].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[37].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[39].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[41].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_task_proto_rawDesc), len(file_rpc_rowlockv1_task_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   49,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
