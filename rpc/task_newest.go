@@ -42,7 +42,8 @@ type past struct {
 	first  uint64 // of the sequences
 	before uint64 // what follows has smaller sequences
 	tasks  []task.Task
-	batch  int // size of the last read
+	sifted uint64 // sequence above which the tasks that the sieve rejected have been counted
+	batch  int    // size of the last read
 }
 
 // nextBatch doubles the size of each read, because every read decodes a whole chunk of the history.
@@ -73,6 +74,9 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 	}
 	if after == nil && p.finishedUntil != 0 {
 		after = &place{at: p.finishedUntil}
+	}
+	if judge := p.filter.At(p.now, ctx.Err); judge.Sifts() {
+		p.sieve = func(record, payload []byte) bool { return judge.MayEncoded("", "", record, payload) }
 	}
 	begin := time.Now()
 	var all []*past
@@ -128,7 +132,10 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 				p.add(&t)
 			}
 		}
-		p.seen++
+		if p.seen++; p.sieve != nil {
+			p.passed += int(h.sifted - t.HistorySequence - 1)
+			h.sifted = t.HistorySequence
+		}
 		at := placeOf(&t)
 		last = &at
 		if h.tasks = h.tasks[1:]; len(h.tasks) == 0 {
@@ -177,7 +184,11 @@ func (p *page) more(ctx context.Context, n node.Reader, h *past, some int) error
 			if wanted, err := p.pass(v, h); err != nil || !wanted {
 				return err
 			}
-			h.tasks, err = v.FinishedBefore(h.queue, h.before, some)
+			if h.sifted = h.before; p.sieve != nil {
+				h.tasks, err = v.SiftFinished(h.queue, h.before, some, p.sieve)
+			} else {
+				h.tasks, err = v.FinishedBefore(h.queue, h.before, some)
+			}
 			if len(h.tasks) == 0 { // so many were deleted and still are on disk, or there are none
 				h.before -= min(h.before-h.first, uint64(some))
 			}

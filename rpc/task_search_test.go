@@ -3,6 +3,7 @@ package rpc
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // searchAll returns the IDs on all pages of a search.
@@ -92,6 +94,81 @@ func TestSearchTasks(t *testing.T) {
 		if _, err := m.tasks.SearchTasks(m.ctx(), req); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", req, err, want)
 		}
+	}
+}
+
+// A top-level search is sifted on encoded tasks, and one inside || is not. Both must find and count the same tasks.
+func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
+	m := start(t)
+	random := rand.New(rand.NewPCG(1, 2))
+	words := []string{"4711", "47", "Mail", "mail", "MÜLLER", "müller", "\u212aelvin", "kelvin", "日本", "a/b", "x=y", "x", "y", "İd", "id"}
+	word := func() string { return words[random.IntN(len(words))] }
+	escape := strings.NewReplacer("ü", `\u00fc`, "/", `\/`, "M", `\u004D`)
+	var tasks []*pb.NewTask
+	for range 1500 {
+		n := &pb.NewTask{Queue: []string{"mail", "q"}[random.IntN(2)], Payload: []byte(`{}`)}
+		switch random.IntN(25) {
+		case 0:
+			n.Payload = fmt.Appendf(nil, `{"%s": "%s"}`, word(), word())
+		case 1:
+			n.Payload = []byte(escape.Replace(word()) + strings.Repeat(" ", 5000*random.IntN(2)))
+		case 2:
+			n.Labels = map[string]string{"x": word()}
+		case 3:
+			n.FairKey, n.Kind = word(), "kelvin"
+		}
+		tasks = append(tasks, n)
+	}
+	dead := m.bury("d", m.session("d"), words...)
+	ids := m.enqueue(tasks...)
+	m.cancelAll(slices.Concat(ids[:1100], dead[:8])...)
+	m.delete(ids[100:700]...)
+	m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+	m.cancelAll(ids[1100:1200]...)
+
+	texts := append([]string{ids[50], "x=4711", "x=müller", "=y"}, words...)
+	for range 10 {
+		texts = append(texts, word()+" "+word())
+	}
+	found := 0
+	for _, text := range texts {
+		plain := filter.Search(text) + " || false"
+		want := m.searchAll(&pb.SearchTasksRequest{Where: plain, Limit: 1000})
+		if got := m.searchAll(&pb.SearchTasksRequest{Where: filter.Search(text), Limit: uint32(1 + len(want)/3)}); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", text, got, want)
+		}
+		found += len(want)
+		for _, state := range []pb.Task_State{pb.Task_pending, pb.Task_cancelled} {
+			var counts [2][2]uint64
+			for i, where := range []string{filter.Search(text), plain} {
+				selection := &pb.Selection{Where: where, States: []pb.Task_State{state}}
+				out, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection})
+				if err != nil {
+					t.Fatal(err)
+				}
+				counts[i] = [2]uint64{out.GetMatched(), out.GetVisited()}
+			}
+			if counts[0] != counts[1] {
+				t.Errorf("%s, %s: matched and visited %v, want %v", text, state, counts[0], counts[1])
+			}
+		}
+	}
+	if found < 1000 {
+		t.Errorf("only %d matches: the test compares too little", found)
+	}
+}
+
+func TestSearchDoesNotAllocatePerTask(t *testing.T) {
+	m := start(t)
+	ids := m.enqueue(some(5000, "q")...)
+	m.cancelAll(ids...)
+	m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+	var out *pb.SearchTasksResponse
+	allocations := testing.AllocsPerRun(3, func() {
+		out, _ = m.tasks.SearchTasks(m.ctx(), &pb.SearchTasksRequest{Text: "4711"})
+	})
+	if out == nil || allocations > float64(len(ids)) || out.GetNextCursor() == "" && out.GetVisited() != uint64(len(ids)) {
+		t.Errorf("%v allocations for %d tasks: %v", allocations, len(ids), out)
 	}
 }
 

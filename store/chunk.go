@@ -109,15 +109,18 @@ func (c chunk) record(i int) []byte {
 	return c.records[start:c.recordEnd(i)]
 }
 
-// payload returns the verified payload of a task; it points into the chunk.
-func (c chunk) payload(i int) ([]byte, error) {
+func (c chunk) unverifiedPayload(i int) []byte {
 	start := uint32(0)
 	if i > 0 {
 		start = c.payloadEnd(i - 1)
 	}
-	p := c.payloads[start:c.payloadEnd(i)]
-	id := taskKey(c.id(i))
-	if checksum(id[:], p) != c.payloadCRC(i) {
+	return c.payloads[start:c.payloadEnd(i)]
+}
+
+// payload returns the verified payload of a task; it points into the chunk.
+func (c chunk) payload(i int) ([]byte, error) {
+	p := c.unverifiedPayload(i)
+	if checksum(c.entry(i)[:8], p) != c.payloadCRC(i) { // an entry starts with the task's key
 		key := historyKey(c.queue, c.first)
 		return nil, corrupt(bucketHistory, key[:], "payload of task "+c.id(i).String()+": checksum doesn't match")
 	}

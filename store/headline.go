@@ -55,7 +55,7 @@ func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func
 			key := historyKey(c.queue, s)
 			return false, corrupt(bucketHistory, key[:], "record of task "+c.id(i).String()+" has an invalid header")
 		}
-		if !look(s, h) {
+		if h.Record, h.Payload = c.record(i), c.unverifiedPayload(i); !look(s, h) {
 			return false, nil
 		}
 	}

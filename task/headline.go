@@ -6,6 +6,9 @@ type Headline struct {
 	State    State
 	Priority uint8
 	Kind     string
+
+	// Record and Payload are set by the store, for a search to sift. The payload's checksum is not verified.
+	Record, Payload []byte
 }
 
 // ReadHeadline reads the beginning of a record of the history: most of those that a search passes are of no interest to it.

@@ -352,6 +352,9 @@ func (t *Sight) coldBytes() []byte {
 	return t.m.coldBytes(t.r)
 }
 
+// Encoded returns the encoding of the fields that Fill adds.
+func (t *Sight) Encoded() []byte { return t.coldBytes() }
+
 // Fill adds the fields that most tasks don't have, or that are needed rarely.
 func (t *Sight) Fill() {
 	if t.filled {

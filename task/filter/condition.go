@@ -38,12 +38,13 @@ func verdictOf(b bool) verdict {
 
 // conditions are what an expression says, as far as it can be said without CEL: all must hold.
 type conditions struct {
-	quick    [Payload + 1][]condition // by the part of a task that they need: they take some microseconds at most, but for a long payload
-	slow     []condition              // they take as long as they like, and leave to CEL what they say is open
-	whole    bool                     // there is nothing else
-	label    task.Label               // that one of them asks for; without a key: none does
-	searches bool                     // a quick condition is a search, which needs the whole task as well as its payload
-	sort     condition                // the expression for a task of which only its sort is known
+	quick  [Payload + 1][]condition // by the part of a task that they need: they take some microseconds at most, but for a long payload
+	slow   []condition              // they take as long as they like, and leave to CEL what they say is open
+	whole  bool                     // there is nothing else
+	label  task.Label               // that one of them asks for; without a key: none does
+	search string                   // the text of the quick condition that is a search, which needs the whole task; "": none
+	sieve  sieve                    // for that search
+	sort   condition                // the expression for a task of which only its sort is known
 }
 
 // maxWork is how many texts the quick conditions look through together. Those of errors have 4 KiB.
@@ -58,8 +59,10 @@ func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
 		if hint := payloadHint(term); hint != nil {
 			c.quick[Payload] = append(c.quick[Payload], hint)
 		}
-		if _, search := searchText(term); search && ok && !c.searches { // it rejects most tasks before they are copied
-			c.quick[Payload], c.searches = append(c.quick[Payload], one), true
+		if text, is := searchText(term); is && ok && c.search == "" { // it rejects most tasks before they are copied
+			search, _ := parseSearch(text) // ok implies that it is valid
+			c.quick[Payload], c.search, c.sieve = append(c.quick[Payload], one), text, newSieve(search)
+			continue
 		}
 		if !ok {
 			c.whole = false

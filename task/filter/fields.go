@@ -92,6 +92,7 @@ var fields = map[string]field{
 	"sticky_key":     textOf(Whole, func(s *subject) string { return s.task.StickyKey }),
 	"batch_id":       textOf(Whole, func(s *subject) string { return idOf(s.task.Batch) }),
 	"workflow_id":    textOf(Whole, func(s *subject) string { return idOf(s.task.Workflow) }),
+	"retry_of":       textOf(Whole, func(s *subject) string { return idOf(s.task.RetryOf) }),
 	"schedule":       textOf(Whole, func(s *subject) string { return s.task.Schedule }),
 	"origin_queue":   textOf(Whole, func(s *subject) string { return s.task.OriginQueue }),
 	"age":            lasting(Outline, func(s *subject) task.Time { return s.task.EnqueuedAt }),
@@ -103,6 +104,7 @@ var fields = map[string]field{
 	"run_at":         moment(func(s *subject) task.Time { return s.task.RunAt }),
 	changedField:     eventTime(changedAt),
 	"failed_at":      eventTime(failedAt),
+	"failure_times":  {kind: cel.ListType(cel.TimestampType), part: Whole, get: (*subject).failureTimes},
 	payloadField:     {kind: cel.DynType, part: Payload, get: (*subject).payload},
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
 }
@@ -138,6 +140,7 @@ type subject struct {
 
 	searches map[string]textSearch
 	readable func(queue string) bool // nil: all queues
+	found    string                  // the text of a search that is known to match
 	results  map[string]bool         // of the searches, during an evaluation
 	document []byte                  // buffer for appendDocument
 }
@@ -170,6 +173,18 @@ func (s *subject) labels() any {
 		m[l.Key] = l.Value
 	}
 	return m
+}
+
+// failureTimes returns when the kept attempts failed and when the task became a dead letter.
+func (s *subject) failureTimes() any {
+	times := make([]time.Time, 0, len(s.task.Errors)+1)
+	for i := range s.task.Errors {
+		times = append(times, time.UnixMicro(s.task.Errors[i].At).UTC())
+	}
+	if s.task.State == task.DeadLetter {
+		times = append(times, time.UnixMicro(s.task.FinishedAt).UTC())
+	}
+	return slices.CompactFunc(times, time.Time.Equal)
 }
 
 // label is the value of a label; false: the task hasn't got it.

@@ -262,6 +262,7 @@ func (j *Judge) Chance(s *task.Sort) task.Chance {
 // hold begins with another task.
 func (j *Judge) hold(t *task.Task) {
 	s := &j.subject
+	s.found = ""
 	s.task, s.failed, s.exact, s.rounded, s.form, s.steps, s.ended = t, false, false, false, no, 0, nil
 }
 
@@ -279,11 +280,14 @@ func (j *Judge) May(t *task.Task, part Part) bool {
 
 // Asks reports whether May has something to look for in a part.
 func (j *Judge) Asks(part Part) bool {
-	return len(j.filter.quick.quick[part]) > 0 || part == Whole && j.filter.quick.searches
+	return len(j.filter.quick.quick[part]) > 0 || part == Whole && j.filter.quick.search != ""
 }
 
-// Sure reports whether May says all that there is to say.
-func (j *Judge) Sure() bool {
+// Sure reports whether May says all that there is to say, without the payload.
+func (j *Judge) Sure() bool { return j.decided() && j.filter.quick.search == "" }
+
+// decided reports whether a task matches if May holds for all its parts.
+func (j *Judge) decided() bool {
 	return j.filter.program == nil || j.filter.quick.whole && len(j.filter.quick.slow) == 0
 }
 
@@ -300,13 +304,14 @@ func (j *Judge) Match(t *task.Task) (bool, error) {
 
 // Decide is Match for a task that may match by all its parts.
 func (j *Judge) Decide(t *task.Task) (bool, error) {
-	if j.Sure() {
+	if j.decided() {
 		return true, nil
 	}
 	if err := j.subject.over(); err != nil {
 		return false, err
 	}
 	j.hold(t)
+	j.subject.found = j.filter.quick.search
 	for _, holds := range j.filter.quick.slow {
 		switch says := holds(&j.subject); {
 		case j.subject.ended != nil:

@@ -268,7 +268,7 @@ func (s *subject) searched() map[string]bool {
 	if s.results == nil {
 		s.results = make(map[string]bool, len(s.searches))
 		for text, search := range s.searches {
-			s.results[text] = search.matches(s) == yes
+			s.results[text] = text == s.found || search.matches(s) == yes
 		}
 	}
 	return s.results

@@ -65,6 +65,33 @@ func TestSearch(t *testing.T) {
 	}
 }
 
+func TestSearchIsEvaluatedOnce(t *testing.T) {
+	for _, text := range []string{`search("mail")`, `search("mail") && payload.n == 1`, `search("mail") && [1].all(x, x == 1)`} {
+		f, err := Compile(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		evaluations := 0
+		f.RestrictSearch(func(string) bool { evaluations++; return true })
+		matches, err := f.Match(&task.Task{Queue: "mail", Payload: []byte(`{"n":1}`)}, 0, t.Context().Err)
+		if !matches || err != nil || evaluations != 1 {
+			t.Errorf("%s: %t, %v after %d evaluations", text, matches, err, evaluations)
+		}
+	}
+}
+
+func TestFailureTimes(t *testing.T) {
+	dead := task.Task{State: task.DeadLetter, FinishedAt: 9e6, Errors: []task.AttemptError{{At: 2e6}, {At: 5e6}}}
+	for second, want := range map[int]bool{1: false, 2: true, 5: true, 6: false, 9: true} {
+		if got := selects(t, fmt.Sprintf(`failure_times.exists(t, t == timestamp("1970-01-01T00:00:0%dZ"))`, second), &dead); got != want {
+			t.Errorf("second %d: got %t", second, got)
+		}
+	}
+	if !selects(t, "size(failure_times) == 0", &task.Task{}) {
+		t.Error("a task that never failed has failure times")
+	}
+}
+
 func TestSearchLimits(t *testing.T) {
 	for text, want := range map[string]string{
 		`search(" ")`: "empty", `search('""')`: "empty", `search(kind)`: "string literal", `search(4711)`: "string literal",

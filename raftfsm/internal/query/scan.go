@@ -22,6 +22,8 @@ const (
 	scanHistory = 256
 	// countHistory is how many it counts there.
 	countHistory = 4096
+	// siftBytes is how many bytes are sifted in the time that counting one task takes.
+	siftBytes = 256
 	// quickPayload is up to how many bytes of a payload are looked through while the member stands still.
 	quickPayload = 4 << 10
 )
@@ -260,6 +262,11 @@ func may(judge *filter.Judge, t *task.Sight) bool {
 	if !judge.May(&t.Task, filter.Outline) {
 		return false
 	}
+	if judge.Sifts() && t.PayloadLen <= quickPayload && len(t.Encoded()) <= quickPayload {
+		if t.FillPayload(); !t.PayloadOnDisk && !judge.MayEncoded(t.Queue, t.Kind, t.Encoded(), t.Payload) {
+			return false
+		}
+	}
 	if judge.Asks(filter.Whole) {
 		if t.Fill(); !judge.May(&t.Task, filter.Whole) {
 			return false
@@ -307,7 +314,7 @@ func (s *Scan) finished(v *View, p *portion) error {
 	return nil
 }
 
-// pass counts finished tasks as long as nothing but their headlines is needed for it, and they are on disk.
+// pass counts finished tasks as long as they need not be decoded for it, and they are on disk.
 func (s *Scan) pass(ctx context.Context, v *View) (n uint64, err error) {
 	q, ok := v.QueueByNumber(uint32(s.At.A))
 	if !ok || !s.selectsQueue(q.Name) {
@@ -322,7 +329,10 @@ func (s *Scan) pass(ctx context.Context, v *View) (n uint64, err error) {
 				last, chance = h, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true}) // maybe it has
 			}
 			if chance == task.SomeChance {
-				return false
+				if !judge.Sifts() || judge.MayEncoded("", "", h.Record, h.Payload) {
+					return false
+				}
+				left -= (len(h.Record) + len(h.Payload)) / siftBytes
 			}
 			s.Visited++
 			if s.Filter == nil || chance == task.FullChance {

@@ -186,6 +186,21 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 	return append(tasks, v.kept(older)...), err
 }
 
+// SiftFinished is FinishedBefore for a search: of the next limit tasks on disk, it decodes only the oldest and those that pass a sieve.
+func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
+	first := v.watermark(queue)
+	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
+		return v.FinishedBefore(queue, before, limit)
+	}
+	disk, err := v.open()
+	if err != nil {
+		return nil, err
+	}
+	tasks, err := disk.SiftFinished(queue, before-min(before-first, uint64(limit)), before, passes)
+	slices.Reverse(tasks)
+	return v.kept(tasks), err
+}
+
 // PassFinished calls look for what tasks of a queue's history begin with, as far as they are on disk, until it returns false: from a sequence on
 // and below another, in order or backwards.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
