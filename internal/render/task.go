@@ -168,11 +168,8 @@ func Matches(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
 		for _, task := range page {
-			payload := []rune(string(task.Payload[:min(len(task.Payload), payloadShown)]))
-			if len(payload) > matchPayloadShown {
-				payload = append(payload[:matchPayloadShown-1], '…')
-			}
-			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(string(payload)), task.what(now))
+			payload := Bytes(append(task.Payload, task.PayloadBase64...)).text(matchPayloadShown)
+			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(payload), task.what(now))
 		}
 	}
 }
