@@ -129,7 +129,7 @@ generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-
 	PATH="$(TOOLS):$$PATH" $(TOOLS)/buf generate
 	go test ./cmd/rowlock -run '^Test(Configuration|Metrics)Page$$' -update
 	go test ./web -run '^TestTypesFile$$' -update
-	go test ./rpc/access -run '^TestSecurityPage$$' -update
+	go test ./rpc/access -run '^Test(SecurityPage|DashboardRoles)$$' -update
 	go test ./rpc/gateway -run '^TestOpenAPI3File$$' -update
 
 .PHONY: web

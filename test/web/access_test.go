@@ -120,7 +120,13 @@ func TestScopedViewer(t *testing.T) {
 	b.see(t, "does not show payloads")
 	b.gone(t, "confidential")
 	b.quiet(t, "status of 401")
-	for what, id := range map[string]string{"queue": "billing.in", "workflow": other, "task": other} {
+	for name, queue := range map[string]string{"digest": "mail.out", "invoices": "billing.in"} {
+		call(t, http.MethodPut, address+"v1/schedules/"+name, root, `{"spec": {"expression": "@yearly"}, "task": {"queue": "`+queue+`"}}`, "")
+	}
+	call(t, http.MethodPost, address+"v1/schedules/digest:trigger", root, `{}`, "")
+	b.visit(t, "#/schedules/digest")
+	b.until(t, "the state of the schedule's task", `document.querySelector("tbody .is-pending")`)
+	for what, id := range map[string]string{"queue": "billing.in", "workflow": other, "task": other, "schedule": "invoices"} {
 		b.visit(t, "#/"+what+"s/"+id)
 		b.see(t, "You do not have access to this "+what)
 	}
@@ -179,6 +185,13 @@ func TestSignIn(t *testing.T) {
 	b.see(t, "has expired or was revoked")
 	b.fill(t, "Token", operator+kb.Enter)
 	b.see(t, "New schedule")
+
+	// An operator of some queues can retry a workflow that failed in one of them.
+	step := `{"tasks": [{"ref": "a", "queue": "mail", "ttl_seconds": 0.001}]}`
+	b.visit(t, "#/workflows/"+call(t, http.MethodPost, address+"v1/workflows", root, step, "workflow_id"))
+	b.click(t, "Retry")
+	b.confirm(t, "Retry 1 task")
+	b.until(t, "the operation", `location.hash.startsWith("#/operations/")`)
 	b.quiet(t, "status of 401", "status of 403")
 }
 

@@ -118,6 +118,19 @@ func TestActivity(t *testing.T) {
 		}
 		s.until(t, "a failed task", linkToAny(failed))
 
+		// The tasks stay in the peak when they fail again. The slow tasks ended in a later step, so these failures do too.
+		place := ask[string](t, s.browser, "location.hash")
+		s.cli(t, "dlq", "retry", "--queue", "invoices", "--yes")
+		for _, id := range failed {
+			eventually(t, "a second failure", func() bool {
+				info, err := s.client.Get(t.Context(), id)
+				return err == nil && len(info.Errors) == 2
+			})
+		}
+		s.visit(t, place)
+		s.do(t, chromedp.Reload())
+		s.until(t, "a task that failed again", linkToAny(failed))
+
 		s.visit(t, "#/")
 		// Clicks beside a peak do nothing, so the first one that leaves the page has hit it.
 		at := ask[[]float64](t, s.browser, `(async () => {
@@ -140,7 +153,7 @@ func TestActivity(t *testing.T) {
 		s.until(t, "the range", `location.hash === "#/kinds?span=night"`)
 		s.click(t, "7 d")
 		s.see(t, "Last 7 d")
-		s.until(t, "the failures of a week", `document.querySelector(".groups .failing")?.innerText === "3"`)
+		s.until(t, "the failures of a week", `document.querySelector(".groups .failing")?.innerText === "6"`)
 		s.click(t, "1 h")
 		s.see(t, "slower since")
 		s.inspect(t, "activity-kinds")

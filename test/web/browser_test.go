@@ -186,7 +186,7 @@ func (b *browser) click(t *testing.T, name string) {
 	b.clickOn(t, name, `(() => {
 		const within = document.querySelector("dialog[open]") ?? document;
 		const all = [...within.querySelectorAll("button, a, label, [role=option]")].filter((e) => !e.disabled && e.checkVisibility());
-		const named = (e) => (e.getAttribute("aria-label") ?? e.innerText).trim();
+		const named = (e) => (e.getAttribute("aria-label") ?? e.innerText ?? e.textContent).trim();
 		return all.find((e) => named(e) === `+quote(name)+`) ?? all.find((e) => named(e).startsWith(`+quote(name)+`));
 	})()`)
 }
@@ -202,17 +202,33 @@ func (b *browser) confirm(t *testing.T, name string) {
 func (b *browser) clickOn(t *testing.T, what, find string) {
 	t.Helper()
 	b.until(t, "to find "+what, find)
+	for b.clickMissed(t, find) {
+		b.until(t, "to find "+what+" again", find)
+	}
+}
+
+// clickMissed clicks once. A live page can move the element between the measurement and the click; then the click has no effect.
+func (b *browser) clickMissed(t *testing.T, find string) bool {
+	t.Helper()
 	at := ask[[]float64](t, b, `(async () => {
+		const center = (e) => e?.isConnected ? ((r) => [r.x + r.width / 2, r.y + r.height / 2])(e.getBoundingClientRect()) : [];
 		for (let last = []; ; await new Promise(requestAnimationFrame)) { // until it stands still
 			const found = `+find+`;
 			found?.scrollIntoView({block: "center", behavior: "instant"});
-			const r = found?.getBoundingClientRect();
-			const now = r ? [r.x + r.width / 2, r.y + r.height / 2] : [];
-			if (r && now[0] === last[0] && now[1] === last[1]) return now;
+			const now = center(found);
+			if (found && String(now) === String(last)) {
+				window.guard = new AbortController();
+				for (const type of ["pointerdown", "mousedown", "pointerup", "mouseup", "click"]) addEventListener(type, (e) => {
+					if (type === "pointerdown") guard.missed = !found.contains(e.target) && String(center(found)) !== String(now);
+					if (guard.missed) e.preventDefault(), e.stopImmediatePropagation();
+				}, {capture: true, signal: guard.signal});
+				return now;
+			}
 			last = now;
 		}
 	})()`)
 	b.do(t, chromedp.MouseClickXY(at[0], at[1]))
+	return ask[bool](t, b, `window.guard?.abort(), Boolean(window.guard?.missed)`)
 }
 
 func (b *browser) press(t *testing.T, keys string, modifiers ...chromedp.KeyOption) {

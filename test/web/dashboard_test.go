@@ -22,6 +22,8 @@ func TestDashboard(t *testing.T) {
 	ctx := context.Background()
 	b.do(t, chromedp.Navigate(proxy(t, server.HTTPAddr)))
 	b.see(t, "No tasks yet")
+	b.visit(t, "#/tasks")
+	b.until(t, "an empty list", `document.querySelector("h1").innerText === "Tasks" && document.body.innerText.includes("No tasks yet")`)
 	b.quiet(t)
 	d := fill(ctx, t, server.Addr)
 
@@ -154,6 +156,16 @@ func TestDashboard(t *testing.T) {
 		b.click(t, "Requeue")
 		b.confirm(t, "Requeue")
 		b.until(t, "both runs", `/Attempt 1 ran.*Requeued.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
+
+		silent, err := d.client.Enqueue(ctx, args("silent"), client.Queue("images"))
+		must(t, err)
+		b.visit(t, "#/tasks/"+silent.ID)
+		b.see(t, silent.ID)
+		b.click(t, "Requeue")
+		b.confirm(t, "Requeue")
+		b.until(t, "a run without output", `/Attempt 1 ran.*interrupted.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
+		_, err = d.client.Cancel(ctx, silent.ID)
+		must(t, err)
 
 		b.visit(t, "#/tasks/"+d.scheduled)
 		b.click(t, "Run now")
@@ -335,11 +347,16 @@ func TestDashboard(t *testing.T) {
 		_, err := d.client.Enqueue(ctx, args("slow"), client.Queue("images")) // earlier subtests have changed the first one
 		must(t, err)
 		b.visit(t, "#/workers")
-		b.clickOn(t, "tbody a", `document.querySelector("tbody a")`)
+		// The page moves the link just after the test has measured it, as a banner or new data can.
+		b.clickOn(t, "the worker", `(() => {
+			const link = document.querySelector("tbody a[href^='#/workers/']");
+			if (link && (window.looks = (window.looks ?? 0) + 1) === 3) queueMicrotask(() => (link.closest("table").style.marginTop = "200px"));
+			return link;
+		})()`)
 		b.see(t, "page 2 of 5")
 		b.click(t, "Drain")
 		b.confirm(t, "Drain")
-		b.see(t, "Draining")
+		b.until(t, "the worker's mark, not only the notification", `document.querySelector("h1").innerText.includes("Draining")`)
 		b.quiet(t)
 	})
 }

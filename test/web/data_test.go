@@ -113,6 +113,9 @@ func handle(ctx context.Context, t *worker.RawTask) error {
 		fmt.Fprintf(t.Output(), "\x1b[32mpage 1\x1b[0m is drawn %s\n", hostile)
 		<-ctx.Done()
 		return ctx.Err()
+	case "silent":
+		<-ctx.Done()
+		return ctx.Err()
 	case "fail":
 		return fmt.Errorf("dial tcp 10.0.0.%s:25: i/o timeout", t.Labels["n"])
 	case hostile:

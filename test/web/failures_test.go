@@ -89,6 +89,10 @@ func TestFailures(t *testing.T) {
 		s.until(t, "colors and links", `document.querySelectorAll("details[open] .ansi-green").length === 30 &&
 			document.querySelector(".lines a[href='https://shop.example/exports/30']") && document.querySelectorAll(".viewer details").length === 3`)
 		s.inspect(t, "failed-task")
+		s.as(t, looks[2])
+		s.clickOn(t, "the cause", `document.querySelector(".cause summary")`)
+		s.until(t, "a trace whose lines do not wrap on a phone", `((pre) => pre.scrollWidth > pre.clientWidth)(document.querySelector(".cause pre"))`)
+		s.as(t, looks[0])
 
 		s.click(t, "Fold line 1")
 		s.see(t, "3 fields")
@@ -136,6 +140,9 @@ func TestFailures(t *testing.T) {
 		})()`)
 		s.until(t, "only the cause marked as failed", `document.querySelectorAll(".node.failed").length === 1`)
 		s.inspect(t, "failed-workflow")
+		s.until(t, "a time axis", `document.querySelectorAll(".waterfall .axis div span").length > 1`)
+		s.click(t, "Show more")
+		s.until(t, "a lane for every step", `document.querySelectorAll(".lane").length === 121`)
 		s.click(t, "Fit the graph")
 		s.until(t, "the whole graph", `document.querySelector(".canvas").scrollHeight <= document.querySelector(".canvas").clientHeight + 1`)
 		s.search(t, "Filter steps", "keyerror")
@@ -174,6 +181,17 @@ func TestFailures(t *testing.T) {
 		s.until(t, "the batch's outcome", `document.querySelector("tbody .state.is-failed")`)
 		s.see(t, "1 failed")
 		s.picture(t, "failed-batches")
+	})
+
+	t.Run("a replaced task links to the new one", func(t *testing.T) {
+		const task = `{"tasks": [{"queue": "idle", "kind": "%s", "unique_key": "k", "unique_mode": "replace"}]}`
+		post(t, "tasks", fmt.Sprintf(task, "older"), "")
+		post(t, "tasks", fmt.Sprintf(task, "newer"), "")
+		s.visit(t, "#/tasks?queue=idle")
+		s.click(t, "older")
+		s.see(t, "Cancelled: replaced by another task")
+		s.click(t, "Find the new task")
+		s.see(t, "newer")
 	})
 
 	t.Run("rate limit", func(t *testing.T) {

@@ -51,4 +51,9 @@ func TestOutages(t *testing.T) {
 	b.until(t, "the age of the data", `/The data is from .*\d\d:\d\d:\d\d.*, \d.* ago/.test(document.querySelector(".outage").innerText)`)
 	b.see(t, "invoices")
 	b.inspect(t, "outage")
+
+	ask[chromedp.Void](t, b, `void (location.hash = "#/schedules")`)
+	b.see(t, "status 502. This page has no data. Retrying.")
+	b.visit(t, "#/cluster") // it shows the members, which the frame has loaded
+	b.see(t, "The data is from")
 }

@@ -147,6 +147,10 @@ func TestOnCall(t *testing.T) {
 		s.gone(t, "Traceback")
 		s.until(t, "a count on each tab", `[...document.querySelectorAll(".tabs em")].map((e) => e.textContent).join("") === "20000101"`)
 		s.inspect(t, "search")
+		s.as(t, looks[2])
+		s.until(t, "the queue and the error on a phone", `((row) => row.querySelector(".where").checkVisibility() &&
+			row.innerText.includes("mailbox full"))(document.querySelector("tbody tr"))`)
+		s.as(t, looks[0])
 	})
 
 	t.Run("what failed last night", func(t *testing.T) {

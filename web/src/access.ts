@@ -2,13 +2,15 @@
 
 import { get, post } from "./api";
 import { Failure, send } from "./http";
+import { methodRoles } from "./method-roles";
 import type { Grant, WhoAmIResponse } from "./schema";
 import { session } from "./session";
 import { announceSignOut } from "./share-token";
 
-export type Right = "produce" | "operate";
+/** An API method that only some roles may call. Actions name their method, so that the server's rules decide who sees them. */
+export type Method = keyof typeof methodRoles;
 
-const rights: Record<string, Right[]> = { producer: ["produce"], operator: ["produce", "operate"], admin: ["produce", "operate"] };
+const allows = (g: Grant, method: Method) => methodRoles[method].includes(g.role);
 
 let known: WhoAmIResponse | undefined; // while it is unknown, nothing is hidden
 
@@ -17,19 +19,18 @@ export function know(who: WhoAmIResponse | undefined) {
   if (who) session.cookie = !session.token && who.access_control && who.token_id !== "";
 }
 
-/** Whether the user has a right for a queue, or for any queue if none is named. */
-export function may(right: Right, queue?: string): boolean {
+/** Whether the user may call a method for a queue, or for any queue if none is named. */
+export function may(method: Method, queue?: string): boolean {
   if (!known?.access_control || known.grants.length === 0) return true;
   return known.grants.some(
-    (g) => rights[g.role]?.includes(right) && (!queue || g.queues.length === 0 || g.queues.some((pattern) => matches(pattern, queue))),
+    (g) => allows(g, method) && (!queue || g.queues.length === 0 || g.queues.some((pattern) => matches(pattern, queue))),
   );
 }
 
 const coversAll = (g: Grant) => g.queues.length === 0 || g.queues.includes("*");
 
 /** Whether the user may administer the whole cluster. */
-export const isAdmin = () =>
-  !known?.access_control || known.grants.length === 0 || known.grants.some((g) => g.role === "admin" && coversAll(g));
+export const isAdmin = () => may("ListTokens", "*");
 
 /** Whether the user may see only some queues. */
 export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
@@ -37,9 +38,9 @@ export const isScoped = () => Boolean(known?.access_control && known.grants.leng
 /** The queue patterns to which the user is limited. It is empty if the user may see all queues. */
 export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => g.queues))] : []);
 
-/** Returns the name of a queue for which the user has a right. */
-export function anyQueue(right: Right): string {
-  const grants = known?.access_control ? known.grants.filter((g) => rights[g.role]?.includes(right)) : [];
+/** Returns the name of a queue for which the user may call a method. */
+export function anyQueue(method: Method): string {
+  const grants = known?.access_control ? known.grants.filter((g) => allows(g, method)) : [];
   return grants.some((g) => g.queues.length === 0) ? "any" : (grants[0]?.queues[0]?.replaceAll("*", "x") ?? "any");
 }
 

@@ -82,7 +82,7 @@ export function App() {
 function Frame({ route }: { route: Route }) {
   const [open, setOpen] = useState(false);
   const here = route.path[0] ?? "";
-  const who = useGet("whoami", {}, { every: 60_000 });
+  const who = useGet("whoami", {}, { every: 60_000, frame: true });
   know(who.data);
   const seen = places.filter((p) => !p.open || p.open());
   const place = places.find((p) => p.path === here);
@@ -177,7 +177,7 @@ function Scope() {
 const dead: Selection = { states: ["dead_letter"] };
 
 function DeadCount() {
-  const { data } = useCounted("retry", dead, 10_000);
+  const { data } = useCounted("retry", dead, 10_000, true);
   const n = num(data?.matched);
   return n ? <em title={`${count(n)} dead letters`}>{n > 999 ? "999+" : n}</em> : null;
 }

@@ -11,12 +11,12 @@ import { Icon } from "./ui/icon";
 import "./banners.css";
 
 /** The status of the member that serves the page. It is cheap, so its short timeout detects a server that hangs. */
-export const useStatus = () => useGet("status", {}, { every: 5000, timeout: 8000 });
+export const useStatus = () => useGet("status", {}, { every: 5000, timeout: 8000, frame: true });
 
 export function Banners() {
   const current = useStore(outage);
   const status = useStatus().data;
-  const members = useGet("members", {}, { every: 10_000 }).data?.members ?? [];
+  const members = useGet("members", {}, { every: 10_000, frame: true }).data?.members ?? [];
   const down = members.filter((m) => !m.reachable).map((m) => m.member);
   const voters = members.filter((m) => m.member.role !== "standby");
   return (
@@ -57,9 +57,16 @@ function OutageBanner({ failure, dataAt }: Outage) {
     <div class="banner bad outage">
       <Icon of={Unplug} />
       <div>
-        <strong>{failure.unreachable ? failure.message : `Cannot refresh this page: ${failure.message}.`}</strong> The data is from{" "}
-        {moment(dataAt, now)}
-        <span aria-live="off">, {duration(Math.max(1, Math.round(now - dataAt)))} ago</span>. Retrying.
+        <strong>{failure.unreachable ? failure.message : `Cannot refresh this page: ${failure.message}.`}</strong>{" "}
+        {dataAt === undefined ? (
+          "This page has no data"
+        ) : (
+          <>
+            The data is from {moment(dataAt, now)}
+            <span aria-live="off">, {duration(Math.max(1, Math.round(now - dataAt)))} ago</span>
+          </>
+        )}
+        . Retrying.
       </div>
     </div>
   );

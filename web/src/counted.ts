@@ -6,12 +6,14 @@ import { num } from "./format";
 import { type Loaded, useLiveCount, usePoll } from "./query";
 import type { CountOperationResponse as Count, Operation, Selection } from "./schema";
 
+type Counted = Loaded<Count> & { counting: boolean };
+
 const firstSeconds = 0.05;
 const secondSeconds = 1;
 const slowInterval = 30_000;
 
 /** Counts the tasks that an action would change. A partial count never replaces a larger or a complete one. */
-export function useCounted(action: Operation["action"], selection: Selection | null, every: number): Loaded<Count> & { counting: boolean } {
+export function useCounted(action: Operation["action"], selection: Selection | null, every: number, frame = false): Counted {
   const key = selection && JSON.stringify([action, selection]);
   const known = useRef<{ key: string | null; complete?: Count; partial?: Count }>({ key });
   if (known.current.key !== key) known.current = { key };
@@ -24,7 +26,11 @@ export function useCounted(action: Operation["action"], selection: Selection | n
   const request = { action, selection: selection ?? {}, failed_only: action === "retry" };
 
   // The stream repeats a count every second, which is too costly for one that does not finish in time.
-  const first = useLiveCount(selection && { ...request, within_seconds: firstSeconds }, { every, paused: best.partial !== undefined });
+  const first = useLiveCount(selection && { ...request, within_seconds: firstSeconds }, {
+    every,
+    frame,
+    paused: best.partial !== undefined,
+  });
   const slow = first.data !== undefined && (!first.data.complete || best.partial !== undefined);
   const rest = usePoll<Count>(
     slow ? ["count", key] : null,
@@ -35,7 +41,7 @@ export function useCounted(action: Operation["action"], selection: Selection | n
       render((n) => n + 1);
       return post("operations:count", request, signal);
     },
-    { every: Math.max(every, first.data?.visited && num(first.data.visited) > 10_000 ? slowInterval : 0) },
+    { frame, every: Math.max(every, first.data?.visited && num(first.data.visited) > 10_000 ? slowInterval : 0) },
   );
   record(first.data);
   record(rest.data);

@@ -30,7 +30,7 @@ test("input is search text unless it looks like an expression", () => {
 test("a list and its bulk actions have the same conditions", () => {
   const filter = parse('?q=a "b"&where=x || y&on=failed');
   const range = { since: "S", until: "U" };
-  const times = '(failed_at >= timestamp("S")) && (failed_at < timestamp("U"))';
+  const times = '(failed_at >= timestamp("S")) && (failure_times.exists(t, (t >= timestamp("S")) && (t < timestamp("U"))))';
   expect(searchParams(filter, range)).toMatchObject({ text: 'a "b"', since: "S", where: `(x || y) && ${times}` });
   expect(selection(filter, range).where).toBe(`(x || y) && (search("a \\"b\\"")) && ${times}`);
 });

@@ -68,7 +68,11 @@ const conditions = (f: Filter) => [...f.where, f.worker && `worker_id == ${quote
 
 function bounds(f: Filter, { since, until }: Range): string[] {
   const field = `${f.on || "changed"}_at`;
-  return [since && `${field} >= timestamp(${quote(since)})`, until && `${field} < timestamp(${quote(until)})`];
+  const after = (time: string) => since && `${time} >= timestamp(${quote(since)})`;
+  const before = (time: string) => until && `${time} < timestamp(${quote(until)})`;
+  if (f.on !== "failed" || !until) return [after(field), before(field)];
+  // A task may have failed again since. The test of its last failure is much cheaper than the list, and rejects most tasks.
+  return [after(field), `failure_times.exists(t, ${and([after("t"), before("t")])})`];
 }
 
 export type SearchParams = Params<"get", "tasks:search">;

@@ -47,7 +47,7 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
   const commands = [
     ...places.map((p) => link(p.icon, p.name, undefined, href(p.path))),
     ...views.map((v) => link(Bookmark, "View", v.name, v.to)),
-    ...(may("produce") ? [{ icon: Plus, label: "Enqueue a task", run: () => newTask() }] : []),
+    ...(may("Enqueue") ? [{ icon: Plus, label: "Enqueue a task", run: () => newTask() }] : []),
   ].filter((o: Option) => position(o.value ?? o.label) >= 0);
   const named: Option[] = [
     ...commands,

@@ -36,8 +36,8 @@ const stream = new LiveStream({
 /** Why the page's data cannot be refreshed. */
 export interface Outage {
   failure: Failure;
-  /** When the oldest affected data was last known to be current, in seconds since 1970. */
-  dataAt: number;
+  /** When the oldest affected data was last known to be current, in seconds since 1970. It is undefined if the page has no data. */
+  dataAt: number | undefined;
 }
 
 export const outage = new Store<Outage | undefined>(undefined);
@@ -49,8 +49,10 @@ function findOutage(): Outage | undefined {
     return [{ failure: error, dataAt: Math.max(dataUpdatedAt, confirmedAt.get(query) ?? 0) / 1000 }];
   });
   const worst = failing.find((f) => f.failure.unreachable) ?? failing[0];
-  return worst && { failure: worst.failure, dataAt: Math.min(...failing.map((f) => f.dataAt)) };
+  return worst && { failure: worst.failure, dataAt: pageHasData() ? Math.min(...failing.map((f) => f.dataAt)) : undefined };
 }
+
+const pageHasData = () => cache.getAll().some((q) => q.state.data !== undefined && q.observers.some((o) => !o.options.meta?.frame));
 
 cache.subscribe(({ type }) => {
   if (type === "observerResultsUpdated") return;
@@ -87,16 +89,19 @@ export interface LoadOptions {
   paused?: boolean;
   /** How long unused data stays cached, in milliseconds. */
   keep?: number;
+  /** Marks data of the frame around the pages. It does not count as the page's data during an outage. */
+  frame?: boolean;
 }
 
 function useCached<T>(queryKey: unknown[] | null, load: (signal: AbortSignal) => Promise<T>, options: LoadOptions): Loaded<T> {
-  const { every = 5000, paused = false, keep = 0 } = options;
+  const { every = 5000, paused = false, keep = 0, frame = false } = options;
   const hash = queryKey && hashKey(queryKey);
   const result = useQuery<T, Failure>(
     {
       queryKey: queryKey ?? [],
       enabled: (query) => queryKey !== null && (!paused || query.state.data === undefined),
       gcTime: keep,
+      meta: { frame },
       async queryFn({ signal }) {
         const start = performance.now();
         const data = await load(signal).catch((e) => Promise.reject(toFailure(e)));

@@ -1,6 +1,6 @@
 import { Ban, CalendarClock, Download, FolderInput, type IconNode, Pencil, RotateCcw, Trash2, X } from "lucide";
 import { useState } from "preact/hooks";
-import { may, type Right } from "../access";
+import { type Method, may } from "../access";
 import { type Filter, finished, searchParams, selection } from "../filter";
 import { plural } from "../format";
 import { operate } from "../operate";
@@ -29,18 +29,18 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
   const target: Target = all ? { search: searchParams(filter, range), changed } : { tasks, changed };
   const applies = (states: TaskState[]) =>
     all ? !filter.state || states.includes(filter.state) : tasks.some((t) => states.includes(t.state));
-  const button = (name: string, icon: IconNode, needs: Right, states: TaskState[], run: () => void) =>
+  const button = (name: string, icon: IconNode, needs: Method, states: TaskState[], run: () => void) =>
     applies(states) && (
       <Button needs={needs} queue={filter.queue} small icon={icon} onClick={run}>
         {name}
       </Button>
     );
-  const action = (name: ActionName, icon: IconNode, needs: Right) => {
+  const action = (name: ActionName, icon: IconNode, needs: Method) => {
     const { verb, states } = actions[name];
     if (!all) return button(verb, icon, needs, states, () => changeSelected(name, target));
     const run = () => operate({ action: name, selection: selection(filter, range), what: "all matching tasks" });
     const covered = states.filter((s) => name === "delete" || !finished(s));
-    return may("operate", filter.queue || "*") && button(verb, icon, "operate", covered, run);
+    return may("StartOperation", filter.queue || "*") && button(verb, icon, "StartOperation", covered, run);
   };
   return (
     <div class="bulk" role="toolbar" aria-label="Selected tasks">
@@ -48,15 +48,15 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
       <label>
         <input type="checkbox" checked={all} onChange={(e) => setAll(e.currentTarget.checked)} /> All that match
       </label>
-      {action("retry", RotateCcw, "operate")}
-      {button("Edit", Pencil, "operate", editable, () => editTasks(target))}
-      {button("Move", FolderInput, "operate", editable, () => moveTasks(target))}
-      {button("Reschedule", CalendarClock, "produce", ["scheduled", "pending"], () => rescheduleTasks(target))}
+      {action("retry", RotateCcw, "RetryTasks")}
+      {button("Edit", Pencil, "EditTasks", editable, () => editTasks(target))}
+      {button("Move", FolderInput, "MoveTasks", editable, () => moveTasks(target))}
+      {button("Reschedule", CalendarClock, "RescheduleTask", ["scheduled", "pending"], () => rescheduleTasks(target))}
       <Button small icon={Download} onClick={() => exportTasks(target)}>
         Export
       </Button>
-      {action("cancel", Ban, "produce")}
-      {action("delete", Trash2, "operate")}
+      {action("cancel", Ban, "CancelTasks")}
+      {action("delete", Trash2, "DeleteTasks")}
       <Button small look="quiet" icon={X} aria-label="Clear the selection" onClick={clear} />
     </div>
   );

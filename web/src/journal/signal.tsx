@@ -15,7 +15,7 @@ export function SignalButton({ task, name, ...rest }: { task: Task; name: string
   if (finished(task.state)) return null;
   const open = () => show((close) => <SignalForm task={task} initialName={name} close={close} />);
   return (
-    <Button {...rest} needs="produce" queue={task.queue} icon={Send} onClick={open}>
+    <Button {...rest} needs="SignalTask" queue={task.queue} icon={Send} onClick={open}>
       Send signal
     </Button>
   );

@@ -109,7 +109,7 @@ function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; j
           <Button
             small
             look="quiet"
-            needs="operate"
+            needs="RetryFromStep"
             queue={task.queue}
             icon={RotateCcw}
             title="Retry from this step"

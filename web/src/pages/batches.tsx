@@ -104,7 +104,7 @@ function One({ id }: { id: string }) {
           <>
             {b.state === "open" && (
               <ActionButton
-                needs="produce"
+                needs="CloseBatch"
                 icon={Lock}
                 run={(request_id) => post("batches/{id}:close", { id, request_id })}
                 done="Batch closed"
@@ -113,7 +113,7 @@ function One({ id }: { id: string }) {
               </ActionButton>
             )}
             <Button
-              needs="operate"
+              needs="CancelBatch"
               icon={Ban}
               onClick={() =>
                 ask({

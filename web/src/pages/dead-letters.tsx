@@ -45,7 +45,7 @@ export function DeadLetters({ route }: { route: Route }) {
               Export
             </Button>
             <Button
-              needs="operate"
+              needs="StartOperation"
               queue={queue || "*"}
               icon={RotateCcw}
               onClick={() => operate({ action: "retry", selection: selected, what })}
@@ -53,7 +53,7 @@ export function DeadLetters({ route }: { route: Route }) {
               Retry all
             </Button>
             <Button
-              needs="operate"
+              needs="StartOperation"
               queue={queue || "*"}
               icon={Trash2}
               onClick={() => operate({ action: "delete", selection: selected, what })}
@@ -149,7 +149,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
   );
   const start = (action: "retry" | "delete") => () =>
     operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error`, about });
-  const access = { needs: "operate", queue: g.queue, small: true } as const;
+  const access = { queue: g.queue, small: true };
   return (
     <li>
       <a class="amount" href={tasks} aria-label={`Show ${plural(g.tasks, "task")}`}>
@@ -174,13 +174,13 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         </small>
       </div>
       <div class="actions">
-        <Button {...access} icon={RotateCcw} onClick={start("retry")}>
+        <Button needs="StartOperation" {...access} icon={RotateCcw} onClick={start("retry")}>
           Retry
         </Button>
-        <Button {...access} icon={Pencil} onClick={() => editTasks({ search }, about)}>
+        <Button needs="CorrectTasks" {...access} icon={Pencil} onClick={() => editTasks({ search }, about)}>
           Edit and retry
         </Button>
-        <Button {...access} icon={Trash2} aria-label="Delete" title="Delete" onClick={start("delete")} />
+        <Button needs="StartOperation" {...access} icon={Trash2} aria-label="Delete" title="Delete" onClick={start("delete")} />
       </div>
     </li>
   );

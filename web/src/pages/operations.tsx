@@ -109,7 +109,7 @@ function OperationPage({ id }: { id: string }) {
       }
       actions={
         !ended(o) && (
-          <Button needs="operate" queue={o.selection.queue} icon={OctagonX} onClick={abort}>
+          <Button needs="AbortOperation" queue={o.selection.queue || "*"} icon={OctagonX} onClick={abort}>
             Abort
           </Button>
         )

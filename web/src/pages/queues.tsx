@@ -99,7 +99,7 @@ function PauseButton({ of: { name, paused, draining }, small = false }: { of: Qu
   return (
     <ActionButton
       key={label}
-      needs="operate"
+      needs={held ? "ResumeQueue" : "PauseQueue"}
       queue={name}
       small={small}
       icon={held ? Play : Pause}
@@ -166,17 +166,24 @@ function One({ name }: { name: string }) {
       actions={
         <>
           <PauseButton of={q} />
-          <Button needs="operate" queue={q.name} icon={SlidersHorizontal} onClick={() => editQueue(q)}>
+          <Button needs="SetQueue" queue={q.name} icon={SlidersHorizontal} onClick={() => editQueue(q)}>
             Settings
           </Button>
-          <Button needs="produce" queue={q.name} icon={Plus} onClick={() => newTask(q.name)}>
+          <Button needs="Enqueue" queue={q.name} icon={Plus} onClick={() => newTask(q.name)}>
             New task
           </Button>
           {num(q.pending) + num(q.scheduled) + num(q.blocked) > 0 && (
-            <Button needs="operate" queue={q.name} icon={Eraser} aria-label="Purge the queue" title="Purge the queue" onClick={purge} />
+            <Button needs="PurgeQueue" queue={q.name} icon={Eraser} aria-label="Purge the queue" title="Purge the queue" onClick={purge} />
           )}
           {unfinished === 0 && (
-            <Button needs="operate" queue={q.name} icon={Trash2} aria-label="Delete the queue" title="Delete the queue" onClick={remove} />
+            <Button
+              needs="DeleteQueue"
+              queue={q.name}
+              icon={Trash2}
+              aria-label="Delete the queue"
+              title="Delete the queue"
+              onClick={remove}
+            />
           )}
         </>
       }

@@ -70,7 +70,7 @@ function All({ route }: { route: Route }) {
       actions={
         <>
           <SearchField route={route} label="Find a schedule" />
-          <Button needs="operate" look="main" icon={Plus} onClick={newSchedule}>
+          <Button needs="PutSchedule" look="main" icon={Plus} onClick={newSchedule}>
             New schedule
           </Button>
         </>
@@ -143,7 +143,7 @@ function PauseButton({ of: { name, paused, ended, task }, small = false }: { of:
   return (
     <ActionButton
       key={label}
-      needs="operate"
+      needs={held ? "ResumeSchedule" : "PauseSchedule"}
       queue={task?.queue}
       small={small}
       icon={held ? Play : Pause}
@@ -185,18 +185,18 @@ function One({ name }: { name: string }) {
       }
       actions={
         <>
-          <ActionButton needs="operate" queue={s.task?.queue} icon={Zap} run={trigger} done="Triggered">
+          <ActionButton needs="TriggerSchedule" queue={s.task?.queue} icon={Zap} run={trigger} done="Triggered">
             Trigger now
           </ActionButton>
-          <Button needs="operate" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
+          <Button needs="BackfillSchedule" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill
           </Button>
           <PauseButton of={s} />
-          <Button needs="operate" queue={s.task?.queue} icon={Pencil} onClick={() => editSchedule(s)}>
+          <Button needs="PutSchedule" queue={s.task?.queue} icon={Pencil} onClick={() => editSchedule(s)}>
             Edit
           </Button>
           <Button
-            needs="operate"
+            needs="DeleteSchedule"
             queue={s.task?.queue}
             icon={Trash2}
             aria-label="Delete"

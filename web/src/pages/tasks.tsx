@@ -35,7 +35,7 @@ export function Tasks({ route }: { route: Route }) {
           <Button icon={Download} onClick={() => exportTasks({ search })}>
             Export
           </Button>
-          <Button needs="produce" queue={filter.queue} icon={Plus} look="main" onClick={() => newTask(filter.queue)}>
+          <Button needs="Enqueue" queue={filter.queue} icon={Plus} look="main" onClick={() => newTask(filter.queue)}>
             New task
           </Button>
         </>

@@ -97,7 +97,7 @@ function One({ id }: { id: string }) {
         <>
           {!w.draining && (
             <Button
-              needs="operate"
+              needs="DrainWorker"
               icon={LogOut}
               onClick={() =>
                 ask({
@@ -113,7 +113,7 @@ function One({ id }: { id: string }) {
             </Button>
           )}
           <Button
-            needs="operate"
+            needs="EvictWorker"
             icon={PlugZap}
             onClick={() =>
               ask({

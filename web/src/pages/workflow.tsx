@@ -1,4 +1,5 @@
 import { Ban, Pencil, RotateCcw } from "lucide";
+import { isScoped } from "../access";
 import { get, post } from "../api";
 import { died, duration, plural, quote, word } from "../format";
 import { operate } from "../operate";
@@ -43,7 +44,7 @@ export function WorkflowPage({ id, route }: { id: string; route: Route }) {
           {w.name || w.id} <State of={w.state} />
         </>
       }
-      actions={<Actions workflow={w} />}
+      actions={<Actions workflow={w} steps={steps} />}
     >
       <p class="lead">
         {plural(w.tasks, "step")}, enqueued <When at={w.created_at} />
@@ -77,11 +78,14 @@ export function WorkflowPage({ id, route }: { id: string; route: Route }) {
   );
 }
 
-function Actions({ workflow: w }: { workflow: Workflow }) {
+function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) {
+  // An operation covers one queue or all, and a limited token may not start one for all.
+  const queues = new Set(steps.filter((t) => t.state === "dead_letter").map((t) => t.queue));
+  const [queue = ""] = isScoped() && queues.size === 1 ? queues : [];
   const retry = () =>
     operate({
       action: "retry",
-      selection: { states: ["dead_letter"], where: `workflow_id == ${quote(w.id)}` },
+      selection: { queue, states: ["dead_letter"], where: `workflow_id == ${quote(w.id)}` },
       what: `the failed steps of ${w.name || "this workflow"}`,
     });
   const cancel = () =>
@@ -96,12 +100,12 @@ function Actions({ workflow: w }: { workflow: Workflow }) {
   return (
     <>
       {Boolean(w.counts?.dead_letter) && (
-        <Button needs="operate" icon={RotateCcw} onClick={retry}>
+        <Button needs="StartOperation" queue={queue || "*"} icon={RotateCcw} onClick={retry}>
           Retry
         </Button>
       )}
       {w.state === "running" && (
-        <Button needs="produce" icon={Ban} onClick={cancel} disabled={w.cancelling}>
+        <Button needs="CancelWorkflow" icon={Ban} onClick={cancel} disabled={w.cancelling}>
           {w.cancelling ? "Cancelling" : "Cancel"}
         </Button>
       )}
@@ -133,7 +137,7 @@ function FailedSteps({ steps }: { steps: Task[] }) {
               </strong>
               <Message summary={error?.summary ?? (error?.message || died(t.reason))} text={error?.message || undefined} />
             </div>
-            <Button needs="operate" queue={t.queue} small icon={Pencil} onClick={() => edit(t.id)}>
+            <Button needs="CorrectTasks" queue={t.queue} small icon={Pencil} onClick={() => edit(t.id)}>
               Edit and run
             </Button>
           </div>

@@ -102,7 +102,13 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
       <td>
         {fired && link}
         {t.nominal_at && (t.outcome === "missed" || t.outcome === "skipped") && (
-          <Button needs="operate" queue={s.task?.queue} small icon={History} onClick={() => backfill(s, t.nominal_at, t.last_nominal_at)}>
+          <Button
+            needs="BackfillSchedule"
+            queue={s.task?.queue}
+            small
+            icon={History}
+            onClick={() => backfill(s, t.nominal_at, t.last_nominal_at)}
+          >
             Backfill
           </Button>
         )}

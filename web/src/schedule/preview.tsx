@@ -39,7 +39,7 @@ interface Preview {
 /** Validates the schedule with a dry run. Fields that are still empty are not errors. */
 export function usePreview(s: Schedule, newName: string): Preview {
   const name = isName(newName) ? newName : "";
-  const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("operate") } } : s;
+  const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("PutSchedule") } } : s;
   const draft = s.spec.expression && JSON.stringify({ name, schedule });
   const settled = useSettled(draft);
   const { data, error } = usePoll<Omit<Preview, "fresh">>(

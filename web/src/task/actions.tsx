@@ -23,8 +23,6 @@ async function change(action: "retry" | "reset" | "cancel" | "delete", id: strin
 
 export function TaskActions({ task }: { task: Task }) {
   const { id, state, queue } = task;
-  const operator = { needs: "operate", queue } as const;
-  const producer = { needs: "produce", queue } as const;
   const [retry, retried] = finished(state)
     ? ["Run again", "Enqueued a new task"]
     : [state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
@@ -67,7 +65,8 @@ export function TaskActions({ task }: { task: Task }) {
       {((state === "scheduled" && !suspended) || state === "dead_letter" || finished(state)) && (
         <ActionButton
           key={retry}
-          {...operator}
+          needs="RetryTasks"
+          queue={queue}
           icon={state === "scheduled" ? Play : RotateCcw}
           look="main"
           run={(request) => change("retry", id, request)}
@@ -77,35 +76,51 @@ export function TaskActions({ task }: { task: Task }) {
         </ActionButton>
       )}
       {notStarted && (
-        <Button {...operator} icon={Pencil} onClick={() => editTasks(target)}>
+        <Button needs="EditTasks" queue={queue} icon={Pencil} onClick={() => editTasks(target)}>
           Edit
         </Button>
       )}
       {(state === "scheduled" || state === "pending") && (
-        <Button {...operator} icon={CalendarClock} aria-label="Reschedule" title="Reschedule" onClick={() => rescheduleTasks(target)} />
+        <Button
+          needs="RescheduleTask"
+          queue={queue}
+          icon={CalendarClock}
+          aria-label="Reschedule"
+          title="Reschedule"
+          onClick={() => rescheduleTasks(target)}
+        />
       )}
       {(notStarted || state === "dead_letter") && (
-        <Button {...operator} icon={FolderInput} aria-label="Move" title="Move to another queue" onClick={() => moveTasks(target)} />
+        <Button
+          needs="MoveTasks"
+          queue={queue}
+          icon={FolderInput}
+          aria-label="Move"
+          title="Move to another queue"
+          onClick={() => moveTasks(target)}
+        />
       )}
       {state !== "running" && !suspended && (
-        <Button {...operator} icon={Pencil} onClick={() => correctTask(task)}>
+        <Button needs="CorrectTasks" queue={queue} icon={Pencil} onClick={() => correctTask(task)}>
           Edit and run
         </Button>
       )}
-      <Button {...producer} icon={CopyPlus} onClick={() => taskLike(task)}>
+      <Button needs="Enqueue" queue={queue} icon={CopyPlus} onClick={() => taskLike(task)}>
         Enqueue a copy
       </Button>
       {state === "running" && (
-        <Button {...operator} icon={Undo2} onClick={requeue}>
+        <Button needs="ResetTasks" queue={queue} icon={Undo2} onClick={requeue}>
           Requeue
         </Button>
       )}
       {!finished(state) && (
-        <Button {...producer} icon={Ban} onClick={cancel}>
+        <Button needs="CancelTasks" queue={queue} icon={Ban} onClick={cancel}>
           Cancel
         </Button>
       )}
-      {state !== "running" && <Button {...operator} icon={Trash2} aria-label="Delete" title="Delete" onClick={remove} />}
+      {state !== "running" && (
+        <Button needs="DeleteTasks" queue={queue} icon={Trash2} aria-label="Delete" title="Delete" onClick={remove} />
+      )}
     </>
   );
 }

@@ -67,6 +67,16 @@ test("a run that was interrupted by a restart is shown", () => {
     ]);
 });
 
+test("an interrupted run is shown once, with or without output", () => {
+  const interruptions = [{ started_at: at(1), ended_at: at(900), attempt: 1, worker_id: "w1" }];
+  for (const runs of [[], [{ token: "1", attempt: 1, firstAt: at(2), lastAt: at(890) }]]) {
+    const again = titles({ state: "running", attempt: 1, started_at: at(960), interruptions }, { runs });
+    expect(again).toEqual(["Attempt 1 ran on w1", "Attempt 1 started", "Running for 40 s"]);
+    const waiting = titles({ state: "pending", started_at: at(1), interruptions }, { runs });
+    expect(waiting).toEqual(["Attempt 1 ran on w1", "Waiting for a worker"]);
+  }
+});
+
 test("a cancellation says why", () => {
   expect(titles({ state: "cancelled", reason: "replaced" })).toEqual(["Cancelled: replaced by another task"]);
 });

@@ -3,7 +3,7 @@
 import { died, duration, plural, word } from "../format";
 import { isSuspended, isWait } from "../journal/entries";
 import { journalEvents } from "../journal/events";
-import type { AuditRecord, JournalEntry, Task, TaskError } from "../schema";
+import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
 import { relative, unix } from "../time";
 import type { Run } from "../viewer/log";
 
@@ -35,7 +35,8 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
   const waits = entries.filter(isWait);
   const past = [
     ...failures(task, audited),
-    ...interruptions(task, runs, waits.length > 0),
+    ...interruptions(task),
+    ...otherRuns(task, runs, waits.length > 0),
     ...audited.map(change),
     ...lastStart(task, audited, waits),
     ...stepEvents(entries),
@@ -101,9 +102,23 @@ function failures({ errors }: Task, changes: AuditRecord[]): TaskEvent[] {
 
 const on = (worker: string) => worker && ` on ${worker}`;
 
-/** A lease that ended without an error, as after a restart, a snooze or a requeue, leaves a trace only in the output. */
-function interruptions({ errors, started_at }: Task, runs: NonNullable<Sources["runs"]>, suspends: boolean): TaskEvent[] {
+/** Servers of earlier versions do not send the field. */
+const interrupted = (t: Task): Interruption[] => t.interruptions ?? [];
+
+const interruptions = (t: Task): TaskEvent[] =>
+  interrupted(t).map((i) => ({
+    at: i.started_at,
+    tone: "running",
+    title: `Attempt ${i.attempt} ran${on(i.worker_id)}`,
+    remark: `interrupted after ${duration(unix(i.ended_at) - unix(i.started_at))}, and returned to the queue`,
+  }));
+
+/** A lease that ended in a snooze or a suspension, or whose interruption is not kept, leaves a trace only in the output. */
+function otherRuns(t: Task, runs: NonNullable<Sources["runs"]>, suspends: boolean): TaskEvent[] {
+  const { errors, started_at } = t;
   return runs.flatMap((run, i) => {
+    const at = unix(run.firstAt);
+    if (interrupted(t).some((k) => at >= unix(k.started_at) - maxClockSkew && at <= unix(k.ended_at) + maxClockSkew)) return [];
     const next = runs[i + 1];
     if (!next && unix(run.lastAt) >= unix(started_at) - maxClockSkew) return []; // the latest lease
     const until = unix(next?.firstAt ?? started_at) + maxClockSkew;
@@ -138,6 +153,8 @@ const change = (c: AuditRecord): TaskEvent => ({
 /** Whether the last lease has not ended in an error. */
 const startedAfterErrors = (t: Task) => unix(t.started_at) > unix(t.errors.at(-1)?.at);
 
+const lastWasInterrupted = (t: Task) => t.state !== "running" && interrupted(t).some((i) => i.started_at === t.started_at);
+
 function lastStart(t: Task, changes: AuditRecord[], waits: JournalEntry[]): TaskEvent[] {
   const last = t.errors.at(-1);
   if (!startedAfterErrors(t)) return last && t.state !== "dead_letter" && wasReset(last, t.attempt + 1) ? reset(last, "9999", changes) : [];
@@ -154,12 +171,13 @@ function lastStart(t: Task, changes: AuditRecord[], waits: JournalEntry[]): Task
     remark: `${duration(Math.max(0, unix(t.started_at) - unix(t.enqueued_at)))} after enqueueing`,
     summary: t.state === "running" && t.progress?.at ? `${t.progress.percent}% ${t.progress.message}` : undefined,
   };
-  return [...(last && !uncertain && wasReset(last, attempt) ? reset(last, t.started_at, changes) : []), start];
+  const retry = last && !uncertain && wasReset(last, attempt) ? reset(last, t.started_at, changes) : [];
+  return lastWasInterrupted(t) ? retry : [...retry, start];
 }
 
 function present(t: Task, now: number): TaskEvent {
   const ran =
-    t.finished_at && startedAfterErrors(t)
+    t.finished_at && startedAfterErrors(t) && !lastWasInterrupted(t)
       ? `${t.journal?.total ? "the last run took" : "ran for"} ${duration(unix(t.finished_at) - unix(t.started_at))}`
       : undefined;
   const end = { at: t.finished_at, tone: t.state, remark: ran };

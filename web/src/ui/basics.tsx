@@ -3,7 +3,7 @@
 import { Check, Copy, type IconNode, TriangleAlert } from "lucide";
 import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { may, type Right } from "../access";
+import { type Method, may } from "../access";
 import { word } from "../format";
 import type { Failure } from "../http";
 import { dateTime, relative, useNow } from "../time";
@@ -39,8 +39,8 @@ export type ButtonProps = Omit<ButtonHTMLAttributes, "icon"> & {
   icon?: IconNode;
   look?: "main" | "danger" | "quiet";
   small?: boolean;
-  needs?: Right; // without this right the button is hidden
-  queue?: string | undefined; // the queue that the right must cover; by default, any
+  needs?: Method; // the button is hidden from users who may not call it
+  queue?: string | undefined; // the queue that the grant must cover; by default, any
 };
 
 export function Button({ icon, look, small, needs, queue, children, ...rest }: ButtonProps) {
