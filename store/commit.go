@@ -129,6 +129,8 @@ type writer struct {
 
 	lastTask    task.ID // the largest ID of the bucket task before this transaction
 	hasPayloads bool    // there was something in the bucket payload before it
+
+	historyAdded int // chunks and tombstones that this transaction has written
 }
 
 // appendFill is how full bbolt leaves the pages of buckets whose keys mostly ascend, which it splits when they overflow.

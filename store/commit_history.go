@@ -49,6 +49,7 @@ func (w *writer) writeRun(run *task.HistoryChunk) error {
 		if err := w.history.put(key[:], w.history.get(key[:]), encodeChunk(&w.arena, key[:], first, tasks[:n])); err != nil {
 			return err
 		}
+		w.historyAdded++
 		tasks, sequence = tasks[n:], sequence+uint64(n)
 	}
 	return nil
@@ -90,12 +91,13 @@ func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 		if err := w.historyDelete.put(key[:], w.historyDelete.get(key[:]), frame(&w.arena, key[:], id[:])); err != nil {
 			return fmt.Errorf("delete finished task %s: %w", r.ID, err)
 		}
+		w.historyAdded++
 	}
 	return nil
 }
 
-// trimBudget is how many chunks and tombstones one commit deletes at most; the next ones go on. Readers see none of
-// what is left: they honour the watermark.
+// trimBudget is how many chunks and tombstones one commit may delete, plus two for each that it adds, so that deletion outpaces any
+// load. Later commits delete the rest, which readers do not see because they honour the watermark.
 const trimBudget = 2048
 
 // trims are the queues whose history may still hold chunks below the watermark, with the watermark.
@@ -153,7 +155,7 @@ func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 			return nil, fmt.Errorf("watermark of queue %d: %w", m.Queue, err)
 		}
 	}
-	budget := trimBudget
+	budget := trimBudget + 2*w.historyAdded
 	for _, queue := range slices.Sorted(maps.Keys(todo)) {
 		n, err := w.trimQueue(queue, todo[queue], budget)
 		if err != nil {

@@ -182,6 +182,29 @@ func TestClosed(t *testing.T) {
 	}
 }
 
+// Each busy queue adds a chunk to every commit. With more such queues than trimBudget, expired chunks must not accumulate.
+func TestTrimKeepsUp(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	const queues = trimBudget + 500
+	for commit := range uint64(4) {
+		cp := &task.Checkpoint{}
+		for q := range uint32(queues) {
+			finished := task.Finished{ID: task.ID(commit*queues + uint64(q) + 1), Sequence: commit + 1, Record: []byte("r")}
+			cp.History = append(cp.History, task.HistoryChunk{Queue: q + 1, Tasks: []task.Finished{finished}})
+			cp.Trims = append(cp.Trims, task.HistoryTrim{Queue: q + 1, Before: finished.Sequence})
+		}
+		must(t, s.Commit(cp, Position{Index: commit}))
+	}
+	v := viewTest(t, s)
+	for _, bucket := range []string{bucketHistory, bucketHistoryID} {
+		left := 0
+		must(t, v.each(bucket, func(_, _ []byte) error { left++; return nil }, nothing))
+		if left != queues {
+			t.Errorf("%s has %d records for %d retained tasks", bucket, left, queues)
+		}
+	}
+}
+
 // TestTrimIsBounded trims more than one commit may delete: readers see none of it at once, and the next commits delete
 // the rest, also after the file was opened anew.
 func TestTrimIsBounded(t *testing.T) {
