@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -30,8 +31,10 @@ type ReplayConfig struct {
 	Dir string
 	// SupportedLevel is the highest feature level that may be met. Default task.SupportedLevel.
 	SupportedLevel uint32
-	// Bytes of changes are kept in memory before they are written to the state file. Default 32 MiB.
+	// Bytes of changes are kept in memory before they are written to the state file. Default 32 MiB, or 8 MiB with Pace.
 	Bytes int
+	// Pace throttles a replay that runs inside a serving member; see replayPace. It may be nil.
+	Pace *disk.Pacer
 	// Unpacking is told how many bytes of the full backup are written here; nil: nobody is.
 	Unpacking func(done, total int64)
 	// Progress is told now and then which entry has been executed; nil: nobody is.
@@ -81,6 +84,9 @@ var (
 // store.ErrNotEmpty, task.ErrNewerLevel and those of writing. What is left in the directory then is of no use.
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	set(&c.SupportedLevel, task.SupportedLevel)
+	if c.Pace != nil {
+		set(&c.Bytes, 8<<20) // its checkpoints compete with the member's log for the disk
+	}
 	set(&c.Bytes, 32<<20)
 	if err := emptyDir(c.Dir); err != nil {
 		return r, err
@@ -147,7 +153,8 @@ func unpackFull(ctx context.Context, c ReplayConfig) (err error) {
 		return err
 	}
 	path := store.Dir(c.Dir).State()
-	if err := a.Unpack(ctx, path, c.Unpacking); err != nil {
+	paced := func(body io.Reader) io.Reader { return disk.Paced(ctx, body, c.Pace) }
+	if err := a.UnpackThrough(ctx, path, c.Unpacking, paced); err != nil {
 		return err
 	}
 	p, err := store.PrepareImage(path)
@@ -191,6 +198,7 @@ func (p *player) load() (err error) {
 // run executes the log up to the target.
 func (p *player) run(ctx context.Context) error {
 	chain := logarchive.NewChain(p.config.Bucket, p.config.Plan.Segments, logarchive.LinkOf(p.config.Plan.Manifest), p.config.Keys)
+	pace := replayPace{pacer: p.config.Pace, start: time.Now(), from: p.now}
 	for !p.reached {
 		entries, _, err := chain.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -206,6 +214,9 @@ func (p *player) run(ctx context.Context) error {
 			}
 			if err := p.step(e); err != nil {
 				return fmt.Errorf("apply entry %d: %w", e.Index, err)
+			}
+			if err := pace.wait(ctx, len(e.Data), p.now); err != nil {
+				return err
 			}
 			if p.reached = e.Index == p.target.Index; p.reached {
 				break

@@ -84,3 +84,17 @@ func proofPaced(t *testing.T, to []age.Recipient) {
 		t.Errorf("%+v", list)
 	}
 }
+
+func TestScheduledReplayPaced(t *testing.T) {
+	m, n, s, c := archiving(t)
+	m.step(t.Context())
+	enqueue(t, n, "mail", 1)
+	s.archive(n, s.line().Fulls[0].Index)
+	used := false
+	m.Pace = disk.NewPacer(1<<40, func(time.Time) time.Duration { used = true; return 0 })
+	c.advance(logPause)
+	m.step(t.Context())
+	if !used || m.logDue {
+		t.Errorf("the replay used the pacer: %v; it is still due: %v", used, m.logDue)
+	}
+}

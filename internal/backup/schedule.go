@@ -47,7 +47,7 @@ type Schedule struct {
 	// Log says that the servers archive the log to the same place: it is proved as well, after each backup. LogEncrypted says that
 	// they encrypt it.
 	Log, LogEncrypted bool
-	// Pace bounds how fast the trial restore unpacks; nil: nothing does.
+	// Pace throttles test restores and test replays. It may be nil.
 	Pace   *disk.Pacer
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -142,7 +142,7 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 	}
 	if s.logDue && !now.Before(s.logNext) {
 		done, err := s.proveLog(ctx)
-		s.logDue, s.logNext = !done, now.Add(logPause)
+		s.logDue, s.logNext = !done, s.nextLogCheck(now)
 		if err != nil {
 			s.pruneDue = s.pruneDue && !done
 			return stepVerifyLog, err

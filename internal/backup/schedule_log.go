@@ -13,8 +13,13 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// logPause is how often it is looked whether the log has been archived up to the last full backup.
-const logPause = 30 * time.Second
+// The pause between two checks of whether the log is archived up to the last full backup grows with the backup's age, from
+// firstLogPause, which is the default archive interval, to logPause. Pruning waits for that check.
+const firstLogPause, logPause = 5 * time.Second, 30 * time.Second
+
+func (s *Schedule) nextLogCheck(now time.Time) time.Time {
+	return now.Add(min(max(now.Sub(s.saved.Created), firstLogPause), logPause))
+}
 
 // proveLog replays the log at the destination from the full backup before the last one on, through the last one. done: what there is to
 // find out has been found out; an error then speaks against the archives.
@@ -38,7 +43,9 @@ func (s *Schedule) proveLog(ctx context.Context) (done bool, err error) {
 			from = f.Name
 		}
 	}
-	t, err := VerifyLog(ctx, s.To, LogOptions{ClusterID: line.ClusterID, Timeline: line.Timeline, From: from, Keys: s.Keys, Dir: s.TempDir})
+	t, err := VerifyLog(ctx, s.To, LogOptions{
+		ClusterID: line.ClusterID, Timeline: line.Timeline, From: from, Keys: s.Keys, Dir: s.TempDir, Pace: s.Pace,
+	})
 	switch {
 	case errors.Is(err, archive.ErrKey):
 		return true, fmt.Errorf("cannot verify the log: %w", err)

@@ -283,7 +283,7 @@ func TestScheduleProvesTheLog(t *testing.T) {
 		t.Fatalf("%d full backups before the log is proved", n)
 	}
 	s.archive(n, end)
-	c.advance(logPause)
+	c.advance(firstLogPause)
 	m.step(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); proved() <= first || v != 0 || len(s.line().Fulls) != 1 {
 		t.Errorf("proved up to %v, before up to %v; %v failures; %d full backups", proved(), first, v, len(s.line().Fulls))

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/store/scratch"
 	"github.com/rowlock/rowlock/task"
@@ -76,6 +77,8 @@ type LogOptions struct {
 	Keys archive.Keys
 	// Dir is where the states are made; see VerifyOptions.
 	Dir string
+	// Pace throttles the replay where a serving member runs it. It may be nil.
+	Pace *disk.Pacer
 	// Unpacking is told how many bytes of a full backup have been read, and Replaying which entry has been executed, of those up to
 	// the last. May be nil.
 	Unpacking func(done, total int64)
@@ -160,7 +163,8 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 	last, _ := line.Reach(full.Index)
 	made, err := raftfsm.Replay(ctx, raftfsm.ReplayConfig{
 		Plan:   logarchive.Plan{Full: full, Manifest: m, Segments: line.Behind(full.Index)},
-		Bucket: b, Keys: o.Keys, Dir: dir, Hashes: hashes, Check: true, Unpacking: o.Unpacking, Logger: slog.New(slog.DiscardHandler),
+		Bucket: b, Keys: o.Keys, Pace: o.Pace,
+		Dir: dir, Hashes: hashes, Check: true, Unpacking: o.Unpacking, Logger: slog.New(slog.DiscardHandler),
 		Progress: func(index uint64) {
 			if o.Replaying != nil {
 				o.Replaying(index, last)

@@ -53,11 +53,14 @@ func NewPacer(rate int64, busy func(now time.Time) time.Duration) *Pacer {
 }
 
 // Wait waits until n bytes more may be copied, or ctx is done. A nil Pacer holds nobody up.
-func (p *Pacer) Wait(ctx context.Context, n int) error {
-	if p == nil || p.rate <= 0 {
+func (p *Pacer) Wait(ctx context.Context, n int) error { return p.WaitAtMost(ctx, n, math.MaxInt64) }
+
+// WaitAtMost is Wait with a limit on the delay. Bytes that pass because of the limit are not charged, so they delay nobody later.
+func (p *Pacer) WaitAtMost(ctx context.Context, n int, limit time.Duration) error {
+	if p == nil || p.rate <= 0 || limit <= 0 {
 		return ctx.Err()
 	}
-	due := p.admit(n)
+	due := p.admit(n, limit)
 	if due <= 0 {
 		return ctx.Err()
 	}
@@ -87,7 +90,7 @@ func (p *Pacer) AtLeast(d time.Duration) int64 {
 }
 
 // admit enters n bytes and returns when they may pass: when all that came before is paid for.
-func (p *Pacer) admit(n int) time.Duration {
+func (p *Pacer) admit(n int, limit time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.now()
@@ -100,6 +103,10 @@ func (p *Pacer) admit(n int) time.Duration {
 		p.paid = early
 	}
 	due := max(p.paid.Sub(now), 0)
+	if due > limit {
+		p.waits += limit
+		return limit
+	}
 	p.waits += due
 	p.paid = p.paid.Add(time.Duration(float64(n) * p.share / p.rate * float64(time.Second)))
 	return due

@@ -63,8 +63,8 @@ func TestPacerFollows(t *testing.T) {
 	// held has some time go by, of which the log is written for some, and tells whether a piece behind another is held up then.
 	held := func(span, busy time.Duration) bool {
 		now, written = now.Add(span), written+busy
-		p.admit(paceStep)
-		return p.admit(paceStep) > 0
+		p.admit(paceStep, time.Hour)
+		return p.admit(paceStep, time.Hour) > 0
 	}
 	if !held(0, 0) {
 		t.Error("nobody has looked at the log yet, and nothing is held up")
@@ -94,7 +94,7 @@ func TestPacerFollows(t *testing.T) {
 	held(paceLook, 0)
 	behind := now.Sub(p.paid)
 	now = now.Add(time.Hour)
-	p.admit(0)
+	p.admit(0, time.Hour)
 	if got := now.Sub(p.paid); got != paceLate || behind > paceLate {
 		t.Errorf("%s may be made up for, %s before", got, behind)
 	}
@@ -163,4 +163,21 @@ func TestPaced(t *testing.T) {
 	if n != int64(len(want)) || !bytes.Equal(out.Bytes(), want) {
 		t.Errorf("wrote %d bytes of %d, or others", n, len(want))
 	}
+}
+
+func TestWaitAtMostLeavesNoDebt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, start := NewPacer(MinBackupRate, nil), time.Now()
+		for range 1000 {
+			if err := p.WaitAtMost(t.Context(), paceStep, time.Millisecond); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(start); took > time.Second || took < 900*time.Millisecond {
+			t.Errorf("1000 waits of at most 1 ms took %s", took)
+		}
+		if took := copied(t, p, MinBackupRate); took > 1200*time.Millisecond {
+			t.Errorf("afterwards, one second of copying took %s", took)
+		}
+	})
 }
