@@ -10,14 +10,16 @@ import (
 	"os/signal"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 func main() {
 	commit := flag.String("commit", "unknown", "commit that the binaries in bin were built from")
-	page := flag.String("page", "bench/README.md", "page to update")
+	file := flag.String("page", "bench/README.md", "page to update")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := update(ctx, *page, *commit)
+	err := update(ctx, *file, *commit)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "figures:", err)
@@ -25,30 +27,26 @@ func main() {
 	}
 }
 
-func update(ctx context.Context, page, commit string) error {
+func update(ctx context.Context, file, commit string) error {
 	const begin, end = "<!-- begin make figures -->\n", "<!-- end make figures -->\n"
-	text, err := os.ReadFile(page)
-	if err != nil {
+	if err := page.Check(file, begin, end); err != nil {
 		return err
-	}
-	before, rest, _ := strings.Cut(string(text), begin)
-	_, after, found := strings.Cut(rest, end)
-	if !found {
-		return fmt.Errorf("%s lacks the markers %q and %q", page, begin, end)
 	}
 	tables := fmt.Sprintf("Commit %s, measured on %s.\n", commit, time.Now().Format(time.DateOnly))
 	for _, s := range sections {
 		tables += "\n### " + s.title + "\n\n| Measurement | Result | Command |\n|---|---:|---|\n"
 		for _, b := range s.benchmarks {
+			start := time.Now()
 			rows, err := b.measure(ctx)
 			if err != nil {
 				return fmt.Errorf("%s: %w", b.command, err)
 			}
 			fmt.Print(rows)
+			fmt.Fprintf(os.Stderr, "%s took %s\n", b.command, time.Since(start).Round(time.Second))
 			tables += rows
 		}
 	}
-	return os.WriteFile(page, []byte(before+begin+tables+end+after), 0o644)
+	return page.Replace(file, begin, end, tables)
 }
 
 // measure runs the benchmark and returns its table rows.

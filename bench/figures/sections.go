@@ -17,9 +17,6 @@ var sections = []section{
 			{"Enqueue, 64 callers with a connection each", "enqueue_single_per_s", perSecond},
 			{"Server CPU time per task", "server_cpu_us_per_task.enqueue-single", micros},
 		}},
-		{"rowlock bench enqueue-single --clients 64 --duration 3s --secure", 3, []figure{
-			{"The same with TLS and a token", "enqueue_single_per_s", perSecond},
-		}},
 	}},
 	{"A backlog of one million tasks", []benchmark{
 		{"rowlock bench backlog", 1, []figure{
@@ -35,7 +32,7 @@ var sections = []section{
 		}},
 	}},
 	{"Write downtime during failover", []benchmark{
-		{"failover -trials 10", 1, []figure{
+		{"failover -trials 10 -window 2s", 1, []figure{
 			{"Leader killed, median", "write_gap_ms.p50", millisAsSeconds},
 			{"Leader killed, longest", "write_gap_ms.max", millisAsSeconds},
 		}},
@@ -43,7 +40,7 @@ var sections = []section{
 			{"Leader killed, fast profile, median", "write_gap_ms.p50", millisAsSeconds},
 			{"Leader killed, fast profile, longest", "write_gap_ms.max", millisAsSeconds},
 		}},
-		{"failover -trials 10 -signal stop -stop 5s -window 5500ms", 1, []figure{
+		{"failover -trials 10 -signal stop -stop 4s -window 4500ms", 1, []figure{
 			{"Leader frozen, median", "write_gap_ms.p50", millisAsSeconds},
 			{"Leader frozen, longest", "write_gap_ms.max", millisAsSeconds},
 		}},

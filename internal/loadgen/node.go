@@ -162,7 +162,7 @@ func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
 
 // Memory implements Server.
 func (n *Node) Memory() (Memory, bool) {
-	m, err := processMemory(n.PID())
+	m, err := ProcessMemory(n.PID())
 	return m, err == nil
 }
 
@@ -198,7 +198,7 @@ func (n *Node) DataBytes() (total uint64) {
 	_ = filepath.WalkDir(n.config.DataDir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
 			if info, err := entry.Info(); err == nil {
-				total += diskBytes(info)
+				total += DiskBytes(info)
 			}
 		}
 		return nil

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// processMemory reads a process's resident memory from /proc.
-func processMemory(pid int) (m Memory, err error) {
+// ProcessMemory reads a process's resident memory from /proc.
+func ProcessMemory(pid int) (m Memory, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return m, err
@@ -56,8 +56,8 @@ func processCPU(pid int) (time.Duration, error) {
 // ticksPerSecond is the unit of /proc's times, which is the same on all platforms of Go.
 const ticksPerSecond = 100
 
-// diskBytes is what a file takes on disk, which is less than its length where it has holes.
-func diskBytes(info fs.FileInfo) uint64 {
+// DiskBytes is what a file takes on disk, which is less than its length where it has holes.
+func DiskBytes(info fs.FileInfo) uint64 {
 	const block = 512 // unit of st_blocks
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		return uint64(stat.Blocks) * block

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"math"
+	"time"
+)
+
+// bucketRatio is the ratio between the bounds of a bucket, so quantiles are accurate to 1%.
+const bucketRatio = 1.01
+
+// histogram counts latencies from a microsecond to several minutes. Sorting millions of them instead would disturb the measurement.
+type histogram [2048]uint64
+
+func (h *histogram) add(d time.Duration) {
+	bucket := math.Log(max(float64(d)/float64(time.Microsecond), 1)) / math.Log(bucketRatio)
+	h[min(int(bucket), len(h)-1)]++
+}
+
+func (h *histogram) merge(other *histogram) {
+	for i, n := range other {
+		h[i] += n
+	}
+}
+
+func (h *histogram) count() (total uint64) {
+	for _, n := range h {
+		total += n
+	}
+	return total
+}
+
+// quantile returns milliseconds, or 0 if the histogram is empty.
+func (h *histogram) quantile(q float64) float64 {
+	rank := uint64(math.Ceil(q * float64(h.count())))
+	var seen uint64
+	for i, n := range h {
+		if seen += n; n > 0 && seen >= rank {
+			return math.Pow(bucketRatio, float64(i)+0.5) / 1000
+		}
+	}
+	return 0
+}

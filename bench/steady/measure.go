@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// pollsPerSample is how often resource use is read in each interval. It rises and falls with the backups, so a sample reports the peaks.
+const pollsPerSample = 60
+
+// sample describes one interval.
+type sample struct {
+	Seconds float64 `json:"seconds"` // from the start of the load to the end of the interval
+	Tasks   uint64  `json:"tasks"`
+	P50     float64 `json:"enqueue_p50_ms"`
+	P99     float64 `json:"enqueue_p99_ms"`
+	usage
+	cycles
+
+	latencies *histogram
+}
+
+// measure runs the steady load and appends to r.samples.
+func (r *report) measure(ctx context.Context, raw io.Writer) (err error) {
+	s, err := startMaintained(ctx, r.config)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if r.raw != "" {
+			err = errors.Join(err, os.WriteFile(r.raw+".log", []byte(s.node.Stderr.String()), 0o644))
+		}
+		err = errors.Join(err, s.close())
+	}()
+	status, err := s.client.Status(ctx)
+	if err != nil {
+		return err
+	}
+	r.version = status.Version
+	tasks := int64(r.rate * r.length.Seconds())
+	t := newTraffic(s.client, tasks)
+	err = t.withWorker(ctx, func(ctx context.Context) error {
+		group, ctx := errgroup.WithContext(ctx)
+		start, offered := time.Now(), make(chan struct{})
+		group.Go(func() error {
+			defer close(offered)
+			return t.offer(ctx, start, tasks, r.rate)
+		})
+		group.Go(func() error { return r.watch(ctx, s, t, start, offered, raw) })
+		return group.Wait()
+	})
+	r.complete, r.tasks, r.again = err == nil, t.acked.Load(), t.again.Load()
+	return err
+}
+
+// watch takes the samples. The last one waits until offered is closed, so that it includes every outstanding response.
+func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Time, offered <-chan struct{}, raw io.Writer) error {
+	for end := r.interval; end <= r.length; end += r.interval {
+		peaks, err := r.poll(ctx, s, t, start.Add(end))
+		if err != nil {
+			return err
+		}
+		if end == r.length {
+			<-offered
+		}
+		h := t.takeLatencies()
+		next := sample{end.Seconds(), h.count(), h.quantile(0.5), h.quantile(0.99), peaks, s.cycles(), h}
+		r.samples = append(r.samples, next)
+		fmt.Fprint(os.Stderr, r.row(r.samples[len(r.samples)-1:]))
+		if err := json.NewEncoder(raw).Encode(next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// poll returns the peak use of resources from now until end.
+func (r *report) poll(ctx context.Context, s *server, t *traffic, end time.Time) (peaks usage, err error) {
+	for more := true; more; more = time.Now().Before(end) {
+		select {
+		case <-ctx.Done():
+			return peaks, ctx.Err()
+		case <-time.After(min(r.interval/pollsPerSample, time.Until(end))):
+		}
+		u, err := s.usage()
+		if err != nil {
+			return peaks, err
+		}
+		if used := float64(u.data()+u.Archive) / 1e9; used > r.maxDiskGB {
+			return peaks, fmt.Errorf("data and archives take %.2g GB, which exceeds -max-disk %g", used, r.maxDiskGB)
+		}
+		u.Backlog = uint64(max(t.acked.Load()-t.ran.Load(), 0))
+		peaks = peaks.max(u)
+	}
+	return peaks, nil
+}
