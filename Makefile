@@ -54,6 +54,8 @@ CHAOS_FLAGS ?= -for 5m
 PROVE_FLAGS ?= -for 1h
 # Flags of bench/peers under `make bench-peers`.
 PEERS_FLAGS ?=
+# Flags of bench/steady under `make bench-steady`.
+STEADY_FLAGS ?=
 # Flags of bench/recovery under `make bench-recovery`.
 RECOVERY_FLAGS ?= -tasks 1000000
 
@@ -164,6 +166,7 @@ moving-test: peers ## Test migration from asynq and River, the outbox and the pe
 	    postgresql redis-server rabbitmq-server beanstalkd strace >/dev/null; }
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
 	cd bench/peers && go test -count=1 ./...
+	go run ./bench/steady -for 1500ms -sample 500ms -peak-time 200ms >/dev/null
 
 .PHONY: peers
 peers: build
@@ -207,6 +210,11 @@ bench: build ## Measure this machine (BENCH_FLAGS='enqueue --batch 100')
 .PHONY: bench-recovery
 bench-recovery: build ## Measure the cost of backups and the duration of restores (RECOVERY_FLAGS='-tasks 100000')
 	go run ./bench/recovery -rowlock bin/rowlock $(RECOVERY_FLAGS)
+
+.PHONY: bench-steady
+bench-steady: build ## Run a constant load with backups for 30 minutes and update bench/README.md (STEADY_FLAGS='-for 12m -raw samples.jsonl')
+	go build -o bin/ ./bench/steady
+	bin/steady -rowlock bin/rowlock -page bench/README.md $(STEADY_FLAGS)
 
 .PHONY: bench-failover
 bench-failover: build ## Measure the downtime after a leader fails (FAILOVER_FLAGS='-signal stop')

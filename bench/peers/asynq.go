@@ -13,14 +13,15 @@ const asynqCheck = 5 * time.Millisecond
 
 // asynqRedis is asynq with a Redis of its own.
 type asynqRedis struct {
-	release string
-	redis   asynq.RedisClientOpt
-	client  *asynq.Client
+	release     string
+	addr        string
+	credentials *credentials
+	client      *asynq.Client
 }
 
 func asynqPeer() peer {
 	return peer{
-		name: "asynq + Redis", members: 1,
+		name: "asynq + Redis", members: 1, tls: true,
 		settings: "`appendonly yes`, `appendfsync always`, no snapshots; workers look into an empty queue every 5 ms (`TaskCheckInterval`)",
 		start:    startAsynq,
 	}
@@ -31,8 +32,8 @@ func startAsynq(ctx context.Context, h *host) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &asynqRedis{redis: asynq.RedisClientOpt{Addr: addr}}
-	s.client = asynq.NewClient(s.redis)
+	s := &asynqRedis{addr: addr, credentials: h.credentials}
+	s.client = asynq.NewClient(redisOptions(addr, h.credentials))
 	s.release = fmt.Sprintf("asynq %s, %s", moduleVersion("github.com/hibiken/asynq"), redis)
 	return s, nil
 }
@@ -42,11 +43,15 @@ func (s *asynqRedis) declare(context.Context, string) error { return nil }
 func (s *asynqRedis) close()                                { _ = s.client.Close() }
 
 func (s *asynqRedis) produce(_ context.Context, queue string) (producer, error) {
-	return &asynqProducer{s.client, asynq.Queue(queue)}, nil
+	return &asynqProducer{client: s.client, queue: asynq.Queue(queue)}, nil
+}
+
+func (s *asynqRedis) connect(_ context.Context, queue string) (producer, error) {
+	return &asynqProducer{client: asynq.NewClient(redisOptions(s.addr, s.credentials)), queue: asynq.Queue(queue), own: true}, nil
 }
 
 func (s *asynqRedis) work(ctx context.Context, queue string, handle func(string)) error {
-	server := asynq.NewServer(s.redis, asynq.Config{
+	server := asynq.NewServer(redisOptions(s.addr, s.credentials), asynq.Config{
 		Concurrency: workers, Queues: map[string]int{queue: 1}, TaskCheckInterval: asynqCheck, LogLevel: asynq.FatalLevel,
 	})
 	err := server.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
@@ -64,6 +69,7 @@ func (s *asynqRedis) work(ctx context.Context, queue string, handle func(string)
 type asynqProducer struct {
 	client *asynq.Client
 	queue  asynq.Option
+	own    bool // the client is not shared
 }
 
 func (p *asynqProducer) one(ctx context.Context, payload string) error {
@@ -72,4 +78,9 @@ func (p *asynqProducer) one(ctx context.Context, payload string) error {
 }
 
 func (p *asynqProducer) many(context.Context, []string) error { return errNoBatches }
-func (p *asynqProducer) close()                               {}
+
+func (p *asynqProducer) close() {
+	if p.own {
+		_ = p.client.Close()
+	}
+}

@@ -61,6 +61,10 @@ func (s *beanstalkd) produce(_ context.Context, queue string) (producer, error) 
 	return &beanstalkdProducer{c, beanstalk.NewTube(c, queue)}, nil
 }
 
+func (s *beanstalkd) connect(ctx context.Context, queue string) (producer, error) {
+	return s.produce(ctx, queue)
+}
+
 func (s *beanstalkd) work(ctx context.Context, queue string, handle func(string)) error {
 	var group errgroup.Group
 	for range workers {

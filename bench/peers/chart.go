@@ -24,34 +24,40 @@ const (
 	across                 = 2
 )
 
-// chart draws a panel of bars for each column, as SVG.
+// chart draws a panel of bars for each of the main columns, as SVG.
 func (r *results) chart(t theme) string {
-	rows := slices.Concat(r.of(1), r.of(3))
-	panelHeight := headHeight + len(rows)*barPitch + footHeight
-	var b strings.Builder
-	down := (len(columns) + across) / across // one place is for the words
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="system-ui, sans-serif" font-size="12" fill="%s">`+"\n",
-		across*panelWidth+panelGap, down*panelHeight, t.text)
-	// The words take the last place but two, so that both latencies are beside each other.
-	places := slices.Insert(slices.Clone(columns), len(columns)-across, column{})
-	for i, c := range places {
-		fmt.Fprintf(&b, `<g transform="translate(%d %d)">`+"\n", i%across*(panelWidth+panelGap), i/across*panelHeight)
-		if c.name == "" {
-			words(&b, t)
-		} else {
-			panel(&b, rows, c, t)
+	far := roundTrips[len(roundTrips)-1]
+	lines := [][across]column{
+		{enqueueOne, enqueueBatch},
+		{enqueueMany, ownConnections},
+		{largePayloads, tlsConnections},
+		{drained, lifecycle},
+		{pickupP50, pickupP99},
+		{enqueueMany.at(far), pickupP50.at(far)},
+	}
+	var panels strings.Builder
+	y := 0
+	for _, line := range lines {
+		bars := 0
+		for i, c := range line {
+			rows := measured(slices.Concat(r.of(1), r.of(3)), c)
+			if len(rows) == 0 {
+				continue
+			}
+			fmt.Fprintf(&panels, `<g transform="translate(%d %d)">`+"\n", i*(panelWidth+panelGap), y)
+			panel(&panels, rows, c, t)
+			panels.WriteString("</g>\n")
+			bars = max(bars, len(rows))
 		}
-		b.WriteString("</g>\n")
+		if bars > 0 {
+			y += headHeight + bars*barPitch + footHeight
+		}
 	}
-	b.WriteString("</svg>\n")
-	return b.String()
-}
-
-// words say how to read the bars.
-func words(b *strings.Builder, t theme) {
-	for i, line := range []string{"Every acknowledged task is on disk.", "Clients and servers share one machine.", "Long bars are fast; of pick-ups, short ones."} {
-		fmt.Fprintf(b, `<text x="0" y="%d" fill="%s">%s</text>`+"\n", headHeight+11+i*barPitch, t.faint, html.EscapeString(line))
-	}
+	const legend = "Every acknowledged task is on disk. Clients and servers share one machine. Longer bars are better, except for pick-up."
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="system-ui, sans-serif" font-size="12" fill="%s">
+%s<text x="0" y="%d" fill="%s">%s</text>
+</svg>
+`, across*panelWidth+panelGap, y+barPitch, t.text, panels.String(), y+11, t.faint, legend)
 }
 
 // panel draws the bars of one column.
@@ -61,15 +67,15 @@ func panel(b *strings.Builder, rows []row, c column, t theme) {
 		v, _ := r.median(c)
 		most = max(most, v)
 	}
-	fmt.Fprintf(b, `<text x="0" y="24" font-size="14" font-weight="600">%s</text>`+"\n", html.EscapeString(c.short))
+	title := c.short
+	if c.rtt > 0 {
+		title += ", " + setup{rtt: c.rtt}.String()
+	}
+	fmt.Fprintf(b, `<text x="0" y="24" font-size="14" font-weight="600">%s</text>`+"\n", html.EscapeString(title))
 	for i, r := range rows {
 		y := headHeight + i*barPitch
 		fmt.Fprintf(b, `<text x="0" y="%d">%s</text>`, y+11, html.EscapeString(r.peer.name))
-		v, ok := r.median(c)
-		if !ok {
-			fmt.Fprintf(b, `<text x="%d" y="%d" fill="%s">–</text>`+"\n", labelWidth, y+11, t.faint)
-			continue
-		}
+		v, _ := r.median(c)
 		colour := t.others
 		if strings.HasPrefix(r.peer.name, "Rowlock") {
 			colour = t.ours

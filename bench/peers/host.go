@@ -32,6 +32,10 @@ type host struct {
 	programs []string // directories of programs, looked at before PATH
 	port     int      // the next that may be free
 	servers  []*server
+
+	credentials *credentials  // if not nil, the servers require TLS and the secret
+	rtt         time.Duration // between members; see memberAddress
+	proxies     []*delayProxy
 }
 
 // server is a process.
@@ -88,7 +92,24 @@ func (h *host) ports(n int) ([]int, error) {
 	return free, nil
 }
 
-func address(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+const loopback, behindProxy = "127.0.0.1", "127.0.0.2"
+
+func address(port int) string { return net.JoinHostPort(loopback, strconv.Itoa(port)) }
+
+// memberAddress returns where a member must listen so that the others reach it at address(port). With a delay between members, a proxy
+// listens there instead, and the member gets the same port on another loopback address.
+func (h *host) memberAddress(port int) (string, error) {
+	if h.rtt == 0 {
+		return address(port), nil
+	}
+	target := net.JoinHostPort(behindProxy, strconv.Itoa(port))
+	p, err := startDelayProxy(address(port), target, h.rtt)
+	if err != nil {
+		return "", err
+	}
+	h.proxies = append(h.proxies, p)
+	return target, nil
+}
 
 // run starts a server, which a signal ends. It doesn't outlive this program, however that ends.
 func (h *host) run(cmd *exec.Cmd, stop syscall.Signal) error {
@@ -215,6 +236,9 @@ func (s *server) tail() string {
 
 // close ends the servers and removes their data.
 func (h *host) close() error {
+	for _, p := range h.proxies {
+		p.close()
+	}
 	all, err := h.processes() // some servers start others that leave their group
 	if err != nil {
 		return err

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,37 +11,55 @@ import (
 
 const (
 	payloadBytes = 200
+	largeBytes   = 4096
 	numberBytes  = 16
 	// maxTasks of one measurement.
 	maxTasks = 1 << 26
 )
 
-// filling follows the number in a payload.
-var filling = strings.Repeat("The quick brown fox. ", payloadBytes)[:payloadBytes-numberBytes]
+var (
+	errLost      = errors.New("tasks are lost")
+	errCorrupted = errors.New("tasks are duplicated or changed")
+)
 
 // ledger numbers the tasks of one queue, and notes which have run.
 type ledger struct {
-	next  atomic.Uint64
-	acked atomic.Uint64 // acknowledged as durable
-	ran   atomic.Uint64 // each counts once
-	twice atomic.Uint64 // ran again
-	alien atomic.Uint64 // not ours, or not whole
-	seen  []atomic.Uint32
-	began func(number uint64) // nil, or told about each that runs for the first time
+	filling string // follows the number in a payload
+	next    atomic.Uint64
+	acked   atomic.Uint64 // acknowledged as durable
+	ran     atomic.Uint64 // each counts once
+	twice   atomic.Uint64 // ran again
+	alien   atomic.Uint64 // not ours, or not whole
+	seen    []atomic.Uint32
+	began   func(number uint64) // nil, or told about each that runs for the first time
 }
 
-func newLedger() *ledger { return &ledger{seen: make([]atomic.Uint32, maxTasks/32)} }
+func newLedger() *ledger {
+	filling := strings.Repeat("The quick brown fox. ", payloadBytes)[:payloadBytes-numberBytes]
+	return &ledger{filling: filling, seen: make([]atomic.Uint32, maxTasks/32)}
+}
+
+// newLargeLedger has payloads of random text, because PostgreSQL compresses large values.
+func newLargeLedger() *ledger {
+	l := newLedger()
+	var text strings.Builder
+	for text.Len() < largeBytes {
+		text.WriteString(rand.Text())
+	}
+	l.filling = text.String()[:largeBytes-numberBytes]
+	return l
+}
 
 // payload makes the next task's.
 func (l *ledger) payload() (text string, number uint64) {
 	number = l.next.Add(1) - 1
-	return fmt.Sprintf("%0*d", numberBytes, number) + filling, number
+	return fmt.Sprintf("%0*d", numberBytes, number) + l.filling, number
 }
 
 // handle is what the workers do.
 func (l *ledger) handle(payload string) {
 	number, err := strconv.ParseUint(payload[:min(len(payload), numberBytes)], 10, 64)
-	if err != nil || payload[numberBytes:] != filling || number >= maxTasks {
+	if err != nil || payload[min(len(payload), numberBytes):] != l.filling || number >= maxTasks {
 		l.alien.Add(1)
 		return
 	}
@@ -57,7 +77,7 @@ func (l *ledger) handle(payload string) {
 // check finds what shouldn't have happened so far.
 func (l *ledger) check() error {
 	if twice, alien := l.twice.Load(), l.alien.Load(); twice > 0 || alien > 0 {
-		return fmt.Errorf("%d tasks ran twice, and %d had another payload than was enqueued", twice, alien)
+		return fmt.Errorf("%w: %d tasks ran twice, and %d had another payload than was enqueued", errCorrupted, twice, alien)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,98 +30,108 @@ const (
 	warmUp      = 0.2
 )
 
-// column is a figure of the table.
-type column struct {
-	name  string
-	short string // in charts
-	lower bool   // less is better: it is a time in milliseconds, and else tasks per second
-}
-
-var (
-	enqueueOne   = column{name: "enqueue, 1 caller", short: "Enqueue, 1 caller"}
-	enqueueMany  = column{name: fmt.Sprintf("%d callers", manyCallers), short: fmt.Sprintf("Enqueue, %d callers", manyCallers)}
-	enqueueBatch = column{name: "batched", short: "Enqueue, batched"}
-	drained      = column{name: "drain", short: "Drain a backlog"}
-	lifecycle    = column{name: fmt.Sprintf("produce and consume, %d callers", lifecycleCallers), short: fmt.Sprintf("Produce and consume, %d callers", lifecycleCallers)}
-	pickupP50    = column{name: fmt.Sprintf("pick-up at %d/s, p50", pickupRate), short: "Pick-up, p50", lower: true}
-	pickupP99    = column{name: "p99", short: "Pick-up, p99", lower: true}
-	columns      = []column{enqueueOne, enqueueMany, enqueueBatch, drained, lifecycle, pickupP50, pickupP99}
-)
-
-// figures are those of one peer in one round. What it can't do is left out.
-type figures map[column]float64
-
-// measure fills the columns, with a queue of its own for each measurement. Pick-ups come first, while the servers rest.
-func measure(ctx context.Context, s system, each time.Duration) (figures, error) {
-	f := figures{}
-	if err := pickup(ctx, s, 2*each, f); err != nil {
-		if !errors.Is(err, errNoWorkers) {
-			return nil, fmt.Errorf("pick-up: %w", err)
+// measureBase fills baseColumns, with a queue of its own for each measurement. Pick-ups come first, while the servers rest.
+func measureBase(ctx context.Context, s system, each time.Duration, f figures) error {
+	times, err := pickup(ctx, s, 3*each)
+	works := !errors.Is(err, errNoWorkers)
+	if works {
+		if err != nil {
+			return fmt.Errorf("pick-up: %w", err)
 		}
-	} else if f[lifecycle], err = produceAndConsume(ctx, s, each); err != nil {
-		return nil, fmt.Errorf("produce and consume: %w", err)
+		f[pickupP50], f[pickupP99] = times.P50, times.P99
+		if f[lifecycle], err = produceAndConsume(ctx, s, each); err != nil {
+			return fmt.Errorf("produce and consume: %w", err)
+		}
 	}
-	backlog := newLedger()
-	var err error
-	if f[enqueueOne], err = enqueue(ctx, s, "one", newLedger(), 1, 1, each); err != nil {
-		return nil, fmt.Errorf("one caller: %w", err)
-	}
-	queue := "many"
-	if f[enqueueMany], err = enqueue(ctx, s, queue, backlog, manyCallers, 1, each); err != nil {
-		return nil, fmt.Errorf("%d callers: %w", manyCallers, err)
+	queue, backlog := "many", newLedger()
+	err = measureRates(ctx, s, each, f,
+		enqueueRate{enqueueOne, "one", s.produce, 1, newLedger()}, enqueueRate{enqueueMany, queue, s.produce, manyCallers, backlog})
+	if err != nil {
+		return err
 	}
 	batches := newLedger()
-	batched, err := enqueue(ctx, s, "batched", batches, batchCallers, batchSize, each)
+	batched, err := enqueue(ctx, s, s.produce, "batched", batches, batchCallers, batchSize, each)
 	if err == nil {
 		f[enqueueBatch], queue, backlog = batched, "batched", batches
 	} else if !errors.Is(err, errNoBatches) {
-		return nil, fmt.Errorf("batched: %w", err)
+		return fmt.Errorf("batched: %w", err)
 	}
-	if _, ok := f[lifecycle]; !ok {
-		return f, nil
+	if !works {
+		return nil
 	}
 	if f[drained], err = drain(ctx, s, queue, backlog, each); err != nil {
-		return nil, fmt.Errorf("drain: %w", err)
+		return fmt.Errorf("drain: %w", err)
 	}
-	return f, nil
+	return nil
 }
 
 // enqueue has callers enqueue for a time, and returns their rate. It counts until the last call has returned: some servers
 // acknowledge many tasks at once.
-func enqueue(ctx context.Context, s system, queue string, l *ledger, callers, batch int, each time.Duration) (float64, error) {
+func enqueue(ctx context.Context, s system, open opener, queue string, l *ledger, callers, batch int, each time.Duration) (float64, error) {
 	if err := s.declare(ctx, queue); err != nil {
 		return 0, err
 	}
-	stop := make(chan struct{})
-	begin := time.Now()
-	timer := time.AfterFunc(each, func() { close(stop) })
-	defer timer.Stop()
-	if err := produce(ctx, s, queue, l, callers, batch, stop); err != nil {
+	producers, err := openProducers(ctx, open, queue, l, callers)
+	if err != nil {
 		return 0, err
 	}
-	return float64(l.acked.Load()) / time.Since(begin).Seconds(), nil
+	defer closeProducers(producers)
+	stop := make(chan struct{})
+	begin, before := time.Now(), l.acked.Load()
+	timer := time.AfterFunc(each, func() { close(stop) })
+	defer timer.Stop()
+	if err := produce(ctx, producers, l, batch, stop); err != nil {
+		return 0, err
+	}
+	return float64(l.acked.Load()-before) / time.Since(begin).Seconds(), nil
 }
 
-// produce has callers enqueue, one after the other, until stop is closed.
-func produce(ctx context.Context, s system, queue string, l *ledger, callers, batch int, stop <-chan struct{}) error {
-	group, ctx := errgroup.WithContext(ctx)
-	for range callers {
+// openProducers opens n producers and sends one task with each, so that handshakes and logins are not timed.
+func openProducers(ctx context.Context, open opener, queue string, l *ledger, n int) ([]producer, error) {
+	producers := make([]producer, n)
+	var group errgroup.Group
+	for i := range producers {
 		group.Go(func() error {
-			p, err := s.produce(ctx, queue)
+			p, err := open(ctx, queue)
 			if err != nil {
 				return err
 			}
-			defer p.close()
+			producers[i] = p
+			return send(ctx, p, l, 1)
+		})
+	}
+	if err := group.Wait(); err != nil {
+		closeProducers(producers)
+		return nil, err
+	}
+	return producers, nil
+}
+
+func closeProducers(producers []producer) {
+	var closing sync.WaitGroup
+	for _, p := range producers {
+		if p != nil {
+			closing.Go(p.close)
+		}
+	}
+	closing.Wait()
+}
+
+// produce has each producer make one call after the other, at least one, until stop is closed.
+func produce(ctx context.Context, producers []producer, l *ledger, batch int, stop <-chan struct{}) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, p := range producers {
+		group.Go(func() error {
 			for {
+				if err := send(ctx, p, l, batch); err != nil {
+					return err
+				}
 				select {
 				case <-stop:
 					return nil
 				case <-ctx.Done():
 					return ctx.Err()
 				default:
-				}
-				if err := send(ctx, p, l, batch); err != nil {
-					return err
 				}
 			}
 		})
@@ -180,9 +191,14 @@ func produceAndConsume(ctx context.Context, s system, each time.Duration) (float
 	l := newLedger()
 	var perSecond float64
 	err := during(ctx, s, queue, l, func(ctx context.Context) error {
+		producers, err := openProducers(ctx, s.produce, queue, l, lifecycleCallers)
+		if err != nil {
+			return err
+		}
+		defer closeProducers(producers)
 		stop := make(chan struct{})
 		group, calls := errgroup.WithContext(ctx)
-		group.Go(func() error { return produce(calls, s, queue, l, lifecycleCallers, 1, stop) })
+		group.Go(func() error { return produce(calls, producers, l, 1, stop) })
 		group.Go(func() (err error) {
 			defer close(stop)
 			perSecond, err = rate(calls, each, &l.ran, nil)
@@ -198,7 +214,7 @@ func produceAndConsume(ctx context.Context, s system, each time.Duration) (float
 
 // arrived waits until all tasks that were acknowledged have run.
 func arrived(ctx context.Context, l *ledger) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, arrival, errors.New("tasks are lost"))
+	ctx, cancel := context.WithTimeoutCause(ctx, arrival, errLost)
 	defer cancel()
 	ticker := time.NewTicker(samplePause)
 	defer ticker.Stop()
@@ -214,12 +230,12 @@ func arrived(ctx context.Context, l *ledger) error {
 
 // pickup measures the time from just before a call that enqueues to the first line of the handler. Each task is sent at its
 // time, whether or not those before it have been acknowledged: a slow moment delays nothing but what it hits.
-func pickup(ctx context.Context, s system, each time.Duration, f figures) error {
+func pickup(ctx context.Context, s system, each time.Duration) (*loadgen.Percentiles, error) {
 	const queue = "pickup"
 	if err := s.declare(ctx, queue); err != nil {
-		return err
+		return nil, err
 	}
-	tasks := int(each.Seconds()*pickupRate) + pickupWarmUp
+	tasks := max(1, int(each.Seconds()*pickupRate)) + pickupWarmUp
 	l := newLedger()
 	sent, took := make([]atomic.Int64, tasks), make([]time.Duration, tasks)
 	begin := time.Now()
@@ -264,11 +280,9 @@ func pickup(ctx context.Context, s system, each time.Duration, f figures) error 
 		return arrived(ctx, l)
 	})
 	if err := errors.Join(err, l.check()); err != nil {
-		return err
+		return nil, err
 	}
-	times := loadgen.PercentilesOf(took[pickupWarmUp:])
-	f[pickupP50], f[pickupP99] = times.P50, times.P99
-	return nil
+	return loadgen.PercentilesOf(took[pickupWarmUp:]), nil
 }
 
 var errTooShort = errors.New("too little happened to measure it: take more time (-time)")
@@ -290,7 +304,8 @@ func rate(ctx context.Context, each time.Duration, count *atomic.Uint64, finishe
 		if last.count == 0 {
 			begin, samples = time.Now(), nil // the clock runs from the first task on
 		}
-		if last.at >= each || finished != nil && finished() {
+		// A worker that polls can stall for the whole time. The measurement then lasts until it continues.
+		if last.at >= each && last.count > samples[int(float64(len(samples))*warmUp)].count || finished != nil && finished() {
 			break
 		}
 		select {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,14 +24,16 @@ const (
 
 // natsStream is JetStream with a stream for each queue, from which a task goes when it is done.
 type natsStream struct {
-	replicas int
-	conn     *nats.Conn
-	stream   jetstream.JetStream
+	replicas    int
+	conn        *nats.Conn
+	stream      jetstream.JetStream
+	url         string // of the server that all clients use
+	credentials *credentials
 }
 
 func natsPeer(members int) peer {
 	return peer{
-		name: "NATS" + ofMembers(members), members: members,
+		name: "NATS" + ofMembers(members), members: members, tls: members == 1,
 		settings: "`sync_interval: always`, a JetStream work queue in files; batches by `PublishAsync`",
 		start:    func(ctx context.Context, h *host) (system, error) { return startNATS(ctx, h, members) },
 	}
@@ -45,15 +48,23 @@ func startNATS(ctx context.Context, h *host, members int) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	var addrs, routes []string
-	for i := range members {
-		addrs, routes = append(addrs, "nats://"+address(ports[i])), append(routes, "nats://"+address(ports[members+i]))
+	var routes []string
+	for _, port := range ports[members:] {
+		routes = append(routes, "nats://"+address(port))
 	}
 	for i := range members {
 		config := fmt.Sprintf("server_name: n%d\nlisten: %q\njetstream { store_dir: %q, sync_interval: always }\n",
 			i+1, address(ports[i]), filepath.Join(h.dir, fmt.Sprint("n", i+1)))
 		if members > 1 {
-			config += fmt.Sprintf("cluster { name: peers, listen: %q, routes: [%s] }\n", address(ports[members+i]), strings.Join(routes, ", "))
+			listen, err := h.memberAddress(ports[members+i])
+			if err != nil {
+				return nil, err
+			}
+			config += fmt.Sprintf("cluster { name: peers, listen: %q, advertise: %q, routes: [%s] }\n",
+				listen, address(ports[members+i]), strings.Join(slices.Concat(routes[:i], routes[i+1:]), ", "))
+		}
+		if c := h.credentials; c != nil {
+			config += fmt.Sprintf("tls { cert_file: %q, key_file: %q }\nauthorization { token: %q }\n", c.certFile, c.keyFile, c.secret)
 		}
 		file := filepath.Join(h.dir, fmt.Sprintf("n%d.conf", i+1))
 		if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
@@ -63,16 +74,12 @@ func startNATS(ctx context.Context, h *host, members int) (system, error) {
 			return nil, err
 		}
 	}
-	s := &natsStream{replicas: members}
+	s := &natsStream{replicas: members, url: "nats://" + address(ports[0]), credentials: h.credentials}
 	err = h.await(ctx, func(context.Context) error {
-		s.conn, err = nats.Connect(strings.Join(addrs, ","))
+		s.conn, s.stream, err = s.dial()
 		return err
 	})
 	if err != nil {
-		return nil, err
-	}
-	if s.stream, err = jetstream.New(s.conn, jetstream.WithPublishAsyncMaxPending(natsPending), jetstream.WithDefaultTimeout(natsTimeout)); err != nil {
-		s.close()
 		return nil, err
 	}
 	// A group answers nothing before it has a leader, and takes streams once it knows of its members.
@@ -88,24 +95,81 @@ func startNATS(ctx context.Context, h *host, members int) (system, error) {
 	return s, nil
 }
 
+func (s *natsStream) dial() (*nats.Conn, jetstream.JetStream, error) {
+	options := []nats.Option{nats.Timeout(natsTimeout)}
+	if c := s.credentials; c != nil {
+		options = append(options, nats.Secure(c.tls()), nats.Token(c.secret))
+	}
+	conn, err := nats.Connect(s.url, options...)
+	if err != nil {
+		return nil, nil, err
+	}
+	stream, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(natsPending), jetstream.WithDefaultTimeout(natsTimeout))
+	if err != nil {
+		conn.Close()
+	}
+	return conn, stream, err
+}
+
 func (s *natsStream) version() string { return s.conn.ConnectedServerVersion() }
 func (s *natsStream) close()          { s.conn.Close() }
 
 func (s *natsStream) declare(ctx context.Context, queue string) error {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
-	_, err := s.stream.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
+	stream, err := s.stream.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
 		Name: queue, Subjects: []string{queue}, Retention: jetstream.WorkQueuePolicy, Storage: jetstream.FileStorage, Replicas: s.replicas,
 	})
 	if err != nil {
 		return err
 	}
-	_, err = s.stream.CreateOrUpdateConsumer(ctx, queue, jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy})
-	return err
+	consumer, err := stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy})
+	if err != nil || s.replicas == 1 {
+		return err
+	}
+	err = s.moveLeader(ctx, "$JS.API.STREAM.LEADER.STEPDOWN."+queue, func(ctx context.Context) *jetstream.ClusterInfo {
+		if info, err := stream.Info(ctx); err == nil {
+			return info.Cluster
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.moveLeader(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN."+queue+".workers", func(ctx context.Context) *jetstream.ClusterInfo {
+		if info, err := consumer.Info(ctx); err == nil {
+			return info.Cluster
+		}
+		return nil
+	})
+}
+
+// moveLeader makes the clients' server the leader of a stream or consumer. Rowlock's clients connect to the leader, and NATS would
+// otherwise pay for forwarding between members. Requests can go unanswered during the election, so it retries until ctx ends.
+func (s *natsStream) moveLeader(ctx context.Context, stepDown string, cluster func(context.Context) *jetstream.ClusterInfo) error {
+	const requestTime = 250 * time.Millisecond
+	here := s.conn.ConnectedServerName()
+	for ; ctx.Err() == nil; time.Sleep(samplePause) {
+		attempt, cancel := context.WithTimeout(ctx, requestTime)
+		info := cluster(attempt)
+		if info != nil && info.Leader != "" && info.Leader != here {
+			_, _ = s.conn.RequestWithContext(attempt, stepDown, fmt.Appendf(nil, `{"placement": {"preferred": %q}}`, here))
+		}
+		cancel()
+		if info != nil && info.Leader == here {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s: the leader did not move to %s: %w", stepDown, here, ctx.Err())
 }
 
 func (s *natsStream) produce(_ context.Context, queue string) (producer, error) {
-	return &natsProducer{s.stream, queue}, nil
+	return &natsProducer{stream: s.stream, queue: queue}, nil
+}
+
+func (s *natsStream) connect(_ context.Context, queue string) (producer, error) {
+	conn, stream, err := s.dial()
+	return &natsProducer{stream: stream, queue: queue, own: conn}, err
 }
 
 func (s *natsStream) work(ctx context.Context, queue string, handle func(string)) error {
@@ -135,10 +199,10 @@ func (s *natsStream) work(ctx context.Context, queue string, handle func(string)
 	}
 }
 
-// natsProducer shares the connection, as the callers of one process do.
 type natsProducer struct {
 	stream jetstream.JetStream
 	queue  string
+	own    *nats.Conn // nil if the connection is shared
 }
 
 func (p *natsProducer) one(ctx context.Context, payload string) error {
@@ -166,4 +230,8 @@ func (p *natsProducer) many(ctx context.Context, payloads []string) error {
 	return nil
 }
 
-func (p *natsProducer) close() {}
+func (p *natsProducer) close() {
+	if p.own != nil {
+		p.own.Close()
+	}
+}

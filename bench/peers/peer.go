@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"strings"
 )
 
 // peer is a system that can be started.
@@ -11,8 +12,13 @@ type peer struct {
 	members int // servers that hold each task; 0: a floor, which runs no tasks
 	// settings are what a reader should know of how it is set up.
 	settings string
+	tls      bool // start supports a host with credentials
+	http     bool // the system is an httpConnector
 	start    func(ctx context.Context, h *host) (system, error)
 }
+
+// matches reports whether the name contains a word in lower case.
+func (p peer) matches(word string) bool { return strings.Contains(strings.ToLower(p.name), word) }
 
 // peers are all that are measured, Rowlock first.
 func peers() []peer {
@@ -29,7 +35,7 @@ type system interface {
 	version() string
 	// declare makes a queue.
 	declare(ctx context.Context, queue string) error
-	// produce returns what one caller enqueues with.
+	// produce returns a producer for one caller, which shares the client of its process.
 	produce(ctx context.Context, queue string) (producer, error)
 	// work gives each task of a queue to handle, many at once, until ctx ends, which is no error. A task is done when
 	// handle has returned.
@@ -37,6 +43,20 @@ type system interface {
 	// close closes the clients.
 	close()
 }
+
+// connector is implemented by every system that runs tasks.
+type connector interface {
+	// connect returns a producer with a client and a connection of its own, as a separate process would have.
+	connect(ctx context.Context, queue string) (producer, error)
+}
+
+// httpConnector is a system with a native HTTP API for durable enqueues.
+type httpConnector interface {
+	connectHTTP(ctx context.Context, queue string) (producer, error)
+}
+
+// opener is one of a system's ways to open a producer.
+type opener func(ctx context.Context, queue string) (producer, error)
 
 // producer is one caller's.
 type producer interface {

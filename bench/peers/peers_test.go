@@ -19,6 +19,7 @@ var programs = flag.String("programs", "../../bin:../../bin/peers", "directories
 // TestPeers starts each peer, and holds it to what it is compared for: what it acknowledged was written to the disk, and runs
 // once. It needs the peers' programs.
 func TestPeers(t *testing.T) {
+	t.Parallel()
 	for _, p := range peers() {
 		t.Run(p.name, func(t *testing.T) {
 			h, err := newHost(config{programs: *programs, port: 27000})
@@ -56,7 +57,18 @@ func TestPeers(t *testing.T) {
 			if p.members == 0 {
 				return
 			}
-			whole(t, s)
+			whole(t, s, "whole", newLedger(), s.produce, 100)
+			whole(t, s, "own", newLargeLedger(), s.(connector).connect, 5)
+			if p.http {
+				whole(t, s, "http", newLedger(), s.(httpConnector).connectHTTP, 5)
+			}
+			if p.members == 1 {
+				jobs, err := plan("connections,payloads,http," + strings.Fields(p.name)[0])
+				if err != nil {
+					t.Fatal(err)
+				}
+				measureBriefly(t, jobs[0], s)
+			}
 		})
 	}
 }
@@ -89,18 +101,16 @@ func skipIfMissing(t *testing.T, err error) {
 }
 
 // whole enqueues in all ways while workers run, and wants each task to run once.
-func whole(t *testing.T, s system) {
+func whole(t *testing.T, s system, queue string, l *ledger, open opener, each int) {
 	t.Helper()
-	const queue, each = "whole", 100
 	if err := s.declare(t.Context(), queue); err != nil {
 		t.Fatal(err)
 	}
-	l := newLedger()
 	err := during(t.Context(), s, queue, l, func(ctx context.Context) error {
 		group, calls := errgroup.WithContext(ctx)
 		for range 4 {
 			group.Go(func() error {
-				p, err := s.produce(calls, queue)
+				p, err := open(calls, queue)
 				if err != nil {
 					return err
 				}
@@ -127,7 +137,7 @@ func whole(t *testing.T, s system) {
 	if err := l.check(); err != nil {
 		t.Fatal(err)
 	}
-	if l.acked.Load() < 4*each {
+	if l.acked.Load() < uint64(4*each) {
 		t.Fatalf("only %d tasks were acknowledged", l.acked.Load())
 	}
 }
@@ -198,7 +208,12 @@ func TestResults(t *testing.T) {
 		{enqueueOne: 1000, drained: 300_000, pickupP50: 2}, {enqueueOne: 1200, drained: 100_000, pickupP50: 1}, {enqueueOne: 1100, drained: 200_000, pickupP50: 3},
 	}}
 	other := row{peer: peer{name: "Other", members: 1}, rounds: []figures{{enqueueOne: 2000, pickupP50: 1}, {enqueueOne: 2400, pickupP50: 4}, {enqueueOne: 2200, pickupP50: 4}}}
-	r := &results{rounds: 3, rows: []row{ours, other, {peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}}}
+	const rtt = 10 * time.Millisecond
+	ours.rounds, other.rounds = append(ours.rounds, figures{tlsConnections: 30_000}), append(other.rounds, figures{tlsConnections: 15_000})
+	far := row{peer: peer{name: "Rowlock, 3 members", members: 3}, rounds: []figures{
+		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 13.1, pickupTrips.at(rtt): 1.3},
+	}}
+	r := &results{rounds: 3, rows: []row{ours, other, far, {peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}}}
 	text := r.markdown()
 	for _, want := range []string{
 		"| one server | enqueue, 1 caller | drain | pick-up at 100/s, p50 |",
@@ -206,13 +221,17 @@ func TestResults(t *testing.T) {
 		"| Other | **2.2k/s** | – | 4.00 ms |",
 		"| Rowlock : best of the others | 0.5 | – | 0.5 |",
 		"**Another system leads** in: enqueue, 1 caller.",
+		"| one server, enqueue only | TLS, 64 connections |\n|---|---:|\n| Rowlock | **30k/s** |\n| Other | 15k/s |",
+		"| 10 ms between members | measured round trip | pick-up at 100/s, p50 | in round trips |",
+		"| Rowlock, 3 members | 10.1 ms | **13.1 ms** | 1.30 |",
 		"| Gone | not measured | | gone isn't installed: install it |",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q isn't in\n%s", want, text)
 		}
 	}
-	if chart := r.chart(light); !strings.Contains(chart, "200k/s") || strings.Contains(chart, "Gone") {
+	if chart := r.chart(light); !strings.Contains(chart, "200k/s") || !strings.Contains(chart, "13.1 ms") ||
+		strings.Contains(chart, "Gone") {
 		t.Errorf("the chart is\n%s", chart)
 	}
 }

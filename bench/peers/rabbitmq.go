@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -17,14 +19,15 @@ const rabbitPrefetch = 300
 
 // rabbit is one RabbitMQ server with quorum queues.
 type rabbit struct {
-	release        string
+	release, addr  string
+	credentials    *credentials
 	sends, fetches *amqp.Connection // the makers advise two, as a full server slows producers down
 }
 
 func rabbitPeer() peer {
 	return peer{
 		name: "RabbitMQ", members: 1, settings: "a quorum queue, publisher confirms, prefetch of 300; batches are confirmed together",
-		start: startRabbit,
+		tls: true, start: startRabbit,
 	}
 }
 
@@ -43,7 +46,16 @@ func startRabbit(ctx context.Context, h *host) (system, error) {
 		return nil, err
 	}
 	config := filepath.Join(h.dir, "rabbitmq.conf")
-	if err := os.WriteFile(config, fmt.Appendf(nil, "listeners.tcp.default = %s\n", address(ports[0])), 0o600); err != nil {
+	s := &rabbit{addr: address(ports[0]), credentials: h.credentials}
+	settings := []string{"listeners.tcp.default = " + s.addr}
+	if c := h.credentials; c != nil {
+		settings = []string{
+			"listeners.tcp = none", "listeners.ssl.default = " + s.addr, "default_user = bench", "default_pass = " + c.secret,
+			"ssl_options.cacertfile = " + c.caFile, "ssl_options.certfile = " + c.certFile, "ssl_options.keyfile = " + c.keyFile,
+			"ssl_options.verify = verify_none", "ssl_options.fail_if_no_peer_cert = false",
+		}
+	}
+	if err := os.WriteFile(config, []byte(strings.Join(settings, "\n")+"\n"), 0o600); err != nil {
 		return nil, err
 	}
 	// The server would start Erlang's register of names by itself, and leave it behind.
@@ -63,21 +75,26 @@ func startRabbit(ctx context.Context, h *host) (system, error) {
 	if err := h.run(cmd, syscall.SIGKILL); err != nil {
 		return nil, err
 	}
-	s := &rabbit{}
-	url := "amqp://guest:guest@" + address(ports[0])
 	err = h.await(ctx, func(context.Context) error {
-		s.sends, err = amqp.Dial(url)
+		s.sends, err = s.dial()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	s.release = fmt.Sprint(s.sends.Properties["version"])
-	if s.fetches, err = amqp.Dial(url); err != nil {
+	if s.fetches, err = s.dial(); err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
+}
+
+func (s *rabbit) dial() (*amqp.Connection, error) {
+	if c := s.credentials; c != nil {
+		return amqp.DialTLS(fmt.Sprintf("amqps://%s@%s", url.UserPassword("bench", c.secret), s.addr), c.tls())
+	}
+	return amqp.Dial("amqp://guest:guest@" + s.addr)
 }
 
 func (s *rabbit) version() string { return s.release }
@@ -105,7 +122,22 @@ func (s *rabbit) produce(_ context.Context, queue string) (producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &rabbitProducer{channel, queue}, channel.Confirm(false)
+	return &rabbitProducer{channel: channel, queue: queue}, channel.Confirm(false)
+}
+
+func (s *rabbit) connect(_ context.Context, queue string) (producer, error) {
+	conn, err := s.dial()
+	if err != nil {
+		return nil, err
+	}
+	channel, err := conn.Channel()
+	if err == nil {
+		err = channel.Confirm(false)
+	}
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return &rabbitProducer{channel: channel, queue: queue, own: conn}, nil
 }
 
 func (s *rabbit) work(ctx context.Context, queue string, handle func(string)) error {
@@ -140,6 +172,7 @@ func (s *rabbit) work(ctx context.Context, queue string, handle func(string)) er
 type rabbitProducer struct {
 	channel *amqp.Channel
 	queue   string
+	own     *amqp.Connection // nil if the connection is shared
 }
 
 func (p *rabbitProducer) send(ctx context.Context, payload string) (*amqp.DeferredConfirmation, error) {
@@ -171,4 +204,9 @@ func (p *rabbitProducer) many(ctx context.Context, payloads []string) error {
 	return nil
 }
 
-func (p *rabbitProducer) close() { _ = p.channel.Close() }
+func (p *rabbitProducer) close() {
+	_ = p.channel.Close()
+	if p.own != nil {
+		_ = p.own.Close()
+	}
+}

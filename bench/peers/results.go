@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 // results are what was measured so far.
@@ -89,22 +90,31 @@ func (r *results) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d interleaved rounds, %s per measurement.\n",
 		r.date.Format(time.DateOnly), runtime.Version(), runtime.NumCPU(), processor(), r.load, r.rounds, r.each)
-	for _, members := range []int{1, 3, 0} {
-		if rows := r.of(members); len(rows) > 0 {
-			b.WriteString(table(rows, members))
-		}
+	b.WriteString(table("one server", r.of(1), baseColumns))
+	b.WriteString(table("one server, enqueue only", r.of(1), clientColumns))
+	b.WriteString(table("three members", r.of(3), baseColumns))
+	b.WriteString(table("three members, enqueue only", r.of(3), clientColumns))
+	for _, rtt := range roundTrips {
+		b.WriteString(table(setup{rtt: rtt}.String(), r.of(3), delayedColumns(rtt)))
 	}
+	b.WriteString(table("components alone", r.of(0), baseColumns))
 	b.WriteString(r.setup())
 	return b.String()
 }
 
-// table has a row for each, and compares Rowlock with the best of the others.
-func table(rows []row, members int) string {
+// measured returns the rows that have a figure in a column.
+func measured(rows []row, c column) []row {
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { _, ok := r.median(c); return !ok })
+}
+
+// table has a row for each, and compares Rowlock with the best of the others. It is empty if none of the columns was measured.
+func table(title string, rows []row, columns []column) string {
+	shown := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return len(measured(rows, c)) == 0 })
+	if len(shown) == 0 {
+		return ""
+	}
+	members := rows[0].peer.members
 	var b strings.Builder
-	title := map[int]string{0: "components alone", 1: "one server", 3: "three members"}[members]
-	shown := slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return !slices.ContainsFunc(rows, func(r row) bool { _, ok := r.median(c); return ok })
-	})
 	fmt.Fprintf(&b, "\n| %s |", title)
 	for _, c := range shown {
 		fmt.Fprintf(&b, " %s |", c.name)
@@ -114,7 +124,7 @@ func table(rows []row, members int) string {
 		fmt.Fprintf(&b, "| %s |", r.peer.name)
 		for _, c := range shown {
 			v, ok := r.median(c)
-			best := members > 0 && !slices.ContainsFunc(rows, func(other row) bool {
+			best := members > 0 && !c.context && !slices.ContainsFunc(rows, func(other row) bool {
 				o, measured := other.median(c)
 				return measured && c.better(o, v)
 			})
@@ -134,20 +144,25 @@ func table(rows []row, members int) string {
 	}
 	b.WriteString("| Rowlock : best of the others |")
 	var behind []string
+	compared := false
 	for _, c := range shown {
 		ratio, ok := toBest(rows, c)
-		if !ok {
+		if !ok || c.context {
 			b.WriteString(" – |")
 			continue
 		}
+		compared = true
 		fmt.Fprintf(&b, " %.2g |", ratio)
 		if !c.better(ratio, 1) {
 			behind = append(behind, strings.ToLower(c.short[:1])+c.short[1:])
 		}
 	}
-	if len(behind) == 0 {
-		b.WriteString("\n\nRowlock is ahead in every column.\n")
-	} else {
+	switch {
+	case !compared:
+		b.WriteString("\n")
+	case len(behind) == 0:
+		b.WriteString("\n\nRowlock is ahead in every comparison.\n")
+	default:
 		fmt.Fprintf(&b, "\n\n**Another system leads** in: %s.\n", strings.Join(behind, "; "))
 	}
 	return b.String()
@@ -174,8 +189,12 @@ func (r *results) setup() string {
 // format writes a figure with two or three digits.
 func (c column) format(v float64) string {
 	switch {
+	case c.trips:
+		return fmt.Sprintf("%.2f", v)
 	case c.lower && v < 10:
 		return fmt.Sprintf("%.2f ms", v)
+	case c.lower && v < 100:
+		return fmt.Sprintf("%.1f ms", v)
 	case c.lower:
 		return fmt.Sprintf("%.0f ms", v)
 	case v >= 10_000:
@@ -202,25 +221,11 @@ func (r *results) write(dir string) error {
 	}
 	const picture = `<picture>
   <source media="(prefers-color-scheme: dark)" srcset="images/peers-dark.svg">
-  <img src="images/peers-light.svg" alt="Bars of all figures below">
+  <img src="images/peers-light.svg" alt="Bars of the main figures below">
 </picture>
 
 `
-	return errors.Join(append(errs, replaceSection(filepath.Join(dir, "README.md"), firstMark, lastMark, picture+r.markdown()))...)
-}
-
-// replaceSection replaces the text between two marks of a file.
-func replaceSection(file, first, last, section string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	before, rest, begins := bytes.Cut(text, []byte(first))
-	_, after, ends := bytes.Cut(rest, []byte(last))
-	if !begins || !ends {
-		return fmt.Errorf("%s has no place for the results, between %q and %q", file, strings.TrimSpace(first), strings.TrimSpace(last))
-	}
-	return os.WriteFile(file, slices.Concat(before, []byte(first+section+last), after), 0o644)
+	return errors.Join(append(errs, page.Replace(filepath.Join(dir, "README.md"), firstMark, lastMark, picture+r.markdown()))...)
 }
 
 // moduleVersion is that of a module in this program.

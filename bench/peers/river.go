@@ -23,9 +23,10 @@ const (
 
 // riverPostgres is River with a PostgreSQL of its own.
 type riverPostgres struct {
-	release string
-	pool    *pgxpool.Pool
-	client  *river.Client[pgx.Tx]
+	release, addr string
+	credentials   *credentials
+	pool          *pgxpool.Pool
+	client        *river.Client[pgx.Tx]
 }
 
 // riverTask is a task's arguments, which River keeps as JSON.
@@ -38,7 +39,7 @@ func (riverTask) Kind() string { return "bench" }
 
 func riverPeer() peer {
 	return peer{
-		name: "River + PostgreSQL", members: 1,
+		name: "River + PostgreSQL", members: 1, tls: true,
 		settings: "`synchronous_commit on`, `shared_buffers 1GB`, `max_wal_size 8GB`; `FetchCooldown` 2 ms and 2,000 workers, as in River's own benchmark; batches by `InsertManyFast`",
 		start:    startRiver,
 	}
@@ -49,8 +50,8 @@ func startRiver(ctx context.Context, h *host) (_ system, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &riverPostgres{}
-	s.pool, err = pgxpool.New(ctx, fmt.Sprintf("postgres://bench@%s/postgres?pool_max_conns=%d", addr, manyCallers+10))
+	s := &riverPostgres{addr: addr, credentials: h.credentials}
+	s.pool, err = pgxpool.New(ctx, fmt.Sprint(postgresURL(addr, h.credentials), "&pool_max_conns=", manyCallers+10))
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +80,20 @@ func (s *riverPostgres) declare(context.Context, string) error { return nil }
 func (s *riverPostgres) close()                                { s.pool.Close() }
 
 func (s *riverPostgres) produce(_ context.Context, queue string) (producer, error) {
-	return &riverProducer{s.client, &river.InsertOpts{Queue: queue}}, nil
+	return &riverProducer{client: s.client, options: &river.InsertOpts{Queue: queue}}, nil
+}
+
+func (s *riverPostgres) connect(ctx context.Context, queue string) (producer, error) {
+	pool, err := pgxpool.New(ctx, postgresURL(s.addr, s.credentials)+"&pool_max_conns=1")
+	if err != nil {
+		return nil, err
+	}
+	c, err := river.NewClient(riverpgxv5.New(pool), &river.Config{Logger: silent()})
+	if err != nil {
+		pool.Close()
+		return nil, err
+	}
+	return &riverProducer{client: c, options: &river.InsertOpts{Queue: queue}, own: pool}, nil
 }
 
 func (s *riverPostgres) work(ctx context.Context, queue string, handle func(string)) error {
@@ -113,6 +127,7 @@ func (s *riverPostgres) work(ctx context.Context, queue string, handle func(stri
 type riverProducer struct {
 	client  *river.Client[pgx.Tx]
 	options *river.InsertOpts
+	own     *pgxpool.Pool // nil if the pool is shared
 }
 
 func (p *riverProducer) one(ctx context.Context, payload string) error {
@@ -129,4 +144,8 @@ func (p *riverProducer) many(ctx context.Context, payloads []string) error {
 	return err
 }
 
-func (p *riverProducer) close() {}
+func (p *riverProducer) close() {
+	if p.own != nil {
+		p.own.Close()
+	}
+}

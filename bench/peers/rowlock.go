@@ -12,20 +12,24 @@ import (
 	"strings"
 	"syscall"
 
+	grpccredentials "google.golang.org/grpc/credentials"
+
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/worker"
 )
 
 // rowlock is one member, or a group.
 type rowlock struct {
-	release  string
-	httpAddr string // of the first member
-	client   *client.Client
+	release     string
+	httpAddr    string // of the first member
+	client      *client.Client
+	addrs       []string
+	credentials *credentials
 }
 
 func rowlockPeer(members int) peer {
 	return peer{
-		name: "Rowlock" + ofMembers(members), members: members, settings: "defaults",
+		name: "Rowlock" + ofMembers(members), members: members, settings: "defaults", tls: members == 1, http: members == 1,
 		start: func(ctx context.Context, h *host) (system, error) { return startRowlock(ctx, h, members) },
 	}
 }
@@ -53,19 +57,27 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 	}
 	for i, addr := range addrs {
 		id := fmt.Sprintf("n%d", i+1)
+		raftAddr, err := h.memberAddress(ports[members+i])
+		if err != nil {
+			return nil, err
+		}
 		cmd := exec.Command(program, "server", "--node-id", id, "--data-dir", filepath.Join(h.dir, id),
-			"--advertise-host", "127.0.0.1", "--api-addr", addr, "--raft-addr", address(ports[members+i]), "--http-addr", address(ports[2*members+i]),
+			"--advertise-host", loopback, "--api-addr", addr, "--raft-addr", raftAddr, "--http-addr", address(ports[2*members+i]),
 			"--join", strings.Join(addrs, ","), "--bootstrap-expect", fmt.Sprint(members))
+		if c := h.credentials; c != nil {
+			cmd.Args = append(cmd.Args, "--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile, "--bootstrap-token-file", c.secretFile)
+		}
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ROWLOCK_") })
 		if err := h.run(cmd, syscall.SIGKILL); err != nil {
 			return nil, err
 		}
 	}
-	c, err := client.New(client.Config{Addrs: addrs, Name: "peers", Logger: silent()})
+	s := &rowlock{addrs: addrs, httpAddr: address(ports[2*members]), credentials: h.credentials}
+	c, err := s.newClient()
 	if err != nil {
 		return nil, err
 	}
-	s := &rowlock{client: c, httpAddr: address(ports[2*members])}
+	s.client = c
 	err = h.await(ctx, func(ctx context.Context) error {
 		status, err := c.Status(ctx)
 		if err != nil {
@@ -84,11 +96,25 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 	return s, nil
 }
 
+func (s *rowlock) newClient() (*client.Client, error) {
+	config := client.Config{Addrs: s.addrs, Name: "peers", Logger: silent()}
+	if c := s.credentials; c != nil {
+		config.TransportCredentials = grpccredentials.NewTLS(c.tls())
+		config.CallCredentials = client.Token(func() (string, error) { return c.secret, nil }, false)
+	}
+	return client.New(config)
+}
+
 func (s *rowlock) version() string                       { return s.release }
 func (s *rowlock) declare(context.Context, string) error { return nil }
 func (s *rowlock) close()                                { s.client.Close() }
 func (s *rowlock) produce(_ context.Context, queue string) (producer, error) {
-	return &rowlockProducer{s.client, client.Queue(queue)}, nil
+	return &rowlockProducer{client: s.client, queue: client.Queue(queue)}, nil
+}
+
+func (s *rowlock) connect(_ context.Context, queue string) (producer, error) {
+	c, err := s.newClient()
+	return &rowlockProducer{client: c, queue: client.Queue(queue), own: true}, err
 }
 
 func (s *rowlock) work(ctx context.Context, queue string, handle func(string)) error {
@@ -97,7 +123,7 @@ func (s *rowlock) work(ctx context.Context, queue string, handle func(string)) e
 		return err
 	}
 	w.HandleFunc(worker.AnyKind, func(_ context.Context, t *worker.RawTask) error {
-		handle(string(t.Payload))
+		handle(strings.Trim(string(t.Payload), `"`)) // a payload sent over HTTP is a JSON string
 		return nil
 	})
 	if err := w.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
@@ -106,10 +132,11 @@ func (s *rowlock) work(ctx context.Context, queue string, handle func(string)) e
 	return nil
 }
 
-// rowlockProducer shares the client: what callers of one process enqueue travels together.
+// rowlockProducer uses the Go client, which combines the concurrent requests of its callers.
 type rowlockProducer struct {
 	client *client.Client
 	queue  client.Option
+	own    bool // the client is not shared
 }
 
 func (p *rowlockProducer) one(ctx context.Context, payload string) error {
@@ -127,4 +154,8 @@ func (p *rowlockProducer) many(ctx context.Context, payloads []string) error {
 	return err
 }
 
-func (p *rowlockProducer) close() {}
+func (p *rowlockProducer) close() {
+	if p.own {
+		p.client.Close()
+	}
+}

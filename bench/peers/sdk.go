@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 // sdkComparison is the value of -only that selects the comparison of the Python and TypeScript SDKs.
@@ -109,7 +111,7 @@ func compareSDKs(ctx context.Context, c config) error {
 	if c.out == "" || slices.ContainsFunc(all, func(r sdkResults) bool { return r.absent != nil }) {
 		return nil
 	}
-	return replaceSection(filepath.Join(c.out, "README.md"), firstSDKMark, lastSDKMark, text)
+	return page.Replace(filepath.Join(c.out, "README.md"), firstSDKMark, lastSDKMark, text)
 }
 
 func (r *sdkResults) measure(ctx context.Context, c config) error {

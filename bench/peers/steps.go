@@ -10,12 +10,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 const (
 	// stepsComparison is the value of -only that selects the comparison of durable steps.
 	stepsComparison = "steps"
-	stepsInstall    = "bench/peers/steps/install"
+	stepScripts     = "bench/peers/steps"
+	stepsInstall    = stepScripts + "/install"
 	stepsCallers    = 64
 
 	firstStepsMark = "<!-- begin steps comparison -->\n"
@@ -47,7 +50,7 @@ type stepFigures struct {
 
 // compareSteps measures every system, prints the table and, if -out is set, writes it to the README.
 func compareSteps(ctx context.Context, c config) error {
-	restate := func(ctx context.Context, h *host) (string, string, error) { return serveRestate(ctx, h, c.stepScripts) }
+	restate := func(ctx context.Context, h *host) (string, string, error) { return serveRestate(ctx, h, stepScripts) }
 	systems := []*stepSystem{
 		{name: "Rowlock", script: "rowlock.mjs", serve: serveRowlock},
 		{name: "Restate", script: "restate.mjs", serve: restate},
@@ -68,14 +71,14 @@ func compareSteps(ctx context.Context, c config) error {
 	if c.out == "" {
 		return nil
 	}
-	return replaceSection(filepath.Join(c.out, "README.md"), firstStepsMark, lastStepsMark, text)
+	return page.Replace(filepath.Join(c.out, "README.md"), firstStepsMark, lastStepsMark, text)
 }
 
 // measure starts the system's server and adds a round.
 func (s *stepSystem) measure(ctx context.Context, c config) (err error) {
 	for _, file := range []string{"node_modules", "../../../sdk/typescript/dist"} {
-		if _, err := os.Stat(filepath.Join(c.stepScripts, file)); err != nil {
-			return &missingError{filepath.Join(c.stepScripts, file), stepsInstall}
+		if _, err := os.Stat(filepath.Join(stepScripts, file)); err != nil {
+			return &missingError{filepath.Join(stepScripts, file), stepsInstall}
 		}
 	}
 	h, err := newHost(c)
@@ -95,7 +98,7 @@ func (s *stepSystem) measure(ctx context.Context, c config) (err error) {
 	for _, count := range stepCounts {
 		args = append(args, strconv.Itoa(count))
 	}
-	t := trial{interpreter: node, dir: c.stepScripts}
+	t := trial{interpreter: node, dir: stepScripts}
 	t.env = append(neutralEnvironment(), "BENCH_ADDR="+addr, "NODE_ENV=production", "RESTATE_LOGGING=WARN")
 	out, err := t.output(ctx, args...)
 	if err != nil {
