@@ -54,7 +54,8 @@ func (r *results) chart(t theme) string {
 		}
 	}
 	const legend = "Every acknowledged task is on disk. Clients and servers share one machine. Longer bars are better, except for pick-up."
-	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="system-ui, sans-serif" font-size="12" fill="%s">
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d"
+ font-family="system-ui, sans-serif" font-size="12" fill="%s">
 %s<text x="0" y="%d" fill="%s">%s</text>
 </svg>
 `, across*panelWidth+panelGap, y+barPitch, t.text, panels.String(), y+11, t.faint, legend)

@@ -22,7 +22,8 @@ var (
 	enqueueBatch = column{name: "batched", short: "Enqueue, batched"}
 	drained      = column{name: "drain", short: "Drain a backlog"}
 	lifecycle    = column{
-		name: fmt.Sprintf("produce and consume, %d callers", lifecycleCallers), short: fmt.Sprintf("Produce and consume, %d callers", lifecycleCallers),
+		name:  fmt.Sprintf("produce and consume, %d callers", lifecycleCallers),
+		short: fmt.Sprintf("Produce and consume, %d callers", lifecycleCallers),
 	}
 	pickupP50   = column{name: fmt.Sprintf("pick-up at %d/s, p50", pickupRate), short: "Pick-up, p50", lower: true}
 	pickupP99   = column{name: "p99", short: "Pick-up, p99", lower: true}

@@ -213,7 +213,8 @@ func TestResults(t *testing.T) {
 	far := row{peer: peer{name: "Rowlock, 3 members", members: 3}, rounds: []figures{
 		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 13.1, pickupTrips.at(rtt): 1.3},
 	}}
-	r := &results{rounds: 3, rows: []row{ours, other, far, {peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}}}
+	gone := row{peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}
+	r := &results{rounds: 3, rows: []row{ours, other, far, gone}}
 	text := r.markdown()
 	for _, want := range []string{
 		"| one server | enqueue, 1 caller | drain | pick-up at 100/s, p50 |",

@@ -33,7 +33,8 @@ func servePostgres(ctx context.Context, h *host) (addr, version string, err erro
 			return "", "", err
 		}
 		create.Args = append(create.Args, "--auth-host", "scram-sha-256", "--pwfile", filepath.Join(dir, "secret"))
-		settings = []string{"-c", "ssl=on", "-c", "ssl_cert_file=" + filepath.Join(dir, "tls.crt"), "-c", "ssl_key_file=" + filepath.Join(dir, "tls.key")}
+		settings = []string{"-c", "ssl=on", "-c", "ssl_cert_file=" + filepath.Join(dir, "tls.crt"),
+			"-c", "ssl_key_file=" + filepath.Join(dir, "tls.key")}
 	}
 	if err := unprivileged(create, data); err != nil {
 		return "", "", err
@@ -93,5 +94,6 @@ func postgresURL(addr string, c *credentials) string {
 	if c == nil {
 		return "postgres://bench@" + addr + "/postgres?sslmode=disable"
 	}
-	return fmt.Sprintf("postgres://%s@%s/postgres?sslmode=verify-full&sslrootcert=%s", url.UserPassword("bench", c.secret), addr, url.QueryEscape(c.caFile))
+	return fmt.Sprintf("postgres://%s@%s/postgres?sslmode=verify-full&sslrootcert=%s",
+		url.UserPassword("bench", c.secret), addr, url.QueryEscape(c.caFile))
 }

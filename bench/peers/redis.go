@@ -23,8 +23,8 @@ func startRedis(ctx context.Context, h *host) (addr, version string, err error) 
 	cmd := exec.Command(program, "--bind", "127.0.0.1", "--port", strconv.Itoa(ports[0]), "--dir", h.dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "")
 	if c := h.credentials; c != nil {
-		cmd.Args = append(cmd.Args, "--port", "0", "--tls-port", strconv.Itoa(ports[0]), "--tls-cert-file", c.certFile, "--tls-key-file", c.keyFile,
-			"--tls-auth-clients", "no", "--requirepass", c.secret)
+		cmd.Args = append(cmd.Args, "--port", "0", "--tls-port", strconv.Itoa(ports[0]),
+			"--tls-cert-file", c.certFile, "--tls-key-file", c.keyFile, "--tls-auth-clients", "no", "--requirepass", c.secret)
 	}
 	if err := h.run(cmd, syscall.SIGKILL); err != nil {
 		return "", "", err

@@ -65,7 +65,8 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 			"--advertise-host", loopback, "--api-addr", addr, "--raft-addr", raftAddr, "--http-addr", address(ports[2*members+i]),
 			"--join", strings.Join(addrs, ","), "--bootstrap-expect", fmt.Sprint(members))
 		if c := h.credentials; c != nil {
-			cmd.Args = append(cmd.Args, "--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile, "--bootstrap-token-file", c.secretFile)
+			cmd.Args = append(cmd.Args, "--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile,
+				"--bootstrap-token-file", c.secretFile)
 		}
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ROWLOCK_") })
 		if err := h.run(cmd, syscall.SIGKILL); err != nil {

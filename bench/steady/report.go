@@ -32,11 +32,13 @@ type report struct {
 
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, Rowlock %s, Linux on %d cores. %.1fk tasks per second", r.date.Format(time.DateOnly), r.version, runtime.NumCPU(), r.rate/1000)
+	fmt.Fprintf(&b, "%s, Rowlock %s, Linux on %d cores. %.1fk tasks per second",
+		r.date.Format(time.DateOnly), r.version, runtime.NumCPU(), r.rate/1000)
 	if r.peak > 0 {
 		fmt.Fprintf(&b, ", half of the maximum of %.1fk", r.peak/1000)
 	}
-	fmt.Fprintf(&b, ".\nRetention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n", r.retention, r.backupEvery, r.backupRate())
+	fmt.Fprintf(&b, ".\nRetention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n",
+		r.retention, r.backupEvery, r.backupRate())
 	b.WriteString("| minutes | enqueue p50 | p99 | anonymous memory | state | log | spool | archive | backlog |\n")
 	b.WriteString("|---|" + strings.Repeat("---:|", 8) + "\n")
 	for period := range slices.Chunk(r.samples, r.period()) {
@@ -96,12 +98,14 @@ func (r *report) verdict() string {
 		{"The archive", func(u usage) uint64 { return u.Archive }},
 	} {
 		growth := r.growth(size.of)
-		check(growth <= maxGrowth, fmt.Sprintf("%s levels off (at most %gx)", size.name, maxGrowth), "%.2fx from the middle to the last third", growth)
+		check(growth <= maxGrowth, fmt.Sprintf("%s levels off (at most %gx)", size.name, maxGrowth),
+			"%.2fx from the middle to the last third", growth)
 	}
 	first, _ := merge(r.samples[:min(r.period(), n)])
 	last, _ := merge(r.samples[max(n-r.period(), 0):])
 	slowdown := last.quantile(0.99) / first.quantile(0.99)
-	check(slowdown > 0 && slowdown <= maxSlowdown, fmt.Sprintf("p99 stays within %gx", maxSlowdown), "%.2fx from the first to the last row", slowdown)
+	check(slowdown > 0 && slowdown <= maxSlowdown, fmt.Sprintf("p99 stays within %gx", maxSlowdown),
+		"%.2fx from the first to the last row", slowdown)
 	c := r.samples[n-1].cycles
 	check(min(c.Backups, c.Replays, c.Prunes) >= minCycles && c.Errors == 0, "Maintenance keeps cycling",
 		"%d backups, %d log replays, %d prunes, %d errors logged", c.Backups, c.Replays, c.Prunes, c.Errors)

@@ -92,10 +92,9 @@ func (s *server) usage() (usage, error) {
 	}
 	u := usage{Memory: memory.Anon, Spool: s.unlinkedBytes()}
 	data := store.Dir(filepath.Join(s.dir, "data"))
-	// Files can disappear during the walk.
 	_ = filepath.WalkDir(s.dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
-			return nil
+			return nil //nolint:nilerr // files can disappear during the walk
 		}
 		part := &u.State
 		switch {

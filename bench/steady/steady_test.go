@@ -39,7 +39,8 @@ func TestVerdict(t *testing.T) {
 		r := &report{config: config{length: 30 * time.Minute, interval: time.Minute}, complete: true}
 		for minute := range uint64(30) {
 			size := min(minute+1, 4) * 25 << 20 // levels off after four minutes
-			s := sample{Seconds: float64(minute+1) * 60, usage: usage{size, size, size, 0, size, 0}, cycles: cycles{9, 9, 9, 0}, latencies: &histogram{}}
+			s := sample{Seconds: float64(minute+1) * 60, usage: usage{size, size, size, 0, size, 0}, cycles: cycles{9, 9, 9, 0}}
+			s.latencies = &histogram{}
 			s.latencies.add(5 * time.Millisecond)
 			change(r, minute, &s)
 			r.samples = append(r.samples, s)
@@ -52,7 +53,8 @@ func TestVerdict(t *testing.T) {
 			}
 		}
 		if missed == "" {
-			if len(failed) > 0 || !strings.Contains(text, "Verdict: steady") || !strings.Contains(text, "| 25–30 | 5.0 ms | 5.0 ms | 100 |") {
+			if len(failed) > 0 || !strings.Contains(text, "Verdict: steady") ||
+				!strings.Contains(text, "| 25–30 | 5.0 ms | 5.0 ms | 100 |") {
 				t.Errorf("a steady run is reported as\n%s", text)
 			}
 		} else if len(failed) != 1 || !strings.HasPrefix(failed[0], "| "+missed) || !strings.Contains(text, "Verdict: not steady") {
