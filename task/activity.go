@@ -32,7 +32,6 @@ func (a *Activity) note(q *queue, r *record, x *extra, from, to State, now Time)
 	case DeadLetter:
 		if from != DeadLetter {
 			a.DeadLettered++
-			q.timed().deadLettered++
 		}
 	}
 }

@@ -9,8 +9,6 @@ type QueueMeter struct {
 	OldestAt Time               // as in Queue
 	Recent   uint64             // tasks that its history holds: how busy it has been lately
 	QueueTotals
-
-	DeadLettered uint64 // tasks that became dead letters since this member started; not replicated
 }
 
 // QueueTotals only grow, but for a restore.
@@ -22,11 +20,8 @@ type QueueTotals struct {
 	Waited, Ran Timing
 }
 
-// timings are those of a queue; nil until one of its tasks is leased or becomes a dead letter.
-type timings struct {
-	waited, ran  Timing
-	deadLettered uint64
-}
+// timings are those of a queue; nil until one of its tasks is leased.
+type timings struct{ waited, ran Timing }
 
 func (q *queue) timed() *timings {
 	if q.timings == nil {
@@ -52,7 +47,7 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 		})
 		if t := q.timings; t != nil {
 			last := &to[len(to)-1]
-			last.Waited, last.Ran, last.DeadLettered = t.waited, t.ran, t.deadLettered
+			last.Waited, last.Ran = t.waited, t.ran
 		}
 	}
 	return to, 0
