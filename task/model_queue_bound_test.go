@@ -52,6 +52,20 @@ func TestQueuesMakeWayInTheMidst(t *testing.T) {
 			r.tighten()
 		}
 		g.apply(t, terms[0], &task.RaiseFeatureLevel{Level: task.SupportedLevel})
+		// When each queue's history last grew. A Tick may drop a history that has expired, and then evict its queue.
+		type growth struct {
+			next uint64
+			at   task.Time
+		}
+		grown := map[uint32]growth{}
+		noteGrowth := func() {
+			m := g.replicas[0].machine
+			for _, q := range m.Queues("", 100) {
+				if grown[q.Number].next != q.History.Next {
+					grown[q.Number] = growth{q.History.Next, m.Now()}
+				}
+			}
+		}
 		entry := func(t *rapid.T) {
 			r := random{t, g.model}
 			g.clock += rapid.SampledFrom([]task.Duration{0, 0, second, 40 * second, day}).Draw(t, "clock goes on")
@@ -64,13 +78,16 @@ func TestQueuesMakeWayInTheMidst(t *testing.T) {
 					continue
 				}
 				_, asked := c.(*task.DeleteQueue)
-				if asked && q.Live != [8]uint64{} || !asked && (q.Mode != task.QueueOpen || q.History.Bytes > 0 || fmt.Sprint(q.Settings) != unset) {
+				_, ticked := c.(*task.Tick)
+				expired := ticked && grown[q.Number].at+defaultRetentionAge <= g.replicas[0].machine.Now()
+				kept := q.History.Bytes > 0 && !expired
+				if asked && q.Live != [8]uint64{} || !asked && (q.Mode != task.QueueOpen || kept || fmt.Sprint(q.Settings) != unset) {
 					t.Fatalf("%s: %+v is gone", show([]task.Command{c}), q)
 				}
 			}
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"":              func(t *rapid.T) { g.check(t) },
+			"":              func(t *rapid.T) { g.check(t); noteGrowth() },
 			"entry":         entry,
 			"another entry": entry,
 			"tick":          g.tick,
