@@ -126,7 +126,8 @@ type dirtySet struct {
 	cp        *Checkpoint
 	captured  series[TaskChange] // of cp, which gets them when they are all
 	sorted    bool
-	unshed    int // of cp's tasks, from the first on, so many may have payloads that are to leave memory
+	unshed    int  // of cp's tasks, from the first on, so many may have payloads that are to leave memory
+	dormant   []ID // cp's tasks whose payloads and values leave memory regardless of the budget
 
 	chunk  []byte   // carved from
 	chunks [][]byte // all of this generation
@@ -292,6 +293,9 @@ func (m *Machine) capture(r *record) {
 	if r.payloadLen > 0 {
 		r.flags |= flagPayloadOnDisk
 	}
+	if r.flags&flagJournal != 0 && m.isDormant(r) {
+		d.dormant = append(d.dormant, r.id)
+	}
 	r.gen = 0
 	d.captured.push(c)
 }
@@ -337,9 +341,18 @@ func (m *Machine) Frozen() *Checkpoint {
 }
 
 // Shed lets payloads beyond the budget, in bytes, leave memory, which the frozen checkpoint has made durable: the newest first, as they are
-// leased last. It looks at up to n tasks, and returns whether that was all. It needs the write lock, which may be released between calls.
+// leased last. Dormant tasks keep nothing cached, whatever the budget. It looks at up to n tasks, and returns whether that was all. It
+// needs the write lock, which may be released between calls.
 func (m *Machine) Shed(payloadBudget, n int) bool {
 	d := &m.dirty
+	for ; len(d.dormant) > 0; n-- {
+		if n == 0 {
+			return false
+		}
+		m.evictDormant(d.dormant[0])
+		d.dormant = d.dormant[1:]
+	}
+	d.dormant = nil
 	for ; d.unshed > 0 && m.resident > payloadBudget; n-- {
 		if n == 0 {
 			return false

@@ -550,3 +550,40 @@ func TestIterationResetsFailuresInTheSummaryIndex(t *testing.T) {
 	l := s.next()
 	s.write(l, task.JournalWrite{Kind: task.EntryCheckpoint, Name: "at", Value: []byte("1"), Forget: []uint32{1}})
 }
+
+// TestDormantTasksKeepNothingCached uses a budget that would keep everything, and no restarts, which would empty the cache.
+func TestDormantTasksKeepNothingCached(t *testing.T) {
+	large := string(make([]byte, 1000))
+	for name, test := range map[string]struct {
+		wait           task.JournalWrite
+		signal, cached bool
+	}{
+		"long sleep":                   {wait: sleepWrite("w", day)},
+		"signal":                       {wait: waitWrite("w", 0)},
+		"short sleep":                  {wait: sleepWrite("w", second), cached: true},
+		"changed since the checkpoint": {wait: sleepWrite("w", day), signal: true, cached: true},
+	} {
+		s := newStepping(t)
+		id := s.add(task.NewTask{Queue: "q", Payload: []byte("payload")})
+		token := s.do(&task.Lease{Session: s.worker, Max: 1})[0].Leased[0].Token
+		writes := []task.JournalWrite{stepWrite("a", large), test.wait}
+		for i := range writes {
+			writes[i].ID, writes[i].Token = id, token
+		}
+		s.do(&task.WriteJournal{Writes: writes}, &task.Finish{Outcomes: []task.Outcome{{ID: id, Token: token, Kind: task.OutcomeSuspend}}})
+		r := s.replicas[0]
+		for begun := false; !begun || r.phase != idle; begun = true {
+			if r.phase == written && test.signal {
+				s.do(&task.Signal{ID: id, Name: "early", Payload: []byte(large)})
+			}
+			if err := r.checkpointStep(1<<20, 1<<30); err != nil {
+				t.Fatal(err)
+			}
+		}
+		v, _ := r.machine.Task(id)
+		page, _ := r.machine.Journal(id, 0, 1<<30)
+		same(t, name+": payload and value are cached", [2]bool{!v.PayloadOnDisk, !page.Entries[0].OnDisk}, [2]bool{test.cached, test.cached})
+		r.journal(t, id)
+		s.sound()
+	}
+}

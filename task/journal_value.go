@@ -103,6 +103,31 @@ func (m *Machine) evictValues(committed []Record, budget int) {
 	}
 }
 
+// dormantAfter is the shortest wait for which a suspended task's payload and values are not worth caching.
+const dormantAfter = 60 * second
+
+// isDormant reports whether a task sleeps or waits for a signal, and is not due soon. A parent is not dormant, because its children
+// are being worked on.
+func (m *Machine) isDormant(r *record) bool {
+	x := m.tasks.extra(r)
+	return (x.reason == ReasonSleeping || x.reason == ReasonWaitingForSignal) && (x.at == 0 || x.at-m.now >= dormantAfter)
+}
+
+// evictDormant frees the payload and values of a task in the committed checkpoint. A task that has changed since is left to the next one,
+// because it may have values that the state file lacks.
+func (m *Machine) evictDormant(id ID) {
+	s := m.index.get(id)
+	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
+		return
+	}
+	m.evict(id)
+	for _, e := range m.journalOf(m.tasks.at(s)).all() {
+		if e.has(entryExternal) {
+			m.uncacheValue(valueKey{id, e.number()})
+		}
+	}
+}
+
 // SetValue fills in a value that is on disk from its record of KindJournalValue. It fails if the record holds another value.
 func (e *JournalEntry) SetValue(record []byte) error {
 	if len(record) != 1+int(e.ValueLen) || record[0] != recordVersion || crc32.Checksum(record[1:], castagnoli) != e.sum {
