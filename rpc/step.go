@@ -113,18 +113,7 @@ func (s *stepService) ListSteps(ctx context.Context, req *pb.ListStepsRequest) (
 		if err := p.Task(v, id); err != nil {
 			return err
 		}
-		queue := v.LiveQueue(id)
-		if queue == "" {
-			t, ok, err := v.Task(id)
-			if err != nil {
-				return err
-			}
-			if !ok {
-				return &fault.Task{ID: id, Code: task.NotLive}
-			}
-			queue = t.Queue
-		}
-		page, err := v.ReadJournal(id, req.GetAfter(), message.JournalPage, !req.GetOmitValues() && p.Reads(queue))
+		page, queue, err := listedJournal(v, p, id, req)
 		if page.Total > 0 {
 			out.Journal = message.ViewJournal(&page)
 		}
@@ -138,6 +127,24 @@ func (s *stepService) ListSteps(ctx context.Context, req *pb.ListStepsRequest) (
 		return nil, err
 	}
 	return out, nil
+}
+
+// listedJournal returns the requested page and the task's queue.
+func listedJournal(v *raftfsm.View, p *permit.Permit, id task.ID, req *pb.ListStepsRequest) (task.JournalPage, string, error) {
+	values := func(queue string) bool { return !req.GetOmitValues() && p.Reads(queue) }
+	if queue := v.LiveQueue(id); queue != "" {
+		page, err := v.ReadJournal(id, req.GetAfter(), message.JournalPage, values(queue))
+		return page, queue, err
+	}
+	t, ok, err := v.Task(id)
+	if err != nil {
+		return task.JournalPage{}, "", err
+	}
+	if !ok {
+		return task.JournalPage{}, "", &fault.Task{ID: id, Code: task.NotLive}
+	}
+	page, err := v.FinishedJournal(&t, req.GetAfter(), message.JournalPage, values(t.Queue))
+	return page, t.Queue, err
 }
 
 // RetryFromStep rewinds a live task, or enqueues a finished one again with the beginning of its journal.

@@ -38,6 +38,8 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 
 func (v explainer) awaited(e *task.JournalEntry) string {
 	switch {
+	case e.Kind == task.EntryChild && e.Deadline != 0:
+		return fmt.Sprintf("child %q (task %s, which fails unless it is imported by %s)", e.Name, e.Child, clock(e.Deadline))
 	case e.Kind == task.EntryChild:
 		return fmt.Sprintf("child %q (task %s, which is %s)", e.Name, e.Child, v.LiveState(e.Child))
 	case e.Kind == task.EntrySleep:

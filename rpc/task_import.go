@@ -46,6 +46,7 @@ type importCall struct {
 	times   map[task.ID]task.Time // when tasks of the import were enqueued; 0: unknown
 	named   map[task.ID]task.ID   // what the import calls parents that have other IDs here
 	full    fullQueues
+	now     task.Time
 }
 
 func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error) {
@@ -53,6 +54,7 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 		return nil, err
 	}
 	c := &importCall{request: req.GetRequestId(), dryRun: req.GetDryRun(), times: map[task.ID]task.Time{}, named: map[task.ID]task.ID{}, full: fullQueues{node: s.node}}
+	c.now = s.now().UnixMicro()
 	switch req.GetOnConflict() {
 	case pb.ImportTasksRequest_unspecified, pb.ImportTasksRequest_skip:
 	case pb.ImportTasksRequest_replace:
@@ -240,30 +242,6 @@ func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *messag
 		}
 		if there || !settled {
 			t.Edges = append(t.Edges, e)
-		}
-	}
-	return nil
-}
-
-// prepareJournal translates the IDs of the task that spawned t, and of the children that may still report to t. A completed child keeps its
-// ID, because its encrypted result is bound to it.
-func (c *importCall) prepareJournal(k *kinReader, t *task.ImportedTask, moved bool) (err error) {
-	if t.SpawnedBy != 0 {
-		if t.SpawnedBy, err = c.kin(k, t.SpawnedBy, moved); err != nil {
-			return err
-		}
-	}
-	t.Steps = slices.Clone(t.Steps) // the next round starts from the original IDs
-	for i := range t.Steps {
-		e := &t.Steps[i]
-		if e.Child == 0 || e.State != task.EntryPending && e.State != task.EntryFailed {
-			continue
-		}
-		if _, known := c.times[e.Child]; !known { // it may follow in a later request
-			c.times[e.Child] = e.StartedAt
-		}
-		if e.Child, err = c.kin(k, e.Child, moved); err != nil {
-			return err
 		}
 	}
 	return nil

@@ -21,7 +21,8 @@ func (c *checker) journals() {
 				continue
 			}
 			child := m.liveChild(r, e)
-			if awaited++; e.state() != EntryPending || e.kind() == EntryChild && (child == nil || child.state == DeadLetter) {
+			lost := e.kind() == EntryChild && e.deadline() == 0 && (child == nil || child.state == DeadLetter)
+			if awaited++; e.state() != EntryPending || lost {
 				c.report("journals", r.id, "it waits for entry %d, which cannot finish", e.number())
 			}
 		}

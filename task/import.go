@@ -15,6 +15,7 @@ type ImportedTask struct {
 	// NewTask has what it was enqueued with: its limits as they were resolved, RunAt, UniqueWindow from EnqueuedAt on, and in Edges
 	// and Ended its parents. Those of a blocked task are resolved as an enqueue's, except that Ended with the state None says that the
 	// proposer found the parent nowhere. Of any other task those parents are kept that are live or in Ended: nothing waits for them.
+	// A pending child in Steps has a Deadline if the proposer found it nowhere, and was live otherwise.
 	// Batch, Delay, TTL, Ref, DependsOn and UniqueMode mean nothing here.
 	NewTask
 	State      State  // Scheduled, Blocked, Pending or DeadLetter
@@ -90,6 +91,9 @@ func (m *Machine) isStale(c *ImportTasks) bool {
 			return true
 		}
 		if t.State == Blocked && m.parentsAreStale(c, t, before) {
+			return true
+		}
+		if m.childrenAreStale(c, t) {
 			return true
 		}
 		before[t.ID] = struct{}{}
@@ -172,6 +176,8 @@ func (m *Machine) putBack(t *ImportedTask, line *lineage) State {
 		m.neverNeeded(line.never)
 	}
 	m.beginAgain(s, r, t, len(line.waits) > 0)
+	m.rejoinChildren(s, r, t.Steps)
+	m.rejoinParent(r)
 	return r.state
 }
 

@@ -145,7 +145,7 @@ const (
 	entryNameLen = 3  // minus one
 	entryNumber  = 4  // uint32
 	entryStarted = 8  // Time
-	entryEnded   = 16 // Time; 0 while it is pending
+	entryEnded   = 16 // Time; while it is pending, the deadline of a child that has not been imported yet, or 0
 	entryRef     = 24 // uint64: the deadline of a sleep or signal, the ID of a child, or the revision of a checkpoint
 	entryLen     = 32 // uint32: the size of the value, which is the error text of a failed entry
 	entrySum     = 36 // uint32: its CRC-32C
@@ -200,13 +200,19 @@ func (e entry) storedBytes() int {
 	return e.valueLen()
 }
 
-// deadline is when a sleep ends or a wait times out; 0: never.
+// deadline is when a sleep ends, a wait times out, or a child that has not been imported counts as lost; 0: never.
 func (e entry) deadline() Time {
-	if e.kind() == EntrySleep || e.kind() == EntrySignal {
+	switch {
+	case e.kind() == EntrySleep || e.kind() == EntrySignal:
 		return Time(e.ref())
+	case e.kind() == EntryChild && e.state() == EntryPending:
+		return e.ended()
 	}
 	return 0
 }
+
+// expectUntil sets the deadline of a pending child.
+func (e entry) expectUntil(t Time) { binary.LittleEndian.PutUint64(e[entryEnded:], uint64(t)) }
 
 // child is the task of a child entry; 0: none.
 func (e entry) child() ID {

@@ -36,15 +36,22 @@ func (m *Machine) liveChild(parent *record, e entry) *record {
 		return nil
 	}
 	child := m.tasks.at(s)
-	if m.spawnerOf(child) != parent.id || cmp.Or(cmp.Compare(child.enqueued, parent.enqueued), cmp.Compare(child.id, parent.id)) <= 0 {
+	if m.spawnerOf(child) != parent.id || !child.youngerThan(parent) {
 		return nil
 	}
 	return child
 }
 
+func (r *record) youngerThan(o *record) bool {
+	return cmp.Or(cmp.Compare(r.enqueued, o.enqueued), cmp.Compare(r.id, o.id)) > 0
+}
+
 // deathText is the error of a dead letter, as its parent sees it.
 func (m *Machine) deathText(r *record) string {
-	why, errors := m.tasks.extra(r).reason, m.coldOf(r).errors
+	return deathText(m.tasks.extra(r).reason, m.coldOf(r).errors)
+}
+
+func deathText(why Reason, errors []AttemptError) string {
 	if n := len(errors); n > 0 && errors[n-1].Message != "" {
 		return strings.Clone(errors[n-1].Message)
 	}
@@ -84,7 +91,7 @@ const lostChild = "the task is no longer live, and its outcome is unknown"
 // failLostChildren ends the pending entries whose children cannot report any more, as after an import or a repair.
 func (m *Machine) failLostChildren(s slot, r *record) {
 	m.finishEntries(s, r, func(e entry) (EntryState, string) {
-		if e.kind() != EntryChild {
+		if e.kind() != EntryChild || e.deadline() != 0 { // with a deadline, it may still be imported
 			return EntryPending, ""
 		}
 		switch child := m.liveChild(r, e); {

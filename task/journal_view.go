@@ -26,7 +26,7 @@ type JournalEntry struct {
 	Awaited    bool
 	StartedAt  Time
 	FinishedAt Time
-	Deadline   Time   // of a sleep or a wait
+	Deadline   Time   // of a sleep, a wait, or a pending child that has not been imported yet
 	Child      ID     // of a child
 	Revision   uint64 // of a checkpoint
 
@@ -101,6 +101,9 @@ func (e entry) view() JournalEntry {
 		Number: e.number(), Kind: e.kind(), State: e.state(), Name: string(e.name()), ValueLen: uint32(e.valueLen()),
 		Omitted: e.has(entryOmitted), Awaited: e.has(entryAwaited), StartedAt: e.started(), FinishedAt: e.ended(),
 		Deadline: e.deadline(), Child: e.child(),
+	}
+	if e.state() == EntryPending {
+		out.FinishedAt = 0
 	}
 	if e.kind() == EntryCheckpoint {
 		out.Revision = e.ref()

@@ -103,7 +103,7 @@ func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntrySta
 	}
 }
 
-// expireEntries ends the sleeps and waits whose deadlines have passed. Only awaited entries have a timer, so the others are checked
+// expireEntries ends the entries whose deadlines have passed. Only awaited entries have a timer, so the others are checked
 // whenever their state matters.
 func (m *Machine) expireEntries(s slot, r *record) {
 	m.finishEntries(s, r, func(e entry) (EntryState, string) {
@@ -112,6 +112,8 @@ func (m *Machine) expireEntries(s slot, r *record) {
 			return EntryPending, ""
 		case e.kind() == EntrySleep:
 			return EntryDone, ""
+		case e.kind() == EntryChild:
+			return EntryFailed, neverImported
 		}
 		return EntryTimedOut, ""
 	})

@@ -38,18 +38,25 @@ func (id ID) MayBe(other ID) bool {
 // HasPlaces reports whether a task may have been put under another ID than its own already.
 func (m *Machine) HasPlaces() bool { return m.nextID >= placesEnd }
 
-// Reserve returns the command behind which no new task gets the ID of one that is to be put back; nil: none does.
+// Reserve returns the command behind which no new task gets the ID of one that is to be put back, or of its children; nil: none does.
 func (m *Machine) Reserve(tasks []ImportedTask) *AdvanceCounters {
 	var highest ID
-	for i := range tasks {
-		id := tasks[i].ID
+	reserve := func(id ID) {
 		if m.admitID(id) != OK {
-			continue
+			return
 		}
 		if id >= placesBegin && id < placesEnd {
 			id = placesEnd - 1
 		}
 		highest = max(highest, id)
+	}
+	for i := range tasks {
+		reserve(tasks[i].ID)
+		for k := range tasks[i].Steps {
+			if e := &tasks[i].Steps[k]; e.IsPendingChild() {
+				reserve(e.Child)
+			}
+		}
 	}
 	switch {
 	case highest < m.nextID:

@@ -6,6 +6,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// maxChildReads bounds the children that one page of a finished task's journal looks up, because a view holds up the member. A child
+// counts once more for each childReadBytes of its payload and result.
+const maxChildReads, childReadBytes = 1000, 16 << 10
+
 // ReadJournal returns the journal entries of a live or finished task after a number, as many as fit in budget bytes. Without values, it
 // reads only error texts from the disk.
 func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (task.JournalPage, error) {
@@ -15,14 +19,57 @@ func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (t
 		if err != nil {
 			return task.JournalPage{}, err
 		}
-		page = t.ReadJournal(after, budget)
+		return v.FinishedJournal(&t, after, budget, values)
 	}
+	if !values {
+		omitValues(page.Entries)
+	}
+	return page, v.JournalValues(id, page.Entries)
+}
+
+// FinishedJournal is ReadJournal for a task from the history. Children that outlived the task are shown in their current state.
+func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bool) (task.JournalPage, error) {
+	page, reads := t.ReadJournal(after, budget), 0
 	for i := range page.Entries {
-		if e := &page.Entries[i]; !values && e.State != task.EntryFailed && e.ValueLen > 0 {
+		e := &page.Entries[i]
+		if e.IsPendingChild() {
+			if reads >= maxChildReads {
+				page.Entries, page.More = page.Entries[:i], true
+				break
+			}
+			child, err := v.child(e.Child)
+			if err != nil {
+				return task.JournalPage{}, err
+			}
+			e.FollowInHistory(t, &child)
+			reads += 1 + (len(child.Payload)+len(child.Result))/childReadBytes
+		}
+		if budget -= e.Size(); budget < 0 { // outcomes make entries larger
+			page.Entries, page.More = page.Entries[:i], true
+			break
+		}
+	}
+	if !values {
+		omitValues(page.Entries)
+	}
+	return page, nil
+}
+
+// child returns a task, or the zero value. It does not read the payload of a live task from the disk.
+func (v *View) child(id task.ID) (task.Task, error) {
+	if t, ok := v.Machine.Task(id); ok {
+		return t, nil
+	}
+	t, _, err := v.Task(id)
+	return t, err
+}
+
+func omitValues(entries []task.JournalEntry) {
+	for i := range entries {
+		if e := &entries[i]; e.State != task.EntryFailed && e.ValueLen > 0 {
 			e.Value, e.OnDisk, e.Omitted = nil, false, true
 		}
 	}
-	return page, v.JournalValues(id, page.Entries)
 }
 
 // JournalValues reads the values of entries that are on disk.
