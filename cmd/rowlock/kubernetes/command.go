@@ -29,7 +29,7 @@ whose service account can create Secrets, and can get and patch the named ones.
 Generated Secrets have the label ` + generatedLabel + `. Secrets without it are never changed.`,
 		Example: "  rowlock kubernetes secrets --namespace rowlock --token-secret rowlock-token",
 	}
-	cmd.AddCommand(secretsCommand(p), tokensCommand(p))
+	cmd.AddCommand(secretsCommand(p), tokensCommand(p, newGenerator))
 	return cmd
 }
 

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,15 +23,15 @@ const (
 	tokenPause    = time.Second
 )
 
-func tokensCommand(p *cli.Program) *cobra.Command {
+func tokensCommand(p *cli.Program, open func(p *cli.Program, namespace string) (*generator, error)) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tokens SECRET=ROLE...",
 		Short: "Create tokens in the cluster and store them in Secrets",
 		Long: `Create a token with ROLE on all queues, name it SECRET, and store it under the key 'token' of that Secret.
 
-The command waits for the cluster to start. It replaces the token in a generated Secret only if the cluster does not
-know it, for example after the volumes were deleted. If the Secret is missing but the name exists, the token is rotated,
-and the old one stays valid for a day.`,
+The command waits for the cluster to start, but fails at once if the cluster rejects its credentials. It replaces the
+token in a generated Secret only if the cluster does not know it, for example after the volumes were deleted. If the
+Secret is missing but the name exists, the token is rotated, and the old one stays valid for a day.`,
 		Example: "  rowlock kubernetes tokens --namespace rowlock rowlock-worker-token=worker rowlock-prometheus-token=viewer",
 		Args:    cli.Args(1, 100),
 	}
@@ -41,7 +43,7 @@ and the old one stays valid for a day.`,
 				return cli.Usagef("%q: want SECRET=ROLE, such as rowlock-worker-token=worker", arg)
 			}
 		}
-		g, err := newGenerator(p, *namespace)
+		g, err := open(p, *namespace)
 		if err != nil {
 			return err
 		}
@@ -59,6 +61,11 @@ and the old one stays valid for a day.`,
 				}
 				return err
 			})
+			// A member that cannot verify a token yet responds with Unavailable. If the credentials are being replaced, the Job's restart
+			// tries again.
+			if !started && errors.Is(err, client.ErrDenied) {
+				return fmt.Errorf("the cluster rejected this command's credentials, which must be the bootstrap token or an admin's: %w", err)
+			}
 			if started || attempt == tokenAttempts {
 				return err
 			}
