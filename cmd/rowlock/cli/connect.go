@@ -177,6 +177,7 @@ const longestWait = time.Minute
 // invoke bounds a call, and says in words of the command line why it got no answer.
 func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	f.tellBlind(request)
+	f.p.asBatchMember(request)
 	patience := f.callTimeout
 	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // its answer may take so much longer
 		patience += longestWait

@@ -29,8 +29,17 @@ func (f *ClientFlags) WorkerEnv() ([]string, error) {
 	return env, nil
 }
 
-// AsBatchMember lets a worker's program add tasks to its own task's batch after the batch is closed.
-func (p *Program) AsBatchMember(tasks ...*rowlockv1.NewTask) {
+// asBatchMember lets a worker's program add tasks to its own task's batch after the batch is closed. Every request passes through it.
+func (p *Program) asBatchMember(request any) {
+	var tasks []*rowlockv1.NewTask
+	switch r := request.(type) {
+	case *rowlockv1.EnqueueRequest:
+		tasks = r.GetTasks()
+	case *rowlockv1.EnqueueGraphRequest:
+		tasks = r.GetTasks()
+	default:
+		return
+	}
 	batch := p.Getenv("ROWLOCK_BATCH_ID")
 	token, err := strconv.ParseUint(p.Getenv("ROWLOCK_LEASE_TOKEN"), 10, 64)
 	if batch == "" || err != nil || p.Getenv("ROWLOCK_BATCH_CALLBACK") != "" { // a callback is not a member
@@ -38,7 +47,7 @@ func (p *Program) AsBatchMember(tasks ...*rowlockv1.NewTask) {
 	}
 	member := &rowlockv1.BatchMember{TaskId: p.Getenv("ROWLOCK_TASK_ID"), Token: token}
 	for _, t := range tasks {
-		if t.GetBatchId() == batch {
+		if t.GetBatchId() == batch && t.GetAddedBy() == nil {
 			t.AddedBy = member
 		}
 	}

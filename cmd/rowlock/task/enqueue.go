@@ -109,7 +109,6 @@ command with the same --request-id.`,
 
 // enqueueOne enqueues one task, prints its ID, and waits for its end where that is asked.
 func enqueueOne(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, call *cli.CallFlags, t *rowlockv1.NewTask) error {
-	p.AsBatchMember(t)
 	answer, err := c.TaskAPI.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: call.RequestID})
 	if err != nil {
 		return call.Unsure(err)

@@ -88,7 +88,6 @@ type fileResult struct {
 
 // send sends one batch under a request ID of its own, which is the same when the file is sent again.
 func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
-	s.p.AsBatchMember(b.Tasks...)
 	answer, err := s.tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", s.call.RequestID, s.batches)})
 	if err != nil {
 		return cli.InLine(err, b.Lines)
