@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/auditlog"
@@ -47,7 +48,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 	who := cmd.Flags().String("who", "", "filter by a substring of the caller's name")
 	action := cmd.Flags().String("action", "", "filter by a substring of the action, such as purge")
 	target := cmd.Flags().String("target", "", "filter by a substring of the target, such as a queue name")
-	since := cmd.Flags().String("since", "", "earliest time to include, such as 2030-01-31T08:00:00Z")
+	since := cmd.Flags().String("since", "", "earliest time to include, such as 2030-01-31T08:00:00Z or 7d (ago)")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *limit < 1 {
 			return cli.Usagef("--limit %d: want at least 1", *limit)
@@ -56,9 +57,12 @@ func listCommand(p *cli.Program) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		req := &rowlockv1.ListAuditRequest{Who: *who, Action: *action, Target: *target}
-		var err error
-		if req.Since, err = cli.TimeFlag("since", *since); err != nil {
+		earliest, err := cli.PastTime("since", *since, p.Now())
+		if err != nil {
 			return err
+		}
+		if !earliest.IsZero() {
+			req.Since = timestamppb.New(earliest)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			items := cli.NewList(out, render.Audit)

@@ -22,6 +22,21 @@ func TimeFlag(flag, value string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(t), nil
 }
 
+// PastTime reads a flag that is a time, or a duration before now. It returns the zero time for empty text.
+func PastTime(flag, text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	if ago, err := input.Duration(text); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	t, err := input.Time(text)
+	if err != nil {
+		return time.Time{}, Usagef("--%s %q: want a time such as 2030-01-31T08:00:00Z, or a duration such as 12h", flag, text)
+	}
+	return t, nil
+}
+
 // RunTime reads --at and checks --delay. Both may be at most 100 years ahead.
 func (p *Program) RunTime(at string, delay time.Duration) (*timestamppb.Timestamp, error) {
 	if delay < 0 {

@@ -78,28 +78,13 @@ func (r *timeRange) add(flags *pflag.FlagSet) {
 }
 
 func (r *timeRange) parse(now time.Time) (since, until time.Time, err error) {
-	if since, err = pastTime("since", r.since, now); err != nil {
+	if since, err = cli.PastTime("since", r.since, now); err != nil {
 		return since, until, err
 	}
-	if until, err = pastTime("until", r.until, now); err == nil && !until.IsZero() && !since.Before(until) {
+	if until, err = cli.PastTime("until", r.until, now); err == nil && !until.IsZero() && !since.Before(until) {
 		err = cli.Usagef("--since %s must be before --until %s", r.since, r.until)
 	}
 	return since, until, err
-}
-
-// pastTime parses a time, or a duration before now. It returns the zero time for empty text.
-func pastTime(flag, text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	t, err := cli.TimeFlag(flag, text)
-	if err != nil {
-		return time.Time{}, cli.Usagef("--%s %q: want a time such as 2030-01-31T08:00:00Z, or a duration such as 12h", flag, text)
-	}
-	return t.AsTime(), nil
 }
 
 // addSearchFlags adds --search, --since and --until to each command that has --where. They become part of the filter expression, so an
