@@ -107,7 +107,8 @@ type CheckpointConfig struct {
 type ProposalConfig struct {
 	// EntryBytes is the size at which an entry is full. Default 256 KiB, at most 504 KiB. A larger command travels alone.
 	EntryBytes int
-	// InFlight is the number of entries that are being replicated at a time, 1 to 8. Default 2.
+	// InFlight is the number of entries that are being replicated at a time, 1 to 8. Default 2. The leader raises it, up to 8,
+	// while the round trip to a quorum is long.
 	InFlight int
 	// PendingBytes and PendingCommands bound what is queued and in flight. Urgent commands may use an eighth more.
 	// Defaults 64 MiB and 262,144.

@@ -47,6 +47,8 @@ type Node struct {
 	leaderHealth *leaderHealth
 	pace         *disk.Pacer // of backups
 
+	roundTrip roundTrip // confirmQuorum's
+
 	passed atomic.Uint64 // up to where progress has found nothing left to execute
 
 	ready    chan struct{}

@@ -168,6 +168,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.transport = newTransport(n.network, &receiver{
 		self: identity.ServerID(n.identity), founds: n.founds, raft: r, replica: n.replica, log: n.log,
 	}, n.metrics.appendSeconds, c.Logger)
+	n.transport.inFlight.Store(int64(c.Proposals.InFlight))
 	if n.raft, err = n.startRaft(machine, snaps); err != nil {
 		return err
 	}
@@ -177,7 +178,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.peerMonitor.raft = n.raft
 	n.held.Store(n.identity.Standby)
 	n.proposer.log, n.leadership.raft = n.raft, n.raft
-	lease.verify = func() error { return n.transport.confirmLeadership(n.raft) }
+	lease.verify = n.confirmQuorum
 	lease.leads = func() bool { return n.raft.State() == raft.Leader }
 	n.transfers.probe = func() error { return n.raft.Barrier(stuckTransfer).Error() }
 	if alone() {
@@ -208,7 +209,7 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	rc.LocalID = identity.ServerID(n.identity)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout
 	rc.LeaderLeaseTimeout, rc.CommitTimeout = c.Raft.LeaderLeaseTimeout, c.Raft.CommitTimeout
-	rc.MaxAppendEntries = 64
+	rc.MaxAppendEntries = maxAppendEntries
 	rc.BatchApplyCh = true
 	rc.ShutdownOnRemove = false
 	// raft's own snapshots only keep its idea of the last one fresh; compactor deletes the log's entries.

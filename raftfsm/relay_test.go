@@ -4,11 +4,16 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // relay is a TCP proxy in front of a member's Raft port. The member advertises it and listens on another loopback address.
 type relay struct {
+	delay  atomic.Int64 // nanoseconds before each write of responses
+	paused sync.RWMutex // responses wait while it is locked
+
 	mu      sync.Mutex // guards the rest
 	blocked bool
 	conns   []net.Conn
@@ -54,12 +59,26 @@ func (r *relay) connect(in net.Conn, target string) {
 		return
 	}
 	r.conns = append(r.conns, in, out)
-	forward := func(to, from net.Conn) {
+	forward := func(to net.Conn, from io.Reader) {
 		_, _ = io.Copy(to, from)
 		_ = to.Close()
 	}
-	go forward(in, out)
+	go forward(in, slowReader{out, r})
 	go forward(out, in)
+}
+
+// slowReader holds back the member's responses.
+type slowReader struct {
+	from  io.Reader
+	relay *relay
+}
+
+func (s slowReader) Read(p []byte) (int, error) {
+	n, err := s.from.Read(p)
+	pass(time.Duration(s.relay.delay.Load()))
+	s.relay.paused.RLock()
+	defer s.relay.paused.RUnlock()
+	return n, err
 }
 
 // block closes all connections to the member, and sets whether new ones are closed too.

@@ -42,6 +42,7 @@ type transport struct {
 	*raft.NetworkTransport
 	receiver *receiver
 	appended prometheus.Observer // how long others took for entries
+	inFlight atomic.Int64        // how many entries the proposer replicates at a time
 
 	requests chan raft.RPC // for raft
 	closed   chan struct{}
@@ -83,7 +84,7 @@ func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, lo
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:          s,
 			MaxPool:         pooledConns,
-			MaxRPCsInFlight: 1, // a pipeline can hang for ever when a follower refuses entries (raft#612)
+			MaxRPCsInFlight: maxPipelined + 2, // its queues hold two fewer, and must never fill; see pipeline
 			Timeout:         raftTimeout,
 			Logger:          newRaftLogger(logger),
 		}),
@@ -131,28 +132,48 @@ func given(id raft.ServerID, h raft.RPCHeader) error {
 }
 
 // AppendEntries implements raft.Transport.
+func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	for part := range split(args) {
+		request, err := t.outgoing(id, part)
+		if err != nil {
+			return err
+		}
+		var response raft.AppendEntriesResponse
+		sent := time.Now()
+		if err := t.NetworkTransport.AppendEntries(id, target, request, &response); err != nil {
+			return err
+		}
+		if err := t.incoming(id, request, &response, sent); err != nil {
+			return err
+		}
+		if *resp = response; !response.Success {
+			break
+		}
+	}
+	return nil
+}
+
+// outgoing returns an AppendEntries request as it is sent, pipelined or not.
 //
 // raft's heartbeats go on while a write to the leader's log hangs (raft#503): nobody else would lead.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
 	if l := t.receiver.log; l != nil && l.speed.hangs() {
-		return errHangs
+		return nil, errHangs
 	}
 	request := *args
 	*addressee(&request) = naming(id)
 	if l := t.receiver.log; l != nil {
 		request.LeaderCommitIndex = l.tail.sure(args.LeaderCommitIndex)
 	}
-	var answer raft.AppendEntriesResponse
-	sent := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, target, &request, &answer)
-	if err == nil {
-		err = given(id, answer.RPCHeader)
-	}
-	if err != nil {
+	return &request, nil
+}
+
+// incoming checks and records the response to an AppendEntries request, pipelined or not.
+func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) error {
+	if err := given(id, resp.RPCHeader); err != nil {
 		return err
 	}
-	*resp = answer
-	if answer.Success && answer.Term == args.Term {
+	if resp.Success && resp.Term == args.Term {
 		if len(args.Entries) > 0 {
 			t.appended.Observe(time.Since(sent).Seconds())
 		}

@@ -1,0 +1,57 @@
+package raftfsm
+
+import "time"
+
+const (
+	// entrySpacing is the shortest interval between entries that justifies another one in flight.
+	entrySpacing = time.Millisecond
+	// roundTripPeriod is how long a measured round trip counts: for at least one period and at most two.
+	roundTripPeriod = 5 * time.Second
+)
+
+// roundTrip estimates the network round trip to a quorum as the shortest recent sample, which excludes time spent waiting for a CPU.
+type roundTrip struct {
+	current, previous time.Duration // the minimum of each period
+	began             time.Time     // of the current period
+}
+
+// observe adds a sample and returns the estimate.
+func (r *roundTrip) observe(sample time.Duration, now time.Time) time.Duration {
+	switch age := now.Sub(r.began); {
+	case age > 2*roundTripPeriod:
+		*r = roundTrip{current: sample, previous: sample, began: now}
+	case age > roundTripPeriod:
+		*r = roundTrip{current: sample, previous: r.current, began: now}
+	default:
+		r.current = min(r.current, sample)
+	}
+	return min(r.current, r.previous)
+}
+
+// entriesInFlight is how many entries to replicate at a time: as many as a follower can write during a round trip. With fewer, a proposal
+// waits for an earlier entry's round trip. With more, entries queue at the follower's disk instead of being batched.
+func entriesInFlight(least int, roundTrip, write time.Duration) int {
+	return min(max(least, 1+int(roundTrip/max(write, entrySpacing))), maxInFlight)
+}
+
+// confirmQuorum is the leader lease's round. Its heartbeats involve no disk, so it also measures the network. One call runs at a time.
+func (n *Node) confirmQuorum() error {
+	start := time.Now()
+	if err := n.transport.confirmLeadership(n.raft); err != nil {
+		return err
+	}
+	now := time.Now()
+	write, _ := n.log.speed.slow(now) // this member's disk stands in for the followers'
+	limit := entriesInFlight(n.config.Proposals.InFlight, n.roundTrip.observe(now.Sub(start), now), write)
+	if n.transport.inFlight.Swap(int64(limit)) != int64(limit) {
+		n.proposer.setInFlight(limit)
+	}
+	return nil
+}
+
+func (p *proposer) setInFlight(limit int) {
+	p.mu.Lock()
+	p.config.InFlight = limit
+	p.mu.Unlock()
+	p.signal()
+}

@@ -1,0 +1,226 @@
+package raftfsm
+
+import (
+	"errors"
+	"iter"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// maxAppendEntries is the most entries that raft puts in one request.
+	maxAppendEntries = 64
+	// maxRequestBytes bounds the entries of one request on the wire, so that each fits in raftTimeout on a slow link.
+	maxRequestBytes = 4 << 20
+	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The extra request is for a commit index update.
+	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
+	// drainTimeout is how long a closing pipeline waits for outstanding responses.
+	drainTimeout = 250 * time.Millisecond
+)
+
+var errLagging = errors.New("the follower is too far behind for pipelining")
+
+// pipeline sends requests to a follower without waiting for earlier responses.
+//
+// raft stops reading responses after the first rejection but keeps sending, so the library's pipeline fills up and blocks the sender
+// forever (raft#612). This wrapper never lets the library's pipeline fill. Senders wait here instead, and the first rejection or error
+// fails them, after which raft falls back to one request at a time.
+type pipeline struct {
+	transport *transport
+	id        raft.ServerID
+	inner     raft.AppendPipeline
+	responses chan raft.AppendFuture
+
+	requests, bytes atomic.Int64  // unacknowledged
+	freed           chan struct{} // signals that they have decreased
+
+	last    raft.AppendFuture // of the last request that was sent
+	skipped bool              // the last request was not sent
+
+	closing   chan struct{} // closed when raft reads no more responses
+	aborted   chan struct{} // closed when outstanding responses are no longer awaited
+	ended     chan struct{} // closed when relay has returned
+	closeOnce sync.Once
+}
+
+// AppendEntriesPipeline implements raft.Transport.
+//
+// A pipeline sends one request per new entry or commit timeout, so a follower that lags catches up faster without it. raft asks again after
+// every successful request.
+func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.lags(id) {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
+	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
+	if err != nil {
+		return nil, err
+	}
+	p := &pipeline{
+		transport: t, id: id, inner: inner, responses: make(chan raft.AppendFuture), freed: make(chan struct{}, 1),
+		closing: make(chan struct{}), aborted: make(chan struct{}), ended: make(chan struct{}),
+	}
+	if !t.spawn(p.relay) {
+		return nil, errors.Join(raft.ErrTransportShutdown, inner.Close())
+	}
+	return p, nil
+}
+
+// lags reports whether a follower lacks more than half a request of entries.
+func (t *transport) lags(id raft.ServerID) bool {
+	if t.receiver.raft == nil {
+		return false
+	}
+	node := t.receiver.raft.Load()
+	_, index, _ := t.followed(id)
+	return node == nil || index+maxAppendEntries/2 < node.LastIndex()
+}
+
+// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A request that is split yields a future for each part.
+func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (_ raft.AppendFuture, err error) {
+	if len(args.Entries) >= maxAppendEntries {
+		return nil, errLagging
+	}
+	if p.skip(args) {
+		return p.last, nil
+	}
+	for part := range split(args) {
+		if p.last, err = p.send(part); err != nil {
+			return nil, err
+		}
+	}
+	return p.last, nil
+}
+
+// skip reports whether to drop a request that only updates the commit index. Such updates must not fill the pipeline ahead of entries, and
+// raft repeats them every commit timeout.
+func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
+	repeated := p.skipped
+	p.skipped = len(args.Entries) == 0 && p.requests.Load() > 0
+	if p.skipped && repeated {
+		time.Sleep(time.Millisecond) // during a leadership transfer, raft sends them in a loop until the follower has caught up
+	}
+	return p.skipped
+}
+
+func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, error) {
+	size := int64(sizeOf(args.Entries))
+	for p.full(size) {
+		select {
+		case <-p.freed:
+		case <-p.ended:
+			return nil, raft.ErrPipelineShutdown
+		}
+	}
+	request, err := p.transport.outgoing(p.id, args)
+	if err != nil {
+		return nil, err
+	}
+	p.requests.Add(1)
+	p.bytes.Add(size)
+	future, err := p.inner.AppendEntries(request, new(raft.AppendEntriesResponse))
+	if err != nil {
+		p.release(request)
+	}
+	return future, err
+}
+
+// full reports whether a request of this size must wait. A follower syncs each request separately, so a pipeline that is deeper than
+// necessary only keeps raft from batching.
+func (p *pipeline) full(size int64) bool {
+	n := p.requests.Load()
+	return n > p.transport.inFlight.Load() || n > 0 && p.bytes.Load()+size > maxPipelinedBytes
+}
+
+func (p *pipeline) release(request *raft.AppendEntriesRequest) {
+	p.bytes.Add(-int64(sizeOf(request.Entries)))
+	p.requests.Add(-1)
+	select {
+	case p.freed <- struct{}{}:
+	default:
+	}
+}
+
+// relay checks responses and passes them to raft, up to and including the first that is not a success.
+func (p *pipeline) relay() {
+	defer close(p.ended)
+	defer p.inner.Close() // fails a send that is in progress
+	for {
+		var f raft.AppendFuture
+		select {
+		case f = <-p.inner.Consumer():
+		case <-p.aborted:
+			return
+		case <-p.transport.closed:
+			return
+		}
+		if f.Error() != nil || p.transport.incoming(p.id, f.Request(), f.Response(), f.Start()) != nil {
+			*f.Response() = raft.AppendEntriesResponse{} // raft ignores a future's error, and treats this as a rejection
+		}
+		accepted := f.Response().Success && f.Response().Term == f.Request().Term
+		select {
+		case p.responses <- f:
+		case <-p.closing:
+		case <-p.transport.closed:
+		}
+		if !accepted {
+			return
+		}
+		p.release(f.Request())
+	}
+}
+
+// Consumer implements raft.AppendPipeline.
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
+
+// Close implements raft.AppendPipeline. It waits briefly for outstanding responses, because closing the connection can discard requests
+// that the follower has not read, such as the entry that removes it from the cluster.
+func (p *pipeline) Close() error {
+	p.closeOnce.Do(func() {
+		close(p.closing)
+		p.drain()
+		close(p.aborted)
+		<-p.ended
+	})
+	return nil
+}
+
+func (p *pipeline) drain() {
+	timeout := time.After(drainTimeout)
+	for p.requests.Load() > 0 {
+		select {
+		case <-p.freed:
+		case <-p.ended:
+			return
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// split yields consecutive requests of at most maxRequestBytes that together equal q. raft limits requests only by their number of entries.
+func split(q *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
+	return func(yield func(*raft.AppendEntriesRequest) bool) {
+		rest := *q
+		for {
+			n, size := 0, 0
+			for ; n < len(rest.Entries); n++ {
+				if size += len(rest.Entries[n].Data); size > maxRequestBytes && n > 0 {
+					break
+				}
+			}
+			if n == len(rest.Entries) {
+				yield(&rest)
+				return
+			}
+			part, last := rest, rest.Entries[n-1]
+			part.Entries, part.LeaderCommitIndex = rest.Entries[:n], min(rest.LeaderCommitIndex, last.Index)
+			if !yield(&part) {
+				return
+			}
+			rest.Entries, rest.PrevLogEntry, rest.PrevLogTerm = rest.Entries[n:], last.Index, last.Term
+		}
+	}
+}
