@@ -62,7 +62,8 @@ func TestHistoryShowsChildrenThatOutlivedTheirParent(t *testing.T) {
 	m := start(t)
 	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
 	l := m.leaseNext(m.session("q"))
-	entries := m.record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"), childIn("c", "deleted"), childIn("c", "live"))
+	entries := m.record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
+		childIn("c", "deleted"), childIn("c", "live"))
 	m.completeWith(l, nil)
 	worker := m.session("c")
 	m.completeWith(m.leaseNext(worker), []byte("result"))

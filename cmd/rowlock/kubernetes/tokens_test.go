@@ -150,7 +150,8 @@ func TestTokensWaitOnlyForAnUnavailableCluster(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%s is accepted", name)
 		}
-		if code, text := cli.Explain(t.Context(), err); code != cli.ExitRefused || !strings.Contains(text, "rejected this command's credentials") {
+		code, text := cli.Explain(t.Context(), err)
+		if code != cli.ExitRefused || !strings.Contains(text, "rejected this command's credentials") {
 			t.Errorf("%s: exit code %d: %s", name, code, text)
 		}
 	}
