@@ -142,7 +142,8 @@ func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 			var counts [2][2]uint64
 			for i, where := range []string{filter.Search(text), plain} {
 				selection := &pb.Selection{Where: where, States: []pb.Task_State{state}}
-				out, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection})
+				req := &pb.CountOperationRequest{Action: pb.Operation_delete, Selection: selection}
+				out, err := m.operations().CountOperation(m.ctx(), req)
 				if err != nil {
 					t.Fatal(err)
 				}

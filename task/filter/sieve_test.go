@@ -23,7 +23,8 @@ func TestCaseMapping(t *testing.T) {
 func TestSievePassesEveryMatch(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	pieces := []string{
-		"k", "K", "\u212a", "i", "\u0130", "ü", "Ü", "日", "1", "=", `"`, ":", "}", " ", `\`, `\u212A`, `\u0031`, `\n`, "\xff", "\ufffd", "\xc4",
+		"k", "K", "\u212a", "i", "\u0130", "ü", "Ü", "日", "1", "=", `"`, ":", "}", " ",
+		`\`, `\u212A`, `\u0031`, `\n`, "\xff", "\ufffd", "\xc4",
 	}
 	text := func(most int) (s string) {
 		for range 1 + random.IntN(most) {

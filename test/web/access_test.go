@@ -121,7 +121,8 @@ func TestScopedViewer(t *testing.T) {
 	b.gone(t, "confidential")
 	b.quiet(t, "status of 401")
 	for name, queue := range map[string]string{"digest": "mail.out", "invoices": "billing.in"} {
-		call(t, http.MethodPut, address+"v1/schedules/"+name, root, `{"spec": {"expression": "@yearly"}, "task": {"queue": "`+queue+`"}}`, "")
+		schedule := `{"spec": {"expression": "@yearly"}, "task": {"queue": "` + queue + `"}}`
+		call(t, http.MethodPut, address+"v1/schedules/"+name, root, schedule, "")
 	}
 	call(t, http.MethodPost, address+"v1/schedules/digest:trigger", root, `{}`, "")
 	b.visit(t, "#/schedules/digest")

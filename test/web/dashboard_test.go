@@ -163,7 +163,8 @@ func TestDashboard(t *testing.T) {
 		b.see(t, silent.ID)
 		b.click(t, "Requeue")
 		b.confirm(t, "Requeue")
-		b.until(t, "a run without output", `/Attempt 1 ran.*interrupted.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
+		b.until(t, "a run without output",
+			`/Attempt 1 ran.*interrupted.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
 		_, err = d.client.Cancel(ctx, silent.ID)
 		must(t, err)
 
@@ -350,7 +351,8 @@ func TestDashboard(t *testing.T) {
 		// The page moves the link just after the test has measured it, as a banner or new data can.
 		b.clickOn(t, "the worker", `(() => {
 			const link = document.querySelector("tbody a[href^='#/workers/']");
-			if (link && (window.looks = (window.looks ?? 0) + 1) === 3) queueMicrotask(() => (link.closest("table").style.marginTop = "200px"));
+			if (link && (window.looks = (window.looks ?? 0) + 1) === 3)
+				queueMicrotask(() => (link.closest("table").style.marginTop = "200px"));
 			return link;
 		})()`)
 		b.see(t, "page 2 of 5")

@@ -91,7 +91,8 @@ func TestFailures(t *testing.T) {
 		s.inspect(t, "failed-task")
 		s.as(t, looks[2])
 		s.clickOn(t, "the cause", `document.querySelector(".cause summary")`)
-		s.until(t, "a trace whose lines do not wrap on a phone", `((pre) => pre.scrollWidth > pre.clientWidth)(document.querySelector(".cause pre"))`)
+		s.until(t, "a trace whose lines do not wrap on a phone",
+			`((pre) => pre.scrollWidth > pre.clientWidth)(document.querySelector(".cause pre"))`)
 		s.as(t, looks[0])
 
 		s.click(t, "Fold line 1")
