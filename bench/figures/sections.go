@@ -40,7 +40,7 @@ var sections = []section{
 			{"Leader killed, fast profile, median", "write_gap_ms.p50", millisAsSeconds},
 			{"Leader killed, fast profile, longest", "write_gap_ms.max", millisAsSeconds},
 		}},
-		{"failover -trials 10 -signal stop -stop 4s -window 4500ms", 1, []figure{
+		{"failover -trials 10 -signal stop -stop 4s", 1, []figure{
 			{"Leader frozen, median", "write_gap_ms.p50", millisAsSeconds},
 			{"Leader frozen, longest", "write_gap_ms.max", millisAsSeconds},
 		}},

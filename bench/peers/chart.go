@@ -70,7 +70,7 @@ func panel(b *strings.Builder, rows []row, c column, t theme) {
 	}
 	title := c.short
 	if c.rtt > 0 {
-		title += ", " + setup{rtt: c.rtt}.String()
+		title = fmt.Sprintf("%s, %d ms apart", title, c.rtt.Milliseconds())
 	}
 	fmt.Fprintf(b, `<text x="0" y="24" font-size="14" font-weight="600">%s</text>`+"\n", html.EscapeString(title))
 	for i, r := range rows {
