@@ -22,7 +22,7 @@ const (
 	pollInterval = 15 * time.Millisecond
 	// pollPatience is how long a member that has a quorum waits for the remaining voters, one of which may be a better candidate.
 	pollPatience = 200 * time.Millisecond
-	// pollPrefix marks a pre-vote request as a poll. It takes the place of the sender's address and is followed by the suspected leader's ID.
+	// pollPrefix marks a pre-vote request as a poll. It replaces the sender's address and is followed by the suspected leader's ID.
 	pollPrefix = "without "
 )
 
@@ -30,11 +30,12 @@ const (
 //
 //  1. A voter suspects the leader if an inbound Raft connection has closed, the leader has been silent since, and its address refuses a
 //     new connection. A slow or frozen leader is never suspected, because its connections stay open.
-//  2. It polls the other voters. A voter endorses it only if it suspects the same leader and is a worse candidate. Polls change no Raft state.
+//  2. It polls the other voters. A voter endorses it only if it suspects the same leader and is a worse candidate. Polls change no
+//     Raft state.
 //  3. With a quorum of endorsements it campaigns as if the leader had transferred leadership to it.
 //
 // A suspicion can be wrong, for example behind a firewall that rejects connections. That costs an election but is safe: votes follow
-// the usual rules, reads are confirmed by a quorum, and the new leader allows for the old leader's lease. See docs/adr/0020-early-elections.md.
+// the usual rules, reads are confirmed by a quorum, and the new leader allows for the old leader's lease. See ADR 20.
 type failover struct {
 	node      *Node
 	suspicion atomic.Pointer[suspicion] // nil: the leader is not suspected

@@ -78,7 +78,7 @@ func (t *transport) lags(id raft.ServerID) bool {
 	return node == nil || index+maxAppendEntries/2 < node.LastIndex()
 }
 
-// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A request that is split yields a future for each part.
+// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A split request yields a future per part.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (_ raft.AppendFuture, err error) {
 	if len(args.Entries) >= maxAppendEntries {
 		return nil, errLagging
@@ -146,7 +146,7 @@ func (p *pipeline) release(request *raft.AppendEntriesRequest) {
 // relay checks responses and passes them to raft, up to and including the first that is not a success.
 func (p *pipeline) relay() {
 	defer close(p.ended)
-	defer p.inner.Close() // fails a send that is in progress
+	defer func() { _ = p.inner.Close() }() // fails a send that is in progress
 	for {
 		var f raft.AppendFuture
 		select {

@@ -236,7 +236,8 @@ func TestEntriesInFlight(t *testing.T) {
 	var r roundTrip
 	start := time.Now()
 	for _, c := range []struct{ at, sample, want time.Duration }{
-		{0, 3 * ms, 3 * ms}, {time.Second, ms, ms}, {6 * time.Second, 9 * ms, ms}, {12 * time.Second, 10 * ms, 9 * ms}, {time.Hour, 20 * ms, 20 * ms},
+		{0, 3 * ms, 3 * ms}, {time.Second, ms, ms}, {6 * time.Second, 9 * ms, ms},
+		{12 * time.Second, 10 * ms, 9 * ms}, {time.Hour, 20 * ms, 20 * ms},
 	} {
 		if got := r.observe(c.sample, start.Add(c.at)); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
