@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -76,6 +77,38 @@ func TestEnqueueCoalesces(t *testing.T) {
 	if n := len(f.requests()); n != 2 {
 		t.Errorf("%d calls took %d requests, want 2", callers+1, n)
 	}
+}
+
+// With a distant server, a call does not wait for the response to the previous one.
+func TestEnqueueOverlapsOnASlowNetwork(t *testing.T) {
+	const warmUp = 4
+	f := startFake(t)
+	arrived, release := make(chan struct{}, warmUp), make(chan struct{})
+	f.before = func(*rowlockv1.EnqueueRequest) error {
+		arrived <- struct{}{}
+		<-release
+		return nil
+	}
+	c := newClient(t, client.Config{Addrs: []string{f.addr}})
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer close(release)
+	enqueue := func() {
+		calls.Go(func() {
+			if _, err := c.Enqueue(t.Context(), raw("k")); err != nil {
+				t.Error(err)
+			}
+		})
+		receive(t, arrived)
+	}
+	for range warmUp {
+		enqueue()
+		<-time.After(5 * time.Millisecond)
+		release <- struct{}{}
+		calls.Wait()
+	}
+	enqueue()
+	enqueue()
 }
 
 // A request whose answer is lost is sent again under its sequence, so that there is no second task.

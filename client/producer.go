@@ -10,6 +10,10 @@ import (
 // shortestCall is the time that a healthy server gets to respond, however small RetryFor is.
 const shortestCall = time.Second
 
+// Small requests overlap when the last slowRequests each took slowRequest or longer, and fewer than fewTasks are in flight. The time is
+// then spent on the network, and there is little to gain from batching.
+const slowRequest, slowRequests, fewTasks = 4 * time.Millisecond, 4, 8
+
 // producer sends tasks in batches. While one is in flight, new calls fill the next, which is sent when the response arrives, or at once
 // if it is large. The servers commit concurrent requests with one fsync, so small parallel requests would only wait for each
 // other.
@@ -27,6 +31,8 @@ type producer struct {
 	work    sync.Cond  // signals a ready batch, or closed
 	idle    int        // waiting senders
 	sending int        // senders with a request in flight
+	tasks   int        // in those requests
+	slow    int        // consecutive requests that took slowRequest or longer
 	trouble *Error     // the current retryable error, or nil
 	since   time.Time  // when the first request that failed with it was sent
 	failed  int        // consecutive failures
@@ -171,7 +177,7 @@ func (p *producer) ready() bool {
 	case 0:
 		return false
 	case 1:
-		return p.sending == 0 || p.queue[0].large()
+		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.tasks < fewTasks && p.trouble == nil
 	}
 	return true // all but the last are full
 }
@@ -207,9 +213,15 @@ func (p *producer) send() {
 			return
 		}
 		b.receipts = make([]Receipt, len(b.tasks))
+		start := time.Now()
 		p.deliver(b, b.name, b.tasks, b.receipts)
+		took := time.Since(start)
 		p.mu.Lock()
 		p.sending--
+		p.tasks -= len(b.tasks)
+		if p.slow++; took < slowRequest {
+			p.slow = 0
+		}
 		p.mu.Unlock()
 		close(b.done)
 	}
@@ -238,6 +250,7 @@ func (p *producer) take() *batch {
 			p.queue[0] = nil
 			p.queue = p.queue[1:]
 			p.sending++
+			p.tasks += len(b.tasks)
 			if p.idle > 0 && p.ready() {
 				p.work.Signal()
 			}

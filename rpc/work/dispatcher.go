@@ -206,7 +206,7 @@ func (d *dispatcher) relieve(t *taker) {
 }
 
 // finish proposes a worker's outcomes, and in the same entry a lease for the room that they make, if there may be
-// something for it.
+// something for it. It asks for no more than that room: the rest stays free for the companions of later entries.
 func (d *dispatcher) finish(t *taker, outcomes []task.Outcome, done func(task.Result, error)) {
 	cs := make([]task.Command, 1, 2)
 	cs[0] = &task.Finish{Outcomes: outcomes}
@@ -214,7 +214,7 @@ func (d *dispatcher) finish(t *taker, outcomes []task.Outcome, done func(task.Re
 	t.freeing += len(outcomes)
 	n := 0
 	if !t.starved {
-		if n = max(t.room(), 0); n > 0 {
+		if n = min(max(t.room(), 0), len(outcomes)); n > 0 {
 			cs = append(cs, t.ask(n))
 		}
 	}
