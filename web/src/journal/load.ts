@@ -26,8 +26,9 @@ export async function readJournal(task_id: string, signal?: AbortSignal): Promis
 /** A short journal arrives with its task. A long one is polled, because it is too large for the live stream. */
 export function useJournal({ id, state, journal }: Task): LoadedJournal {
   const ended = finished(state);
-  const every = (journal?.total ?? 0) > 2000 ? 10_000 : 3000;
-  const { data, error } = usePoll(journal?.more ? ["journal", id, ended] : null, (s) => readJournal(id, s), { every, paused: ended });
+  const running = (journal?.total ?? 0) > 2000 ? 10_000 : 3000;
+  const every = ended ? 30_000 : running; // a child can finish after its parent
+  const { data, error } = usePoll(journal?.more ? ["journal", id, ended] : null, (s) => readJournal(id, s), { every });
   if (!journal?.more) return { entries: journal?.entries ?? [], complete: true };
   return { entries: data ?? journal.entries, complete: data !== undefined, error };
 }

@@ -83,7 +83,7 @@ export function StepsPanel({ task, journal }: { task: Task; journal: LoadedJourn
 function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; journal: LoadedJournal }) {
   const now = useNow();
   const [open, setOpen] = useState(false);
-  // The journal of a finished task no longer changes, so its pending entries have no running clock or deadline.
+  // A finished task no longer waits, so its pending entries have no running clock or deadline.
   const seconds = elapsed(e, finished(task.state) ? unix(task.finished_at) : now);
   const waiting = e.state === "pending" && !finished(task.state);
   return (
