@@ -26,8 +26,8 @@ const (
 	streamOverhead = 128
 	// streamIdle is how long an unused stream stays open, well below the idle timeouts of proxies.
 	streamIdle = 5 * time.Second
-	// streamPause is how long requests stay unary after a stream has been refused or broken.
-	streamPause = time.Minute
+	// After a stream has been refused or broken, requests stay unary for a pause that doubles until a stream works again.
+	firstStreamPause, longestStreamPause = time.Second, time.Minute
 )
 
 var (
@@ -51,6 +51,7 @@ type enqueueStreams struct {
 	used     time.Time      // when the last small request ended
 	avoided  *endpoint      // where a stream has failed
 	avoidEnd time.Time
+	pause    time.Duration // after the last failure; zero once a stream has worked
 }
 
 func newEnqueueStreams(ctx context.Context, p *pool) *enqueueStreams {
@@ -139,14 +140,15 @@ func (s *enqueueStreams) put(stream *enqueueStream, e *Error) {
 	defer s.mu.Unlock()
 	if e == nil {
 		stream.timer.Reset(streamIdle)
-		s.free, s.used = stream, now
+		s.free, s.used, s.pause = stream, now, 0
 		return
 	}
 	stream.timer.Stop()
 	stream.wait.end()
 	s.exists = false
 	if e == errStreamBroken {
-		s.avoided, s.avoidEnd = stream.endpoint, now.Add(streamPause)
+		s.pause = min(max(firstStreamPause, 2*s.pause), longestStreamPause)
+		s.avoided, s.avoidEnd = stream.endpoint, now.Add(s.pause)
 	}
 }
 

@@ -177,6 +177,21 @@ func TestRefusalAfterBrokenStream(t *testing.T) {
 	}
 }
 
+// Behind a load balancer, a failover breaks the stream although the address stays the same.
+func TestStreamReopensAfterBreak(t *testing.T) {
+	t.Parallel()
+	f := startStreaming(t, nil)
+	c := f.connectTo(t, client.Config{})
+	f.warm(t, c)
+	fault := func(context.Context, *rowlockv1.EnqueueRequest) error { return status.Error(codes.Unavailable, "EOF") }
+	f.fault.Store(&fault)
+	for end := time.Now().Add(45 * time.Second); f.opened.Load() < 2; <-time.After(20 * time.Millisecond) {
+		if _, err := c.Enqueue(t.Context(), client.Raw("k", nil)); err != nil || time.Now().After(end) {
+			t.Fatalf("no new stream was opened: %v", err)
+		}
+	}
+}
+
 func TestStreamUnsupported(t *testing.T) {
 	for name, open := range map[string]func(context.Context) error{
 		"older server":    func(context.Context) error { return status.Error(codes.Unimplemented, "unknown service") },
@@ -185,12 +200,13 @@ func TestStreamUnsupported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := startStreaming(t, open)
 			c := f.connectTo(t, client.Config{RetryFor: -1})
+			start := time.Now()
 			for i := 0; i < 100 || f.opened.Load() == 0; i++ {
 				if _, err := c.Enqueue(t.Context(), client.Raw("k", nil)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if n := f.opened.Load(); n != 1 {
+			if n := f.opened.Load(); n > 1+int64(time.Since(start)/time.Second) {
 				t.Errorf("%d streams were tried", n)
 			}
 		})

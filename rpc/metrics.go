@@ -152,7 +152,9 @@ func newCallMetrics() *callMetrics {
 	labels := []string{"service", "method"}
 	return &callMetrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "api_requests_total", Help: "Requests over gRPC and HTTP.",
+			Name: "api_requests_total",
+			Help: "Requests over gRPC and HTTP, except HTTP requests with invalid credentials or a malformed body. " +
+				"A forwarded request counts on both members.",
 		}, labels),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "api_errors_total", Help: "Requests that failed with a server error.",

@@ -126,7 +126,7 @@ func rotateCommand(p *cli.Program) *cobra.Command {
 		Use:   "rotate NAME",
 		Short: "Replace a token without interrupting its clients",
 		Long: `Replace a token without interrupting its clients. The new token has the same grants. The old tokens and sign-in
-sessions of NAME expire after --overlap.
+sessions of NAME expire after --overlap. With an overlap of 0, requests fail until their clients have the new token.
 
 With --out, the file is replaced atomically and keeps its owner and permissions. Programs that use --token-file pick up
 the new token automatically. If the new token cannot be written, nothing is rotated.`,
