@@ -13,6 +13,8 @@ import (
 type Step struct {
 	// Number increases in the order in which entries were written.
 	Number int `json:"number"`
+	// Position increases in the order in which the handler reached the entries. It is 0 for a signal that it has not waited for.
+	Position int `json:"position,omitempty"`
 	// Kind is step, checkpoint, sleep, signal or child.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
@@ -28,7 +30,7 @@ type Step struct {
 	FinishedAt   time.Time `json:"finished_at,omitzero"`
 	Deadline     time.Time `json:"deadline,omitzero"` // when the sleep ends or the wait times out
 	ChildID      string    `json:"child_id,omitempty"`
-	Revision     uint64    `json:"revision,omitempty"` // how often the checkpoint was saved
+	Revision     uint64    `json:"revision,omitempty"` // how often the checkpoint was saved with a new value
 	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-"`
@@ -48,7 +50,7 @@ func StepOf(e *rowlockv1.JournalEntry) Step {
 		Number: int(e.GetNumber()), Kind: e.GetKind().String(), Name: e.GetName(), State: e.GetState().String(),
 		Value: e.GetValue(), ValueBytes: int(e.GetValueBytes()), ValueOmitted: e.GetValueOmitted(), Error: e.GetError(),
 		StartedAt: at(e.GetStartedAt()), FinishedAt: at(e.GetFinishedAt()), Deadline: at(e.GetDeadline()),
-		ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(),
+		ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: int(e.GetPosition()),
 	}
 }
 
@@ -58,7 +60,7 @@ func (s Step) proto() *rowlockv1.JournalEntry {
 		State: rowlockv1.JournalEntry_State(rowlockv1.JournalEntry_State_value[s.State]),
 		Value: s.Value, ValueBytes: bounded(s.ValueBytes), ValueOmitted: s.ValueOmitted, Error: s.Error,
 		StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
-		ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited,
+		ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: bounded(s.Position),
 	}
 }
 
@@ -150,9 +152,9 @@ func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, p
 	return SignalReceipt{TaskID: resp.GetTaskId(), Duplicate: resp.GetDuplicate()}, err
 }
 
-// RetryFromStep removes the named entry and all later ones from a task's journal, and retries the task. It keeps received signals and
-// cancels removed children. It returns the ID of the task that will run, which is new if the task had finished. A running task is refused
-// with ErrState.
+// RetryFromStep removes the named entry and those that the handler reached later, and retries the task. It keeps received signals other
+// than the named one, and cancels removed children. It returns the ID of the task that will run, which is new if the task had finished.
+// A running task is refused with ErrState.
 func (c *Client) RetryFromStep(ctx context.Context, id, name string) (string, error) {
 	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, RequestId: requestID(ctx)})
 	return resp.GetTaskId(), err

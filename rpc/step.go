@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -156,13 +157,21 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 	if err := message.CheckEntryName(req.GetName()); err != nil {
 		return nil, err
 	}
+	var removed []task.JournalEntry
+	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		removed = v.RemovedBy(id, req.GetName())
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
 	item, err := s.proposeOne(ctx, req.GetRequestId(), &task.Rewind{ID: id, Name: req.GetName()})
 	switch {
 	case err != nil:
 	case item.ID != id:
 		err = fault.ErrMixedUp
 	case item.Code == task.NotLive:
-		item, err = s.repeatFrom(ctx, id, req)
+		item, removed, err = s.repeatFrom(ctx, id, req)
 	}
 	if err != nil {
 		return nil, err
@@ -170,27 +179,62 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 	if item.Code != task.OK {
 		return nil, &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
 	}
-	return &pb.RetryFromStepResponse{TaskId: item.ID.String()}, nil
+	const most = 100
+	out := &pb.RetryFromStepResponse{TaskId: item.ID.String(), RemovedTotal: uint32(len(removed))}
+	for i := range removed[:min(len(removed), most)] {
+		e := message.ViewEntry(&removed[i])
+		out.Removed = append(out.Removed, &pb.JournalEntry{Kind: e.GetKind(), Name: e.GetName(), State: e.GetState()})
+	}
+	return out, nil
 }
 
-func (s *stepService) repeatFrom(ctx context.Context, id task.ID, req *pb.RetryFromStepRequest) (task.Item, error) {
+// repeatFrom enqueues a finished task again, and returns the entries that the new task lacks.
+func (s *stepService) repeatFrom(ctx context.Context, id task.ID, req *pb.RetryFromStepRequest) (task.Item, []task.JournalEntry, error) {
 	t, err := s.finishedTask(ctx, id)
 	if err != nil {
-		return task.Item{}, err
+		return task.Item{}, nil, err
 	}
 	again := message.RetryOf(&t, s.now().UnixMicro())
 	steps, found := t.StepsBefore(req.GetName())
 	if !found {
-		return task.Item{ID: id, Code: task.NoSuchStep}, nil
+		return task.Item{ID: id, Code: task.NoSuchStep}, nil, nil
 	}
 	for i := range steps {
 		if e := &steps[i]; e.Omitted && e.Kind != task.EntryChild && e.State != task.EntryFailed {
-			return task.Item{}, fault.New(codes.FailedPrecondition, "value_not_kept", "task %s is %s, and the history does not keep the "+
-				"value of %q (%d bytes): retry the task from that entry or from the beginning", id, t.State, e.Name, e.ValueLen)
+			return task.Item{}, nil, fault.New(codes.FailedPrecondition, "value_not_kept", "task %s is %s, and the history does not keep "+
+				"the value of %q (%d bytes): retry the task from that entry or from the beginning", id, t.State, e.Name, e.ValueLen)
 		}
 	}
 	again.Steps = steps
-	return s.proposeOne(ctx, message.RequestPart(req.GetRequestId(), 1), &task.Enqueue{Tasks: []task.NewTask{again}})
+	removed := t.RemovedBy(req.GetName())
+	// This comes first, so that the old children have ended and released their unique keys before the new ones are spawned.
+	if err := s.cancelChildren(ctx, id, removed); err != nil {
+		return task.Item{}, nil, err
+	}
+	item, err := s.proposeOne(ctx, message.RequestPart(req.GetRequestId(), 1), &task.Enqueue{Tasks: []task.NewTask{again}})
+	return item, removed, err
+}
+
+// cancelChildren cancels the live children among the entries of a finished task.
+func (s *stepService) cancelChildren(ctx context.Context, parent task.ID, entries []task.JournalEntry) error {
+	var live []task.ID
+	err := s.node.Read(ctx, true, func(v *raftfsm.View) error {
+		for i := range entries {
+			if child, ok := v.Machine.Task(entries[i].Child); ok && child.IsChildOf(parent) {
+				live = append(live, child.ID)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for ids := range slices.Chunk(live, message.MaxIDs) {
+		if _, err := node.Propose(ctx, s.node, &task.Cancel{IDs: ids}, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addJournals adds the first page of its journal to each task that has one. The page may be newer than the task.

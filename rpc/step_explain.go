@@ -49,3 +49,21 @@ func (v explainer) awaited(e *task.JournalEntry) string {
 	}
 	return fmt.Sprintf("signal %q", e.Name)
 }
+
+// replayedFailures continues the explanation of a dead letter with the failures that a retry does not undo.
+func (v explainer) replayedFailures(t *task.Task) string {
+	names := v.ReplayedFailures(t.ID)
+	if len(names) == 0 {
+		return ""
+	}
+	const most = 5
+	var quoted []string
+	for _, name := range names[:min(len(names), most)] {
+		quoted = append(quoted, fmt.Sprintf("%q", name))
+	}
+	if len(names) > most {
+		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-most))
+	}
+	return fmt.Sprintf("; a retry replays the failure of %s, because later steps were recorded: to run it again, use "+
+		"'rowlock task retry %s --from-step %s'", strings.Join(quoted, ", "), t.ID, quoted[0])
+}

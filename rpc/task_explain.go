@@ -96,7 +96,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.culprit(t))}}
+		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.culprit(t)) + v.replayedFailures(t)}}
 	default:
 		return v.pending(t)
 	}

@@ -69,7 +69,8 @@ const (
 	journalValueBytes  = 12 // uint32: the size of all stored values
 	journalWrittenAt   = 16 // Time: when a worker last added or changed an entry
 	journalWriterStart = 24 // Time: when that worker's lease was granted
-	journalHeader      = 32
+	journalFurthest    = 32 // uint32: the number at which the handler last reached a new entry or saved a checkpoint
+	journalHeader      = 36
 )
 
 func (j journal) get(offset int) uint32 {
@@ -149,7 +150,8 @@ const (
 	entryRef     = 24 // uint64: the deadline of a sleep or signal, the ID of a child, or the revision of a checkpoint
 	entryLen     = 32 // uint32: the size of the value, which is the error text of a failed entry
 	entrySum     = 36 // uint32: its CRC-32C
-	entryHeader  = 40
+	entryReached = 40 // uint32: see position
+	entryHeader  = 44
 )
 
 // The flags of an entry.
@@ -184,6 +186,11 @@ func (e entry) valueLen() int      { return int(binary.LittleEndian.Uint32(e[ent
 func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entrySum:]) }
 func (e entry) nameEnd() int       { return entryHeader + int(e[entryNameLen]) + 1 }
 func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
+
+// position orders entries as the handler reached them. It shares the counter of numbers, and is the entry's number unless the entry
+// replaces an earlier one or is a signal that arrived early. It is 0 until the handler reaches such a signal.
+func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryReached:]) }
+func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReached:], p) }
 
 func (e entry) size() int {
 	if e.has(entryExternal | entryOmitted) {

@@ -104,9 +104,10 @@ func (m *Machine) failLostChildren(s slot, r *record) {
 	})
 }
 
-// abandon has the next Tick cancel the child of a pending entry. Deferring it bounds the work of one command for any tree of tasks.
+// abandon has the next Tick cancel the child of an entry, even a dead letter, which could otherwise be retried. Deferring it bounds the
+// work of one command for any tree of tasks.
 func (m *Machine) abandon(parent *record, e entry) {
-	if e.state() != EntryPending {
+	if e.state() != EntryPending && e.state() != EntryFailed {
 		return
 	}
 	if child := m.liveChild(parent, e); child != nil {
@@ -133,7 +134,7 @@ func (m *Machine) stepAbandoned() {
 			continue
 		}
 		r := m.tasks.at(s)
-		if r.state == DeadLetter || r.flags&flagChild == 0 {
+		if r.flags&flagChild == 0 {
 			continue
 		}
 		if r.state == Running {

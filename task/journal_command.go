@@ -33,8 +33,9 @@ type Signal struct {
 	Payload          []byte
 }
 
-// Rewind removes the first entry with a name and all later entries, and retries the task: Items[0] = {ID, Code, State}. It keeps received
-// signals of other names, also removes the losers of the races that it removes, and cancels the removed children. A running task is refused.
+// Rewind removes the entries with a name and those that the handler reached later, and retries the task: Items[0] = {ID, Code, State}. It
+// keeps received signals of other names, also removes the losers of the races that it removes, and cancels the removed children. A running
+// task is refused.
 type Rewind struct {
 	ID   ID
 	Name string
@@ -119,12 +120,13 @@ func appendEntries(b []byte, entries []JournalEntry) []byte {
 		b = appendBytes(appendBytes(append(b, byte(e.Kind), byte(e.State)), e.Name), e.Value)
 		b = appendInt(appendInt(appendInt(appendBool(b, e.Omitted), e.StartedAt), e.FinishedAt), e.Deadline)
 		b = appendUint(appendUint(b, uint64(e.Child)), e.Revision)
+		b = appendUint(appendUint(b, uint64(e.Number)), uint64(e.Position))
 	}
 	return b
 }
 
 // minEntry is the smallest encoding of a JournalEntry.
-const minEntry = 10
+const minEntry = 12
 
 func (r *reader) entries() (entries []JournalEntry) {
 	for range r.uintMax(uint64(len(r.b) / minEntry)) {
@@ -132,6 +134,7 @@ func (r *reader) entries() (entries []JournalEntry) {
 			Kind: EntryKind(r.byteMax(byte(entryKindCount - 1))), State: EntryState(r.byteMax(byte(entryStateCount - 1))),
 			Name: r.string(), Value: r.bytes(), Omitted: r.bool(), StartedAt: r.int(), FinishedAt: r.int(), Deadline: r.int(),
 			Child: ID(r.uint()), Revision: r.uint(),
+			Number: uint32(r.uintMax(math.MaxUint32)), Position: uint32(r.uintMax(math.MaxUint32)),
 		})
 	}
 	return entries

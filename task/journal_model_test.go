@@ -26,7 +26,6 @@ type journalModel struct {
 type modelJournal struct {
 	parent  task.ID
 	token   uint64 // 0: it isn't running
-	dead    bool
 	last    uint32
 	entries []*task.JournalEntry
 	awaited []*task.JournalEntry // nil: it isn't suspended
@@ -168,7 +167,8 @@ func (m *journalModel) write() {
 	kept := slices.DeleteFunc(slices.Clone(j.entries), func(o *task.JournalEntry) bool {
 		return slices.Contains(w.Forget, o.Number) || w.Kind == task.EntryCheckpoint && o == j.find(w.Kind, w.Name)
 	})
-	exists := slices.Contains(kept, j.find(w.Kind, w.Name))
+	old := j.find(w.Kind, w.Name)
+	exists := slices.Contains(kept, old)
 	if !exists && (len(kept) >= modelEntries || storedBytes(kept)+len(w.Value) > modelValueBytes) {
 		same(m.t, "write to a full journal", code, task.JournalFull)
 		return
@@ -180,7 +180,15 @@ func (m *journalModel) write() {
 	}
 	if j.entries = kept; exists {
 		same(m.t, "repeated write", code, task.Existing)
+		if old.Position == 0 {
+			j.last++
+			old.Position = j.last
+			m.observed["reached an early signal"]++
+		}
 		return
+	}
+	if e.Position = j.last + 1; old != nil && w.Kind != task.EntrySignal && w.Kind != task.EntryChild {
+		e.Position = old.Position
 	}
 	same(m.t, "write", code, task.OK)
 	if w.Duration > 0 {
@@ -238,7 +246,6 @@ func (m *journalModel) finish() {
 		delete(m.tasks, l.ID)
 	case task.OutcomeFailPermanent:
 		m.ended(l.ID, task.EntryFailed, o.Data)
-		j.dead = true
 	case task.OutcomeSuspend:
 		j.first = o.First
 		for _, e := range j.entries {
@@ -278,7 +285,7 @@ func (m *journalModel) signal() {
 
 func (m *journalModel) cancelled(id task.ID) {
 	for _, e := range m.tasks[id].entries {
-		if isPending(e) {
+		if isPending(e) || e.State == task.EntryFailed {
 			m.orphans = append(m.orphans, e.Child)
 		}
 	}
@@ -303,7 +310,7 @@ func (m *journalModel) settle() {
 	}
 	for len(m.orphans) > 0 {
 		id := m.orphans[0]
-		if m.orphans = m.orphans[1:]; m.tasks[id] != nil && !m.tasks[id].dead {
+		if m.orphans = m.orphans[1:]; m.tasks[id] != nil {
 			m.observed["cancelled child"]++
 			m.cancelled(id)
 		}
@@ -317,7 +324,7 @@ func (m *journalModel) settle() {
 
 func (m *journalModel) compare() {
 	describe := func(e *task.JournalEntry) string {
-		return fmt.Sprintf("%d kind %d %s state %d omitted %v %q", e.Number, e.Kind, e.Name, e.State, e.Omitted, e.Value)
+		return fmt.Sprintf("%d at %d kind %d %s state %d omitted %v %q", e.Number, e.Position, e.Kind, e.Name, e.State, e.Omitted, e.Value)
 	}
 	for _, r := range m.group.replicas {
 		same(m.t, "invariants", r.machine.Check(3), []task.Problem(nil))
@@ -366,7 +373,7 @@ func TestJournalModel(t *testing.T) {
 	for _, want := range []string{
 		"write: existing", "write: " + task.StaleToken.Error(), "write: " + task.JournalFull.Error(), "signal: existing",
 		"signal: " + task.SignalTooLate.Error(), "cancelled child", "sleeping", "waiting_for_signal", "waiting_for_children",
-		"child ended, result omitted: false",
+		"child ended, result omitted: false", "reached an early signal",
 	} {
 		if observed[want] == 0 {
 			t.Errorf("no history reached %q", want)
@@ -384,6 +391,7 @@ func TestJournalCommandsRoundTrip(t *testing.T) {
 			child.Steps = append(child.Steps, task.JournalEntry{
 				Kind: task.EntryKind(r.IntN(6)), State: task.EntryState(r.IntN(6)), Name: m.name(), Value: m.value(), Omitted: r.IntN(2) == 0,
 				StartedAt: r.Int64(), FinishedAt: r.Int64(), Deadline: r.Int64(), Child: task.ID(r.Uint64()), Revision: r.Uint64(),
+				Number: r.Uint32(), Position: r.Uint32(),
 			})
 		}
 		write := &task.WriteJournal{Writes: []task.JournalWrite{{}, {

@@ -42,6 +42,19 @@ func (e *JournalEntry) FollowInHistory(parent, child *Task) {
 	}
 }
 
+// EndWith ends a pending sleep or wait in the journal of a finished task.
+func (e *JournalEntry) EndWith(t *Task) {
+	switch {
+	case e.State != EntryPending || e.Kind == EntryChild:
+	case e.Deadline == 0 || e.Deadline > t.FinishedAt:
+		e.State, e.FinishedAt = EntryCancelled, t.FinishedAt
+	case e.Kind == EntrySleep:
+		e.State, e.FinishedAt = EntryDone, e.Deadline
+	default:
+		e.State, e.FinishedAt = EntryTimedOut, e.Deadline
+	}
+}
+
 func (e *JournalEntry) end(state EntryState, at Time, value []byte) {
 	e.State, e.FinishedAt, e.Deadline, e.Value, e.ValueLen = state, at, 0, value, uint32(len(value))
 }

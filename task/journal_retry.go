@@ -1,13 +1,57 @@
 package task
 
-import "slices"
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+)
+
+// retrySuffix ends the name of the sleep between the attempts of a step. The step's failure is final if there is no such sleep.
+const retrySuffix = " (retry)"
 
 // unhandled reports whether nothing was written to the journal by an attempt that could see how an entry ended. Undoing that outcome
 // then contradicts no other entry. An attempt sees the journal as of its lease.
 func (j journal) unhandled(e entry) bool { return e.ended() > j.time(journalWriterStart) }
 
-// reopenFailures gives a dead letter that is retried another chance at the failures that it did not handle: it waits again for signals
-// that timed out, and for failed children, which are retried too.
+// finalFailures returns the sorted numbers of the failed steps that do not wait for a retry: those that the handler passed, and the rest.
+func (j journal) finalFailures() (passed, last []uint32) {
+	retrying := map[string]bool{}
+	for _, e := range j.all() {
+		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep {
+			retrying[string(name)] = true
+		}
+	}
+	for _, e := range j.all() {
+		switch {
+		case e.kind() != EntryStep || e.state() != EntryFailed || retrying[string(e.name())]:
+		case e.number() < j.get(journalFurthest):
+			passed = append(passed, e.number())
+		default:
+			last = append(last, e.number())
+		}
+	}
+	return passed, last
+}
+
+// ReplayedFailures returns the names of the failed steps and children of a live task that a retry replays instead of running them again.
+func (m *Machine) ReplayedFailures(id ID) (names []string) {
+	s := m.index.get(id)
+	if s == 0 {
+		return nil
+	}
+	j := m.journalOf(m.tasks.at(s))
+	passed, _ := j.finalFailures()
+	for _, e := range j.all() {
+		if contains(passed, e.number()) || e.kind() == EntryChild && e.state() == EntryFailed && !j.unhandled(e) {
+			names = append(names, string(e.name()))
+		}
+	}
+	return names
+}
+
+// reopenFailures gives a dead letter that is retried another chance at the failures that it did not handle: it runs failed steps again,
+// and waits again for signals that timed out, and for failed children, which are retried too.
 func (m *Machine) reopenFailures(r *record) {
 	j := m.journalOf(r)
 	if j == nil {
@@ -26,7 +70,10 @@ func (m *Machine) reopenFailures(r *record) {
 			j = m.setEntry(r, j, offset, EntryPending, 0, nil)
 		}
 	}
-	m.removeEntries(r, func(e entry) bool { return e.state() == EntryTimedOut && j.unhandled(e) }) // j moves only afterwards
+	_, failed := j.finalFailures()
+	m.removeEntries(r, func(e entry) bool { // j moves only afterwards
+		return contains(failed, e.number()) || e.state() == EntryTimedOut && j.unhandled(e)
+	})
 	for _, id := range dead {
 		s := m.index.get(id)
 		_ = m.retry(s, m.tasks.at(s)) // a dead letter is never refused
@@ -35,7 +82,7 @@ func (m *Machine) reopenFailures(r *record) {
 
 func (m *Machine) rewind(c *Rewind) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
-		removed := m.journalOf(r).rewound(c.Name)
+		removed, from := m.journalOf(r).rewound(c.Name)
 		switch {
 		case r.state == Running:
 			return WrongState
@@ -50,6 +97,9 @@ func (m *Machine) rewind(c *Rewind) Result {
 		m.touch(s, r)
 		m.removeEntries(r, func(e entry) bool {
 			if !contains(removed, e.number()) {
+				if e.position() >= from { // a signal, which the handler will reach again
+					e.setPosition(0)
+				}
 				return false
 			}
 			m.abandon(r, e)
@@ -62,36 +112,82 @@ func (m *Machine) rewind(c *Rewind) Result {
 	})
 }
 
-// rewound returns the sorted numbers of the entries that a rewind to a name removes, or none if no entry has the name.
+// lastReached is the position of an entry, except that a checkpoint belongs where its value was saved.
+func (e entry) lastReached() uint32 {
+	if e.kind() == EntryCheckpoint {
+		return e.number()
+	}
+	return e.position()
+}
+
+// rewound returns the sorted numbers of the entries that a rewind to a name removes, or none if no entry has the name. from is the position
+// where the rewind starts. Nothing follows a signal that the handler has not reached.
 //
 // A later signal that has arrived is kept: its sender was told so, and will not send it again. An earlier entry is removed if it lost
 // a race that is removed, because a cancelled entry is ready and would win the next one.
-func (j journal) rewound(name string) (removed []uint32) {
-	losers := map[Time][]uint32{} // by the time of their cancellation, which is when the step that records the winner ended
+func (j journal) rewound(name string) (removed []uint32, from uint32) {
 	found := false
+	from = math.MaxUint32
 	for _, e := range j.all() {
-		named := string(e.name()) == name
-		if found = found || named; found && (named || e.kind() != EntrySignal || e.state() != EntryDone) {
+		if string(e.name()) == name {
+			found, from = true, min(from, cmp.Or(e.position(), from))
+		}
+	}
+	if !found {
+		return nil, from
+	}
+	losers := map[Time][]uint32{} // by the time of their cancellation, which is when the step that records the winner ended
+	backoff := name + retrySuffix
+	for _, e := range j.all() {
+		named := string(e.name()) == name || e.kind() == EntrySleep && string(e.name()) == backoff
+		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
+		if remove {
 			removed = append(removed, e.number())
 		} else if e.state() == EntryCancelled {
 			losers[e.ended()] = append(losers[e.ended()], e.number())
 		}
 		if e.kind() == EntryStep {
-			if found {
+			if remove {
 				removed = append(removed, losers[e.ended()]...)
 			}
 			delete(losers, e.ended())
 		}
 	}
 	slices.Sort(removed)
-	return removed
+	return removed, from
 }
 
-// StepsBefore returns the initial journal of a task that repeats a finished one from the first entry with a name, as Rewind would leave it.
+// removedBy returns the entries that a rewind to a name removes, by position and without values.
+func (j journal) removedBy(name string) (entries []JournalEntry) {
+	removed, _ := j.rewound(name)
+	for _, e := range j.all() {
+		if contains(removed, e.number()) {
+			entries = append(entries, e.view())
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b JournalEntry) int { return cmp.Compare(a.Position, b.Position) })
+	return entries
+}
+
+// RemovedBy returns the entries of a live task that a Rewind to a name would remove, by position and without values.
+func (m *Machine) RemovedBy(id ID, name string) []JournalEntry {
+	if s := m.index.get(id); s != 0 {
+		return m.journalOf(m.tasks.at(s)).removedBy(name)
+	}
+	return nil
+}
+
+// RemovedBy is Machine.RemovedBy for a task from DecodeFinished.
+func (t *Task) RemovedBy(name string) []JournalEntry { return t.journal.removedBy(name) }
+
+// StepsBefore returns the initial journal of a task that repeats a finished one from an entry, as Rewind would leave it.
 // It returns false if there is no such entry. The history keeps only small values; the other entries have Omitted set.
 func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {
-	removed := t.journal.rewound(name)
+	removed, from := t.journal.rewound(name)
 	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
+		if e.Position >= from {
+			e.Position = 0
+		}
 		switch {
 		case contains(removed, e.Number):
 		case e.Kind == EntryChild && e.State == EntryPending && t.State == Cancelled: // it was cancelled with its parent

@@ -508,6 +508,7 @@ func TestRewindRestartsTheLosersOfRemovedRaces(t *testing.T) {
 	for _, race := range []string{"1", "2"} {
 		timer := s.write(l, sleepWrite("timer"+race, hour))
 		s.signal(l.ID, "answer"+race, "")
+		s.try(l, waitWrite("answer"+race, 0))
 		s.write(l, task.JournalWrite{Kind: task.EntryStep, Name: "race" + race, Cancel: []uint32{timer.Number}})
 	}
 	s.finish(l, task.OutcomeFailPermanent, "no")

@@ -16,6 +16,7 @@ const (
 // JournalEntry is a copy of one entry of a journal.
 type JournalEntry struct {
 	Number     uint32
+	Position   uint32 // in the order in which the handler reached the entries; 0: a signal that it has not reached
 	Kind       EntryKind
 	State      EntryState
 	Name       string
@@ -100,7 +101,7 @@ func (e entry) view() JournalEntry {
 	out := JournalEntry{
 		Number: e.number(), Kind: e.kind(), State: e.state(), Name: string(e.name()), ValueLen: uint32(e.valueLen()),
 		Omitted: e.has(entryOmitted), Awaited: e.has(entryAwaited), StartedAt: e.started(), FinishedAt: e.ended(),
-		Deadline: e.deadline(), Child: e.child(),
+		Deadline: e.deadline(), Child: e.child(), Position: e.position(),
 	}
 	if e.state() == EntryPending {
 		out.FinishedAt = 0

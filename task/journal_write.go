@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
 	res := Result{Items: make([]Item, len(c.Writes))}
@@ -35,6 +38,10 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	}
 	forget := slices.Sorted(slices.Values(w.Forget))
 	_, old := m.journalOf(r).named(w.Kind, w.Name)
+	var position uint32 // that the new entry inherits
+	if old != nil && w.Kind != EntrySignal && w.Kind != EntryChild {
+		position = old.position()
+	}
 	if old != nil && contains(forget, old.number()) {
 		old = nil
 	}
@@ -46,7 +53,12 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 			return nil, OK
 		}
 		m.expireEntries(s, r)
-		_, e := m.journalOf(r).named(w.Kind, w.Name)
+		j := m.journalOf(r)
+		_, e := j.named(w.Kind, w.Name)
+		if e.position() == 0 && j.get(journalLast) < math.MaxUint32 {
+			j.add(journalLast, 1)
+			j.reach(e)
+		}
 		return e, Existing
 	}
 
@@ -69,6 +81,12 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	m.touch(s, r)
 	m.forgetAndCancel(s, r, forget, w.Cancel)
 	j, offset := m.addEntry(r, w, revision, child)
+	if position == 0 || w.Kind == EntryCheckpoint {
+		j.reach(j.at(offset))
+	}
+	if position != 0 {
+		j.at(offset).setPosition(position)
+	}
 	if progress {
 		j.setTime(journalWrittenAt, m.now)
 		j.setTime(journalWriterStart, m.tasks.extra(r).started)
@@ -79,6 +97,12 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 		m.count(s, r, r.state)
 	}
 	return j.at(offset), OK
+}
+
+// reach gives an entry the latest number as its position.
+func (j journal) reach(e entry) {
+	e.setPosition(j.get(journalLast))
+	j.set(journalFurthest, e.position())
 }
 
 func (w *JournalWrite) valid() bool {

@@ -20,6 +20,7 @@ type Journal struct {
 // Step is an entry of a journal.
 type Step struct {
 	Number       uint32          `json:"number"`
+	Position     uint32          `json:"position,omitempty"`
 	Kind         string          `json:"kind"`
 	Name         string          `json:"name"`
 	State        string          `json:"state"`
@@ -45,7 +46,7 @@ func NewSteps(j *rowlockv1.Journal) []Step {
 			Number: e.GetNumber(), Kind: e.GetKind().String(), Name: e.GetName(), State: e.GetState().String(),
 			Value: value.asJSON(), ValueBase64: value.asBase64(), ValueBytes: e.GetValueBytes(), ValueOmitted: e.GetValueOmitted(),
 			Error: e.GetError(), StartedAt: stamp(e.GetStartedAt()), FinishedAt: stamp(e.GetFinishedAt()), Deadline: stamp(e.GetDeadline()),
-			ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(),
+			ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: e.GetPosition(),
 		}
 	}
 	return steps
@@ -80,7 +81,7 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 			Number: s.Number, Kind: rowlockv1.JournalEntry_Kind(kind), Name: s.Name, State: rowlockv1.JournalEntry_State(state),
 			Value: value, ValueBytes: s.ValueBytes, ValueOmitted: s.ValueOmitted, Error: s.Error,
 			StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
-			ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited,
+			ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: s.Position,
 		})
 	}
 	return p, nil

@@ -76,4 +76,5 @@ type Outcome struct {
 	Output  []byte `json:"output,omitempty"`
 	Code    int    `json:"code,omitempty"`
 	Program string `json:"program,omitempty"`
+	Cause   string `json:"cause,omitempty"` // the last line that a failed command wrote to standard error
 }

@@ -44,7 +44,7 @@ func ViewJournal(p *task.JournalPage) *pb.Journal {
 func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
 		Number: e.Number, Kind: entryKinds[e.Kind], Name: e.Name, State: entryStates[e.State], Revision: e.Revision, Awaited: e.Awaited,
-		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline),
+		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -199,6 +199,7 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 
 func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	e = task.JournalEntry{Name: in.GetName(), Value: in.GetValue(), Omitted: in.GetValueOmitted(), Revision: in.GetRevision()}
+	e.Number, e.Position = in.GetNumber(), in.GetPosition()
 	if e.Kind, err = parseEntryKind(in.GetKind()); err != nil {
 		return e, err
 	}

@@ -229,10 +229,13 @@ type JournalEntry struct {
 	// When the sleep ends or the wait times out.
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	ChildId  string                 `protobuf:"bytes,12,opt,name=child_id,json=childId,proto3" json:"child_id,omitempty"`
-	// The number of times that the checkpoint was saved.
+	// The number of times that the checkpoint was saved with a new value. Saving an unchanged value does not count.
 	Revision uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The task is suspended and waits for this entry.
-	Awaited       bool `protobuf:"varint,14,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	Awaited bool `protobuf:"varint,14,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	// Orders the entries as the handler reached them. A rewritten step or checkpoint keeps its position. It is 0 for a signal that arrived
+	// before its wait: when the handler reaches that wait, the worker writes the signal as if it had no entry.
+	Position      uint32 `protobuf:"varint,15,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +368,13 @@ func (x *JournalEntry) GetAwaited() bool {
 	return false
 }
 
+func (x *JournalEntry) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -430,7 +440,7 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\aJournal\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.rowlock.v1.JournalEntryR\aentries\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xd1\x05\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xed\x05\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -449,7 +459,8 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\bdeadline\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x19\n" +
 	"\bchild_id\x18\f \x01(\tR\achildId\x12\x1a\n" +
 	"\brevision\x18\r \x01(\x04R\brevision\x12\x18\n" +
-	"\aawaited\x18\x0e \x01(\bR\aawaited\"X\n" +
+	"\aawaited\x18\x0e \x01(\bR\aawaited\x12\x1a\n" +
+	"\bposition\x18\x0f \x01(\rR\bposition\"X\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +

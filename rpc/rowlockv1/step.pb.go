@@ -881,6 +881,10 @@ type RetryFromStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The task that will run: the same ID, unless the task had finished.
 	TaskId string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The first 100 removed entries by position, with only their kinds, names and states. It may be empty in a replayed response.
+	Removed []*JournalEntry `protobuf:"bytes,3,rep,name=removed,proto3" json:"removed,omitempty"`
+	// The number of removed entries.
+	RemovedTotal uint32 `protobuf:"varint,4,opt,name=removed_total,json=removedTotal,proto3" json:"removed_total,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -922,6 +926,20 @@ func (x *RetryFromStepResponse) GetTaskId() string {
 		return x.TaskId
 	}
 	return ""
+}
+
+func (x *RetryFromStepResponse) GetRemoved() []*JournalEntry {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *RetryFromStepResponse) GetRemovedTotal() uint32 {
+	if x != nil {
+		return x.RemovedTotal
+	}
+	return 0
 }
 
 func (x *RetryFromStepResponse) GetReplayed() bool {
@@ -1003,9 +1021,11 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"^\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"\xb7\x01\n" +
 	"\x15RetryFromStepResponse\x12\x17\n" +
-	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1f\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x122\n" +
+	"\aremoved\x18\x03 \x03(\v2\x18.rowlock.v1.JournalEntryR\aremoved\x12#\n" +
+	"\rremoved_total\x18\x04 \x01(\rR\fremovedTotal\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
 	"\t_replayed2\xe1\x03\n" +
 	"\vStepService\x12Q\n" +
@@ -1067,23 +1087,24 @@ var file_rpc_rowlockv1_step_proto_depIdxs = []int32{
 	21, // 9: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
 	15, // 10: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
 	19, // 11: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
-	1,  // 12: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
-	4,  // 13: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
-	6,  // 14: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
-	8,  // 15: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
-	10, // 16: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
-	12, // 17: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
-	2,  // 18: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
-	5,  // 19: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
-	7,  // 20: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
-	9,  // 21: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
-	11, // 22: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
-	13, // 23: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	17, // 12: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
+	1,  // 13: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
+	4,  // 14: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
+	6,  // 15: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
+	8,  // 16: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
+	10, // 17: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
+	12, // 18: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
+	2,  // 19: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
+	5,  // 20: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
+	7,  // 21: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
+	9,  // 22: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
+	11, // 23: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
+	13, // 24: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_step_proto_init() }

@@ -44,8 +44,9 @@ type StepServiceClient interface {
 	SignalTask(ctx context.Context, in *SignalTaskRequest, opts ...grpc.CallOption) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(ctx context.Context, in *ListStepsRequest, opts ...grpc.CallOption) (*ListStepsResponse, error)
-	// RetryFromStep removes an entry and all later ones from a journal, and retries the task. Later signals that were received are kept,
-	// and removed children are cancelled. A running task is refused. A finished task is enqueued again under a new ID.
+	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
+	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
+	// under a new ID.
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
 }
 
@@ -134,8 +135,9 @@ type StepServiceServer interface {
 	SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(context.Context, *ListStepsRequest) (*ListStepsResponse, error)
-	// RetryFromStep removes an entry and all later ones from a journal, and retries the task. Later signals that were received are kept,
-	// and removed children are cancelled. A running task is refused. A finished task is enqueued again under a new ID.
+	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
+	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
+	// under a new ID.
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
 	mustEmbedUnimplementedStepServiceServer()
 }

@@ -75,9 +75,9 @@ func runStep(ctx context.Context, name string, r *stepsocket.Retries, run runCom
 		case err != nil:
 			return nil, fmt.Errorf("'rowlock step run' ended before its command: %w", err)
 		case outcome.Code == ExitPermanent && r != nil:
-			return nil, worker.Permanent(&commandError{outcome.Program, outcome.Code})
+			return nil, worker.Permanent(&commandError{outcome.Program, outcome.Code, outcome.Cause})
 		case outcome.Code != 0:
-			return nil, &commandError{outcome.Program, outcome.Code}
+			return nil, &commandError{outcome.Program, outcome.Code, outcome.Cause}
 		}
 		return outcome.Output, nil
 	}, options...)
@@ -87,11 +87,17 @@ func runStep(ctx context.Context, name string, r *stepsocket.Retries, run runCom
 type commandError struct {
 	program string
 	code    int
+	cause   string
 }
 
-func (e *commandError) Error() string { return fmt.Sprintf("%s: exit status %d", e.program, e.code) }
+func (e *commandError) Error() string {
+	if e.cause == "" {
+		return fmt.Sprintf("%s: exit status %d", e.program, e.code)
+	}
+	return fmt.Sprintf("%s: exit status %d: %s", e.program, e.code, e.cause)
+}
 
-var recordedCode = regexp.MustCompile(`: exit status (\d+)$`)
+var recordedCode = regexp.MustCompile(`: exit status (\d+)(?:$|: )`)
 
 func (s *script) checkpoint(ctx context.Context, req stepsocket.Request) (_ []byte, err error) {
 	s.mu.Lock()

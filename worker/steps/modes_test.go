@@ -75,6 +75,7 @@ func loop(next func(int) int, failures int) func(context.Context, *worker.RawTas
 // scenarios must end alike in test mode and on a server.
 var scenarios = map[string]struct {
 	handler func(context.Context, *worker.RawTask, *trace) error
+	signal  string   // sent before the task starts
 	retries []string // of the dead letter: from which step, or "" for a plain retry
 	trace   string
 	journal string
@@ -147,6 +148,36 @@ var scenarios = map[string]struct {
 		},
 		retries: []string{"", "ship"},
 		trace:   "ship ship EOF refund EOF refund dead_letter EOF dead_letter ship ship completed", journal: "ship:done",
+	},
+	"a retry runs a step again whose failure ended the task": {
+		handler: func(ctx context.Context, _ *worker.RawTask, tr *trace) error {
+			return errors.Join(tr.step(ctx, "zip", 0), tr.step(ctx, "upload", 3, steps.MaxAttempts(2), steps.Backoff(quick)))
+		},
+		retries: []string{""},
+		trace:   "zip upload upload dead_letter upload upload completed", journal: "zip:done upload:done",
+	},
+	"a rewind from an early signal keeps the steps before its wait": {
+		handler: func(ctx context.Context, _ *worker.RawTask, tr *trace) error {
+			if err := tr.step(ctx, "charge", 1, steps.MaxAttempts(2), steps.Backoff(quick)); err != nil {
+				return err
+			}
+			_, err := steps.Wait[[]byte](ctx, "approval", time.Millisecond)
+			if errors.Is(err, steps.ErrSuspended) {
+				return err
+			}
+			_ = tr.step(ctx, "ship", 0)
+			return worker.Permanent(tr.step(ctx, "last", 1))
+		},
+		signal: "approval", retries: []string{"approval"},
+		trace: "charge charge ship last dead_letter ship last completed", journal: "charge:done approval:timed_out ship:done last:done",
+	},
+	"timers and waits end with their task": {
+		handler: func(ctx context.Context, _ *worker.RawTask, _ *trace) error {
+			_, _ = steps.Timer(ctx, "timer", time.Hour)
+			_, err := steps.Signal[int](ctx, "signal", 0)
+			return err
+		},
+		trace: "completed", journal: "timer:cancelled signal:cancelled",
 	},
 	"a permanent error ends a step's retries": {
 		handler: func(ctx context.Context, _ *worker.RawTask, tr *trace) error {
@@ -222,19 +253,30 @@ func newKeys(t *testing.T) *keyring.Keyring {
 }
 
 func TestScenarios(t *testing.T) {
-	modes := map[string]func(*testing.T, worker.HandlerFunc) mode{
-		"test mode": func(t *testing.T, handler worker.HandlerFunc) mode { return &testMode{t: t, handler: handler} },
-		"server with encryption": func(t *testing.T, handler worker.HandlerFunc) mode {
+	modes := map[string]func(*testing.T, worker.HandlerFunc, string) mode{
+		"test mode": func(t *testing.T, handler worker.HandlerFunc, signal string) mode {
+			m := &testMode{t: t, handler: handler}
+			if signal != "" {
+				_, _ = m.journal.Signal(signal, nil)
+			}
+			return m
+		},
+		"server with encryption": func(t *testing.T, handler worker.HandlerFunc, signal string) mode {
 			r := newRig(t, client.Config{Codec: newKeys(t)})
+			id := r.add("job", client.MaxAttempts(scenarioAttempts), client.Backoff(quick))
+			if signal != "" {
+				_, err := r.Signal(t.Context(), id, signal, nil)
+				r.check(err)
+			}
 			r.work(1, handler)
-			return serverMode{r, r.add("job", client.MaxAttempts(scenarioAttempts), client.Backoff(quick))}
+			return serverMode{r, id}
 		},
 	}
 	for name, s := range scenarios {
 		for where, start := range modes {
 			t.Run(name+"/"+where, func(t *testing.T) {
 				var tr trace
-				m := start(t, func(ctx context.Context, t *worker.RawTask) error { return s.handler(ctx, t, &tr) })
+				m := start(t, func(ctx context.Context, t *worker.RawTask) error { return s.handler(ctx, t, &tr) }, s.signal)
 				state, journal := m.finish()
 				tr.note(state)
 				for _, from := range s.retries {

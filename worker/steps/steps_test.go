@@ -343,7 +343,7 @@ func TestChildren(t *testing.T) {
 func TestFirst(t *testing.T) {
 	for journal, options := range map[string][]steps.FirstOption{
 		"stop:cancelled limit:cancelled child:done race:done replay:done": nil,
-		"stop:pending limit:done child:done race:done replay:done":        {steps.Keep()},
+		"stop:cancelled limit:done child:done race:done replay:done":      {steps.Keep()},
 	} {
 		r := run(t, func(ctx context.Context) error {
 			stop, _ := steps.Signal[string](ctx, "stop", 0)

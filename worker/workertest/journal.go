@@ -16,6 +16,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker"
 )
 
 // Limits of the servers.
@@ -33,6 +34,7 @@ type Journal struct {
 	elapsed  time.Duration
 	entries  []*pb.JournalEntry
 	last     uint32 // the highest entry number so far
+	furthest uint32 // the number at which the handler last reached a new entry or saved a checkpoint
 	events   []event
 	children []*spawn
 	lostTo   map[uint32]uint32 // by the number of a cancelled entry: the step that recorded the winner
@@ -76,6 +78,17 @@ func encodeSignal(payload any) ([]byte, error) {
 func (j *Journal) Steps() (steps []client.Step) {
 	for _, e := range j.page().GetEntries() {
 		steps = append(steps, client.StepOf(e))
+	}
+	return steps
+}
+
+// stepsAfter returns the entries as the servers show them after an outcome. The sleeps and waits of a completed task end with it.
+func (j *Journal) stepsAfter(outcome worker.Outcome) []client.Step {
+	steps := j.Steps()
+	for i, s := range steps {
+		if outcome.Kind == worker.Completed && s.State == pb.JournalEntry_pending.String() && s.ChildID == "" {
+			steps[i].State = pb.JournalEntry_cancelled.String()
+		}
 	}
 	return steps
 }
@@ -215,6 +228,10 @@ func (j *Journal) write(w *pb.JournalWrite) *pb.JournalWriteResult {
 	exists := old != nil && !slices.Contains(w.Forget, old.Number) && (w.Kind != pb.JournalEntry_checkpoint || w.Revision <= old.Revision)
 	if exists || w.Kind == pb.JournalEntry_kind_unspecified {
 		j.forgetAndCancel(w, nil)
+		if exists && old.Position == 0 {
+			j.last++
+			old.Position, j.furthest = j.last, j.last
+		}
 		return &pb.JournalWriteResult{Entry: proto.CloneOf(old), Existing: exists}
 	}
 	if !j.admits(w, old) {
@@ -226,6 +243,9 @@ func (j *Journal) write(w *pb.JournalWrite) *pb.JournalWriteResult {
 	j.forgetAndCancel(w, old)
 	j.handled = j.seen
 	e := j.add(w.Kind, w.Name)
+	if e.Position = cmp.Or(old.GetPosition(), e.Number); old == nil || w.Kind == pb.JournalEntry_checkpoint {
+		j.furthest = e.Number
+	}
 	d := time.Duration(w.Seconds * float64(time.Second))
 	switch {
 	case w.Error != "":

@@ -3,18 +3,25 @@ package workertest
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Retry changes the journal as client.Client.Retry does for a dead letter. If the task recorded nothing after a wait timed out or a child
-// failed, the next run waits again or retries that child.
+// retrySuffix ends the name of the sleep between the attempts of a step.
+const retrySuffix = " (retry)"
+
+// Retry changes the journal as client.Client.Retry does for a dead letter. If the task recorded nothing after a wait timed out or a step
+// or child failed, the next run waits again or retries that step or child.
 func (j *Journal) Retry() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
+	j.entries = slices.DeleteFunc(slices.Clone(j.entries), func(e *pb.JournalEntry) bool {
+		if e.Kind == pb.JournalEntry_step && e.State == pb.JournalEntry_failed {
+			return e.Number >= j.furthest && j.find(pb.JournalEntry_sleep, e.Name+retrySuffix) == nil
+		}
 		return e.State == pb.JournalEntry_timed_out && !j.handled[e.Number]
 	})
 	for _, s := range j.children {
@@ -26,19 +33,31 @@ func (j *Journal) Retry() {
 }
 
 // RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not finished, or is a dead letter. It removes
-// the named entry, all later ones except signals that have arrived, and the losers of a removed First. It returns client.ErrNotFound if no
-// entry has the name.
+// the named entry, those that the handler reached later except signals that have arrived, and the losers of a removed First. It returns
+// client.ErrNotFound if no entry has the name.
 func (j *Journal) RetryFromStep(name string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	i := slices.IndexFunc(j.entries, func(e *pb.JournalEntry) bool { return e.Name == name })
-	if i < 0 {
+	found, from := false, uint32(math.MaxUint32)
+	for _, e := range j.entries {
+		if e.Name == name {
+			found, from = true, min(from, cmp.Or(e.Position, from))
+		}
+	}
+	if !found {
 		return fmt.Errorf("%w: the journal has no step %q", client.ErrNotFound, name)
 	}
-	from := j.entries[i].Number
 	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
-		arrived := e.Kind == pb.JournalEntry_signal && e.State == pb.JournalEntry_done && e.Name != name
-		if arrived || cmp.Or(j.lostTo[e.Number], e.Number) < from {
+		reached := cmp.Or(j.lostTo[e.Number], e.Position)
+		if e.Kind == pb.JournalEntry_checkpoint {
+			reached = e.Number
+		}
+		switch {
+		case e.Name == name, e.Kind == pb.JournalEntry_sleep && e.Name == name+retrySuffix:
+		case reached < from:
+			return false
+		case e.Kind == pb.JournalEntry_signal && e.State == pb.JournalEntry_done:
+			e.Position = 0
 			return false
 		}
 		j.finish(e, pb.JournalEntry_cancelled, nil, "")

@@ -91,7 +91,8 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 	a.sendSignals(tb)
 	outcome := a.run(tb, handler, &a.task, a.journal, record.take)
 	return Result{
-		Outcome: outcome, Progress: record.taken(), Steps: a.journal.Steps(), Elapsed: a.journal.Elapsed(), Attempt: a.task.Attempt,
+		Outcome: outcome, Progress: record.taken(), Steps: a.journal.stepsAfter(outcome), Elapsed: a.journal.Elapsed(),
+		Attempt: a.task.Attempt,
 	}
 }
 

@@ -1,16 +1,20 @@
 package step
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -67,14 +71,15 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 // run runs a step's command with the script's standard input and error.
 func run(p *cli.Program, command []string, name, key string) stepsocket.Outcome {
 	var output limitedBuffer
+	var stderr tail
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.Stdin, &output, p.Stderr
+	cmd.Stdin, cmd.Stdout = p.Stdin, &output
 	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
-	err := cmd.Run()
+	err := runWithStderr(cmd, io.MultiWriter(&stderr, p.Stderr))
 	if err == nil {
 		return stepsocket.Outcome{Output: output}
 	}
-	outcome := stepsocket.Outcome{Program: filepath.Base(command[0]), Code: exitCannotRun}
+	outcome := stepsocket.Outcome{Program: filepath.Base(command[0]), Code: exitCannotRun, Cause: stderr.lastLine()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		outcome.Code = exit.ExitCode()
 		if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
@@ -89,10 +94,45 @@ func run(p *cli.Program, command []string, name, key string) stepsocket.Outcome 
 	return outcome
 }
 
+// runWithStderr runs a command and copies its standard error. Unlike cmd.Run, it does not wait for a background process that keeps it open.
+func runWithStderr(cmd *exec.Cmd, stderr io.Writer) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	copied := make(chan struct{})
+	go func() {
+		defer close(copied)
+		_, _ = io.Copy(stderr, r)
+	}()
+	cmd.Stderr = w
+	err = cmd.Run()
+	w.Close()
+	_ = r.SetReadDeadline(time.Now().Add(time.Second))
+	<-copied
+	return err
+}
+
 // limitedBuffer keeps one byte more than a step may record, which is enough for the worker to refuse it.
 type limitedBuffer []byte
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {
 	*b = append(*b, p[:min(len(p), steps.MaxValueBytes+1-len(*b))]...)
 	return len(p), nil
+}
+
+// tail keeps the end of what is written to it.
+type tail []byte
+
+func (t *tail) Write(p []byte) (int, error) {
+	const size = 1 << 10
+	*t = append(*t, p[max(len(p)-size, 0):]...)
+	*t = (*t)[max(len(*t)-size, 0):]
+	return len(p), nil
+}
+
+func (t *tail) lastLine() string {
+	text := bytes.TrimSpace(*t)
+	return string(text[bytes.LastIndexAny(text, "\r\n")+1:])
 }

@@ -2,6 +2,7 @@ package task
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -145,8 +146,11 @@ With IDs, --payload, --priority, --timeout and --queue correct the tasks before 
 finished is changed in place: it keeps its ID, dependencies, workflow, batch, keys and schedule. To change a task
 without running it now, use 'rowlock task edit'. To correct many dead letters, use 'rowlock dlq retry --edit'.
 
-A retry skips the task's recorded steps. --from-step removes the named step and all later ones from the journal
-first. It keeps received signals and cancels removed children. See 'rowlock task steps'.`,
+A dead letter keeps its recorded steps, and runs a failed one again unless later steps were recorded. A completed
+or cancelled task is enqueued with an empty journal: all its steps run again, with new idempotency keys.
+
+--from-step runs the named entry again, and all that the handler reached after it. It cancels their children, even
+dead letters. Received signals are kept, except the named one, which must be sent again. See 'rowlock task steps'.`,
 		Example: `  rowlock task retry 000000000001A
   rowlock task retry 000000000001A --payload '{"to":"ann@example.com"}'
   rowlock task retry 000000000001A --from-step charge
@@ -188,10 +192,17 @@ first. It keeps received signals and cancels removed children. See 'rowlock task
 			if with != nil {
 				retry = retryCorrected(c, with)
 			}
-			if *fromStep != "" {
-				retry = retryFromStep(c, *fromStep)
+			var notes strings.Builder
+			switch {
+			case *fromStep != "":
+				retry = retryFromStep(c, *fromStep, &notes)
+			case out.People():
+				retry = noteRepeatedSteps(c, retry, &notes)
 			}
 			err := retry.run(ctx, out, ids)
+			if out.People() {
+				fmt.Fprint(p.Stderr, notes.String())
+			}
 			if err == nil && out.People() {
 				warnOfFailedDependents(ctx, c, p.Stderr, ids)
 			}

@@ -3,6 +3,8 @@ package task
 import (
 	"context"
 	"fmt"
+	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -116,14 +118,56 @@ func sendSignal(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 	return err
 }
 
-// retryFromStep retries one task from a journal entry.
-func retryFromStep(c *cli.Connection, name string) bulk {
+// retryFromStep retries one task from a journal entry, and describes the effect in notes.
+func retryFromStep(c *cli.Connection, name string, notes io.Writer) bulk {
 	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		response, err := c.StepAPI.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: ids[0], Name: name, RequestId: requestID})
 		result := &rowlockv1.TaskResult{Id: ids[0]}
 		if response.GetTaskId() != ids[0] {
 			result.NewId = response.GetTaskId()
 		}
+		describeRemoved(notes, response)
 		return []*rowlockv1.TaskResult{result}, err
+	}}
+}
+
+func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
+	if response.GetReplayed() { // the journal had already changed
+		return
+	}
+	var again []string
+	for _, e := range response.GetRemoved() {
+		if e.GetKind() == rowlockv1.JournalEntry_signal && e.GetState() == rowlockv1.JournalEntry_done {
+			fmt.Fprintf(w, "Discarded signal %q: send it again.\n", e.GetName())
+		} else {
+			again = append(again, fmt.Sprintf("%s %q", e.GetKind(), e.GetName()))
+		}
+	}
+	if more := int(response.GetRemovedTotal()) - len(response.GetRemoved()); more > 0 {
+		again = append(again, fmt.Sprintf("and %d more", more))
+	}
+	if len(again) > 0 {
+		fmt.Fprintf(w, "Will run again: %s.\n", strings.Join(again, ", "))
+	}
+}
+
+// noteRepeatedSteps adds a warning to notes for each finished task with steps that a retry enqueues again. It checks the first 100.
+func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
+	left := 100
+	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		results, err := retry.call(ctx, ids, requestID)
+		for _, r := range results {
+			if r.GetNewId() == "" || r.GetError().GetCode() != 0 || left == 0 {
+				continue
+			}
+			left--
+			// The retry has succeeded, so an error is ignored. Older servers do not have this method.
+			old, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: r.GetId(), OmitValues: true})
+			if old.GetJournal().GetTotal() > 0 {
+				fmt.Fprintf(notes, "Warning: task %s had finished, so task %s runs all its steps again, with new idempotency keys. "+
+					"Use --from-step to keep earlier steps.\n", r.GetId(), r.GetNewId())
+			}
+		}
+		return results, err
 	}}
 }

@@ -32,6 +32,7 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 	page, reads := t.ReadJournal(after, budget), 0
 	for i := range page.Entries {
 		e := &page.Entries[i]
+		e.EndWith(t)
 		if e.IsPendingChild() {
 			if reads >= maxChildReads {
 				page.Entries, page.More = page.Entries[:i], true

@@ -463,7 +463,7 @@ class Memory:
         return result
 
     def _cancel_child(self, ident: str) -> None:
-        if (t := self._tasks.get(ident)) and t.state not in ENDED:
+        if (t := self._tasks.get(ident)) and t.state not in ("completed", "cancelled"):
             self._end(t, "cancelled", "parent_cancelled")
 
     def _write_journals(self, body: Any) -> Any:
@@ -488,6 +488,8 @@ class Memory:
     def _steps(self, ident: str, query: Query) -> Any:
         entries = self._journals.page(self._find(ident).id)["entries"]
         for e in entries:
+            if e["state"] == "pending" and e["kind"] != "child" and self._find(ident).state in ("completed", "cancelled"):
+                e |= {"state": "cancelled", "awaited": False}
             e["value_bytes"] = len(b64decode(e.get("value", "")))
             if query.get("omit_values") and e["value_bytes"]:
                 e |= {"value": "", "value_omitted": True}

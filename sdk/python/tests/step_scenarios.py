@@ -495,9 +495,48 @@ class Scenarios:
         self.client.retry(ident)
         self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
         self.assertEqual(runs, ["ship", "ship", failure, "refund", failure, "refund", failure])
+        self.assertIn("no carrier", self.client.get(ident).errors[-1].message)
         self.client.retry_from_step(ident, "ship")
         self.result(ident)
         self.assertEqual((runs[7:], self.states(ident)), (["ship", "ship"], {"ship": "done"}))
+
+    def test_a_retry_runs_a_step_again_whose_failure_ended_the_task(self):
+        runs = []
+
+        def upload():
+            runs.append(1)
+            if len(runs) < 4:
+                raise OSError("bucket unreachable")
+
+        @task
+        def archive():
+            steps.step("upload", upload, max_attempts=2, backoff=[0.001])
+            steps.timer("unused", "1h")
+
+        ident = self.begin(archive)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.client.retry(ident)
+        self.result(ident)
+        self.assertEqual((len(runs), self.states(ident)), (4, {"upload": "done", "unused": "cancelled"}))
+
+    def test_a_rewind_from_an_early_signal_keeps_earlier_steps_and_cancels_dead_children(self):
+        runs, children = [], []
+
+        @task
+        def order():
+            steps.step("charge", runs.append, "charge")
+            steps.wait("approval")
+            children.append(child := steps.spawn("parcel", double, -1))
+            steps.all([child])
+
+        ident = self.begin(order, delay="1h")
+        self.client.signal(ident, "approval")
+        self.client.retry(ident)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.client.retry_from_step(ident, "approval")
+        self.client.signal(ident, "approval")
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.assertEqual((runs, self.client.get(children[0].id).state), (["charge"], "cancelled"))
 
     def test_permanent_errors_and_invalid_policies_are_not_retried(self):
         runs = []

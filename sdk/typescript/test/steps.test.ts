@@ -300,6 +300,36 @@ describe("durable steps", { timeout: 240_000 }, () => {
     keyed.close();
   });
 
+  it("are retried and rewound in the handler's order, like in the test client", async (t) => {
+    const memory = new TestClient();
+    for (const c of [client, memory]) {
+      let charges = 0;
+      const child = task("parcel", { maxAttempts: 1 }, () => assert.fail());
+      const order = task("order", { queue: "order" }, async () => {
+        await steps.step("charge", () => assert.ok(++charges > 1), { maxAttempts: 1 });
+        await steps.wait("approval");
+        await steps.timer("unused", "1h");
+        await (await steps.spawn("parcel", child)).result();
+      });
+      const { id } = await c.enqueue(order);
+      await c.signal(id, "approval");
+      const worker = c === client ? start(t, client, [order, child], { queues: "order" }) : undefined;
+      const fail = async () => {
+        await memory.run([order, child]);
+        assert.equal((await c.wait(id)).state, "dead_letter");
+      };
+      await fail();
+      await c.retry(id);
+      await fail();
+      const parcel = (await c.steps(id)).at(-1)?.childId ?? "";
+      await c.retryFromStep(id, "approval");
+      await c.signal(id, "approval");
+      await fail();
+      assert.deepEqual([charges, (await c.get(parcel)).state], [2, "cancelled"]);
+      await worker?.stop();
+    }
+  });
+
   it("reopen only the unhandled failures of a dead letter, like the test client", async (t) => {
     const memory = new TestClient();
     for (const c of [client, memory]) {

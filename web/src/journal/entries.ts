@@ -26,16 +26,17 @@ export function expectedSignal(entries: JournalEntry[]): string {
   return (pending.find((e) => e.awaited) ?? pending[0])?.name ?? "";
 }
 
-/** Predicts RetryFromStep, which starts at the first entry of any kind with the name, and keeps later signals that have arrived. */
+/** Predicts RetryFromStep, which starts where the handler first reached the name, and keeps later signals that have arrived. */
 export function planRewind(entries: JournalEntry[], name: string) {
-  const from = entries.findIndex((e) => e.name === name);
-  const later = from < 0 ? [] : entries.slice(from);
+  const from = Math.min(...entries.filter((e) => e.name === name).map((e) => e.position || Number.POSITIVE_INFINITY));
+  const named = (e: JournalEntry) => e.name === name || (e.kind === "sleep" && e.name === `${name} (retry)`);
+  const later = entries.filter((e) => named(e) || !e.position || (e.kind === "checkpoint" ? e.number : e.position) >= from);
   const survives = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.name !== name;
   const removed = later.filter((e) => !survives(e));
   return {
     removed,
     keptSignals: later.filter(survives),
-    unfinishedChildren: removed.filter((e) => e.kind === "child" && e.state === "pending").length,
+    unfinishedChildren: removed.filter((e) => e.kind === "child" && (e.state === "pending" || e.state === "failed")).length,
   };
 }
 

@@ -63,7 +63,8 @@ test("a retry starts at the first entry with the name, and keeps other signals t
     entry("signal", "pay", "done"),
     entry("child", "mail", "pending"),
     entry("signal", "receipt", "pending"),
-  ];
+  ].map((e, i) => ({ ...e, position: i === 2 ? 7 : i + 1 }));
+  expect(planRewind(entries, "approval").removed).toEqual([entries[2]]);
   expect(planRewind(entries, "pay")).toEqual({
     removed: [1, 3, 4, 5].map((i) => entries[i]),
     keptSignals: [entries[2]],

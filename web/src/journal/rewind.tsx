@@ -31,9 +31,7 @@ export function retryFromStep(task: Task, entries: JournalEntry[], name: string)
           : `This permanently removes ${lost}, and any that the task adds in the meantime.`}{" "}
         The task repeats this work, including its side effects.
       </p>
-      {!ended && unfinishedChildren > 0 && (
-        <p>{plural(unfinishedChildren, "unfinished child", "unfinished children")} will be cancelled.</p>
-      )}
+      {unfinishedChildren > 0 && <p>{plural(unfinishedChildren, "unfinished child", "unfinished children")} will be cancelled.</p>}
       {keptSignals.length > 0 && <p class="wrap">Signals that have arrived are kept: {listNames(keptSignals)}.</p>}
     </Form>
   ));

@@ -31,7 +31,8 @@ func Start(ctx context.Context, kind pb.JournalEntry_Kind, name string, d time.D
 	j := s.journal
 	defer j.leave()
 	e, err := j.claim(key{kind, name})
-	if err != nil || e != nil {
+	// A signal that arrived early is written too, which records where the handler reached it.
+	if err != nil || e != nil && (kind != pb.JournalEntry_signal || e.GetPosition() != 0) {
 		return e, err
 	}
 	switch {
@@ -44,7 +45,7 @@ func Start(ctx context.Context, kind pb.JournalEntry_Kind, name string, d time.D
 	if err != nil {
 		return nil, err
 	}
-	return results[0].GetEntry(), nil
+	return cmp.Or(e, results[0].GetEntry()), nil
 }
 
 // Child is a task to spawn.

@@ -206,7 +206,8 @@ class Journal:
             try:
                 for name in names:
                     entries[name] = self.claim(kind, name)
-                if missing := [name for name, entry in entries.items() if entry is None]:
+                # A signal that arrived early is written too, which records where the handler reached it.
+                if missing := [n for n, e in entries.items() if e is None or (kind == "signal" and not e.get("position"))]:
                     writes = yield from self._with_codec(lambda: [{"kind": kind, "name": n, **fields(n)} for n in missing])
                     entries.update(zip(missing, (yield from self.write(writes)), strict=True))
             except BaseException:

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 
 from rowlock import errors
 from rowlock._exchange import Message
+from rowlock._steps.retries import SUFFIX
 
 MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
 
@@ -20,6 +21,7 @@ MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
 class _Journal:
     entries: dict[tuple[str, str], Message] = field(default_factory=dict)  # in the order of their numbers
     last: int = 0
+    furthest: int = 0  # the number at which the handler last reached a new entry or saved a checkpoint
     awaited: list[Message] = field(default_factory=list)
     first: bool = False
     leased_at: int = 0
@@ -55,6 +57,7 @@ class Journals:
         """Apply a JournalWrite, and return its result."""
         with self._lock:
             j, key = self._expired(w["task_id"]), (w.get("kind", ""), w.get("name", ""))
+            position = j.entries.get(key, {}).get("position", 0)
             if cancel := set(w.get("cancel", ())):
                 losers = [e for e in j.entries.values() if e["number"] in cancel and e["state"] == "pending"]
                 self._abandon(losers)
@@ -66,11 +69,16 @@ class Journals:
                 return {}
             old = j.entries.get(key)
             if old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
+                if not position:
+                    old["position"] = j.furthest = j.last = j.last + 1
                 return {"entry": dict(old), "existing": True}
             j.entries.pop(key, None)
             if refusal := self._refusal(j, w):
                 return {"error": refusal}
             entry, j.handled_before = self._append(j, *key), j.leased_at
+            entry["position"] = position or j.last
+            if not position or key[0] == "checkpoint":
+                j.furthest = j.last
             if key[0] == "child":
                 result = self._spawn(w["task_id"], w["child"])
                 if "error" in result:
@@ -143,21 +151,30 @@ class Journals:
         for key, e in list(j.entries.items()):
             if e["state"] == "timed_out" and e["event"] > j.handled_before:
                 del j.entries[key]
+            elif e["state"] == "failed" and e["kind"] == "step":
+                if e["number"] >= j.furthest and ("sleep", e["name"] + SUFFIX) not in j.entries:
+                    del j.entries[key]
             elif e["state"] == "failed" and "child_id" in e and e["event"] > j.handled_before:
                 e |= {"state": "pending", "error": "", "finished_at": None}
                 children.append(e["child_id"])
         return children
 
     def rewind(self, task_id: str, name: str, target: Callable[[], str]) -> str:
-        """Give the task `target()` the entries before the first one with a name, and the other signals that have arrived."""
+        """Give the task `target()` the entries that were reached before a name, and the other signals that have arrived."""
         j = self._journals[task_id]
-        start = next((e["number"] for e in j.entries.values() if e["name"] == name), 0)
-        if not start:
+        named = [e for e in j.entries.values() if e["name"] == name]
+        if not named:
             raise errors.NotFoundError(f"task {task_id} has no step {name!r}", status="NOT_FOUND", reason="no_such_step")
-        arrived = {k for k, e in j.entries.items() if e["kind"] == "signal" and e["state"] == "done" and e["name"] != name}
-        kept = {k: e for k, e in j.entries.items() if (e.get("lost_at") or e["number"]) < start or k in arrived}
+        start, kept = min(e.get("position") or math.inf for e in named), {}
+        for key, e in j.entries.items():
+            if e["name"] == name or key == ("sleep", name + SUFFIX):
+                continue
+            if (e["number"] if e["kind"] == "checkpoint" else e.get("lost_at") or e.get("position", 0)) < start:
+                kept[key] = e
+            elif e["kind"] == "signal" and e["state"] == "done":
+                kept[key] = e | {"position": 0}
         self._abandon(e for k, e in j.entries.items() if k not in kept)
-        self._journals[ident := target()] = _Journal(kept, j.last)
+        self._journals[ident := target()] = _Journal(kept, j.last, j.furthest)
         return ident
 
     def _refusal(self, j: _Journal, w: Message) -> Message | None:
@@ -187,8 +204,9 @@ class Journals:
         entry |= {"state": state, "event": event, "finished_at": self._time(at), **fields}
 
     def _abandon(self, entries: Iterable[Message]) -> None:
-        for entry in [e for e in entries if e["state"] == "pending"]:
-            self._end(entry, "cancelled")
+        for entry in [e for e in entries if e["state"] in ("pending", "failed")]:
+            if entry["state"] == "pending":
+                self._end(entry, "cancelled")
             if "child_id" in entry:
                 self._cancel(entry["child_id"])
 

@@ -21,7 +21,7 @@ export interface StepOptions {
   backoff?: Backoff | undefined;
 }
 
-const SUFFIX = " (retry)";
+export const SUFFIX = " (retry)";
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
 const LONGEST_DELAY = 100 * 365 * 86_400;

@@ -166,6 +166,8 @@ function start(
     const { journal } = flow;
     const entry = journal.claim(kind, name);
     try {
+      // Writing a signal that arrived early records where the handler reached it.
+      if (entry?.kind === "signal" && !entry.position) await journal.write({ kind, name, ...(await fields()) });
       return new EntryHandle(flow, entry ?? (await journal.write({ kind, name, ...(await fields()) })), decode);
     } catch (e) {
       journal.release(kind, name);

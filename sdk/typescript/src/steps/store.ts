@@ -8,6 +8,8 @@ export type StepState = "pending" | "done" | "failed" | "timed_out" | "cancelled
 /** An entry of a journal. The server may omit empty fields. */
 export interface Entry {
   number: number;
+  /** In the order in which the handler reached the entries; 0 for a signal that it has not reached. */
+  position?: number;
   kind: StepKind;
   name: string;
   state: StepState;

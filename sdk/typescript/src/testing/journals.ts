@@ -1,5 +1,5 @@
 import { errorOf, RowlockError } from "../errors.js";
-import { hasEnded } from "../info.js";
+import { SUFFIX } from "../steps/retries.js";
 import type { Entry, Page, StepKind, StepState, Suspension } from "../steps/store.js";
 import type { ApiNewTask, Stored } from "./memory.js";
 
@@ -22,6 +22,7 @@ export interface ApiWrite {
 export interface JournalHost {
   now(): number;
   task(id: string): Stored;
+  find(id: string): Stored | undefined;
   /** Enqueues a child, or returns undefined if its unique key is taken. */
   spawn(child: ApiNewTask): Stored | undefined;
   cancel(task: Stored, reason: string): void;
@@ -32,6 +33,8 @@ interface Journal {
   /** By kind and name, in the order of their numbers. */
   entries: Map<string, Entry>;
   last: number;
+  /** The number at which the handler last reached a new entry or saved a checkpoint. */
+  furthest: number;
   /** The number of the step that cancelled each loser of a race, by the loser's number. */
   losers: Map<number, number>;
   /** The entries that had ended when the current attempt started, and when the last attempt that wrote anything started. */
@@ -41,6 +44,8 @@ interface Journal {
 }
 
 const MAX_ENTRIES = 20_000;
+
+const isFinished = (t: Stored): boolean => t.state === "completed" || t.state === "cancelled";
 
 /** The journals of the test client's tasks. */
 export class Journals {
@@ -55,8 +60,10 @@ export class Journals {
   page(id: string): Page {
     const journal = this.#journals.get(id);
     const awaited = new Set(journal?.suspension?.entries);
+    const finished = journal && isFinished(this.host.task(id));
     const entries = [...(journal?.entries.values() ?? [])].map((e) => ({
       ...e,
+      state: finished && e.state === "pending" && e.kind !== "child" ? "cancelled" : e.state,
       value_bytes: Buffer.byteLength(e.value ?? "", "base64"),
       awaited: awaited.has(e) && e.state === "pending",
     }));
@@ -88,6 +95,7 @@ export class Journals {
       if (w.kind === "checkpoint" && forget.size > 0 && changed) {
         Object.assign(t, { attempt: 1, retry_count: 0 }); // a loop has finished an iteration
       }
+      const position = journal.entries.get(`${w.kind}:${w.name}`)?.position;
       for (const [key, e] of forget.size + cancel.size > 0 ? journal.entries : []) {
         if (forget.has(e.number)) journal.entries.delete(key);
         else if (cancel.has(e.number) && e.state === "pending") {
@@ -95,7 +103,13 @@ export class Journals {
           this.#cancel(e);
         }
       }
-      return w.kind ? { entry: this.#create(t, w.kind, w) } : {};
+      if (!w.kind) return {};
+      const { last } = journal;
+      const entry = this.#create(t, w.kind, w);
+      if (!position && journal.last === last) journal.last++; // the signal arrived early
+      if (!position || (w.kind === "checkpoint" && journal.last > last)) journal.furthest = journal.last;
+      entry.position = position || journal.last;
+      return { entry };
     } catch (e) {
       if (!RowlockError.is(e)) throw e;
       return { error: { code: e.code === "invalid" ? 3 : 9, message: e.message, reason: e.reason } };
@@ -166,13 +180,15 @@ export class Journals {
     this.#wake(this.host.task(t.spawned_by ?? ""));
   }
 
-  /** Prepares the retry of a task. A dead letter waits again for the timed-out signals and failed children that it did not handle. */
+  /** Prepares the retry of a task. A dead letter gets another chance at the timeouts and failures that it did not handle. */
   retry(t: Stored): void {
     const journal = this.#journals.get(t.id);
     if (!journal) return;
     if (journal.suspension) throw errorOf({ code: 9, message: `task ${t.id} is suspended`, reason: "wrong_state" });
     if (t.state !== "dead_letter") return;
     for (const [key, e] of journal.entries) {
+      const final = e.kind === "step" && e.state === "failed" && !journal.entries.has(`sleep:${e.name}${SUFFIX}`);
+      if (final && e.number >= journal.furthest) journal.entries.delete(key);
       if (journal.handled?.has(e)) continue;
       if (e.state === "timed_out") journal.entries.delete(key);
       else if (e.state === "failed" && e.child_id) {
@@ -188,19 +204,22 @@ export class Journals {
    * the ID that will run.
    */
   rewind(t: Stored, name: string, retry: () => string): string {
-    const { entries, last, losers } = this.#journal(t.id);
-    const from = [...entries.values()].find((e) => e.name === name)?.number;
+    const { entries, last, furthest, losers } = this.#journal(t.id);
+    const named = [...entries.values()].filter((e) => e.name === name);
+    const from = Math.min(...named.map((e) => e.position || Number.POSITIVE_INFINITY));
     if (t.state === "running") throw errorOf({ code: 9, message: `task ${t.id} is running`, reason: "wrong_state" });
-    if (from === undefined) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
+    if (named.length === 0) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
     const kept: Journal["entries"] = new Map();
     for (const [key, e] of entries) {
-      if ((losers.get(e.number) ?? e.number) < from || (e.number > from && e.kind === "signal" && e.state === "done"))
-        kept.set(key, { ...e });
+      const reached = e.kind === "checkpoint" ? e.number : (losers.get(e.number) ?? e.position ?? 0);
+      if (e.name === name || key === `sleep:${name}${SUFFIX}`) this.#cancel(e);
+      else if (reached < from) kept.set(key, { ...e });
+      else if (e.kind === "signal" && e.state === "done") kept.set(key, { ...e, position: 0 });
       else this.#cancel(e);
     }
-    this.#journals.set(t.id, { entries, last, losers, handled: new Set(entries.values()) });
+    this.#journals.set(t.id, { entries, last, furthest, losers, handled: new Set(entries.values()) });
     const id = retry();
-    this.#journals.set(id, { entries: kept, last, losers: new Map(losers), handled: new Set(kept.values()) });
+    this.#journals.set(id, { entries: kept, last, furthest, losers: new Map(losers), handled: new Set(kept.values()) });
     return id;
   }
 
@@ -209,7 +228,7 @@ export class Journals {
   }
 
   #journal(id: string): Journal {
-    const journal = this.#journals.get(id) ?? { entries: new Map(), last: 0, losers: new Map() };
+    const journal = this.#journals.get(id) ?? { entries: new Map(), last: 0, furthest: 0, losers: new Map() };
     this.#journals.set(id, journal);
     return journal;
   }
@@ -244,10 +263,10 @@ export class Journals {
   }
 
   #cancel(entry: Entry): void {
-    if (entry.state !== "pending") return;
-    this.#finish(entry, "cancelled");
-    const child = entry.child_id ? this.host.task(entry.child_id) : undefined;
-    if (child && !hasEnded(child.state)) this.host.cancel(child, "parent_cancelled");
+    if (entry.state === "pending") this.#finish(entry, "cancelled");
+    else if (entry.state !== "failed") return;
+    const child = entry.child_id ? this.host.find(entry.child_id) : undefined;
+    if (child && !isFinished(child)) this.host.cancel(child, "parent_cancelled");
   }
 
   /** Makes a suspended task pending if its entries are ready. */

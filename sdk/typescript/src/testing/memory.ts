@@ -77,6 +77,7 @@ export class Memory implements Caller {
   readonly #batches = new Map<string, Batch>();
   readonly #answers = new Map<string, unknown>(); // by request_id
   readonly #journals = new Journals({
+    find: (id) => this.tasks.get(id),
     now: () => this.now,
     task: (id) => this.#task(id),
     spawn: (child) => {
@@ -264,7 +265,8 @@ export class Memory implements Caller {
   }
 
   #end(t: Stored, state: State, reason: string): void {
-    if (hasEnded(t.state)) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
+    const abandoned = t.state === "dead_letter" && reason === "parent_cancelled";
+    if (hasEnded(t.state) && !abandoned) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
     this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
