@@ -56,10 +56,18 @@ func auditMatches(req *pb.ListAuditRequest, r *task.AuditRecord) bool {
 	if since := req.GetSince(); since != nil && r.Time < since.AsTime().UnixMicro() {
 		return false
 	}
-	for _, c := range [][2]string{{r.Who, req.GetWho()}, {r.Action, req.GetAction()}, {r.Target, req.GetTarget()}} {
-		if !strings.Contains(strings.ToLower(c[0]), strings.ToLower(c[1])) {
+	for _, c := range [][2]string{{r.Who, req.GetWho()}, {r.Action, req.GetAction()}} {
+		if !containsFold(c[0], c[1]) {
 			return false
 		}
 	}
-	return true
+	if containsFold(task.AuditTargetText(r.Target), req.GetTarget()) {
+		return true
+	}
+	id, err := task.ParseID(strings.TrimPrefix(strings.ToLower(req.GetTarget()), "task "))
+	return err == nil && task.AuditTargetHas(r.Target, id)
+}
+
+func containsFold(text, part string) bool {
+	return strings.Contains(strings.ToLower(text), strings.ToLower(part))
 }

@@ -98,7 +98,7 @@ func TestAudit(t *testing.T) {
 		"bootstrap create token ada 1 [] done",
 		"ada pause queue billing 1 [für Köln] done",
 		"ada resume queue billing 1 [over HTTP] done",
-		"ada cancel tasks task " + id + " 1 [] done",
+		"ada cancel tasks task " + id + ", from queue billing 1 [] done",
 		"ada start operation delete billing 1 [] done",
 		"ada purge queue none 0 [] failed",
 		"bootstrap save backup  0 [] done",
@@ -202,6 +202,37 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 	foreign.Id = "0000000ZZZZZZ" // the cluster must advance its counters first
 	m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{foreign}})
 	expect("import", "1")
+}
+
+func TestAuditFindsEveryNamedTask(t *testing.T) {
+	m := start(t)
+	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelAuditTargets })
+	all := m.enqueue(slices.Concat(some(600, "billing"), some(2, "mail"))...)
+	var named []string
+	for i := 0; i < len(all); i += 2 {
+		named = append(named, all[i])
+	}
+	m.cancelAll(all[600]) // the only named task in its queue has finished
+	m.correctPayload("", named...)
+	if _, err := m.tasks.MoveTasks(m.ctx(), &pb.MoveTasksRequest{Ids: named[:10], Queue: "later"}); err != nil {
+		t.Fatal(err)
+	}
+	for target, want := range map[string]string{
+		all[300]: "correct", "task " + all[598]: "correct", strings.ToLower(all[600]): "correct", all[18]: "correct move",
+		"billing": "correct move", "mail": "correct", "later": "move", all[301]: "", "ids:": "",
+	} {
+		list, err := pb.NewAccessServiceClient(m.conn).ListAudit(m.ctx(), &pb.ListAuditRequest{Target: target, After: new(uint64)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, r := range list.GetRecords() {
+			got = append(got, strings.TrimSuffix(r.GetAction(), " tasks"))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("target %q finds %q, want %q", target, got, want)
+		}
+	}
 }
 
 // unreadable fails the test if the state is read.

@@ -10,6 +10,7 @@ import (
 )
 
 // AuditNote says who does what. What is longer than it may be is cut: 1 KiB of Reason, 256 bytes of the others.
+// From LevelAuditTargets, Target may have 16 KiB.
 type AuditNote struct {
 	Who     string
 	From    string // where the call came from
@@ -91,10 +92,10 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 }
 
 func (m *Machine) addAudit(r AuditRecord) {
-	for _, text := range []*string{&r.Who, &r.From, &r.Action, &r.Target, &r.Outcome} {
+	for _, text := range []*string{&r.Who, &r.From, &r.Action, &r.Outcome} {
 		*text = bounded(*text, maxAuditText)
 	}
-	r.Reason = bounded(r.Reason, maxAuditReason)
+	r.Target, r.Reason = bounded(r.Target, m.auditTargetLimit()), bounded(r.Reason, maxAuditReason)
 	m.audit.add(auditEntry{at: m.now, value: r.append(nil, m.audit.last)})
 	m.dirty.bytes += len(m.audit.entries[len(m.audit.entries)-1].value)
 	m.trimAudit()

@@ -60,6 +60,6 @@ func Audit(table *Table, list []AuditRecord) {
 		if who == "" {
 			who = "-"
 		}
-		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, r.Target, r.Changed, r.Reason, r.Error)
+		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, task.AuditTargetText(r.Target), r.Changed, r.Reason, r.Error)
 	}
 }

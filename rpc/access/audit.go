@@ -59,7 +59,8 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	if f := m.Descriptor().Fields().ByName("dry_run"); (f != nil && m.Get(f).Bool()) || !g.marked() {
 		return nil
 	}
-	note := task.AuditNote{Who: p.Name, From: g.caller(ctx, port), Action: words(method[strings.LastIndexByte(method, '/')+1:]), Target: target(m)}
+	note := task.AuditNote{Who: p.Name, From: g.caller(ctx, port), Action: words(method[strings.LastIndexByte(method, '/')+1:])}
+	note.Target = g.target(ctx, m)
 	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // what an operation does to each task
 		if v := f.Enum().Values().ByNumber(m.Get(f).Enum()); v != nil {
 			note.Action += " " + string(v.Name())

@@ -1,24 +1,98 @@
 package access
 
 import (
+	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/task"
 )
 
-// shownTargets is the number of resources that an audit record names. Further ones are counted.
-const shownTargets = 4
+const (
+	// shownTargets is the number of tasks that an audit record spells out. Below task.LevelAuditTargets, it limits all resources.
+	shownTargets = 4
+	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always fit in the target.
+	maxNameBytes = 3 << 10
+	taskPrefix   = "task "
+)
 
 // target describes the resources of a request for the audit log. It plays no part in authorization, and never includes filters or
 // payloads.
-func target(request protoreflect.Message) string {
+func (g *Guard) target(ctx context.Context, request protoreflect.Message) string {
 	t := targets{seen: map[string]bool{}}
 	t.collect(request)
-	if n := len(t.names); n > shownTargets {
-		t.names = append(t.names[:shownTargets-1], fmt.Sprintf("and %d more", n-shownTargets+1))
+	var level uint32
+	g.cfg.Node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
+	if level < task.LevelAuditTargets {
+		return strings.Join(abridge(t.names), ", ")
 	}
-	return strings.Join(t.names, ", ")
+	var tasks, others []string
+	var ids []task.ID
+	for _, name := range t.names {
+		text, isTask := strings.CutPrefix(name, taskPrefix)
+		if id, err := task.ParseID(text); isTask && err == nil && len(ids) < message.MaxIDs { // a request with more is rejected
+			tasks, ids = append(tasks, taskPrefix+id.String()), append(ids, id)
+		} else {
+			others = append(others, name)
+		}
+	}
+	for _, queue := range g.queuesOf(ctx, ids) {
+		others = append(others, "from queue "+queue)
+	}
+	text := strings.Join(slices.Concat(abridge(tasks), fit(others)), ", ")
+	if len(ids) > shownTargets {
+		return task.AuditTarget(text, ids)
+	}
+	return text
+}
+
+// abridge returns at most shownTargets items.
+func abridge(names []string) []string {
+	if len(names) <= shownTargets {
+		return names
+	}
+	return countRest(names, shownTargets-1)
+}
+
+// fit returns the names that fit in maxNameBytes.
+func fit(names []string) []string {
+	size := 0
+	for i, name := range names {
+		if size += len(name) + len(", "); size > maxNameBytes {
+			return countRest(names, i)
+		}
+	}
+	return names
+}
+
+func countRest(names []string, shown int) []string {
+	return append(names[:shown:shown], fmt.Sprintf("and %d more", len(names)-shown))
+}
+
+// queuesOf returns the queues that tasks are in, and those in which they were dead-lettered. A failed read only shortens the list.
+func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
+	if len(ids) == 0 {
+		return nil
+	}
+	queues := map[string]bool{}
+	_ = g.cfg.Node.Read(ctx, true, func(v *raftfsm.View) error {
+		for _, id := range ids {
+			t, live := v.Machine.Task(id) // without loading the payload
+			if !live {
+				t, _, _ = v.Task(id)
+			}
+			queues[t.Queue], queues[t.OriginQueue] = true, true
+		}
+		return nil
+	})
+	delete(queues, "")
+	return slices.Sorted(maps.Keys(queues))
 }
 
 type targets struct {
@@ -64,24 +138,24 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 
 // targetPrefix reports whether a field names a resource, and returns the word that precedes the name.
 func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
-	message := string(f.Parent().Name())
+	parent := string(f.Parent().Name())
 	switch f.Name() {
 	case "queue", "dead_letter_queue", "member":
 		return "", true
-	case "ids":
-		return "task ", true
+	case "ids", "task_id":
+		return taskPrefix, true
 	case "worker":
 		return "worker ", true
 	case "id", "name":
-		if prefix, ok := idPrefixes[message]; ok {
+		if prefix, ok := idPrefixes[parent]; ok {
 			return prefix, true
 		}
-		if strings.HasSuffix(message, "ScheduleRequest") {
+		if strings.HasSuffix(parent, "ScheduleRequest") {
 			return "schedule ", true
 		}
-		return "", strings.HasSuffix(message, "Request")
+		return "", strings.HasSuffix(parent, "Request")
 	}
 	return "", false
 }
 
-var idPrefixes = map[string]string{"Correction": "task ", "CancelWorkflowRequest": "workflow ", "AbortOperationRequest": "operation "}
+var idPrefixes = map[string]string{"Correction": taskPrefix, "CancelWorkflowRequest": "workflow ", "AbortOperationRequest": "operation "}

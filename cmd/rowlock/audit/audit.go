@@ -47,7 +47,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 	all := cmd.Flags().Bool("all", false, "list all records")
 	who := cmd.Flags().String("who", "", "filter by a substring of the caller's name")
 	action := cmd.Flags().String("action", "", "filter by a substring of the action, such as purge")
-	target := cmd.Flags().String("target", "", "filter by a substring of the target, such as a queue name")
+	target := cmd.Flags().String("target", "", "filter by a task ID or a substring of the target, such as a queue name")
 	since := cmd.Flags().String("since", "", "earliest time to include, such as 2030-01-31T08:00:00Z or 7d (ago)")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *limit < 1 {
