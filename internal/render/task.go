@@ -196,6 +196,8 @@ func (t Task) what(now time.Time) string {
 		return t.Reason + ": " + filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
 	case t.Reason != "":
 		return t.Reason
+	case t.State == rowlockv1.Task_completed.String() && len(t.Errors) > 0:
+		return "succeeded after " + Count(max(int(t.RetryCount), len(t.Errors)), "failed attempt")
 	case len(t.Errors) > 0:
 		return "failed: " + filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
 	}
