@@ -47,6 +47,12 @@ func TestCommandsWithScopedTokens(t *testing.T) {
 			t.Errorf("%s as an operator:\n%s", command, out)
 		}
 	}
+	for token, hidden := range map[string]bool{"viewer": true, "token": false} {
+		_, stdout, stderr := run(t, server.API, "workers", "list", "--tls-ca", "ca.crt", "--token-file", token)
+		if out := stdout + stderr; strings.Contains(out, "other queues are hidden") != hidden || hidden && strings.Contains(out, "start one") {
+			t.Errorf("workers list as %s:\n%s", token, out)
+		}
+	}
 	write(t, "schedules.json", strings.Replace(as("operator", "schedule export", cli.ExitDone), `"yearly"`, `"unused"`, 1))
 	as("operator", "schedule apply -f schedules.json", cli.ExitDone)
 }

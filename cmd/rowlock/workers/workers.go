@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -40,10 +41,27 @@ func listCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.PrintList(out, render.Workers(p.Now()), render.NewWorkers(answer.GetWorkers()), "No workers are connected: start one with 'rowlock worker'.")
+			none := "No workers are connected: start one with 'rowlock worker'."
+			if out.People() && limitedToQueues(ctx, c) {
+				none = "No workers are visible."
+				defer fmt.Fprintln(p.Stderr, "Your access is limited to some queues. Workers that also serve other queues are hidden.")
+			}
+			return cli.PrintList(out, render.Workers(p.Now()), render.NewWorkers(answer.GetWorkers()), none)
 		})
 	}
 	return cmd
+}
+
+// limitedToQueues reports whether the caller may list the workers of only some queues. It depends on the caller's grants alone, and so
+// reveals nothing about hidden workers. A server without WhoAmI has no such grants.
+func limitedToQueues(ctx context.Context, c *cli.Connection) bool {
+	who, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
+	if err != nil || !who.GetAccessControl() || len(who.GetGrants()) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(who.GetGrants(), func(g *rowlockv1.Grant) bool {
+		return g.GetRole() != "worker" && (len(g.GetQueues()) == 0 || slices.Contains(g.GetQueues(), "*"))
+	})
 }
 
 func getCommand(p *cli.Program) *cobra.Command {
