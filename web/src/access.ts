@@ -35,6 +35,10 @@ export const isAdmin = () => may("ListTokens", "*");
 /** Whether the user may see only some queues. */
 export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
 
+/** Whether the server hides workers that serve any queue outside the user's grants. The worker role cannot list workers. */
+export const hidesWorkers = () =>
+  Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some((g) => g.role !== "worker" && coversAll(g)));
+
 /** The queue patterns to which the user is limited. It is empty if the user may see all queues. */
 export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => g.queues))] : []);
 

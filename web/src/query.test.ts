@@ -1,5 +1,6 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { outage, useGet } from "./query";
+import { useTaskSearch } from "./task-search";
 import { renderHook, stubFetch } from "./testing";
 
 vi.useFakeTimers();
@@ -70,6 +71,31 @@ test("a server that hangs is an outage, dated from its last heartbeat", async ()
   await pass(11);
   expect(outage.value).toBeUndefined();
   expect(hook.current.data).toEqual(queue(2));
+});
+
+test.each([
+  ["the same list", false],
+  ["a list that Back restores after its query has expired", true],
+])("an outage is dated from the paused rows of %s", async (queueName, leave) => {
+  const server = fakeServer(() => Response.json({ ...queue(1), tasks: [], next_cursor: "" }));
+  const useRows = () => useTaskSearch({ queue: queueName }, true, false);
+  const usePage = () => useGet("queues/{name}", { name: queueName }, { every: 1000 });
+  renderHook(usePage);
+  const loadedAt = Date.now() / 1000;
+  const rows = renderHook(useRows);
+  await pass(1);
+  rows.current.pause();
+  await pass(25);
+  if (leave) {
+    dispatchEvent(new Event("hashchange"));
+    rows.unmount();
+    await pass(70);
+    renderHook(useRows);
+    await pass(1);
+  }
+  server.respond = () => Promise.reject(new TypeError("Failed to fetch"));
+  await pass(15);
+  expect(outage.value?.dataAt).toBeCloseTo(loadedAt, 0);
 });
 
 test("data is dropped when the server rejects the request", async () => {

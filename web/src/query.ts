@@ -1,7 +1,7 @@
 // Server data, cached by TanStack Query. The live stream updates it; requests that the stream does not deliver are polled.
 
 import { hashKey, type Query, QueryClient, useQuery } from "@tanstack/preact-query";
-import { useRef } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { type ApiRoute, buildRequest, type Params, type Result } from "./api";
 import { type ApiRequest, Failure, send, toFailure } from "./http";
 import { session } from "./session";
@@ -36,30 +36,62 @@ const stream = new LiveStream({
 /** Why the page's data cannot be refreshed. */
 export interface Outage {
   failure: Failure;
-  /** When the oldest affected data was last known to be current, in seconds since 1970. It is undefined if the page has no data. */
+  /** When the oldest data on the page was last known to be current, in seconds since 1970. It is undefined if the page has no data. */
   dataAt: number | undefined;
 }
 
 export const outage = new Store<Outage | undefined>(undefined);
 
-function findOutage(): Outage | undefined {
-  const failing = cache.findAll({ type: "active" }).flatMap((query) => {
-    const { error, data, dataUpdatedAt } = query.state;
-    if (!(error instanceof Failure) || !error.transient || data === undefined) return [];
-    return [{ failure: error, dataAt: Math.max(dataUpdatedAt, confirmedAt.get(query) ?? 0) / 1000 }];
-  });
-  const worst = failing.find((f) => f.failure.unreachable) ?? failing[0];
-  return worst && { failure: worst.failure, dataAt: pageHasData() ? Math.min(...failing.map((f) => f.dataAt)) : undefined };
+/** When a query's data was last known to be current, in milliseconds. */
+const currentAt = (query: Query) => Math.max(query.state.dataUpdatedAt, confirmedAt.get(query) ?? 0);
+
+/** The same time for data that may outlive its query, and the copies that components are showing. */
+const keptAt = new WeakMap<object, number>();
+const held = new Set<{ data: object }>();
+
+/** Records the age of a query's data before the query moves on. Data that extends older data gets the age of the older. */
+export function keepAge<T extends object>(data: T, older: object = data): T {
+  const queries = cache.getAll().filter((q) => q.state.data === older);
+  keptAt.set(data, Math.max(keptAt.get(older) ?? 0, ...queries.map(currentAt)) || Date.now());
+  return data;
 }
 
-const pageHasData = () => cache.getAll().some((q) => q.state.data !== undefined && q.observers.some((o) => !o.options.meta?.frame));
+/** Declares that a component shows its own copy of data instead of a query's latest, so that an outage reports the copy's age. */
+export function useHeld(data: object | undefined) {
+  useLayoutEffect(() => {
+    if (!data) return;
+    const copy = { data: keepAge(data) };
+    held.add(copy);
+    updateOutage();
+    return () => {
+      held.delete(copy);
+      updateOutage();
+    };
+  }, [data]);
+}
+
+function findOutage(): Outage | undefined {
+  const failures = cache.findAll({ type: "active" }).flatMap(({ state: { error, data } }) => {
+    return error instanceof Failure && error.transient && data !== undefined ? [error] : [];
+  });
+  const failure = failures.find((f) => f.unreachable) ?? failures[0];
+  if (!failure) return undefined;
+  // Paused queries and those that are rarely polled have not failed, but their data is the oldest.
+  const shown = cache.getAll().filter((q) => q.state.data !== undefined && q.observers.some((o) => !o.options.meta?.frame));
+  const times = [...shown.map(currentAt), ...[...held].map(({ data }) => keptAt.get(data) ?? Date.now())];
+  return { failure, dataAt: times.length > 0 ? Math.min(...times) / 1000 : undefined };
+}
+
+function updateOutage() {
+  const found = findOutage();
+  if (found?.failure.message !== outage.value?.failure.message || found?.dataAt !== outage.value?.dataAt) outage.set(found);
+}
 
 cache.subscribe(({ type }) => {
   if (type === "observerResultsUpdated") return;
   if (type !== "updated") stream.update();
   if (type === "observerOptionsUpdated") return; // happens on every render
-  const found = findOutage();
-  if (found?.failure.message !== outage.value?.failure.message || found?.dataAt !== outage.value?.dataAt) outage.set(found);
+  updateOutage();
 });
 
 // One user's data must not be shown to the next.

@@ -5,7 +5,7 @@ import { get } from "./api";
 import type { SearchParams } from "./filter";
 import { num } from "./format";
 import { Failure, toFailure } from "./http";
-import { useGet, usePoll } from "./query";
+import { keepAge, useGet, useHeld, usePoll } from "./query";
 import { historyEntry } from "./route";
 import type { SearchTasksResponse, Task } from "./schema";
 
@@ -62,6 +62,7 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
   const shown = useRef(first.data);
   shown.current = snapshot ?? ((keepStill && shown.current) || first.data);
   const list = shown.current;
+  useHeld(paused ? list : undefined);
 
   const cursor = list && list.tasks.length < wanted && !error ? list.next_cursor : "";
   useEffect(() => {
@@ -69,7 +70,7 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
     const request = new AbortController();
     setSnapshot(list);
     searchPage({ ...params, cursor }, request.signal).then(
-      (page) => request.signal.aborted || setSnapshot(append(list, page)),
+      (page) => request.signal.aborted || setSnapshot(keepAge(append(list, page), list)),
       (e) => request.signal.aborted || setError(toFailure(e)),
     );
     return () => request.abort();
@@ -78,7 +79,7 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
   const remember = useRef(() => {});
   remember.current = () => {
     remembered.delete(key);
-    if (list && (paused || scrollY > 0)) remembered.set(key, list);
+    if (list && (paused || scrollY > 0)) remembered.set(key, keepAge(list));
     for (const old of [...remembered.keys()].slice(0, -maxRemembered)) remembered.delete(old);
   };
   useEffect(() => {

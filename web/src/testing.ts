@@ -14,15 +14,15 @@ export function seeded(seed: number): (n: number) => number {
 }
 
 /** Renders a hook until the test ends. */
-export function renderHook<T>(useHook: () => T): { current: T } {
-  const result = {} as { current: T };
+export function renderHook<T>(useHook: () => T): { current: T; unmount(): void } {
   const root = document.createElement("div");
+  const result = { current: undefined as T, unmount: () => void act(() => render(null, root)) };
   function Probe() {
     result.current = useHook();
     return null;
   }
   void act(() => render(h(Probe, {}), root));
-  onTestFinished(() => void act(() => render(null, root)));
+  onTestFinished(result.unmount);
   return result;
 }
 

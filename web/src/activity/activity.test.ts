@@ -2,6 +2,8 @@ import { expect, onTestFinished, test } from "vitest";
 import type { GetActivityResponse } from "../schema";
 import { seeded } from "../testing";
 import { unix, utc } from "../time";
+import { chartsOf } from "./chart-specs";
+import { peakOmission } from "./data";
 import { rangeOf } from "./range";
 import { backlogTrend, rate, Timeline } from "./series";
 import { findSlowdown } from "./slowdown";
@@ -14,7 +16,7 @@ function response(ends: number[], fields: Partial<GetActivityResponse> = {}): Ge
 
 test("a missing step interrupts the line", () => {
   const timeline = new Timeline(response([10, 20, 40]));
-  expect(timeline.at).toEqual([10, 20, 30, 40]);
+  expect(timeline.at).toEqual([0, 10, 20, 30]);
   expect(timeline.values([1, 0, 3])).toEqual([1, 0, null, 3]);
 });
 
@@ -77,4 +79,47 @@ test("a backlog with a stalled queue has no estimated end", () => {
   const activity = response([10, 20], { pending: [600, 500], started: [100, 100] });
   expect(backlogTrend(activity)).toBe("done in ~50 s");
   expect(backlogTrend(activity, true)).toBe("shrinking");
+});
+
+/** The charts of a burst in the first of two steps. */
+function burst(step: number, fields: Partial<GetActivityResponse> = {}) {
+  const counts = ["completed", "enqueued", "failed_attempts", "dead_lettered", "pending", "running", "started", "ended"];
+  const durations = ["oldest_pending", "waited_median", "waited_p95", "ran_median", "ran_p95"].map((name) => `${name}_seconds`);
+  const activity = response([600 + step, 600 + 2 * step], {
+    ...Object.fromEntries([...counts, ...durations].map((name) => [name, [600, 0]])),
+    step_seconds: step,
+    total: { waited_median_seconds: 1, waited_p95_seconds: 2, ran_median_seconds: 3, ran_p95_seconds: 4 } as GetActivityResponse["total"],
+    ...fields,
+  });
+  const timeline = new Timeline(activity);
+  return { at: timeline.at, charts: chartsOf(activity, timeline, { queue: "mail" }) };
+}
+
+const queryOf = (link = "") => new URLSearchParams(link.split("?")[1]);
+
+test("legends summarize the range, and an unknown total is not zero", () => {
+  expect(burst(10).charts.map((c) => [c.summary, ...c.lines.map((l) => l.summary)])).toEqual([
+    ["Average", 1800, 1800],
+    ["Total", 600, 600],
+    ["Peak", 600, 600],
+    ["Overall", 1, 2],
+    ["Overall", 3, 4],
+  ]);
+  const { charts } = burst(10, { truncated: [true, true], failed_attempts: [0, 0], backlog_known: [false, false], started: [0, 0] });
+  expect(charts.slice(1, 4).map((c) => c.lines[0]?.summary)).toEqual([null, null, null]);
+});
+
+test.each([10, 60, 900])("a step of %i s is drawn at its start, and links to its interval", (step) => {
+  const { at, charts } = burst(step);
+  const query = queryOf(charts[1]?.link(0, 0));
+  expect([at[0], unix(query.get("from") ?? ""), unix(query.get("to") ?? "")]).toEqual([600, 600, 600 + step]);
+});
+
+test("the list behind a peak says what it omits, and links to the failures of the interval", () => {
+  const [, failures, , wait] = burst(10).charts;
+  const omission = peakOmission(queryOf(wait?.link(0, 0)));
+  expect(omission?.text).toContain("started again");
+  expect(omission?.failures).toBe(failures?.link(0, 0));
+  expect(peakOmission(queryOf(failures?.link(0, 1)))?.text).toContain("retried");
+  for (const peak of ["", "started", "constructor_1_2", "dead_1_x"]) expect(peakOmission(new URLSearchParams({ peak }))).toBeUndefined();
 });

@@ -13,7 +13,7 @@ const leastObserved = 3;
 
 /** The steps of a response, with an empty step in each gap so that lines are interrupted. */
 export class Timeline {
-  /** The end of each step, in seconds since 1970. */
+  /** The start of each step, in seconds since 1970. A value drawn at the end would appear up to a step late, or in the future. */
   readonly at: number[] = [];
   /** The position of each step in the response; -1 for a gap. */
   private readonly source: number[] = [];
@@ -23,11 +23,12 @@ export class Timeline {
     this.activity = activity;
     activity.at.forEach((text, i) => {
       const next = (this.at.at(-1) ?? Infinity) + activity.step_seconds;
-      if (unix(text) > next) {
+      const start = unix(text) - activity.step_seconds;
+      if (start > next) {
         this.at.push(next);
         this.source.push(-1);
       }
-      this.at.push(unix(text));
+      this.at.push(start);
       this.source.push(i);
     });
   }

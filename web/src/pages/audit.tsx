@@ -3,9 +3,10 @@
 import { ScrollText } from "lucide";
 import { useState } from "preact/hooks";
 import { get } from "../api";
+import { targetNames } from "../audit-target";
 import { count, num } from "../format";
 import type { Failure } from "../http";
-import { usePoll } from "../query";
+import { keepAge, useHeld, usePoll } from "../query";
 import { go, href, type Route } from "../route";
 import type { AuditRecord, ListAuditResponse } from "../schema";
 import { Button, Empty, Panel, Pending, Problem, Tag, When } from "../ui/basics";
@@ -64,6 +65,7 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
   const first = usePoll(older ? null : ["audit", filter], (signal) => page(filter, "", signal));
   const [more, setMore] = useState<{ busy: boolean; error?: Failure }>({ busy: false });
   const list = older ?? first.data;
+  useHeld(older ?? undefined);
   if (!list) return <Pending error={first.error} rows={10} />;
   if (list.records.length === 0)
     return (
@@ -74,9 +76,10 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
     );
   const load = async () => {
     setMore({ busy: true });
+    keepAge(list);
     try {
       const next = await page(filter, list.next);
-      setOlder({ records: [...list.records, ...next.records], next: next.next });
+      setOlder(keepAge({ records: [...list.records, ...next.records], next: next.next }, list));
       setMore({ busy: false });
     } catch (e) {
       setMore({ busy: false, error: e as Failure });
@@ -144,6 +147,7 @@ const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 
 const pages: Record<string, string> = {
   task: "tasks",
+  queue: "queues",
   workflow: "workflows",
   batch: "batches",
   operation: "operations",
@@ -152,11 +156,11 @@ const pages: Record<string, string> = {
 
 /** Links the names in a target, such as "schedule nightly, reports", to their pages. */
 function Target({ of: r }: { of: AuditRecord }) {
-  if (r.action.startsWith("delete ")) return <>{r.target}</>;
+  if (r.action.startsWith("delete ")) return <>{targetNames(r.target).join(", ")}</>;
   return (
     <>
-      {r.target.split(", ").map((text, i) => {
-        const [, thing, name] = /^([a-z]+) (\S+)$/.exec(text) ?? [];
+      {targetNames(r.target).map((text, i) => {
+        const [, thing, name] = /^(?:from )?([a-z]+) (\S+)$/.exec(text) ?? [];
         const page = thing ? pages[thing] : r.action.endsWith(" queue") && "queues";
         return (
           <span key={i}>

@@ -1,5 +1,6 @@
 import { Download, Plus } from "lucide";
 import type { ComponentChildren } from "preact";
+import { peakOmission } from "../activity/data";
 import { exportTasks } from "../bulk/export";
 import { useCounted } from "../counted";
 import { type Filter, finished, needsScan, readFilter, searchParams, selection, showTasks, states, useRange } from "../filter";
@@ -26,6 +27,7 @@ export function Tasks({ route }: { route: Route }) {
   const queues = one ? [one.queue] : list?.queues;
   const counts = useCounts(filter, range, list?.next_cursor ? undefined : queues);
   const search = searchParams(filter, range);
+  const omission = peakOmission(route.query);
   return (
     <Page
       title="Tasks"
@@ -43,6 +45,11 @@ export function Tasks({ route }: { route: Route }) {
     >
       <Views filter={filter} />
       <FilterBar filter={filter} change={change} />
+      {omission && (
+        <p class="faint">
+          {omission.text} <a href={omission.failures}>Tasks that failed in this interval</a>
+        </p>
+      )}
       <div class="bar">
         <Tabs
           label="State"

@@ -1,4 +1,5 @@
 import { Cpu, LogOut, PlugZap } from "lucide";
+import { hidesWorkers } from "../access";
 import { post } from "../api";
 import { count, duration } from "../format";
 import { useGet } from "../query";
@@ -25,12 +26,18 @@ function Marks({ of: w }: { of: Worker }) {
 
 const queuesOf = (w: Worker) => w.info?.queues.map((q) => q.queue).join(", ") ?? "";
 
+const hidden = "Workers that also serve queues outside your access are hidden. A queue's page counts all of its workers.";
+
 function All() {
   const { data, error } = useGet("workers", {}, { every: 3000 });
   return (
     <Page title="Workers">
       {!data ? (
         <Pending error={error} />
+      ) : data.workers.length === 0 && hidesWorkers() ? (
+        <Empty icon={Cpu} title="No workers are visible">
+          <p>{hidden}</p>
+        </Empty>
       ) : data.workers.length === 0 ? (
         <Empty icon={Cpu} title="No workers are connected">
           <p>A worker runs tasks by starting a program, requesting a URL or calling a handler in your code.</p>
@@ -68,6 +75,7 @@ function All() {
               </tbody>
             </table>
           </div>
+          {hidesWorkers() && <p class="none">{hidden}</p>}
         </Panel>
       )}
     </Page>

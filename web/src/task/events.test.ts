@@ -35,8 +35,20 @@ test("equal attempts are folded, and a manual retry separates the rounds", () =>
 });
 
 test("the audit log says who retried", () => {
-  const changes = [{ at: at(35), action: "correct tasks", who: "ada", changed: 1, error: "" } as AuditRecord];
+  const changes = [{ at: at(35), action: "correct tasks", who: "ada", target: "task A", changed: 1, error: "" } as AuditRecord];
   expect(titles(twice, { changes }).slice(0, 3)).toEqual(["Attempts 1–3 failed", "Edited and retried by ada", "Attempts 1–2 failed"]);
+});
+
+test("the records of one bulk edit are one event, which says whether tasks were refused", () => {
+  const target = "task A, task B, task C, and 297 more, from queue billing, ids:AQI";
+  const remarks = (...counts: number[]) => {
+    const changes = counts.map((changed) => ({ at: at(35), action: "edit tasks", who: "ada", target, changed }) as AuditRecord);
+    const events = taskEvents({ task: { ...base, ...twice } as Task, changes }, 1.8e9 + 1000);
+    return events.filter((e) => e.title === "Edited by ada").map((e) => e.remark);
+  };
+  expect(remarks(200, 100)).toEqual(["one of 300 tasks"]);
+  expect(remarks(299)).toEqual(["the request changed 299 of its 300 tasks"]);
+  expect(remarks(300, 300)).toHaveLength(2);
 });
 
 test("a retry shows before the task has started again, but a backoff is no retry", () => {

@@ -1,6 +1,7 @@
 // Reconstructs a task's history from the task, its journal, its output and the audit log. timeline.tsx renders it.
 
-import { died, duration, plural, word } from "../format";
+import { namedTasks } from "../audit-target";
+import { count, died, duration, plural, word } from "../format";
 import { isSuspended, isWait } from "../journal/entries";
 import { journalEvents } from "../journal/events";
 import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
@@ -31,7 +32,7 @@ export interface Sources {
 }
 
 export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sources, now: number): TaskEvent[] {
-  const audited = changes.filter((c) => !c.error && c.changed > 0);
+  const audited = requests(changes.filter((c) => !c.error && c.changed > 0));
   const waits = entries.filter(isWait);
   const past = [
     ...failures(task, audited),
@@ -140,15 +141,33 @@ const actions: Record<string, string> = {
   "edit tasks": "Edited",
   "move tasks": "Moved",
   "reschedule task": "Rescheduled",
+  "retry from step": "Retried from a step",
   "reset tasks": "Requeued",
   "cancel tasks": "Cancellation requested",
 };
 
-const change = (c: AuditRecord): TaskEvent => ({
-  at: c.at,
-  title: (actions[c.action] ?? c.action) + (c.who && ` by ${c.who}`),
-  remark: c.reason || undefined,
-});
+/** Combines the records of a large request, each of which names all of its tasks but counts only some. */
+function requests(records: AuditRecord[]): AuditRecord[] {
+  const combined: AuditRecord[] = [];
+  for (const r of records.toSorted((a, b) => unix(a.at) - unix(b.at))) {
+    const first = combined.at(-1);
+    const same = first?.target === r.target && first.action === r.action && first.who === r.who && unix(r.at) - unix(first.at) < 10;
+    if (same && first.changed + r.changed <= namedTasks(r.target)) first.changed += r.changed;
+    else combined.push({ ...r });
+  }
+  return combined;
+}
+
+/** A record does not say which of its tasks were refused, so the remark shows whether any were. */
+function change(c: AuditRecord): TaskEvent {
+  const named = namedTasks(c.target);
+  const size = c.changed < named ? `the request changed ${count(c.changed)} of its ${count(named)} tasks` : `one of ${count(named)} tasks`;
+  return {
+    at: c.at,
+    title: (actions[c.action] ?? c.action) + (c.who && ` by ${c.who}`),
+    remark: [c.reason, named > 1 && size].filter(Boolean).join(" · ") || undefined,
+  };
+}
 
 /** Whether the last lease has not ended in an error. */
 const startedAfterErrors = (t: Task) => unix(t.started_at) > unix(t.errors.at(-1)?.at);

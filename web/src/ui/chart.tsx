@@ -1,6 +1,7 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
+import { duration } from "../format";
 import { go } from "../route";
 import { day, dayTime, displayZone, hour } from "../time";
 import { findPeak, type Peak, timeTicks, units } from "./chart-scale";
@@ -11,6 +12,8 @@ export interface Line {
   /** A CSS variable, such as --blue. */
   color: string;
   values: (number | null)[];
+  /** The value of the whole range; null if it is unknown. */
+  summary: number | null;
   shape?: "area" | "bars";
 }
 
@@ -18,13 +21,15 @@ export interface ChartSpec {
   title: string;
   unit: keyof typeof units;
   lines: Line[];
+  /** What the summaries of the lines are, such as "Total". */
+  summary: string;
   /** The URL that a click on a value opens. */
   link: (index: number, line: number) => string;
 }
 
 /** Times are in seconds since 1970. */
 interface Props extends ChartSpec {
-  /** The end of each step. */
+  /** The start of each step. */
   at: number[];
   step: number;
   /** The visible period. The time before the first step is left out. */
@@ -58,9 +63,9 @@ const isolatedPoints: uPlot.Series.Points.Filter = (u, series) => {
 
 const peakNear = (u: uPlot, lines: Line[], x: number) => findPeak(lines, u.posToIdx(x - reach), u.posToIdx(x + reach));
 
-function visiblePeriod({ at, step, from, to }: Props): [number, number] {
+function visiblePeriod({ at, from, to }: Props): [number, number] {
   const end = Math.max(to, at.at(-1) ?? 0);
-  return [Math.max(from, Math.min((at[0] ?? end) - step, end - 180)), end];
+  return [Math.min(at[0] ?? end, Math.max(from, end - 180)), end];
 }
 
 function plotOptions(parent: HTMLElement, props: { current: Props }, hover: (index: number | null) => void): uPlot.Options {
@@ -124,7 +129,7 @@ function plotOptions(parent: HTMLElement, props: { current: Props }, hover: (ind
   };
 }
 
-/** A chart over time. Its legend shows the values under the pointer, or else the latest ones. A click opens the nearest peak's link. */
+/** A chart over time. Its legend shows the values under the pointer, or else a summary. A click opens the nearest peak's link. */
 export function Chart(props: Props) {
   const { title, at, lines, step, link } = props;
   const box = useRef<HTMLDivElement>(null);
@@ -157,8 +162,8 @@ export function Chart(props: Props) {
   useEffect(() => plot.current?.setData(data), [data]);
 
   const pointed = hovered === null ? undefined : at[hovered];
-  const legend = ({ values }: Line) => {
-    const value = pointed === undefined ? (values.at(-1) ?? values.at(-2)) : values[hovered ?? 0]; // the last step may have just begun
+  const legend = ({ values, summary }: Line) => {
+    const value = pointed === undefined ? summary : values[hovered ?? 0];
     return value == null ? "–" : units[props.unit].format(value);
   };
   const peak = findPeak(lines, 0, at.length - 1);
@@ -166,13 +171,14 @@ export function Chart(props: Props) {
     <figure class="chart">
       <figcaption>
         <h2>{title}</h2>
-        {pointed !== undefined && <span class="faint">{dayTime(pointed - step)}</span>}
+        {pointed !== undefined && <span class="faint">{dayTime(pointed)}</span>}
         {pointed === undefined && peak && (
           <a href={linkOf(peak)} aria-label={`Tasks at the peak of ${title}`}>
             Tasks at the peak
           </a>
         )}
         <ul>
+          <li>{pointed === undefined ? props.summary : duration(step)}:</li>
           {lines.map((l) => (
             <li key={l.name} class={`key${l.color} ${l.shape ?? ""}`}>
               <i />
