@@ -71,7 +71,7 @@ func TestDashboard(t *testing.T) {
 		b.slash(t)
 		b.press(t, `labels.n == "3"`+kb.Enter)
 		b.until(t, "one row", `document.querySelectorAll("tbody td.what").length === 1`)
-		b.until(t, "the exact count", `document.querySelector(".tabs :checked + span em").textContent === "1"`)
+		b.until(t, "the exact count", `document.querySelector(".tabs :checked + span em")?.textContent === "1"`)
 		b.press(t, kb.Escape)
 		ask[chromedp.Void](t, b, "document.activeElement.blur()")
 		b.press(t, "jx")
