@@ -28,11 +28,11 @@ func call[T any](ctx context.Context, o *outcall, limit time.Duration, fn func(c
 		err   error
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	done := make(chan answer, 1)
 	go func() {
-		defer cancel()
-		defer func() { <-o.busy }()
 		v, err := fn(limited)
+		<-o.busy // before the caller can make its next call
 		done <- answer{v, err}
 	}()
 	select {
