@@ -5,7 +5,7 @@ var (
 	micros          = unit{1, "%.0f µs"}
 	millis          = unit{1, "%.1f ms"}
 	seconds         = unit{1, "%.1f s"}
-	millisAsSeconds = unit{1000, "%.1f s"}
+	millisAsSeconds = unit{1000, "%.2f s"}
 	mebibytes       = unit{1 << 20, "%.0f MiB"}
 	percent         = unit{0.01, "%.0f%%"}
 )

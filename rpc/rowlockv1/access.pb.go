@@ -1183,6 +1183,7 @@ type AuditRecord struct {
 	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	// For example, "purge queue".
 	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
+	// The request's resources in words. From feature level 5, ", ids:" and a packed list of all its task IDs may follow.
 	Target string `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
 	// The reason that the caller provided.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1330,7 +1331,8 @@ type ListAuditRequest struct {
 	After *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// When listing newest first, return only records before this sequence.
 	Before uint64 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`
-	// Each filter that is set must be a case-insensitive substring of the record's field.
+	// Each filter that is set must be a case-insensitive substring of the record's field. A task ID as the target also
+	// matches the packed IDs.
 	Who           string                 `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"`
 	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
 	Target        string                 `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
