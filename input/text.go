@@ -36,7 +36,7 @@ func (e *LineError) Unwrap() error { return e.Err }
 // NewReader decodes a text that a byte-order mark begins, UTF-8 or UTF-16, and takes the mark away. Other bytes pass as they are.
 func NewReader(r io.Reader) io.Reader {
 	in := bufio.NewReaderSize(r, longestMark) // larger reads bypass the buffer
-	mark, _ := in.Peek(longestMark) // an error comes again when it is read
+	mark, _ := in.Peek(longestMark)           // an error comes again when it is read
 	switch {
 	case bytes.HasPrefix(mark, markUTF8):
 		_, _ = in.Discard(longestMark) // it is in the buffer
