@@ -301,6 +301,8 @@ func (c *coding) answer(ctx context.Context, reply any) {
 		c.entries(ctx, r.GetJournal().GetEntries()...)
 	case *rowlockv1.ReadJournalResponse:
 		c.entries(ctx, r.GetJournal().GetEntries()...)
+	case *rowlockv1.RetryFromStepResponse:
+		c.entries(ctx, r.GetRemoved()...)
 	case *rowlockv1.WriteJournalResponse:
 		for _, result := range r.GetResults() {
 			c.entries(ctx, result.GetEntry())
