@@ -9,6 +9,11 @@ import (
 // PassFinished calls look for tasks of a queue's history, from a sequence on and below another, in order or backwards, until it returns
 // false. It reads no more of each than where it begins, which takes a fiftieth of the time that the whole task takes.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
+	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
+}
+
+// PassEncoded is PassFinished with each task's stored bytes.
+func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
 	if before == 0 {
 		return nil
 	}
@@ -35,7 +40,7 @@ func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, l
 }
 
 // passChunk does so with a part of a chunk.
-func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) bool) (more bool, err error) {
+func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) (more bool, err error) {
 	some := v.someDeleted(c.queue, from, before)
 	for n := range before - from {
 		s := from + n
@@ -55,7 +60,7 @@ func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func
 			key := historyKey(c.queue, s)
 			return false, corrupt(bucketHistory, key[:], "record of task "+c.id(i).String()+" has an invalid header")
 		}
-		if h.Record, h.Payload = c.record(i), c.unverifiedPayload(i); !look(s, h) {
+		if !look(s, task.EncodedTask{Headline: h, Record: c.record(i), Payload: c.unverifiedPayload(i)}) {
 			return false, nil
 		}
 	}

@@ -6,8 +6,11 @@ type Headline struct {
 	State    State
 	Priority uint8
 	Kind     string
+}
 
-	// Record and Payload are set by the store, for a search to sift. The payload's checksum is not verified.
+// EncodedTask is a finished task as it is stored, for a search to sift. The payload's checksum is not verified.
+type EncodedTask struct {
+	Headline
 	Record, Payload []byte
 }
 

@@ -323,10 +323,10 @@ func (s *Scan) pass(ctx context.Context, v *View) (n uint64, err error) {
 	left, judge := countHistory, s.Filter.At(s.Now, ctx.Err)
 	var last task.Headline // and what is known of all like it
 	var chance task.Chance
-	err = v.PassFinished(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.Headline) bool {
+	err = v.PassEncoded(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.EncodedTask) bool {
 		if s.selects(h.ID, h.State, h.Kind) {
 			if s.Filter != nil && (h.State != last.State || h.Kind != last.Kind || h.Priority != last.Priority) {
-				last, chance = h, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true}) // maybe it has
+				last, chance = h.Headline, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true}) // maybe it has
 			}
 			if chance == task.SomeChance {
 				if !judge.Sifts() || judge.MayEncoded("", "", h.Record, h.Payload) {

@@ -204,11 +204,16 @@ func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store
 // PassFinished calls look for what tasks of a queue's history begin with, as far as they are on disk, until it returns false: from a sequence on
 // and below another, in order or backwards.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
+	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
+}
+
+// PassEncoded is PassFinished with each task's stored bytes.
+func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
 	disk, err := v.open()
 	if err != nil {
 		return err
 	}
-	return disk.PassFinished(queue, max(from, v.watermark(queue)), before, backwards, func(sequence uint64, h task.Headline) bool {
+	return disk.PassEncoded(queue, max(from, v.watermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
 		return v.Erased(h.ID) || look(sequence, h)
 	})
 }
