@@ -76,10 +76,11 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 }
 
 // marked reports whether all members know what belongs to access control in headers and in the log.
-func (g *Guard) marked() bool {
-	level := uint32(0)
+func (g *Guard) marked() bool { return g.featureLevel() >= task.LevelAudit }
+
+func (g *Guard) featureLevel() (level uint32) {
 	g.cfg.Node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
-	return level >= task.LevelAudit
+	return level
 }
 
 // words makes words of a method's name: purge queue.

@@ -27,9 +27,7 @@ const (
 func (g *Guard) target(ctx context.Context, request protoreflect.Message) string {
 	t := targets{seen: map[string]bool{}}
 	t.collect(request)
-	var level uint32
-	g.cfg.Node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
-	if level < task.LevelAuditTargets {
+	if g.featureLevel() < task.LevelAuditTargets {
 		return strings.Join(abridge(t.names), ", ")
 	}
 	var tasks, others []string
@@ -83,10 +81,7 @@ func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 	queues := map[string]bool{}
 	_ = g.cfg.Node.Read(ctx, true, func(v *raftfsm.View) error {
 		for _, id := range ids {
-			t, live := v.Machine.Task(id) // without loading the payload
-			if !live {
-				t, _, _ = v.Task(id)
-			}
+			t, _ := v.PeekTask(id)
 			queues[t.Queue], queues[t.OriginQueue] = true, true
 		}
 		return nil

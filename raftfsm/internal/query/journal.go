@@ -38,7 +38,7 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 				page.Entries, page.More = page.Entries[:i], true
 				break
 			}
-			child, err := v.child(e.Child)
+			child, err := v.PeekTask(e.Child)
 			if err != nil {
 				return task.JournalPage{}, err
 			}
@@ -54,15 +54,6 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 		omitValues(page.Entries)
 	}
 	return page, nil
-}
-
-// child returns a task, or the zero value. It does not read the payload of a live task from the disk.
-func (v *View) child(id task.ID) (task.Task, error) {
-	if t, ok := v.Machine.Task(id); ok {
-		return t, nil
-	}
-	t, _, err := v.Task(id)
-	return t, err
 }
 
 func omitValues(entries []task.JournalEntry) {

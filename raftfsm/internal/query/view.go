@@ -73,6 +73,15 @@ func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	return t, true, nil
 }
 
+// PeekTask returns a live or finished task, or the zero value. Unlike Task, it does not read the payload of a live task from the disk.
+func (v *View) PeekTask(id task.ID) (task.Task, error) {
+	if t, ok := v.Machine.Task(id); ok {
+		return t, nil
+	}
+	t, _, err := v.Task(id)
+	return t, err
+}
+
 // watermark is the oldest sequence of a queue's history that may be served.
 func (v *View) watermark(queue uint32) uint64 {
 	q, ok := v.QueueByNumber(queue)
