@@ -8,10 +8,8 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
-
-// retrySuffix ends the name of the sleep between the attempts of a step.
-const retrySuffix = " (retry)"
 
 // Retry changes the journal as client.Client.Retry does for a dead letter. If the task recorded nothing after a wait timed out or a step
 // or child failed, the next run waits again or retries that step or child.
@@ -20,7 +18,7 @@ func (j *Journal) Retry() {
 	defer j.mu.Unlock()
 	j.entries = slices.DeleteFunc(slices.Clone(j.entries), func(e *pb.JournalEntry) bool {
 		if e.Kind == pb.JournalEntry_step && e.State == pb.JournalEntry_failed {
-			return e.Number >= j.furthest && j.find(pb.JournalEntry_sleep, e.Name+retrySuffix) == nil
+			return e.Number >= j.furthest && j.find(pb.JournalEntry_sleep, e.Name+journal.RetrySuffix) == nil
 		}
 		return e.State == pb.JournalEntry_timed_out && !j.handled[e.Number]
 	})
@@ -53,7 +51,7 @@ func (j *Journal) RetryFromStep(name string) error {
 			reached = e.Number
 		}
 		switch {
-		case e.Name == name, e.Kind == pb.JournalEntry_sleep && e.Name == name+retrySuffix:
+		case e.Name == name, e.Kind == pb.JournalEntry_sleep && e.Name == name+journal.RetrySuffix:
 		case reached < from:
 			return false
 		case e.Kind == pb.JournalEntry_signal && e.State == pb.JournalEntry_done:

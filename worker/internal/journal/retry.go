@@ -8,10 +8,11 @@ import (
 )
 
 // While a step waits for a retry, its entry is failed, its error starts with attemptPrefix, and there is a sleep whose name ends in
-// retrySuffix. The write that records the value or the final failure removes the sleep. All SDKs use this form.
+// RetrySuffix. The write that records the value or the final failure removes the sleep. All SDKs use this form.
 const (
 	attemptPrefix = "attempt %d failed: "
-	retrySuffix   = " (retry)"
+	// RetrySuffix ends the name of the sleep between the attempts of a step.
+	RetrySuffix = " (retry)"
 )
 
 // Action is what follows an error of a step that has a Policy.
@@ -30,7 +31,7 @@ const (
 // Policy decides what follows the error of a step's attempt. Attempts start at 1.
 type Policy func(attempt int, err error) (Action, time.Duration)
 
-func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + retrySuffix} }
+func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + RetrySuffix} }
 
 // existing returns the entries of the keys that have one.
 func (j *Journal) existing(keys ...key) (entries []*pb.JournalEntry) {

@@ -53,7 +53,7 @@ func Step(ctx context.Context, name string, policy Policy, fn func(context.Conte
 	if err != nil {
 		return nil, err
 	}
-	if limit := maxNameBytes - len(retrySuffix); policy != nil && len(name) > limit {
+	if limit := maxNameBytes - len(RetrySuffix); policy != nil && len(name) > limit {
 		return nil, j.fail(permanentf("%s has retries, so its name is limited to %d bytes", k, limit))
 	}
 	j.mu.Lock()
