@@ -92,10 +92,7 @@ func refuse(format string, args ...any) error {
 
 // put makes the encoded tasks those of a request. They stay as they are where nobody looks at them on their way; shown, they are its Tasks,
 // for a program's interceptors. It returns their size.
-func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) (size int) {
-	for _, t := range tasks {
-		size += len(t)
-	}
+func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 	var all []byte
 	if len(tasks) == 1 {
 		all = tasks[0]
@@ -104,13 +101,13 @@ func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) (size int) {
 	}
 	if !shown {
 		r.ProtoReflect().SetUnknown(all)
-		return size
+		return len(all)
 	}
 	r.Tasks = nil
 	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(all, r); err != nil {
 		panic(fmt.Sprintf("client: a task that was encoded here doesn't decode: %v", err))
 	}
-	return size
+	return len(all)
 }
 
 // checkText refuses a message that can't be sent as it has a text which isn't UTF-8.
