@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/rowlock/rowlock/internal/loadgen"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/process"
 )
@@ -118,16 +118,11 @@ func putToSleep(ctx context.Context, conn *grpc.ClientConn, n, steps int) error 
 }
 
 func printMemory(when string, pid int) error {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	memory, err := loadgen.ProcessMemory(pid)
 	if err != nil {
 		return err
 	}
-	var kibibytes float64
-	_, anonymous, _ := strings.Cut(string(status), "RssAnon:")
-	if _, err := fmt.Sscan(anonymous, &kibibytes); err != nil {
-		return fmt.Errorf("read RssAnon: %w", err)
-	}
-	fmt.Printf("anonymous memory %s: %.0f MB\n", when, kibibytes*1024/1e6)
+	fmt.Printf("anonymous memory %s: %.0f MB\n", when, float64(memory.Anon)/1e6)
 	return nil
 }
 
