@@ -169,10 +169,10 @@ type page struct {
 	next   string
 	bytes  int
 	seen   int
-	passed int                               // finished tasks that were seen to be others, without being read
-	from   uint64                            // the log's index as of which a filtered page began: what it shows may be of later moments
+	passed int                               // finished tasks that were skipped without being decoded
+	from   uint64                            // the log index at which a filtered page began; its tasks may be newer
 	sieve  func(record, payload []byte) bool // rejects finished tasks before they are decoded; nil: none
-	until  time.Time                         // when a page that is read in pieces ends; zero: it isn't
+	until  time.Time                         // the deadline of a page that is read in pieces, or zero
 
 	// The remaining fields are set for a search.
 	yield                        time.Time // when the page ends; replaces maxScan

@@ -126,7 +126,7 @@ type dirtySet struct {
 	cp        *Checkpoint
 	captured  series[TaskChange] // of cp, which gets them when they are all
 	sorted    bool
-	unshed    int  // of cp's tasks, from the first on, so many may have payloads that are to leave memory
+	unshed    int  // the number of cp's first tasks that Shed has not examined yet
 	dormant   []ID // cp's tasks whose payloads and values leave memory regardless of the budget
 
 	chunk  []byte   // carved from

@@ -41,7 +41,7 @@ type conditions struct {
 	quick  [Payload + 1][]condition // by the part of a task that they need: they take some microseconds at most, but for a long payload
 	slow   []condition              // they take as long as they like, and leave to CEL what they say is open
 	whole  bool                     // there is nothing else
-	label  task.Label               // that one of them asks for; without a key: none does
+	label  task.Label               // a label that a condition requires; it has no key if there is none
 	search string                   // the text of the quick condition that is a search, which needs the whole task; "": none
 	sieve  sieve                    // for that search
 	sort   condition                // the expression for a task of which only its sort is known
