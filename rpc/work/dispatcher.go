@@ -159,7 +159,7 @@ func (d *dispatcher) retire(t *taker) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.gone = true
-	return t.flights > 0
+	return t.flights > 0 || t.concluded
 }
 
 func (d *dispatcher) stats() Stats {
@@ -263,6 +263,7 @@ func (d *dispatcher) granted(t *taker, asked int, res task.Result, err error) {
 		t.held += len(res.Items)
 	}
 	t.learn(res.Leased)
+	t.concluded = t.concluded || !t.counted && (len(res.Leased) > 0 || err != nil)
 	if !t.counted && len(res.Leased) > 0 { // the call returns with these
 		t.gone = true
 		t.replayed.Store(res.Replayed)

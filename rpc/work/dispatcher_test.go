@@ -21,3 +21,23 @@ func TestFinishLeavesRoomForCompanions(t *testing.T) {
 		t.Errorf("asked for %d leases and left room for %d, want 1 and 63", worker.asked, worker.room())
 	}
 }
+
+// A Lease request whose wait ends while its result is being delivered must take that result, and not return empty.
+func TestRetireDuringDelivery(t *testing.T) {
+	d := newDispatcher(uncommitted{}, nil, newDispatchMetrics(), nil)
+	for name, result := range map[string]task.Result{
+		"tasks": {Items: make([]task.Item, 1), Leased: make([]task.Leased, 1)},
+		"error": {Code: task.UnknownSession},
+		"empty": {},
+	} {
+		request := &taker{capacity: 1, size: 1}
+		request.deliver = func([]task.Leased, error) bool {
+			if got, want := d.retire(request), name != "empty"; got != want {
+				t.Errorf("%s: the request keeps waiting: %v, want %v", name, got, want)
+			}
+			return true
+		}
+		request.ask(1)
+		d.granted(request, 1, result, nil)
+	}
+}

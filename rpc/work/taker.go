@@ -51,6 +51,7 @@ type taker struct {
 	queued     bool // waits in dispatcher.dirty
 	touched    bool // waits in dispatcher.touched
 	gone       bool // takes no more
+	concluded  bool // the result that ends a Lease request has arrived, and is being delivered or has been
 }
 
 func newTaker(s *task.Session, deliver func([]task.Leased, error) bool) *taker {
