@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"time"
 
@@ -24,12 +25,16 @@ func newProposer(c ProposalConfig, clk *clock.Clock, m *metrics) (*proposer, err
 	random := rand.NewChaCha8(seed)
 	return &proposer{
 		config: c, clock: clk, metrics: m,
-		node: random.Uint64(), random: random,
+		node: random.Uint64(), random: random, yield: runtime.Gosched,
 		wake:     make(chan struct{}, 1),
 		watched:  make(chan watched, 2*maxInFlight),
 		inFlight: map[uint64]*batch{},
 	}, nil
 }
+
+// Go runs the flusher as soon as the first proposer blocks, ahead of requests that have already arrived. When recent entries had this
+// many proposals, the flusher lets those requests join the entry. For a single caller, yielding would only wake another thread.
+const crowded = 3
 
 // flush seals entries until ctx is done.
 func (p *proposer) flush(ctx context.Context) {
@@ -43,6 +48,9 @@ func (p *proposer) flush(ctx context.Context) {
 			p.turnAway()
 			return
 		case <-p.wake:
+		}
+		if p.crowd >= crowded {
+			p.yield()
 		}
 		for p.turnAway() || p.sealNext() {
 		}
@@ -72,6 +80,7 @@ func (p *proposer) sealNext() bool {
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
 	p.slots++
+	p.crowd = max(len(b.proposals), p.crowd*3/4)
 	p.seq++
 	b.seq = p.seq
 	p.mu.Unlock()

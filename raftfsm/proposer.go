@@ -88,6 +88,8 @@ type proposer struct {
 
 	random *rand.ChaCha8 // the flusher's
 	seq    uint64        // the flusher's
+	crowd  int           // the flusher's: proposals per entry, as a decaying maximum
+	yield  func()        // lets other goroutines run
 
 	mu       sync.Mutex // guards the rest
 	leads    bool       // proposals are taken

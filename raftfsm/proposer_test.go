@@ -355,3 +355,32 @@ func TestCloseRefusesTheQueue(t *testing.T) {
 	}
 	eventually(t, "idle", p.idle) // a place is free when its callers have their results
 }
+
+// The flusher waits for runnable proposers only while entries are shared, so that a single caller is not delayed.
+func TestFlusherYieldsToACrowd(t *testing.T) {
+	yields := make(chan struct{}, 100)
+	p, log := testProposer(t, func(p *proposer) { p.yield = func() { yields <- struct{}{} } })
+	entry := func(proposals int) {
+		p.setInFlight(0)
+		for range proposals {
+			submit(p, []task.Command{beat()}, false)
+		}
+		p.setInFlight(1)
+		take(t, log.entries).applied(t, p)
+	}
+	entry(1)
+	entry(1)
+	if len(yields) > 0 {
+		t.Error("the flusher yielded for a single caller")
+	}
+	entry(8)
+	entry(1)
+	take(t, yields)
+	for range 8 {
+		entry(1)
+	}
+	before := len(yields)
+	if entry(1); len(yields) > before {
+		t.Error("the flusher still yields after the other callers have left")
+	}
+}
