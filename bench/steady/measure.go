@@ -23,6 +23,7 @@ type sample struct {
 	P99     float64 `json:"enqueue_p99_ms"`
 	usage
 	cycles
+	cpuTimes
 
 	latencies *histogram
 }
@@ -62,6 +63,10 @@ func (r *report) measure(ctx context.Context, raw io.Writer) (err error) {
 
 // watch takes the samples. The last one waits until offered is closed, so that it includes every outstanding response.
 func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Time, offered <-chan struct{}, raw io.Writer) error {
+	before, err := readCPU(s.node.PID())
+	if err != nil {
+		return err
+	}
 	for end := r.interval; end <= r.length; end += r.interval {
 		peaks, err := r.poll(ctx, s, t, start.Add(end))
 		if err != nil {
@@ -70,9 +75,13 @@ func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Ti
 		if end == r.length {
 			<-offered
 		}
+		cpu, err := readCPU(s.node.PID())
+		if err != nil {
+			return err
+		}
 		h := t.takeLatencies()
-		next := sample{end.Seconds(), h.count(), h.quantile(0.5), h.quantile(0.99), peaks, s.cycles(), h}
-		r.samples = append(r.samples, next)
+		next := sample{end.Seconds(), h.count(), h.quantile(0.5), h.quantile(0.99), peaks, s.cycles(), cpu.add(before, -1), h}
+		r.samples, before = append(r.samples, next), cpu
 		fmt.Fprint(os.Stderr, r.row(r.samples[len(r.samples)-1:]))
 		if err := json.NewEncoder(raw).Encode(next); err != nil {
 			return err

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/prometheus/procfs"
+)
+
+// cpuTimes are seconds of processor time. The load generator does the same work for every task, so its time shows how fast the machine
+// is. A slowdown of the server alone is the server's.
+type cpuTimes struct {
+	Server    float64 `json:"server_cpu_seconds"`
+	Generator float64 `json:"generator_cpu_seconds"`
+	Steal     float64 `json:"steal_seconds"` // withheld by the hypervisor, from all cores together
+}
+
+// add returns c plus factor times o.
+func (c cpuTimes) add(o cpuTimes, factor float64) cpuTimes {
+	return cpuTimes{c.Server + factor*o.Server, c.Generator + factor*o.Generator, c.Steal + factor*o.Steal}
+}
+
+// readCPU returns the totals so far.
+func readCPU(serverPID int) (times cpuTimes, err error) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return times, err
+	}
+	for into, pid := range map[*float64]int{&times.Server: serverPID, &times.Generator: os.Getpid()} {
+		process, err := fs.Proc(pid)
+		if err != nil {
+			return times, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
+		}
+		stat, err := process.Stat()
+		if err != nil {
+			return times, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
+		}
+		*into = stat.CPUTime()
+	}
+	machine, err := fs.Stat()
+	times.Steal = machine.CPUTotal.Steal
+	return times, err
+}
