@@ -32,7 +32,6 @@ plugins:
       - Mrpc/rowlockv1/backup.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/journal.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/step.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
-      - Mrpc/rowlockv1/producer.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - standalone=true
       - omit_package_doc=true
       - grpc_api_configuration=rpc/gateway/routes.yaml

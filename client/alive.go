@@ -39,12 +39,13 @@ type life struct {
 
 	mu      sync.Mutex // guards the fields below
 	waiting map[*patience]struct{}
-	timer   *time.Timer // runs while a call waits
-	last    time.Time   // of the last measurement
-	seen    uint64      // heard at that time
+	last    time.Time // of the last measurement
+	seen    uint64    // heard at that time
 	silence time.Duration
 	slowest time.Duration // the slowest recent response to a probe
 	asking  bool
+
+	measuring bool // measure is scheduled
 }
 
 // patience is one call's wait for a server. Its context ends with the cause ErrUnavailable if the server stays silent.
@@ -55,13 +56,19 @@ type patience struct {
 }
 
 func (l *life) wait(ctx context.Context) *patience {
-	p := &patience{life: l}
-	p.ctx, p.cancel = context.WithCancelCause(ctx)
+	p := l.waiter(ctx)
 	p.begin()
 	return p
 }
 
-// begin starts waiting. A stream waits once for each response.
+// waiter returns a patience that is not waiting yet.
+func (l *life) waiter(ctx context.Context) *patience {
+	p := &patience{life: l}
+	p.ctx, p.cancel = context.WithCancelCause(ctx)
+	return p
+}
+
+// begin starts waiting. An enqueue connection waits once for each response.
 func (p *patience) begin() {
 	l := p.life
 	l.mu.Lock()
@@ -72,11 +79,10 @@ func (p *patience) begin() {
 	l.waiting[p] = struct{}{}
 	if len(l.waiting) == 1 {
 		l.last, l.seen, l.silence = time.Now(), l.heard.Load(), 0
-		if l.timer == nil {
-			l.timer = time.AfterFunc(look, l.measure)
-		} else {
-			l.timer.Reset(look)
-		}
+	}
+	if !l.measuring { // the timer lapses by itself: setting one for each call would wake another thread
+		l.measuring = true
+		time.AfterFunc(look, l.measure)
 	}
 }
 
@@ -92,9 +98,6 @@ func (p *patience) pause() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.waiting, p)
-	if len(l.waiting) == 0 {
-		l.timer.Stop()
-	}
 }
 
 // measure checks whether anything has arrived since the last measurement.
@@ -106,7 +109,7 @@ func (l *life) measure() {
 			delete(l.waiting, p)
 		}
 	}
-	if len(l.waiting) == 0 {
+	if l.measuring = len(l.waiting) > 0; !l.measuring {
 		return
 	}
 	now, heard := time.Now(), l.heard.Load()
@@ -123,12 +126,13 @@ func (l *life) measure() {
 			p.cancel(ErrUnavailable)
 		}
 		clear(l.waiting)
+		l.measuring = false
 		return
 	case l.silence >= suspectAfter && !l.asking:
 		l.asking = true
 		go l.ask()
 	}
-	l.timer.Reset(look)
+	time.AfterFunc(look-l.silence%look, l.measure)
 }
 
 // ask probes the server and records its response time. An error response counts too.
@@ -159,20 +163,21 @@ func healthOf(conn *grpc.ClientConn) func(context.Context) error {
 	}
 }
 
-// listening wraps transport credentials to count reads from their connections.
+// listening wraps transport credentials to observe an endpoint's connections.
 type listening struct {
 	credentials.TransportCredentials
-	heard *atomic.Uint64
+	endpoint *endpoint
 }
 
-// ClientHandshake wraps the connection to count its reads.
+// ClientHandshake records the route, and wraps the connection to count its reads.
 func (c listening) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return c.TransportCredentials.ClientHandshake(ctx, authority, &heardConn{conn, c.heard})
+	c.endpoint.route.Store(&route{conn.RemoteAddr(), authority})
+	return c.TransportCredentials.ClientHandshake(ctx, authority, &heardConn{conn, &c.endpoint.life.heard})
 }
 
 // Clone copies the credentials.
 func (c listening) Clone() credentials.TransportCredentials {
-	return listening{c.TransportCredentials.Clone(), c.heard}
+	return listening{c.TransportCredentials.Clone(), c.endpoint}
 }
 
 type heardConn struct {

@@ -111,13 +111,21 @@ func (p *producer) deliverWhole(b *batch, name string, tasks []encoded) ([]*rowl
 	if name == "" && p.config.OneShot {
 		name = rand.Text()
 	}
-	d := delivery{
+	d := p.newDelivery(b, name, tasks)
+	return d.complete(d.attempt())
+}
+
+func (p *producer) newDelivery(b *batch, name string, tasks []encoded) delivery {
+	return delivery{
 		producer: p, batch: b, tasks: tasks, retry: retrier{bound: p.config.RetryFor}, fate: fate{named: true},
 		request: &rowlockv1.EnqueueRequest{RequestId: name},
 	}
+}
+
+// complete takes the outcome of the first attempt, and retries if necessary.
+func (d *delivery) complete(resp *rowlockv1.EnqueueResponse, e *Error) ([]*rowlockv1.EnqueueResult, error) {
 	defer d.end()
-	for {
-		resp, e := d.attempt()
+	for ; ; resp, e = d.attempt() {
 		if e == nil {
 			if got, want := len(resp.GetResults()), len(d.sent); got != want {
 				return nil, unknown(fmt.Errorf("%d results for %d tasks", got, want))
@@ -166,36 +174,42 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	if !d.depart() {
 		return &rowlockv1.EnqueueResponse{}, nil
 	}
-	resp, left, e := d.send(ep, begin.Add(limit))
+	var resp *rowlockv1.EnqueueResponse
+	e = errConnEnded
+	if c := p.conns.take(ep, d.size); c != nil {
+		resp, e = c.enqueue(d.request, begin.Add(limit))
+		p.conns.put(c, e)
+	}
+	return d.conclude(ep, begin, limit, resp, e)
+}
+
+// conclude ends an attempt, given its outcome on the enqueue connection. Without a response there, it sends the request with gRPC.
+func (d *delivery) conclude(
+	ep *endpoint, begin time.Time, limit time.Duration, resp *rowlockv1.EnqueueResponse, e *Error,
+) (*rowlockv1.EnqueueResponse, *Error) {
+	left := e != errConnEnded
+	if e == errConnEnded || e == errConnBroken { // the request is idempotent, and gRPC shows whether more than that connection is at fault
+		d.fate.note(ep, left, e)
+		var sent bool
+		resp, sent, e = d.sendUnary(ep, begin.Add(limit))
+		left = left || sent
+	}
 	d.fate.note(ep, left, e)
 	d.arrive(begin, left, e)
 	return resp, e
 }
 
-// send sends the request on the producer's stream if that is possible, and as a unary request otherwise. It reports whether the
-// request may have been sent.
-func (d *delivery) send(ep *endpoint, deadline time.Time) (_ *rowlockv1.EnqueueResponse, left bool, _ *Error) {
+// sendUnary sends the request with gRPC, and reports whether it may have been sent.
+func (d *delivery) sendUnary(ep *endpoint, deadline time.Time) (_ *rowlockv1.EnqueueResponse, sent bool, _ *Error) {
 	p := d.producer
-	if s := p.streams.take(ep, d.size); s != nil {
-		resp, e := s.enqueue(d.request, deadline)
-		p.streams.put(s, e)
-		switch e {
-		case errStreamEnded:
-		case errStreamBroken: // the request is idempotent, and a unary attempt shows whether more than the stream is at fault
-			d.fate.note(ep, true, e)
-			left = true
-		default:
-			return resp, true, e
-		}
-	}
 	ctx, cancel := context.WithDeadlineCause(p.ctx, deadline, ErrUnavailable)
 	defer cancel()
 	var resp rowlockv1.EnqueueResponse
 	sent, e := p.pool.once(ctx, ep, rowlockv1.TaskService_Enqueue_FullMethodName, d.request, &resp)
 	if e == nil {
-		p.streams.consider(ep, d.size)
+		p.conns.consider(ep, d.size)
 	}
-	return &resp, left || sent, e
+	return &resp, sent, e
 }
 
 // prepare opens a session if the request needs one, and waits for the connection. Until then, callers can still withdraw their tasks.

@@ -71,7 +71,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if givenID(ctx) != "" {
 		err = c.producer.addNamed(ctx, []encoded{t}, func(p place) { at = p })
 	} else {
-		at, err = c.producer.one(t)
+		at, err = c.producer.one(ctx, t)
 	}
 	if err != nil {
 		return Receipt{Err: err}, err
@@ -120,8 +120,11 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, e
 	return receipts, partial.orNil()
 }
 
-// one puts a single task into the batch that fills.
-func (p *producer) one(t encoded) (place, error) {
+// one sends a single task, or puts it into the open batch.
+func (p *producer) one(ctx context.Context, t encoded) (place, error) {
+	if b := p.sendInline(ctx, t); b != nil {
+		return place{b, 0}, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -133,6 +136,11 @@ func (p *producer) one(t encoded) (place, error) {
 
 // await waits for a task's batch.
 func (p *producer) await(ctx context.Context, at place) Receipt {
+	select {
+	case <-at.batch.done: // cheaper than waiting on two channels
+		return at.batch.receipts[at.index]
+	default:
+	}
 	select {
 	case <-at.batch.done:
 		return at.batch.receipts[at.index]

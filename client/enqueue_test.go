@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -107,6 +108,9 @@ func TestEnqueueOverlapsOnASlowNetwork(t *testing.T) {
 		release <- struct{}{}
 		calls.Wait()
 	}
+	// Many tasks in flight are no reason to wait either.
+	calls.Go(func() { c.EnqueueMany(t.Context(), slices.Repeat([]client.NewTask{{Args: raw("k")}}, 64)) })
+	receive(t, arrived)
 	enqueue()
 	enqueue()
 }

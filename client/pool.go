@@ -45,6 +45,8 @@ type endpoint struct {
 	addr string
 	conn *grpc.ClientConn
 	life life
+	// route changes with each new connection. It is nil before the first.
+	route atomic.Pointer[route]
 }
 
 // pool is a grpc.ClientConnInterface over several addresses. All calls go to the current endpoint. If it is unavailable, the pool fails
@@ -112,7 +114,7 @@ func (p *pool) add(addr string) (*endpoint, error) {
 // dial creates an endpoint without adding it to the pool.
 func (p *pool) dial(addr string) (*endpoint, error) {
 	e := &endpoint{addr: addr}
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(listening{p.transport, &e.life.heard})}, p.options...)
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(listening{p.transport, e})}, p.options...)
 	target, prefix := splitPrefix(addr)
 	conn, err := grpc.NewClient("passthrough:///"+target, append(options, withPrefix(prefix)...)...)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 // shortestCall is the time that a healthy server gets to respond, however small RetryFor is.
 const shortestCall = time.Second
 
-// Small requests overlap when the last slowRequests each took slowRequest or longer, and fewer than fewTasks are in flight. The time is
-// then spent on the network, and there is little to gain from batching.
-const slowRequest, slowRequests, fewTasks = 4 * time.Millisecond, 4, 8
+// Small requests overlap when the last slowRequests each took slowRequest or longer. The time is then spent on the network, and there is
+// little to gain from batching.
+const slowRequest, slowRequests = 4 * time.Millisecond, 4
 
 // producer sends tasks in batches. While one is in flight, new calls fill the next, which is sent when the response arrives, or at once
 // if it is large. The servers commit concurrent requests with one fsync, so small parallel requests would only wait for each
@@ -21,7 +21,7 @@ type producer struct {
 	config   Config
 	pool     *pool
 	sessions sessions
-	streams  *enqueueStreams
+	conns    *enqueueConns
 	ctx      context.Context // of the senders
 	cancel   context.CancelFunc
 	senders  sync.WaitGroup
@@ -31,7 +31,7 @@ type producer struct {
 	work    sync.Cond  // signals a ready batch, or closed
 	idle    int        // waiting senders
 	sending int        // senders with a request in flight
-	tasks   int        // in those requests
+	alone   bool       // the last request had one task, and nothing else was waiting when it ended
 	slow    int        // consecutive requests that took slowRequest or longer
 	trouble *Error     // the current retryable error, or nil
 	since   time.Time  // when the first request that failed with it was sent
@@ -43,7 +43,7 @@ type producer struct {
 func newProducer(config Config, pool *pool) *producer {
 	p := &producer{config: config, pool: pool, sessions: sessions{name: config.Name, pool: pool}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.streams = newEnqueueStreams(p.ctx, pool)
+	p.conns = newEnqueueConns(p.ctx, pool)
 	p.work.L = &p.mu
 	return p
 }
@@ -62,7 +62,7 @@ func (p *producer) close() {
 	p.mu.Unlock()
 	p.cancel()
 	p.senders.Wait()
-	p.streams.close()
+	p.conns.close()
 }
 
 // place is the position of a task in a batch.
@@ -150,11 +150,8 @@ func (p *producer) over(b *batch) time.Time {
 func (p *producer) limit(b *batch, now time.Time) (time.Duration, *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.config.RetryFor < 0 {
-		return p.config.AttemptTimeout, nil
-	}
-	if p.trouble == nil {
-		return min(p.config.AttemptTimeout, max(p.config.RetryFor, shortestCall)), nil
+	if p.config.RetryFor < 0 || p.trouble == nil {
+		return p.firstLimit(), nil
 	}
 	until := b.until
 	if until.IsZero() {
@@ -163,6 +160,14 @@ func (p *producer) limit(b *batch, now time.Time) (time.Duration, *Error) {
 		}
 	}
 	return min(p.config.AttemptTimeout, max(until.Sub(now), p.config.RetryFor/10)), nil
+}
+
+// firstLimit returns the timeout of an attempt when there is no outage.
+func (p *producer) firstLimit() time.Duration {
+	if p.config.RetryFor < 0 {
+		return p.config.AttemptTimeout
+	}
+	return min(p.config.AttemptTimeout, max(p.config.RetryFor, shortestCall))
 }
 
 // aged reports whether a batch has waited so long that new calls need a separate one, with a later deadline.
@@ -177,7 +182,7 @@ func (p *producer) ready() bool {
 	case 0:
 		return false
 	case 1:
-		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.tasks < fewTasks && p.trouble == nil
+		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.trouble == nil
 	}
 	return true // all but the last are full
 }
@@ -215,15 +220,19 @@ func (p *producer) send() {
 		b.receipts = make([]Receipt, len(b.tasks))
 		start := time.Now()
 		p.deliver(b, b.name, b.tasks, b.receipts)
-		took := time.Since(start)
 		p.mu.Lock()
-		p.sending--
-		p.tasks -= len(b.tasks)
-		if p.slow++; took < slowRequest {
-			p.slow = 0
-		}
+		p.finished(b, time.Since(start))
 		p.mu.Unlock()
 		close(b.done)
+	}
+}
+
+// finished records that a batch is no longer in flight. The caller holds mu.
+func (p *producer) finished(b *batch, took time.Duration) {
+	p.sending--
+	p.alone = len(b.tasks) == 1 && p.sending == 0 && len(p.queue) == 0
+	if p.slow++; took < slowRequest {
+		p.slow = 0
 	}
 }
 
@@ -235,7 +244,7 @@ func (p *producer) take() *batch {
 		switch {
 		case p.closed:
 			return nil
-		case !p.ready():
+		case !p.ready() || p.sending >= p.config.InFlight: // a caller that sends by itself counts too
 			p.idle++
 			p.work.Wait()
 			p.idle--
@@ -250,7 +259,6 @@ func (p *producer) take() *batch {
 			p.queue[0] = nil
 			p.queue = p.queue[1:]
 			p.sending++
-			p.tasks += len(b.tasks)
 			if p.idle > 0 && p.ready() {
 				p.work.Signal()
 			}

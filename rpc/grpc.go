@@ -36,7 +36,9 @@ const (
 
 // newGRPC makes the gRPC server for clients.
 func (s *Server) newGRPC() *grpc.Server {
-	g := s.bareGRPC(access.Clients, grpc.Creds(s.cfg.Security.Credentials()))
+	i := s.newInterceptor(access.Clients)
+	s.enqueues = s.newEnqueueConns(i)
+	g := s.bareGRPC(i, grpc.Creds(s.enqueues.Credentials(s.cfg.Security.Credentials())))
 	s.direct = g.direct
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(g, s.health)
@@ -47,7 +49,7 @@ func (s *Server) newGRPC() *grpc.Server {
 
 // newPeerGRPC makes the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
-	g := s.bareGRPC(access.Members)
+	g := s.bareGRPC(s.newInterceptor(access.Members))
 	pb.RegisterPeerServiceServer(g, peerService{members.NewService(s.cfg.Node, s.cfg.Version, s.advertised()), s.activity})
 	return g.Server
 }
@@ -83,12 +85,19 @@ func (s *Server) advertise(addr string) string {
 // new goroutine.
 const callWorkers = 64
 
-// bareGRPC makes a gRPC server with the services that clients, and members for them, call.
-func (s *Server) bareGRPC(port access.Port, more ...grpc.ServerOption) registrar {
-	i := &interceptor{
+func (s *Server) newTaskService() *taskService {
+	return &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.Now}
+}
+
+func (s *Server) newInterceptor(port access.Port) *interceptor {
+	return &interceptor{
 		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
 		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.room.long), guard: s.guard, port: port, budget: s.budget,
 	}
+}
+
+// bareGRPC makes a gRPC server with the services that clients, and members for them, call.
+func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	server := grpc.NewServer(append(more,
 		grpc.UnaryInterceptor(i.unary),
 		grpc.StreamInterceptor(i.stream),
@@ -106,9 +115,7 @@ func (s *Server) bareGRPC(port access.Port, more ...grpc.ServerOption) registrar
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
 	g := registrar{server, i, directMethods{}}
-	tasks := &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.Now}
-	pb.RegisterTaskServiceServer(g, tasks)
-	pb.RegisterProducerServiceServer(g, &producerService{interceptor: i, tasks: tasks, within: s.watch.Within})
+	pb.RegisterTaskServiceServer(g, s.newTaskService())
 	pb.RegisterWorkflowServiceServer(g, &workflowService{node: s.cfg.Node, limits: s.cfg.Limits})
 	pb.RegisterQueueServiceServer(g, &queueService{node: s.cfg.Node})
 	pb.RegisterScheduleServiceServer(g, s.schedules)
@@ -141,7 +148,7 @@ func (s *Server) setHealth(serving bool) {
 		pb.ScheduleService_ServiceDesc.ServiceName, pb.OperationService_ServiceDesc.ServiceName, pb.WatchService_ServiceDesc.ServiceName, pb.ActivityService_ServiceDesc.ServiceName, pb.OutputService_ServiceDesc.ServiceName,
 		pb.WorkflowService_ServiceDesc.ServiceName, pb.BatchService_ServiceDesc.ServiceName, pb.BackupService_ServiceDesc.ServiceName,
 		pb.MaintenanceService_ServiceDesc.ServiceName, pb.RestoreService_ServiceDesc.ServiceName, pb.ArchiveService_ServiceDesc.ServiceName,
-		pb.StepService_ServiceDesc.ServiceName, pb.ProducerService_ServiceDesc.ServiceName,
+		pb.StepService_ServiceDesc.ServiceName,
 		pb.AccessService_ServiceDesc.ServiceName, pb.AlertService_ServiceDesc.ServiceName, externalscaler.ExternalScaler_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, status)
 	}

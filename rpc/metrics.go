@@ -29,12 +29,14 @@ type metrics struct {
 	unnamed    prometheus.Collector
 	denied     prometheus.Collector
 	refused    prometheus.Collector
+
+	enqueueConns prometheus.Collector
 }
 
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
 		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
-		m.queues, m.operations, m.limits, m.expiry, m.unnamed, m.denied, m.refused,
+		m.queues, m.operations, m.limits, m.expiry, m.unnamed, m.denied, m.refused, m.enqueueConns,
 	)
 }
 

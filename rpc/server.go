@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/activity"
 	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/rpc/internal/enqueueconn"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
@@ -41,7 +42,8 @@ type Server struct {
 	health   *health.Server
 	grpc     *grpc.Server
 	direct   directMethods // the unary methods of grpc
-	members  *grpc.Server  // for the other members
+	enqueues *enqueueconn.Server
+	members  *grpc.Server // for the other members
 	peers    *members.Peers
 	forward  *members.Forwarder
 	guard    *access.Guard
@@ -85,6 +87,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.Join(err, s.close())
 	}
 	s.grpc, s.members = s.newGRPC(), s.newPeerGRPC()
+	s.metrics.enqueueConns = enqueueConnsMetric(s.enqueues)
 	if s.http, err = s.newHTTP(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -204,6 +207,7 @@ func (s *Server) Run(ctx context.Context) error {
 // stop ends everything that is being served, within StopTimeout.
 func (s *Server) stop() error {
 	s.health.Shutdown()
+	s.enqueues.Drain()
 	s.workers.Stop()
 	s.watch.Stop()
 	s.backups.stop()
@@ -224,6 +228,7 @@ func (s *Server) stop() error {
 		s.members.Stop()
 		<-stopped
 	}
+	s.enqueues.Shutdown(ctx)
 	return errors.Join(err, s.http.Close(), s.peers.Close())
 }
 

@@ -37,7 +37,6 @@ func (r rule) open() bool { return r.scope == anybody || r.scope == carried }
 var rules = map[string]rule{
 	pb.TaskService_OpenProducer_FullMethodName:   {Produce, somewhere},
 	pb.TaskService_Enqueue_FullMethodName:        {Produce, named},
-	pb.ProducerService_Produce_FullMethodName:    {Produce, somewhere}, // each request is authorized as an Enqueue
 	pb.TaskService_GetTask_FullMethodName:        {Observe, named},
 	pb.TaskService_ListTasks_FullMethodName:      {Observe, listed},
 	pb.TaskService_SearchTasks_FullMethodName:    {Observe, listed},

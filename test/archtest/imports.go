@@ -45,7 +45,7 @@ var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.
 
 // room returns the room of a package by its path within the module.
 func room(rel string) string {
-	if rel == "rpc/rowlockv1" || rel == "internal/taskoption" { // derived from the API, and shared by the server and the SDK
+	if rel == "rpc/rowlockv1" || rel == "internal/taskoption" || rel == "internal/enqueuewire" { // shared by the server and the SDK
 		return "rowlockv1"
 	}
 	if rel == "internal/outbound" { // a leaf that store and rpc share

@@ -17,6 +17,9 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
+	if os.Getenv(proxiedAddr) != "" { // a client needs no server binary
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "rowlock-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

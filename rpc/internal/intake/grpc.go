@@ -117,8 +117,6 @@ func (r *Request) ReadProto(ctx context.Context, m proto.Message) error {
 
 // decodeProto reads the next message. If single is set, it must be the only one.
 func (r *Request) decodeProto(ctx context.Context, f *frameReader, m proto.Message, single bool) error {
-	schema := r.budget.schemas.of(m.ProtoReflect().Descriptor())
-	s := &r.budget.shares[schema.policy.class]
 	read := r.readSingle
 	if !single {
 		if err := f.next(); err != nil { // a stream may be idle between messages
@@ -126,23 +124,7 @@ func (r *Request) decodeProto(ctx context.Context, f *frameReader, m proto.Messa
 		}
 		read = r.readMessage
 	}
-	defer r.finishDecoding(schema.policy)
-	s.startReceiving(r, f)
-	data, err := read(s, f, cmp.Or(schema.policy.maxSize, message.MaxMessage))
-	if err := cmp.Or(s.stopReceiving(r), err); err != nil {
-		return err
-	}
-	count := newMeter(len(data))
-	if err := count.scan(schema, data, 0); err != nil {
-		return err
-	}
-	if err := r.admit(ctx, s, len(data), count.weight); err != nil {
-		return err
-	}
-	if err := proto.Unmarshal(data, m); err != nil {
-		return fault.Invalid("%v: %v", errMalformed, err)
-	}
-	return r.releaseIfWaiting(m, len(data))
+	return r.receiveProto(ctx, f, m, func(s *share, limit int) ([]byte, error) { return read(s, f, limit) })
 }
 
 func (r *Request) readSingle(s *share, f *frameReader, limit int) ([]byte, error) {
@@ -196,7 +178,6 @@ func (r *Request) readMessage(s *share, f *frameReader, limit int) ([]byte, erro
 // Stream is a server stream whose messages are read within a budget. Each holds its memory until the next one is requested.
 type Stream struct {
 	grpc.ServerStream
-	ctx     context.Context
 	budget  *Budget
 	frames  *frameReader
 	single  bool
@@ -213,24 +194,8 @@ func (b *Budget) NewStream(in grpc.ServerStream, info *grpc.StreamServerInfo) (*
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{ServerStream: in, budget: b, frames: f, single: !info.IsClientStream}
-	s.ctx = context.WithValue(in.Context(), streamKey{}, s)
-	return s, nil
+	return &Stream{ServerStream: in, budget: b, frames: f, single: !info.IsClientStream}, nil
 }
-
-type streamKey struct{}
-
-// StreamOf returns the stream from whose context ctx is derived.
-func StreamOf(ctx context.Context) *Stream {
-	s, _ := ctx.Value(streamKey{}).(*Stream)
-	return s
-}
-
-// Context implements grpc.ServerStream.
-func (s *Stream) Context() context.Context { return s.ctx }
-
-// Finish ends the stream with the status of err, which may be nil. Unlike returning from the handler, it interrupts RecvMsg.
-func (s *Stream) Finish(err error) { s.frames.fail(err) }
 
 // RecvMsg implements grpc.ServerStream. As in grpc-go, any error but io.EOF closes the stream.
 func (s *Stream) RecvMsg(into any) error {
@@ -238,7 +203,7 @@ func (s *Stream) RecvMsg(into any) error {
 	if !ok {
 		return fmt.Errorf("cannot decode into a %T", into)
 	}
-	s.ReleaseMessage()
+	s.releaseMessage()
 	if s.single && s.started {
 		return io.EOF
 	}
@@ -246,7 +211,7 @@ func (s *Stream) RecvMsg(into any) error {
 	r := s.budget.NewRequest()
 	err := r.decodeProto(s.Context(), s.frames, m, s.single)
 	if s.held.Store(r); err != nil || s.released.Load() {
-		s.ReleaseMessage()
+		s.releaseMessage()
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		s.frames.fail(err)
@@ -257,11 +222,10 @@ func (s *Stream) RecvMsg(into any) error {
 // Release returns the stream's memory to the budget.
 func (s *Stream) Release() {
 	s.released.Store(true)
-	s.ReleaseMessage()
+	s.releaseMessage()
 }
 
-// ReleaseMessage returns the memory of the last message to the budget.
-func (s *Stream) ReleaseMessage() {
+func (s *Stream) releaseMessage() {
 	if r := s.held.Swap(nil); r != nil {
 		r.Release()
 	}

@@ -1,0 +1,167 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	statuspb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+var (
+	// errConnEnded means that an enqueue connection ended before the server received the request.
+	errConnEnded = &Error{Code: codes.Unavailable, Message: "the enqueue connection was closed"}
+	// errConnBroken means that an enqueue connection ended without a response. The server may have received the request.
+	errConnBroken = &Error{Code: codes.Unavailable, Message: "the enqueue connection was interrupted"}
+
+	errDeclined = errors.New("enqueue connections are not supported at this address")
+)
+
+// route is where an endpoint's gRPC connection leads. An enqueue connection goes to the same IP address.
+type route struct {
+	addr      net.Addr
+	authority string
+}
+
+// enqueueConn is an enqueue connection. It carries one request at a time, on the calling goroutine.
+type enqueueConn struct {
+	pool          *pool
+	endpoint      *endpoint
+	route         *route
+	authorization string    // that it was opened with
+	wait          *patience // the end of its context closes the connection
+	network       net.Conn
+	in            *bufio.Reader
+	out           []byte
+	refusal       *Error // the last status from the server, after which the connection remains usable
+}
+
+// open connects and authenticates. The caller must call close, also after an error.
+func (c *enqueueConn) open(ctx context.Context, authorization func() (string, error)) (err error) {
+	c.wait, c.route = c.endpoint.life.waiter(ctx), c.endpoint.route.Load()
+	if c.route == nil {
+		return errDeclined
+	}
+	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: c.route.authority}}); err != nil || proxy != nil {
+		return errDeclined // gRPC tunnels through it
+	}
+	if c.authorization, err = authorization(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(c.wait.ctx, connectTimeout)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, c.route.addr.Network(), c.route.addr.String())
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(c.wait.ctx, func() { _ = raw.Close() })
+	if c.network, _, err = c.pool.transport.ClientHandshake(ctx, c.route.authority, &heardConn{raw, &c.endpoint.life.heard}); err != nil {
+		return err
+	}
+	c.in = bufio.NewReader(c.network)
+	_ = c.network.SetDeadline(time.Now().Add(connectTimeout))
+	if _, err := io.WriteString(c.network, enqueuewire.Hello); err != nil {
+		return err
+	}
+	if _, accepted, err := enqueuewire.Match(c.in, enqueuewire.Accept); !accepted {
+		return errors.Join(errDeclined, err)
+	}
+	if _, err := c.network.Write(enqueuewire.AppendText(nil, enqueuewire.Open, c.authorization)); err != nil {
+		return err
+	}
+	if kind, _, err := enqueuewire.ReadFrame(c.in, maxAnswerBytes); kind != enqueuewire.Ready {
+		return errors.Join(errDeclined, err)
+	}
+	return nil
+}
+
+func (c *enqueueConn) close() { c.wait.end() }
+
+// interrupt closes the connection from another goroutine. A request in progress ends with errConnBroken.
+func (c *enqueueConn) interrupt() { c.wait.cancel(errConnBroken) }
+
+// enqueue makes one attempt of a request, and chooses the endpoint for the next.
+//
+// Health checks use the gRPC connection, so they do not notice if only this one is dead. It therefore counts as broken when a response
+// takes longer than hanging.
+func (c *enqueueConn) enqueue(req *rowlockv1.EnqueueRequest, deadline time.Time) (*rowlockv1.EnqueueResponse, *Error) {
+	var err error
+	if c.out, err = enqueuewire.AppendMessage(c.out[:0], enqueuewire.Request, req); err != nil || len(c.out) > enqueuewire.MaxRequest {
+		return nil, errConnEnded // gRPC produces the error
+	}
+	limit := time.Now().Add(hanging)
+	if deadline.Before(limit) {
+		limit = deadline
+	}
+	_ = c.network.SetDeadline(limit)
+	c.wait.begin()
+	resp, err := c.roundTrip()
+	c.wait.pause()
+	if err == nil {
+		return resp, nil
+	}
+	return nil, c.failed(err, deadline)
+}
+
+func (c *enqueueConn) roundTrip() (*rowlockv1.EnqueueResponse, error) {
+	if _, err := c.network.Write(c.out); err != nil {
+		return nil, err
+	}
+	for {
+		kind, body, err := enqueuewire.ReadFrame(c.in, maxAnswerBytes)
+		if err != nil {
+			return nil, err
+		}
+		switch kind {
+		case enqueuewire.Leader:
+			c.pool.moveOn(c.endpoint, string(body))
+		case enqueuewire.Response:
+			resp := &rowlockv1.EnqueueResponse{}
+			return resp, proto.Unmarshal(body, resp)
+		case enqueuewire.Status:
+			s := &statuspb.Status{}
+			if err := proto.Unmarshal(body, s); err != nil || s.GetCode() == int32(codes.OK) {
+				return nil, errors.Join(errors.New("malformed status"), err)
+			}
+			c.refusal = fromError(status.ErrorProto(s))
+			return nil, c.refusal
+		case enqueuewire.Closing:
+			return nil, errConnEnded
+		default:
+			return nil, fmt.Errorf("unexpected frame of kind %d", kind)
+		}
+	}
+}
+
+// failed converts the error of a round trip, and fails over if the endpoint is at fault.
+func (c *enqueueConn) failed(err error, deadline time.Time) *Error {
+	e, responded := errors.AsType[*Error](err)
+	switch cause := context.Cause(c.wait.ctx); {
+	case e == errConnEnded:
+		return e
+	case responded:
+	case errors.Is(cause, ErrUnavailable):
+		e = silent(c.endpoint)
+	case cause != nil: // interrupted, or the client is closed
+		return fromError(cause)
+	case !time.Now().Before(deadline):
+		c.pool.failed(c.endpoint, silent(c.endpoint))
+		return fromError(context.DeadlineExceeded)
+	default:
+		return errConnBroken
+	}
+	c.pool.failed(c.endpoint, e)
+	return e
+}

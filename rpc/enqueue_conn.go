@@ -1,0 +1,58 @@
+package rpc
+
+import (
+	"context"
+	"math"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/rowlock/rowlock/rpc/internal/enqueueconn"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// enqueueConnShare is the part of the API port's connections that may be enqueue connections. Each belongs to a client that also has a
+// gRPC connection, and they must not keep other clients out.
+const enqueueConnShare = 4
+
+// newEnqueueConns returns a server that passes its requests through the interceptor, as unary Enqueue requests.
+func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
+	const method = pb.TaskService_Enqueue_FullMethodName
+	info, tasks := &grpc.UnaryServerInfo{FullMethod: method}, s.newTaskService()
+	handler := func(ctx context.Context, req any) (any, error) { return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
+	reject := func(err error) error {
+		i.metrics.begun(method)
+		return i.ended(method, false, i.now(), err, func(metadata.MD) error { return nil })
+	}
+	limit := math.MaxInt
+	if s.cfg.room.conns > 0 {
+		limit = s.cfg.room.conns / enqueueConnShare
+	}
+	return enqueueconn.New(enqueueconn.Config{
+		Budget: s.budget, MaxConns: limit, Reject: reject,
+		Authenticate: func(ctx context.Context) error {
+			err := func() (err error) {
+				defer i.recover(&err)
+				return i.authenticate(ctx, method)
+			}()
+			if err == nil {
+				return nil
+			}
+			i.guard.Denied(ctx, i.port, method, err)
+			return reject(err)
+		},
+		Enqueue: func(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error) {
+			reply, err := i.unary(ctx, req, info, handler)
+			resp, _ := reply.(*pb.EnqueueResponse)
+			return resp, err
+		},
+	})
+}
+
+func enqueueConnsMetric(s *enqueueconn.Server) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "rowlock_api_enqueue_connections",
+		Help: "Open connections on which Go clients send frequent, small enqueue requests. At most a quarter of the API port's limit.",
+	}, func() float64 { return float64(s.Count()) })
+}
