@@ -177,7 +177,8 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	var resp *rowlockv1.EnqueueResponse
 	e = errConnEnded
 	if c := p.conns.take(ep, d.size); c != nil {
-		resp, e = c.enqueue(d.request, begin.Add(limit))
+		c.send(d.request, begin.Add(limit))
+		resp, e = c.receive()
 		p.conns.put(c, e)
 	}
 	return d.conclude(ep, begin, limit, resp, e)

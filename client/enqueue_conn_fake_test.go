@@ -127,7 +127,7 @@ func neverRespond(net.Conn, *rowlockv1.EnqueueRequest) bool { return true }
 // connectTo returns a client without DialOptions, which would keep it from using an enqueue connection.
 func (f *connFake) connectTo(t *testing.T, config client.Config) *client.Client {
 	t.Helper()
-	config.Addrs = []string{f.addr}
+	config.Addrs = append([]string{f.addr}, config.Addrs...)
 	c, err := client.New(config)
 	if err != nil {
 		t.Fatal(err)

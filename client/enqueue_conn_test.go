@@ -113,6 +113,42 @@ func TestEnqueueConnInterrupted(t *testing.T) {
 	}
 }
 
+// The end of a caller's context says nothing about the server, so the client keeps its endpoint and its connections.
+func TestCancelledEnqueueKeepsConnections(t *testing.T) {
+	f, other := startConnFake(t, nil), startConnFake(t, nil)
+	c := f.connectTo(t, client.Config{Addrs: []string{other.addr}})
+	f.warm(t, c)
+	for way, enqueue := range enqueueWays {
+		f.warm(t, c)
+		ctx, cancel := context.WithCancel(t.Context())
+		returned := make(chan struct{})
+		f.fault.Store(new(connFault(func(conn net.Conn, req *rowlockv1.EnqueueRequest) bool {
+			cancel()
+			<-returned
+			frame, _ := enqueuewire.AppendMessage(nil, enqueuewire.Response, f.execute(req))
+			conn.Write(frame)
+			return true
+		})))
+		err := enqueue(ctx, c)
+		close(returned)
+		if !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUnavailable) {
+			t.Errorf("%s: %v", way, err)
+		}
+		if receipt, err := c.Enqueue(t.Context(), client.Raw("next", nil)); err != nil || receipt.ID != "id-of-next" {
+			t.Errorf("%s: the next task got %v, %v", way, receipt.ID, err)
+		}
+	}
+	for i := range 200 { // contexts that end at every stage of a request
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*2*time.Microsecond)
+		c.Enqueue(ctx, client.Raw("short", nil))
+		cancel()
+		f.warm(t, c)
+	}
+	if conns, elsewhere := f.offered.Load(), len(other.requests()); conns != 1 || elsewhere != 0 {
+		t.Errorf("%d enqueue connections were opened, and %d requests went to another server", conns, elsewhere)
+	}
+}
+
 // A lone caller waits on the connection itself. Callers that arrive meanwhile share the next request.
 func TestLoneCallerSendsInline(t *testing.T) {
 	f := startConnFake(t, nil)

@@ -7,13 +7,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// maxInlineBytes keeps a request within an empty socket buffer, so that the write cannot block beyond the end of the caller's context.
+const maxInlineBytes = 8 << 10
+
 // sendInline sends a task on the calling goroutine, which saves handing it to a sender and back. It returns the task's batch, or nil if
 // the task must be queued: because other callers could share a request with it, or because there is no enqueue connection.
 //
 // If the first attempt fails or ctx is done, another goroutine completes the batch as a sender would.
 func (p *producer) sendInline(ctx context.Context, t encoded) *batch {
 	session, ep := p.sessions.peek(), p.pool.current.Load()
-	if session == nil || !p.beginInline() {
+	if len(t) > maxInlineBytes || session == nil || !p.beginInline() {
 		return nil
 	}
 	c := p.conns.take(ep, len(t))
@@ -29,12 +32,17 @@ func (p *producer) sendInline(ctx context.Context, t encoded) *batch {
 	d.request.AckedBelow = session.ackedBelow()
 	d.depart()
 
-	limit, stop := p.firstLimit(), func() bool { return false }
-	if ctx.Done() != nil {
-		stop = context.AfterFunc(ctx, c.interrupt)
+	limit := p.firstLimit()
+	c.send(d.request, b.began.Add(limit))
+	if !c.await(ctx) {
+		go func(d delivery) {
+			resp, e := c.receive()
+			p.conns.put(c, e)
+			p.completeInline(&d, ep, limit, resp, e)
+		}(d)
+		return b
 	}
-	resp, e := c.enqueue(d.request, b.began.Add(limit))
-	stop()
+	resp, e := c.receive()
 	p.conns.put(c, e)
 	if e == nil {
 		p.completeInline(&d, ep, limit, resp, nil)
