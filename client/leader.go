@@ -25,6 +25,7 @@ const (
 // approach tracks attempts to connect to leaders.
 type approach struct {
 	busy    bool
+	ended   chan struct{}    // closed when the attempt that set busy has ended
 	avoided map[string]pause // unreachable addresses
 }
 
@@ -61,6 +62,10 @@ func (p *pool) toLeader(ep *endpoint, leader string) bool {
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, approachTimeout)
 	defer cancel()
+	p.mu.Lock()
+	ended := p.approach.ended
+	p.mu.Unlock()
+	defer close(ended)
 	return p.arrive(ep, next, next.connect(ctx))
 }
 
@@ -76,7 +81,7 @@ func (p *pool) begin(ep *endpoint, leader string) *endpoint {
 	if next == nil && len(p.endpoints) < maxEndpoints {
 		next, _ = p.dial(addr)
 	}
-	p.approach.busy = next != nil
+	p.approach.busy, p.approach.ended = next != nil, make(chan struct{})
 	return next
 }
 
@@ -114,7 +119,20 @@ func (s *stream) move() {
 	if err != nil {
 		return
 	}
-	if leader := leaderIn(header); leader != "" && s.pool.toLeader(s.endpoint, leader) {
+	if leader := leaderIn(header); leader != "" && (s.pool.toLeader(s.endpoint, leader) || s.pool.movedTo(s.endpoint, leader)) {
 		s.wait.cancel(errMoved)
 	}
+}
+
+// movedTo reports whether another call has replaced ep with the leader. It waits for a move that is in progress.
+func (p *pool) movedTo(ep *endpoint, leader string) bool {
+	p.mu.Lock()
+	busy, ended := p.approach.busy, p.approach.ended
+	p.mu.Unlock()
+	if busy {
+		<-ended // within approachTimeout
+	}
+	addr, err := completeAddr(leader)
+	current := p.current.Load()
+	return err == nil && current != ep && current.addr == addr
 }
