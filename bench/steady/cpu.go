@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// cpuTimes are seconds of processor time. The load generator does the same work for every task, so its time shows how fast the machine
-// is. A slowdown of the server alone is the server's.
+// cpuTimes holds CPU times in seconds. The load generator does the same work for every task, so its CPU time indicates the machine's
+// speed. If only the server's CPU time rises, the cause is in the server.
 type cpuTimes struct {
 	Server    float64 `json:"server_cpu_seconds"`
 	Generator float64 `json:"generator_cpu_seconds"`
