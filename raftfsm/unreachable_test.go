@@ -1,0 +1,54 @@
+package raftfsm
+
+import (
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/raftfsm/identity"
+)
+
+// Each failure doubles raft's pause, so a request to an unreachable follower must not fail until a retry can succeed.
+func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(t *testing.T, g *group, leader *member, follower int){
+		"follower returns": func(_ *testing.T, g *group, _ *member, follower int) { g.restart(follower) },
+		"follower is removed": func(t *testing.T, g *group, leader *member, follower int) {
+			if err := leader.raft.RemoveServer(identity.ServerID(g.members[follower].identity), 0, 0).Error(); err != nil {
+				t.Fatal(err)
+			}
+		},
+		"leader stops": func(t *testing.T, _ *group, leader *member, _ int) { leader.close(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := newGroup(t, 3, steadfast)
+			l, f, _ := g.roles()
+			leader, follower := g.members[l], g.members[f]
+			id, addr := identity.ServerID(follower.identity), raft.ServerAddress(follower.network.Addr().String())
+			follower.close(t)
+			follower.gone(t)
+			send := func(previous uint64) error {
+				q := &raft.AppendEntriesRequest{Term: leader.raft.CurrentTerm(), PrevLogEntry: previous}
+				return leader.transport.AppendEntries(id, addr, q, &raft.AppendEntriesResponse{})
+			}
+			if send(0) == nil {
+				t.Fatal("a heartbeat to a stopped member succeeded")
+			}
+			failed := make(chan struct{})
+			go func() {
+				if send(1) != nil {
+					close(failed)
+				}
+			}()
+			pass(10 * readyPoll)
+			select {
+			case <-failed:
+				t.Fatal("the request failed while the follower was unreachable")
+			default:
+			}
+			end(t, g, leader, f)
+			wait(t, failed)
+		})
+	}
+}
