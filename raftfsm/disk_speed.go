@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"log/slog"
 	"sync"
 	"time"
 )
@@ -14,18 +15,22 @@ const (
 	slowFor = time.Minute
 	// hangTimeout is the default of RaftConfig.hang.
 	hangTimeout = 3 * time.Second
+	// stalledWrite is how long a single write must take to be logged, and stallWarningEvery how often that happens at most.
+	stalledWrite, stallWarningEvery = time.Second, 10 * time.Second
 )
 
 // diskSpeed knows how long the last writes to the log took, and whether one hangs.
 type diskSpeed struct {
 	patience time.Duration // with a write, before it hangs
+	logger   *slog.Logger  // nil: stalls are not logged
 
 	mu   sync.Mutex // guards the rest
 	took [slowWrites]time.Duration
 	next int
 	at   time.Time
 
-	began time.Time // the write that runs; zero: none does
+	began  time.Time // the write that runs; zero: none does
+	warned time.Time // when a stall was last logged
 }
 
 // time runs a write and takes how long it took, if it went well.
@@ -56,10 +61,17 @@ func (s *diskSpeed) hangs() bool {
 // note takes how long a write took.
 func (s *diskSpeed) note(took time.Duration, now time.Time) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.took[s.next%slowWrites] = took
 	s.next++
 	s.at = now
+	warn := s.logger != nil && took >= stalledWrite && now.Sub(s.warned) >= stallWarningEvery
+	if warn {
+		s.warned = now
+	}
+	s.mu.Unlock()
+	if warn {
+		s.logger.Warn("a write to the raft log stalled: the disk is overloaded, or the process was paused", "took", took)
+	}
 }
 
 // slow returns the shortest of the last writes, and whether it was too long all the same.

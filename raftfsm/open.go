@@ -80,7 +80,7 @@ func (n *Node) open() error {
 		return err
 	}
 	n.log = newRaftLog(log, n.fatal, alone, c.Raft.full)
-	n.log.speed.patience = c.Raft.hang
+	n.log.speed.patience, n.log.speed.logger = c.Raft.hang, c.Logger
 	n.pace = disk.NewPacer(max(c.BackupRate, 0), log.Written)
 	dropped, err := n.log.Reconcile(position)
 	if err != nil {
