@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
 )
-
-// maxWindow bounds the memory, in bytes, that a damaged body can make the decoder take: a Writer uses at most half of it.
-const maxWindow = 64 << 20
 
 // Keys are what an archive is read with.
 type Keys struct {
@@ -124,7 +122,7 @@ func (r *Reader) Body() (io.ReadCloser, error) {
 			return nil, b.explain(err)
 		}
 	}
-	d, err := zstd.NewReader(source, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	d, err := newDecoder(source)
 	if err != nil {
 		return nil, fmt.Errorf("read archive: %w", err)
 	}
@@ -201,7 +199,10 @@ func (b *body) explain(err error) error {
 }
 
 func (b *body) Close() error {
-	b.zstd.Close()
+	if b.zstd != nil {
+		releaseDecoder(b.zstd)
+		b.zstd, b.end = nil, fs.ErrClosed
+	}
 	return nil
 }
 

@@ -34,7 +34,7 @@ type Writer struct {
 	out     io.Writer // the object
 	signer  ed25519.PrivateKey
 	age     io.WriteCloser // nil: not encrypted
-	zstd    *zstd.Encoder
+	zstd    encoder
 	body    *digester // of what goes to out
 	plain   *digester
 	crypted bool
@@ -83,8 +83,7 @@ func Create(w io.Writer, o Options) (*Writer, error) {
 		to = a.age
 	}
 	var err error
-	a.zstd, err = zstd.NewWriter(to, zstd.WithEncoderLevel(zstd.EncoderLevel(o.Level)), zstd.WithEncoderConcurrency(1))
-	if err != nil {
+	if a.zstd, err = newEncoder(to, zstd.EncoderLevel(o.Level)); err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
 	a.plain = newDigester(a.zstd)
@@ -117,7 +116,7 @@ func (a *Writer) finish(m Manifest) (Manifest, error) {
 	if a.err != nil {
 		return m, a.err
 	}
-	if err := a.zstd.Close(); err != nil {
+	if err := a.zstd.finish(); err != nil {
 		return m, err
 	}
 	m.Format = Format
