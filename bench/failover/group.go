@@ -88,7 +88,7 @@ func (g *group) leader(ctx context.Context) (*member, error) {
 	return nil, fmt.Errorf("the leader %q is none of the members", status.GetLeaderId())
 }
 
-// awaitHealth waits until all members are healthy voters.
+// awaitHealth waits until all members are healthy voters at their highest feature level.
 func (g *group) awaitHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, formTime)
 	defer cancel()
@@ -121,5 +121,10 @@ func (g *group) unhealthy(ctx context.Context) error {
 			return fmt.Errorf("%s is a %s and healthy: %t %s", m.GetMember().GetId(), m.GetMember().GetRole(), m.GetHealthy(), m.GetProblem())
 		}
 	}
-	return nil
+	// A new cluster takes about a second to raise its level, and cannot elect early until then.
+	status, err := g.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+	if err == nil && status.GetFeatureLevel() < status.GetSupportedLevel() {
+		err = fmt.Errorf("its feature level is %d of %d", status.GetFeatureLevel(), status.GetSupportedLevel())
+	}
+	return err
 }
