@@ -1,10 +1,11 @@
 package main
 
 import (
-	"fmt"
 	"os"
 
 	"github.com/prometheus/procfs"
+
+	"github.com/rowlock/rowlock/internal/loadgen"
 )
 
 // cpuTimes holds CPU times in seconds. The load generator does the same work for every task, so its CPU time indicates the machine's
@@ -27,15 +28,11 @@ func readCPU(serverPID int) (times cpuTimes, err error) {
 		return times, err
 	}
 	for into, pid := range map[*float64]int{&times.Server: serverPID, &times.Generator: os.Getpid()} {
-		process, err := fs.Proc(pid)
+		used, err := loadgen.ProcessCPU(pid)
 		if err != nil {
-			return times, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
+			return times, err
 		}
-		stat, err := process.Stat()
-		if err != nil {
-			return times, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
-		}
-		*into = stat.CPUTime()
+		*into = used.Seconds()
 	}
 	machine, err := fs.Stat()
 	times.Steal = machine.CPUTotal.Steal

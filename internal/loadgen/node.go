@@ -168,7 +168,7 @@ func (n *Node) Memory() (Memory, bool) {
 
 // CPU implements Server.
 func (n *Node) CPU() (time.Duration, bool) {
-	used, err := processCPU(n.PID())
+	used, err := ProcessCPU(n.PID())
 	return used, err == nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // ProcessMemory reads a process's resident memory from /proc.
@@ -30,31 +32,18 @@ func ProcessMemory(pid int) (m Memory, err error) {
 	return m, nil
 }
 
-// processCPU reads the processor time that a process has used from /proc.
-func processCPU(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+// ProcessCPU reads the CPU time that a process has used from /proc.
+func ProcessCPU(pid int) (time.Duration, error) {
+	process, err := procfs.NewProc(pid)
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
 	}
-	// The name, in parentheses, may have spaces.
-	_, rest, _ := strings.Cut(string(text), ") ")
-	fields := strings.Fields(rest)
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("/proc/%d/stat has %d fields after the name", pid, len(fields))
+	stat, err := process.Stat()
+	if err != nil {
+		return 0, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
 	}
-	var ticks uint64
-	for _, field := range fields[11:13] { // utime and stime
-		n, err := strconv.ParseUint(field, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("reading the CPU time of process %d: %w", pid, err)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * (time.Second / ticksPerSecond), nil
+	return time.Duration(stat.CPUTime() * float64(time.Second)), nil
 }
-
-// ticksPerSecond is the unit of /proc's times, which is the same on all platforms of Go.
-const ticksPerSecond = 100
 
 // DiskBytes is what a file takes on disk, which is less than its length where it has holes.
 func DiskBytes(info fs.FileInfo) uint64 {
