@@ -21,6 +21,7 @@ type sample struct {
 	Tasks   uint64  `json:"tasks"`
 	P50     float64 `json:"enqueue_p50_ms"`
 	P99     float64 `json:"enqueue_p99_ms"`
+	Probe   float64 `json:"longest_probe_ms"`
 	usage
 	cycles
 	cpuTimes
@@ -62,11 +63,16 @@ func (r *report) measure(ctx context.Context, raw io.Writer) (err error) {
 }
 
 // watch takes the samples. The last one waits until offered is closed, so that it includes every outstanding response.
-func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Time, offered <-chan struct{}, raw io.Writer) error {
+func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Time, offered <-chan struct{}, raw io.Writer) (err error) {
 	before, err := readCPU(s.node.PID())
 	if err != nil {
 		return err
 	}
+	disk, err := startProbe(r.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, disk.stop()) }()
 	for end := r.interval; end <= r.length; end += r.interval {
 		peaks, err := r.poll(ctx, s, t, start.Add(end))
 		if err != nil {
@@ -80,7 +86,10 @@ func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Ti
 			return err
 		}
 		h := t.takeLatencies()
-		next := sample{end.Seconds(), h.count(), h.quantile(0.5), h.quantile(0.99), peaks, s.cycles(), cpu.add(before, -1), h}
+		next := sample{
+			Seconds: end.Seconds(), Tasks: h.count(), P50: h.quantile(0.5), P99: h.quantile(0.99), Probe: disk.takeLongest().Seconds() * 1000,
+			usage: peaks, cycles: s.cycles(), cpuTimes: cpu.add(before, -1), latencies: h,
+		}
 		r.samples, before = append(r.samples, next), cpu
 		fmt.Fprint(os.Stderr, r.row(r.samples[len(r.samples)-1:]))
 		if err := json.NewEncoder(raw).Encode(next); err != nil {

@@ -40,8 +40,8 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, ".\nRetention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n",
 		r.retention, r.backupEvery, r.backupRate())
 	b.WriteString("| minutes | enqueue p50 | p99 | anonymous memory | state | log | spool | archive | backlog |")
-	b.WriteString(" server CPU per task | load generator's | steal |\n")
-	b.WriteString("|---|" + strings.Repeat("---:|", 11) + "\n")
+	b.WriteString(" server CPU per task | load generator's | steal | longest probe |\n")
+	b.WriteString("|---|" + strings.Repeat("---:|", 12) + "\n")
 	for period := range slices.Chunk(r.samples, r.period()) {
 		b.WriteString(r.row(period))
 	}
@@ -63,14 +63,15 @@ func merge(samples []sample) (h *histogram, peaks usage) {
 func (r *report) row(samples []sample) string {
 	h, u := merge(samples)
 	var cpu cpuTimes
+	var probe float64
 	for _, s := range samples {
-		cpu = cpu.add(s.cpuTimes, 1)
+		cpu, probe = cpu.add(s.cpuTimes, 1), max(probe, s.Probe)
 	}
 	perTask, capacity := 1e6/float64(max(h.count(), 1)), float64(len(samples)*runtime.NumCPU())*r.interval.Seconds()
-	return fmt.Sprintf("| %.3g–%.3g | %.1f ms | %.1f ms | %d | %d | %d | %d | %d | %d | %.1f µs | %.1f µs | %.1f%% |\n",
+	return fmt.Sprintf("| %.3g–%.3g | %.1f ms | %.1f ms | %d | %d | %d | %d | %d | %d | %.1f µs | %.1f µs | %.1f%% | %.0f ms |\n",
 		(samples[0].Seconds-r.interval.Seconds())/60, samples[len(samples)-1].Seconds/60, h.quantile(0.5), h.quantile(0.99),
 		u.Memory>>20, u.State>>20, u.Log>>20, u.Spool>>20, u.Archive>>20, u.Backlog,
-		cpu.Server*perTask, cpu.Generator*perTask, 100*cpu.Steal/capacity)
+		cpu.Server*perTask, cpu.Generator*perTask, 100*cpu.Steal/capacity, probe)
 }
 
 // growth divides the mean of a size in the last third of the samples by its mean in the third before.

@@ -42,7 +42,7 @@ func TestVerdict(t *testing.T) {
 			size := min(minute+1, 4) * 25 << 20 // levels off after four minutes
 			s := sample{Seconds: float64(minute+1) * 60, usage: usage{size, size, size, 0, size, 0}, cycles: cycles{9, 9, 9, 0}}
 			s.cpuTimes = cpuTimes{Server: 20e-6, Generator: 10e-6, Steal: 6 * float64(runtime.NumCPU())}
-			s.latencies = &histogram{}
+			s.Probe, s.latencies = float64(100-minute), &histogram{}
 			s.latencies.add(5 * time.Millisecond)
 			change(r, minute, &s)
 			r.samples = append(r.samples, s)
@@ -56,7 +56,7 @@ func TestVerdict(t *testing.T) {
 		}
 		if missed == "" {
 			if len(failed) > 0 || !strings.Contains(text, "Verdict: steady") ||
-				!strings.Contains(text, "| 25–30 | 5.0 ms | 5.0 ms | 100 |") || !strings.Contains(text, "| 20.0 µs | 10.0 µs | 10.0% |") {
+				!strings.Contains(text, "| 25–30 | 5.0 ms | 5.0 ms | 100 |") || !strings.Contains(text, "| 20.0 µs | 10.0 µs | 10.0% | 75 ms |") {
 				t.Errorf("a steady run is reported as\n%s", text)
 			}
 		} else if len(failed) != 1 || !strings.HasPrefix(failed[0], "| "+missed) || !strings.Contains(text, "Verdict: not steady") {

@@ -23,6 +23,8 @@ const (
 	concurrency  = 64
 	// maxInFlight bounds the memory of the load generator. Tasks that it delays are still timed from their scheduled send time.
 	maxInFlight = 50_000
+	// keptCallers bounds the idle callers, whose stacks the garbage collector must scan.
+	keptCallers = 1000
 	// drainTime is how long the last tasks may take to complete.
 	drainTime = time.Minute
 )
@@ -108,23 +110,46 @@ func (t *traffic) awaitCompletion(ctx context.Context, limit time.Duration) erro
 	}
 }
 
-// offer sends tasks on a fixed schedule, without waiting for responses, and times each from its scheduled send time.
+// offer sends tasks on a fixed schedule, without waiting for responses, and times each from its scheduled send time. Callers are reused:
+// starting a goroutine and growing its stack for each task would take CPU time from the server.
 func (t *traffic) offer(ctx context.Context, start time.Time, tasks int64, rate float64) error {
 	group, ctx := errgroup.WithContext(ctx)
+	due := func(number int64) time.Time {
+		return start.Add(time.Duration(float64(number) / rate * float64(time.Second)))
+	}
+	numbers := make(chan int64)
+	var callers atomic.Int64
+	call := func(number int64) error {
+		defer callers.Add(-1)
+		for more := true; more; number, more = <-numbers {
+			if err := t.enqueue(ctx, number); err != nil {
+				return err
+			}
+			t.record(time.Since(due(number)))
+			if callers.Load() > keptCallers {
+				break
+			}
+		}
+		return nil
+	}
 	group.SetLimit(maxInFlight)
 	for number := int64(0); number < tasks && ctx.Err() == nil; number++ {
-		due := start.Add(time.Duration(float64(number) / rate * float64(time.Second)))
-		time.Sleep(time.Until(due))
-		group.Go(func() error {
-			err := t.enqueue(ctx, number)
-			took := time.Since(due)
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.latencies.add(took)
-			return err
-		})
+		time.Sleep(time.Until(due(number)))
+		select {
+		case numbers <- number:
+		default:
+			callers.Add(1)
+			group.Go(func() error { return call(number) })
+		}
 	}
+	close(numbers)
 	return group.Wait()
+}
+
+func (t *traffic) record(latency time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.latencies.add(latency)
 }
 
 // takeLatencies returns the latencies of the responses since the previous call.
