@@ -34,7 +34,7 @@ func Sniff(c net.Conn) (net.Conn, bool, error) {
 	for {
 		n, err := c.Read(first[:])
 		if n == 1 {
-			return &sniffed{Conn: c, first: first[:]}, first[0] == handshakeByte, nil
+			return Unread(c, first[:]), first[0] == handshakeByte, nil
 		}
 		if err != nil {
 			return nil, false, err
@@ -42,7 +42,10 @@ func Sniff(c net.Conn) (net.Conn, bool, error) {
 	}
 }
 
-// sniffed is a connection of which the first byte was read.
+// Unread returns a connection that yields the bytes already read from c, and then the rest of c.
+func Unread(c net.Conn, read []byte) net.Conn { return &sniffed{Conn: c, first: read} }
+
+// sniffed is a connection of which the first bytes were read.
 type sniffed struct {
 	net.Conn
 	first []byte

@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/rowlock/rowlock/rpc/internal/enqueueconn"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,10 +20,7 @@ func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 	const method = pb.TaskService_Enqueue_FullMethodName
 	info, tasks := &grpc.UnaryServerInfo{FullMethod: method}, s.newTaskService()
 	handler := func(ctx context.Context, req any) (any, error) { return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
-	reject := func(err error) error {
-		i.metrics.begun(method)
-		return i.ended(method, false, i.now(), err, func(metadata.MD) error { return nil })
-	}
+	reject := func(ctx context.Context, err error) error { return i.reject(ctx, method, i.now(), err) }
 	limit := math.MaxInt
 	if s.cfg.room.conns > 0 {
 		limit = s.cfg.room.conns / enqueueConnShare
@@ -39,8 +35,7 @@ func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 			if err == nil {
 				return nil
 			}
-			i.guard.Denied(ctx, i.port, method, err)
-			return reject(err)
+			return reject(ctx, err)
 		},
 		Enqueue: func(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error) {
 			reply, err := i.unary(ctx, req, info, handler)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -63,13 +64,18 @@ func (i *interceptor) receive(method string, handler grpc.MethodHandler) grpc.Me
 		return handler(srv, ctx, func(into any) error {
 			begin := i.now()
 			if err := i.decode(ctx, method, request, into, unlimited); err != nil {
-				i.metrics.begun(method)
-				i.guard.Denied(ctx, i.port, method, err)
-				return i.ended(method, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
+				return i.reject(ctx, method, begin, err)
 			}
 			return nil
 		}, next)
 	}
+}
+
+// reject counts and logs a unary request that failed before it reached the interceptor, and returns its status.
+func (i *interceptor) reject(ctx context.Context, method string, begin time.Time, err error) error {
+	i.metrics.begun(method)
+	i.guard.Denied(ctx, i.port, method, err)
+	return i.ended(method, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
 }
 
 func (i *interceptor) decode(ctx context.Context, method string, request *intake.Request, into any, unlimited func(any) error) (err error) {

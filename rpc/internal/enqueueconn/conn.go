@@ -89,7 +89,7 @@ func (c *conn) respond(ctx context.Context, size int) bool {
 			c.drain()
 			return true
 		}
-		return c.sendStatus(c.cfg.Reject(err))
+		return c.sendStatus(c.cfg.Reject(ctx, err))
 	}
 	c.call.leader = ""
 	resp, err := c.cfg.Enqueue(ctx, req)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/internal/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,7 +22,7 @@ type Config struct {
 	// Enqueue authorizes and handles a request.
 	Enqueue func(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error)
 	// Reject counts a request that could not be received, and returns its status.
-	Reject func(err error) error
+	Reject func(ctx context.Context, err error) error
 	Budget *intake.Budget
 	// MaxConns bounds the connections. Further clients are served by gRPC, and continue with unary requests.
 	MaxConns int
@@ -122,25 +123,10 @@ func (d dispatcher) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if offered && d.server.adopt(network, auth) {
 		return nil, nil, credentials.ErrConnDispatched
 	}
-	return &replayConn{network, read}, auth, nil
+	return cert.Unread(network, read), auth, nil
 }
 
 // Clone implements credentials.TransportCredentials.
 func (d dispatcher) Clone() credentials.TransportCredentials {
 	return dispatcher{d.TransportCredentials.Clone(), d.server}
-}
-
-// replayConn returns the bytes that have already been read from a connection before all others.
-type replayConn struct {
-	net.Conn
-	read []byte
-}
-
-func (c *replayConn) Read(p []byte) (int, error) {
-	if len(c.read) == 0 {
-		return c.Conn.Read(p)
-	}
-	n := copy(p, c.read)
-	c.read = c.read[n:]
-	return n, nil
 }
