@@ -142,11 +142,16 @@ type TokenCredentials struct {
 
 // GetRequestMetadata returns the authorization header.
 func (t *TokenCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	token, err := t.token()
+	header, err := t.header()
 	if err != nil {
 		return nil, err
 	}
-	return map[string]string{"authorization": "Bearer " + token}, nil
+	return map[string]string{"authorization": header}, nil
+}
+
+func (t *TokenCredentials) header() (string, error) {
+	token, err := t.token()
+	return "Bearer " + token, err
 }
 
 // RequireTransportSecurity reports whether the token may only be sent over TLS.

@@ -91,10 +91,10 @@ func (s *enqueueConns) authorization() (value string, err error) {
 		return "", nil
 	}
 	err = guarded(func() (err error) {
-		value, err = s.token.token()
+		value, err = s.token.header()
 		return err
 	})
-	return "Bearer " + value, err
+	return value, err
 }
 
 // take lends the connection for a request of the given size, or returns nil. The caller must call put.

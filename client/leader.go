@@ -24,8 +24,7 @@ const (
 
 // approach tracks attempts to connect to leaders.
 type approach struct {
-	busy    bool
-	ended   chan struct{}    // closed when the attempt that set busy has ended
+	ended   chan struct{}    // closed when the current attempt ends; nil if there is none
 	avoided map[string]pause // unreachable addresses
 }
 
@@ -49,7 +48,7 @@ func leaderIn(header metadata.MD) string {
 func (p *pool) moveOn(ep *endpoint, leader string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.closed && !p.approach.busy {
+	if !p.closed && p.approach.ended == nil {
 		p.background.Go(func() { p.toLeader(ep, leader) })
 	}
 }
@@ -62,10 +61,6 @@ func (p *pool) toLeader(ep *endpoint, leader string) bool {
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, approachTimeout)
 	defer cancel()
-	p.mu.Lock()
-	ended := p.approach.ended
-	p.mu.Unlock()
-	defer close(ended)
 	return p.arrive(ep, next, next.connect(ctx))
 }
 
@@ -74,14 +69,17 @@ func (p *pool) begin(ep *endpoint, leader string) *endpoint {
 	addr, err := completeAddr(leader)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil || p.closed || p.approach.busy || p.current.Load() != ep || ep.addr == addr || time.Now().Before(p.approach.avoided[addr].end) {
+	if err != nil || p.closed || p.approach.ended != nil || p.current.Load() != ep || ep.addr == addr ||
+		time.Now().Before(p.approach.avoided[addr].end) {
 		return nil
 	}
 	next := p.known(addr)
 	if next == nil && len(p.endpoints) < maxEndpoints {
 		next, _ = p.dial(addr)
 	}
-	p.approach.busy, p.approach.ended = next != nil, make(chan struct{})
+	if next != nil {
+		p.approach.ended = make(chan struct{})
+	}
 	return next
 }
 
@@ -89,7 +87,8 @@ func (p *pool) begin(ep *endpoint, leader string) *endpoint {
 func (p *pool) arrive(ep, next *endpoint, connected bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.approach.busy = false
+	defer close(p.approach.ended)
+	p.approach.ended = nil
 	known := slices.Contains(p.endpoints, next)
 	if !connected || p.closed {
 		if !known {
@@ -127,9 +126,9 @@ func (s *stream) move() {
 // movedTo reports whether another call has replaced ep with the leader. It waits for a move that is in progress.
 func (p *pool) movedTo(ep *endpoint, leader string) bool {
 	p.mu.Lock()
-	busy, ended := p.approach.busy, p.approach.ended
+	ended := p.approach.ended
 	p.mu.Unlock()
-	if busy {
+	if ended != nil {
 		<-ended // within approachTimeout
 	}
 	addr, err := completeAddr(leader)

@@ -57,7 +57,7 @@ func TestCloseOnTheWayToTheLeader(t *testing.T) {
 		}
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
-		if c.pool.approach.busy {
+		if c.pool.approach.ended != nil {
 			t.Error("the client is closed, and still connects")
 		}
 	})

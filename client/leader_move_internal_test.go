@@ -22,7 +22,7 @@ func (s forwardedStream) Header() (metadata.MD, error) {
 func TestStreamFollowsConcurrentMove(t *testing.T) {
 	for _, reached := range []bool{true, false} {
 		follower, leader := &endpoint{addr: "follower:1"}, &endpoint{addr: "leader:1"}
-		p := &pool{approach: approach{busy: true, ended: make(chan struct{})}}
+		p := &pool{approach: approach{ended: make(chan struct{})}}
 		p.current.Store(follower)
 		time.AfterFunc(10*time.Millisecond, func() {
 			if reached {
