@@ -141,7 +141,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		var response raft.AppendEntriesResponse
 		sent := time.Now()
 		if err := t.NetworkTransport.AppendEntries(id, target, request, &response); err != nil {
-			t.awaitFollower(id, request)
+			t.awaitFollower(raft.Server{ID: id, Address: target}, request)
 			return err
 		}
 		if err := t.incoming(id, request, &response, sent); err != nil {

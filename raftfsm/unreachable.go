@@ -7,23 +7,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// longestProbePause bounds the pause between two heartbeats to an unreachable follower.
+const longestProbePause = 250 * time.Millisecond
+
 // awaitFollower delays the failure of a replication request until the follower responds to a heartbeat, or this member stops replicating
-// to it.
+// to it. raft's own heartbeats count too, and reach a follower whose address has changed.
 //
 // raft doubles its pause after each failed request, up to ten seconds, and does not cut it short when heartbeats succeed again. A
 // restarted follower would get no entries for that long, and could not take over from the leader. With this delay, an outage of any
 // length counts as one failure.
-func (t *transport) awaitFollower(id raft.ServerID, failed *raft.AppendEntriesRequest) {
+func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntriesRequest) {
 	if heartbeat := failed.PrevLogEntry == 0 && len(failed.Entries) == 0; heartbeat {
 		return
 	}
 	since := time.Now()
-	poll := time.NewTicker(readyPoll)
-	defer poll.Stop()
-	for t.replicatesTo(id, failed.Term) && !t.majority([]raft.Server{{ID: id}}, failed.Term, since) {
+	for pause := readyPoll; t.replicatesTo(follower.ID, failed.Term); pause = min(2*pause, longestProbePause) {
+		t.ask(question{follower, failed.Term})
 		select {
-		case <-poll.C:
+		case <-time.After(pause):
 		case <-t.closed:
+			return
+		}
+		if t.majority([]raft.Server{follower}, failed.Term, since) {
 			return
 		}
 	}
