@@ -74,13 +74,13 @@ func TestInAnotherModule(t *testing.T) {
 			t.Fatalf("go %v: %v\n%s", args, err, out)
 		}
 	}
-	run("vet", "-mod=mod", ".") // fills in go.sum
-	run("test", "-count=1", ".")
+	run("list", "-mod=mod", "-test", "-deps", ".") // fills in go.sum
+	run("test", "-vet=off", "-count=1", ".") // vet would analyze every dependency
 	if runtime.GOOS != "linux" { // others have their caches elsewhere
 		return
 	}
 	first := server(t, kept)
-	run("test", "-count=1", ".")
+	run("test", "-vet=off", "-count=1", ".")
 	if !os.SameFile(first, server(t, kept)) {
 		t.Error("the second run has linked the server again")
 	}
