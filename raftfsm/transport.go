@@ -69,6 +69,8 @@ type peer struct {
 	term     uint64    // in which it obeyed last
 	asked    time.Time // when what it obeyed was sent
 
+	responded time.Time // when it last responded to AppendEntries, in any term
+
 	question *question // that is to be sent once the one before is answered
 	asking   bool
 }
@@ -174,6 +176,7 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 	if err := given(id, resp.RPCHeader); err != nil {
 		return err
 	}
+	t.noteResponse(id)
 	if resp.Success && resp.Term == args.Term {
 		if len(args.Entries) > 0 {
 			t.appended.Observe(time.Since(sent).Seconds())

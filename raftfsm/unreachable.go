@@ -28,10 +28,23 @@ func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntri
 		case <-t.closed:
 			return
 		}
-		if t.majority([]raft.Server{follower}, failed.Term, since) {
+		if t.respondedAfter(follower.ID, since) {
 			return
 		}
 	}
+}
+
+// noteResponse records any response, also a rejection. raft learns of a follower's later term only from a replication request.
+func (t *transport) noteResponse(id raft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.peer(id).responded = time.Now()
+}
+
+func (t *transport) respondedAfter(id raft.ServerID, since time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.peer(id).responded.After(since)
 }
 
 // replicatesTo reports whether this member is the leader of the term, and the server is a member.

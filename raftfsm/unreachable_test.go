@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
+	"github.com/rowlock/rowlock/store"
 )
 
 // Each failure doubles raft's pause, so a request to an unreachable follower must not fail until a retry can succeed.
@@ -13,6 +14,14 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(t *testing.T, g *group, leader *member, follower int){
 		"follower returns": func(_ *testing.T, g *group, _ *member, follower int) { g.restart(follower) },
+		"follower returns in a later term": func(t *testing.T, g *group, leader *member, follower int) {
+			editLog(t, g.configs[follower].DataDir, func(log *store.LogStore) {
+				if err := log.SetUint64([]byte("CurrentTerm"), leader.raft.CurrentTerm()+1); err != nil {
+					t.Fatal(err)
+				}
+			})
+			g.restart(follower)
+		},
 		"follower is removed": func(t *testing.T, g *group, leader *member, follower int) {
 			if err := leader.raft.RemoveServer(identity.ServerID(g.members[follower].identity), 0, 0).Error(); err != nil {
 				t.Fatal(err)
