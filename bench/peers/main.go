@@ -141,6 +141,7 @@ func (r *results) add(ctx context.Context, c config, j job, round int) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, h.close()) }()
+	syscall.Sync() // what the previous job left unwritten must not delay this one's fsyncs
 	s, err := j.start(ctx, h)
 	if missing, ok := errors.AsType[*missingError](err); ok {
 		fmt.Fprintf(os.Stderr, "skipped: %s\n", missing)
