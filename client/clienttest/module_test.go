@@ -75,8 +75,8 @@ func TestInAnotherModule(t *testing.T) {
 		}
 	}
 	run("list", "-mod=mod", "-test", "-deps", ".") // fills in go.sum
-	run("test", "-vet=off", "-count=1", ".") // vet would analyze every dependency
-	if runtime.GOOS != "linux" { // others have their caches elsewhere
+	run("test", "-vet=off", "-count=1", ".")       // vet would analyze every dependency
+	if runtime.GOOS != "linux" {                   // others have their caches elsewhere
 		return
 	}
 	first := server(t, kept)
