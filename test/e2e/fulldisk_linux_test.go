@@ -263,13 +263,15 @@ func TestFullDiskTakesOutput(t *testing.T) {
 		return bytes
 	}
 	// others takes room until so many bytes are free.
+	files := 0
 	others := func(free uint64) {
+		files++ // a name that is used twice would replace a file instead of taking more room
 		var s syscall.Statfs_t
 		if err := syscall.Statfs(small, &s); err != nil {
 			t.Fatal(err)
 		}
 		if left := s.Bavail * uint64(s.Bsize); left > free {
-			if err := os.WriteFile(filepath.Join(small, fmt.Sprintf("others-%d", left)), make([]byte, left-free), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(small, fmt.Sprintf("others-%d", files)), make([]byte, left-free), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
