@@ -136,9 +136,11 @@ func TestActivity(t *testing.T) {
 		s.until(t, "a task that failed again", linkToAny(failed))
 
 		s.visit(t, "#/")
+		const plot = `[...document.querySelectorAll(".chart")].find((c) => c.innerText.startsWith("Failures"))?.querySelector(".u-over")`
+		s.until(t, "the plot of failures", `!!`+plot)
 		// Clicks beside a peak do nothing, so the first one that leaves the page has hit it.
 		at := ask[[]float64](t, s.browser, `(async () => {
-			const plot = [...document.querySelectorAll(".chart")].find((c) => c.innerText.startsWith("Failures")).querySelector(".u-over");
+			const plot = `+plot+`;
 			plot.scrollIntoView({block: "center", behavior: "instant"});
 			const r = plot.getBoundingClientRect();
 			return [r.right, r.width, r.y + r.height / 2];
