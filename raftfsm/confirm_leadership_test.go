@@ -89,7 +89,10 @@ func TestOldAnswersDontConfirm(t *testing.T) {
 		{"a", 3, after, true},
 		{"a", 3, before, true}, // answers may overtake each other
 	} {
-		tr.acknowledged(x.who, &raft.AppendEntriesRequest{Term: x.term}, x.sent)
+		response := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(x.who)}, Term: x.term, Success: true}
+		if err := tr.incoming(x.who, &raft.AppendEntriesRequest{Term: x.term}, response, x.sent); err != nil {
+			t.Fatal(err)
+		}
 		if got := tr.majority(voters, 3, start); got != x.want {
 			t.Errorf("after an answer of %s in term %d to what was sent %s after the call: %t", x.who, x.term, x.sent.Sub(start), got)
 		}

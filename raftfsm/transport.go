@@ -176,12 +176,23 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 	if err := given(id, resp.RPCHeader); err != nil {
 		return err
 	}
-	t.noteResponse(id)
-	if resp.Success && resp.Term == args.Term {
-		if len(args.Entries) > 0 {
-			t.appended.Observe(time.Since(sent).Seconds())
-		}
-		t.acknowledged(id, args, sent)
+	now, accepted := time.Now(), resp.Success && resp.Term == args.Term
+	t.mu.Lock()
+	p := t.peer(id)
+	p.responded = now // also for a rejection: raft learns of a follower's later term only from a replication request
+	if accepted {
+		p.acknowledge(args, sent, now)
+	}
+	t.mu.Unlock()
+	if !accepted {
+		return nil
+	}
+	if len(args.Entries) > 0 {
+		t.appended.Observe(now.Sub(sent).Seconds())
+	}
+	select {
+	case t.news <- struct{}{}:
+	default:
 	}
 	return nil
 }
@@ -244,20 +255,13 @@ func (t *transport) meet(id raft.ServerID, target raft.ServerAddress, self raft.
 	return t.AppendEntries(id, target, &raft.AppendEntriesRequest{RPCHeader: self}, &raft.AppendEntriesResponse{})
 }
 
-// acknowledged records that a server has accepted this one as the leader of its term.
-func (t *transport) acknowledged(id raft.ServerID, q *raft.AppendEntriesRequest, sent time.Time) {
-	t.mu.Lock()
-	p := t.peer(id)
+// acknowledge records that the peer has accepted this server as the leader of its term.
+func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
 	if q.Term > p.term || q.Term == p.term && sent.After(p.asked) {
 		p.term, p.asked = q.Term, sent
 	}
 	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
-		p.accepted, p.index = time.Now(), last
-	}
-	t.mu.Unlock()
-	select {
-	case t.news <- struct{}{}:
-	default:
+		p.accepted, p.index = now, last
 	}
 }
 

@@ -34,13 +34,6 @@ func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntri
 	}
 }
 
-// noteResponse records any response, also a rejection. raft learns of a follower's later term only from a replication request.
-func (t *transport) noteResponse(id raft.ServerID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.peer(id).responded = time.Now()
-}
-
 func (t *transport) respondedAfter(id raft.ServerID, since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
