@@ -178,8 +178,7 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	e = errConnEnded
 	if c := p.conns.take(ep, d.size); c != nil {
 		c.send(d.request, begin.Add(limit))
-		resp, e = c.receive()
-		p.conns.put(c, e)
+		resp, e = p.conns.receive(c)
 	}
 	return d.conclude(ep, begin, limit, resp, e)
 }

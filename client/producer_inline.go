@@ -36,14 +36,12 @@ func (p *producer) sendInline(ctx context.Context, t encoded) *batch {
 	c.send(d.request, b.began.Add(limit))
 	if !c.await(ctx) {
 		go func(d delivery) {
-			resp, e := c.receive()
-			p.conns.put(c, e)
+			resp, e := p.conns.receive(c)
 			p.completeInline(&d, ep, limit, resp, e)
 		}(d)
 		return b
 	}
-	resp, e := c.receive()
-	p.conns.put(c, e)
+	resp, e := p.conns.receive(c)
 	if e == nil {
 		p.completeInline(&d, ep, limit, resp, nil)
 	} else {
