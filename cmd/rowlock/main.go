@@ -9,11 +9,15 @@ import (
 	"os/signal"
 	"syscall"
 
+	"google.golang.org/grpc/experimental"
+
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/outbound"
 )
 
 func main() {
+	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine uses gRPC.
+	experimental.SetDefaultBufferPool(grpcBuffers())
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal asks for an orderly stop; then signals do what they do by default: a second one ends the
 	// process at once.

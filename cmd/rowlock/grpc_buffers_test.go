@@ -1,0 +1,28 @@
+package main
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/mem"
+)
+
+func TestGRPCBuffersFitTheirMessages(t *testing.T) {
+	pool := grpcBuffers()
+	for size := 1 << 10; size <= 4<<20; size += size / 3 {
+		buffer := pool.Get(size)
+		if len(*buffer) != size || cap(*buffer) >= 2*size {
+			t.Errorf("a message of %d bytes got a buffer of length %d and capacity %d", size, len(*buffer), cap(*buffer))
+		}
+		pool.Put(buffer)
+	}
+}
+
+func BenchmarkGRPCBuffers(b *testing.B) {
+	for name, pool := range map[string]mem.BufferPool{"default": mem.DefaultBufferPool(), "ours": grpcBuffers()} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				pool.Put(pool.Get(40 << 10))
+			}
+		})
+	}
+}
