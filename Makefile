@@ -166,7 +166,7 @@ moving-test: peers ## Test migration from asynq and River, the outbox and the pe
 	    postgresql redis-server rabbitmq-server beanstalkd strace >/dev/null; }
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
 	cd bench/peers && go test -count=1 ./...
-	go run ./bench/steady -for 1500ms -sample 500ms -peak-time 200ms >/dev/null
+	go run ./bench/steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
 
 .PHONY: peers
 peers: build

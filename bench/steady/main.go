@@ -1,5 +1,5 @@
 // Steady checks that a server under constant load stays the same size and speed. It finds the maximum rate at which tasks can be
-// produced and consumed, and then offers half of that rate while history retention, scheduled backups, pruning and log archiving cycle.
+// produced and consumed while history retention, scheduled backups, pruning and log archiving cycle, and then offers half of that rate.
 // Run it with `make bench-steady` on an idle Linux machine.
 //
 // A lost task, a failed request or an exceeded disk limit ends the run with exit code 1. A missed target is reported in the verdict.
@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -21,13 +22,17 @@ import (
 
 const beginMark, endMark = "<!-- begin make bench-steady -->\n", "<!-- end make bench-steady -->\n"
 
+// gcPercent makes the load generator's collections rare. Its heap is small, and their pauses would count as the server's latency.
+const gcPercent = 800
+
 type config struct {
 	binary, dir, raw, page string
 
-	length, interval, peakTime time.Duration
-	retention, backupEvery     time.Duration
-	rate                       float64
-	maxDiskGB                  float64
+	length, interval       time.Duration
+	peakTime, sustainTime  time.Duration
+	retention, backupEvery time.Duration
+	rate                   float64
+	maxDiskGB              float64
 }
 
 func main() {
@@ -38,12 +43,14 @@ func main() {
 	flag.StringVar(&c.page, "page", "", "write the results of a complete run to this Markdown file")
 	flag.DurationVar(&c.length, "for", 30*time.Minute, "duration of the steady load, a multiple of -sample")
 	flag.DurationVar(&c.interval, "sample", time.Minute, "interval between samples")
-	flag.DurationVar(&c.peakTime, "peak-time", 3*time.Second, "duration of each of the three trials that find the maximum rate")
+	flag.DurationVar(&c.peakTime, "peak-time", 3*time.Second, "duration of each of the three trials that find the best number of callers")
+	flag.DurationVar(&c.sustainTime, "sustain-time", 2*time.Minute, "duration of the trial that measures the maximum rate under maintenance")
 	flag.DurationVar(&c.retention, "retention", 10*time.Second, "how long finished tasks are kept")
 	flag.DurationVar(&c.backupEvery, "backup-every", time.Minute, "interval between backups, and the recovery window; at least 1m")
 	flag.Float64Var(&c.rate, "rate", 0, "tasks per second (default: half of the maximum)")
 	flag.Float64Var(&c.maxDiskGB, "max-disk", 10, "stop when data and archives exceed this many GB")
 	flag.Parse()
+	debug.SetGCPercent(gcPercent)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, c, os.Stdout)
 	stop()
@@ -59,8 +66,8 @@ func (c config) validate() error {
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	case c.interval <= 0 || c.length < 3*c.interval || c.length%c.interval != 0:
 		return fmt.Errorf("-for %s must be a multiple of -sample %s, with at least three samples", c.length, c.interval)
-	case c.peakTime <= 0 || c.retention <= 0 || c.maxDiskGB <= 0 || c.rate < 0 || c.backupEvery < time.Minute:
-		return errors.New("-peak-time, -retention, -max-disk and -rate must be positive, and -backup-every at least 1m")
+	case c.peakTime <= 0 || c.sustainTime <= 0 || c.retention <= 0 || c.maxDiskGB <= 0 || c.rate < 0 || c.backupEvery < time.Minute:
+		return errors.New("-peak-time, -sustain-time, -retention, -max-disk and -rate must be positive, and -backup-every at least 1m")
 	case c.page != "":
 		return page.Check(c.page, beginMark, endMark)
 	}
@@ -90,7 +97,7 @@ func run(ctx context.Context, c config, out io.Writer) (err error) {
 		if r.peak, err = findPeak(ctx, c); err != nil {
 			return fmt.Errorf("finding the maximum rate: %w", err)
 		}
-		r.rate = r.peak / 2
+		r.rate = r.peak.sustained / 2
 	}
 	fmt.Fprintf(os.Stderr, "offering %.0f tasks per second for %s\n", r.rate, c.length)
 	err = r.measure(ctx, raw)

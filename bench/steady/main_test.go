@@ -9,8 +9,8 @@ import (
 // Bad flags must fail before the run, not after 30 minutes.
 func TestValidate(t *testing.T) {
 	valid := config{
-		length: 3 * time.Minute, interval: time.Minute, peakTime: time.Second, retention: time.Second, backupEvery: time.Minute,
-		maxDiskGB: 1, page: "../README.md",
+		length: 3 * time.Minute, interval: time.Minute, peakTime: time.Second, sustainTime: time.Second,
+		retention: time.Second, backupEvery: time.Minute, maxDiskGB: 1, page: "../README.md",
 	}
 	if err := valid.validate(); err != nil {
 		t.Fatal(err)
@@ -19,6 +19,7 @@ func TestValidate(t *testing.T) {
 		"-for":          func(c *config) { c.length += time.Second },
 		"-sample":       func(c *config) { c.interval = 0 },
 		"-peak-time":    func(c *config) { c.peakTime = 0 },
+		"-sustain-time": func(c *config) { c.sustainTime = 0 },
 		"-retention":    func(c *config) { c.retention = 0 },
 		"-max-disk":     func(c *config) { c.maxDiskGB = 0 },
 		"-rate":         func(c *config) { c.rate = -1 },

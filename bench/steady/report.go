@@ -23,7 +23,7 @@ type report struct {
 	config
 	date    time.Time
 	version string
-	peak    float64 // 0 if the rate was given
+	peak    peak // zero if the rate was given
 	samples []sample
 
 	complete     bool // the run ended, and every acknowledged task completed
@@ -34,8 +34,9 @@ func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, Rowlock %s, Linux on %d cores. %.1fk tasks per second",
 		r.date.Format(time.DateOnly), r.version, runtime.NumCPU(), r.rate/1000)
-	if r.peak > 0 {
-		fmt.Fprintf(&b, ", half of the maximum of %.1fk", r.peak/1000)
+	if r.peak.sustained > 0 {
+		fmt.Fprintf(&b, ", half of the maximum of %.1fk (%.1fk in bursts without maintenance)",
+			r.peak.sustained/1000, r.peak.burst/1000)
 	}
 	fmt.Fprintf(&b, ".\nRetention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n",
 		r.retention, r.backupEvery, r.backupRate())

@@ -160,39 +160,3 @@ func (t *traffic) takeLatencies() *histogram {
 	t.latencies = histogram{}
 	return &taken
 }
-
-// findPeak returns the highest rate of handled tasks with 32, 128 and 512 callers, on a server of its own with default settings.
-func findPeak(ctx context.Context, c config) (peak float64, err error) {
-	s, err := startServer(ctx, c, "peak")
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, s.close()) }()
-	const unreachableRate = 10e6
-	t := newTraffic(s.client, int64(3*c.peakTime.Seconds()*unreachableRate))
-	var next atomic.Int64
-	for _, callers := range []int{32, 128, 512} {
-		err := t.withWorker(ctx, func(ctx context.Context) error {
-			start, before := time.Now(), t.ran.Load()
-			group, ctx := errgroup.WithContext(ctx)
-			for range callers {
-				group.Go(func() (err error) {
-					for more := true; more; more = err == nil && time.Since(start) < c.peakTime {
-						err = t.enqueue(ctx, next.Add(1))
-					}
-					return err
-				})
-			}
-			err := group.Wait()
-			peak = max(peak, float64(t.ran.Load()-before)/time.Since(start).Seconds())
-			return err
-		})
-		if err != nil {
-			return 0, err
-		}
-	}
-	if peak == 0 {
-		return 0, errors.New("no task ran: raise -peak-time")
-	}
-	return peak, nil
-}
