@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cert"
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/render"
@@ -25,7 +23,7 @@ func benchCommand(p *cli.Program) *cobra.Command {
 		Long: `Measure throughput, latency and memory.
 
 Every write is durable and acknowledged. Each mode starts its own server in a temporary directory or under
---data-dir. With --addr, it uses dedicated queues on an existing server. The modes are:
+--data-dir. The modes are:
 
   enqueue          enqueue tasks in batches
   enqueue-single   enqueue one task at a time
@@ -34,14 +32,18 @@ Every write is durable and acknowledged. Each mode starts its own server in a te
   latency          time from enqueue to handler at a steady rate
   backlog          memory, restart time and lease rate with a backlog of --tasks
   fairness         one tenant's latency while another has a backlog of --tasks
-  all              run every mode`,
+  all              run every mode
+
+With --addr, each mode creates a queue named bench-* on an existing cluster and removes it afterwards. A token
+needs the operator and worker roles on those queues. To avoid loading a cluster by accident, the
+address, TLS files and token file are read only from the command line.`,
 		Example: `  rowlock bench lifecycle --duration 30s
   rowlock bench --mode backlog --tasks 1000000 -o json`,
 		Args: cli.Args(0, 1),
 	}
 	out := p.OutputFlag(cmd)
 	var flags benchFlags
-	flags.add(cmd)
+	flags.add(p, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			if cmd.Flags().Changed("mode") {
@@ -55,7 +57,7 @@ Every write is durable and acknowledged. Each mode starts its own server in a te
 		}
 		bar := p.Phases("tasks")
 		config.Progress = bar.Show
-		config.Server = func(mode loadgen.Mode) (loadgen.Server, error) { return flags.server(cmd.Context(), p, mode) }
+		config.Server = func(mode loadgen.Mode) (loadgen.Server, error) { return flags.server(cmd, p, mode) }
 		report, err := loadgen.Run(cmd.Context(), config)
 		bar.Stop()
 		if errors.Is(err, loadgen.ErrConfig) {
@@ -78,23 +80,23 @@ type benchFlags struct {
 	dataDir string
 	args    []string // of the started servers
 
-	credentials string
+	credentials *cli.TargetFlags
 	secure      bool
 }
 
-func (b *benchFlags) add(cmd *cobra.Command) {
+func (b *benchFlags) add(p *cli.Program, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&b.mode, "mode", string(loadgen.All), "benchmark mode")
 	flags.IntVar(&b.load.Tasks, "tasks", 0, "tasks to enqueue or drain (default: as many as fit in --duration; 300000 to drain; a million for backlog and fairness)")
 	flags.IntVar(&b.load.PayloadBytes, "payload", 200, "payload size in bytes")
 	flags.IntVar(&b.load.Producers, "producers", 0, "concurrent producers (default: 4 for batches, 64 for single tasks, 32 for lifecycle)")
-	flags.IntVar(&b.load.Clients, "clients", 1, "number of clients shared by the producers, each with its own connections")
+	flags.IntVar(&b.load.Clients, "clients", 1, "number of clients shared by the producers, each with its own connections; at most --producers are used")
 	flags.IntVar(&b.load.Batch, "batch", 1000, "tasks per request in batched modes")
 	flags.IntVar(&b.load.Concurrency, "concurrency", 64, "number of concurrent handlers")
 	flags.DurationVar(&b.load.Duration, "duration", 10*time.Second, "how long to enqueue tasks")
 	flags.Float64Var(&b.load.Rate, "rate", 100, "tasks per second in latency mode")
 	flags.StringSliceVar(&b.addrs, "addr", nil, "measure this server instead of starting one")
-	flags.StringVar(&b.credentials, "credentials-dir", "", "directory containing the credentials for --addr")
+	b.credentials = p.TargetFlags(flags)
 	flags.BoolVar(&b.secure, "secure", false, "start servers with TLS and a token")
 	flags.StringVar(&b.dataDir, "data-dir", "", "parent directory for server data (default: a temporary directory)")
 	flags.StringSliceVar(&b.args, "server-args", nil, "flags for the started servers, such as --gc-percent=50")
@@ -105,17 +107,16 @@ func (b *benchFlags) config() (loadgen.Config, error) {
 	if len(b.addrs) > 0 && (b.dataDir != "" || len(b.args) > 0 || b.secure) {
 		return b.load, cli.Usagef("--addr selects a running server, so it cannot be combined with --data-dir, --secure or --server-args")
 	}
-	if len(b.addrs) == 0 && b.credentials != "" {
-		return b.load, cli.Usagef("--credentials-dir requires --addr; use --secure to start a server with credentials")
+	if name := b.credentials.Given(); name != "" && len(b.addrs) == 0 {
+		return b.load, cli.Usagef("--%s requires --addr; use --secure to start a server with credentials", name)
 	}
 	return b.load, nil
 }
 
 // server returns the server at --addr, or starts one.
-func (b *benchFlags) server(ctx context.Context, p *cli.Program, mode loadgen.Mode) (loadgen.Server, error) {
+func (b *benchFlags) server(cmd *cobra.Command, p *cli.Program, mode loadgen.Mode) (loadgen.Server, error) {
 	if len(b.addrs) > 0 {
-		config := client.Config{Addrs: b.addrs}
-		err := p.Credentials(&config, b.credentials)
+		config, err := b.credentials.Reach(cmd, b.addrs)
 		return loadgen.Remote(config), err
 	}
 	binary, err := os.Executable()
@@ -132,7 +133,7 @@ func (b *benchFlags) server(ctx context.Context, p *cli.Program, mode loadgen.Mo
 			return nil, errors.Join(err, os.RemoveAll(dir))
 		}
 	}
-	return loadgen.StartNode(ctx, node)
+	return loadgen.StartNode(cmd.Context(), node)
 }
 
 // secure makes credentials for a server and its clients within its data directory.

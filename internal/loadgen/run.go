@@ -73,14 +73,17 @@ func runMode(ctx context.Context, config Config, mode Mode, report *Report) (err
 		Enqueue: b.enqueue, EnqueueSingle: b.enqueueSingle, Drain: b.drain, Lifecycle: b.lifecycle, Latency: b.latency, Backlog: b.backlog,
 		Fairness: b.fairness,
 	}[mode]
+	if _, remote := server.(Remote); remote {
+		if err := b.checkRemoval(ctx); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, b.removeQueue(context.WithoutCancel(ctx))) }()
+	}
 	if err := run(ctx); err != nil {
 		return err
 	}
 	b.weigh()
-	if _, ok := server.Memory(); !ok { // not ours: leave nothing behind
-		_, err = b.client.Queues().Purge(ctx, b.queue)
-	}
-	return err
+	return nil
 }
 
 // meter returns a function that reports what a task of the mode has cost the server since.

@@ -44,7 +44,7 @@ func watch(ctx context.Context, count func(context.Context) (uint64, error), don
 	}
 }
 
-var errTooShort = errors.New("too short to measure: use more tasks or a longer duration")
+var errTooShort = errors.New("too few tasks to measure a rate: check that the server responds, or use more tasks or a longer duration")
 
 // rate is the slope of the count from the end of the warm-up on.
 func rate(samples []sample) (float64, error) {

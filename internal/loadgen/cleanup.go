@@ -1,0 +1,45 @@
+package loadgen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/client"
+)
+
+// removalTime bounds the removal of a queue, which can hold millions of tasks.
+const removalTime = 5 * time.Minute
+
+// checkRemoval fails before any task is enqueued if the tasks could not be removed afterwards. The queue does not exist yet.
+func (b *bench) checkRemoval(ctx context.Context) error {
+	if _, err := b.client.Queues().Purge(ctx, b.queue); err != nil && !errors.Is(err, client.ErrNotFound) {
+		return fmt.Errorf("the benchmark must be able to purge its queue %s: %w", b.queue, err)
+	}
+	return nil
+}
+
+// removeQueue purges the queue and deletes it. A purge is asynchronous, and misses tasks whose requests are still in flight.
+func (b *bench) removeQueue(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, removalTime)
+	defer cancel()
+	for {
+		_, err := b.client.Queues().Purge(ctx, b.queue)
+		if err == nil {
+			err = b.client.Queues().Delete(ctx, b.queue)
+			if errors.Is(err, client.ErrDenied) || status.Code(err) == codes.Unimplemented {
+				return nil // the purge will empty the queue
+			}
+		}
+		if err == nil || errors.Is(err, client.ErrNotFound) {
+			return nil
+		}
+		if !errors.Is(err, client.ErrState) || pause(ctx, samplePause) != nil {
+			return fmt.Errorf("queue %s was not removed: %w", b.queue, err)
+		}
+	}
+}
