@@ -16,6 +16,9 @@ import (
 var (
 	httpStatus   = regexp.MustCompile(`^unexpected HTTP status code received from server: (\d{3})`)
 	brokenStream = regexp.MustCompile(`^(stream terminated by RST_STREAM|server closed the stream without sending trailers|unexpected EOF)`)
+	htmlBody     = regexp.MustCompile(`(?s)("text/html[^"]*")\ndata: .*`)
+	// rejectedPlaintext is how servers and proxies that require TLS treat a client without it.
+	rejectedPlaintext = regexp.MustCompile(`error reading server preface: .*(frame too large|EOF|connection reset)|write: broken pipe`)
 )
 
 const statusClientClosed = 499 // nginx
@@ -28,10 +31,14 @@ func (p *pool) errorOf(err error) *Error {
 	}
 	if match := httpStatus.FindStringSubmatch(e.Message); match != nil {
 		status, _ := strconv.Atoi(match[1]) // three digits
+		e = &Error{Code: e.Code, Message: htmlBody.ReplaceAllString(e.Message, "$1")}
 		return p.ofProxy(status, e)
 	}
 	if e.Code == codes.Internal && brokenStream.MatchString(e.Message) {
 		return &Error{Code: codes.Unavailable, Message: e.Message}
+	}
+	if p.config.TransportCredentials == nil && !p.served.Load() && rejectedPlaintext.MatchString(e.Message) {
+		return &Error{Code: e.Code, Message: "the server may require TLS, which this client does not use: " + e.Message}
 	}
 	return e
 }
