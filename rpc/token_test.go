@@ -15,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/members"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // bearing is ctx with a token.
@@ -131,6 +132,24 @@ func TestMadeUpIdentity(t *testing.T) {
 			if _, err := m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
 				t.Errorf("%v: %v", headers, err)
 			}
+		}
+	}
+}
+
+// A member's forwarded request is retryable, not denied, until the feature level allows the leader to trust the forwarder.
+func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
+	group, _ := startGuarded(t, 1, withSupportedLevel(task.LevelAudit-1))
+	m := group[0]
+	peers := members.NewPeers(m.node, members.LongLane)
+	defer peers.Close()
+	conn, err := peers.Conn(m.node.Status().Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for identity, want := range map[string]codes.Code{"member": codes.Unavailable, "other": codes.Unauthenticated} {
+		ctx := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1", access.IdentityHeader, identity)
+		if _, err := pb.NewClusterServiceClient(conn).JoinCluster(ctx, &pb.JoinClusterRequest{}); status.Code(err) != want {
+			t.Errorf("identity %q: got %v, want %s", identity, err, want)
 		}
 	}
 }

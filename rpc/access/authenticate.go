@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/members"
 )
 
@@ -36,6 +37,9 @@ func (g *Guard) AuthenticateHTTP(r *http.Request) error {
 
 var errNoToken = unauthenticated("this cluster requires a token: pass one with --token-file or ROWLOCK_TOKEN, or over HTTP as 'Authorization: Bearer TOKEN'")
 
+// errIdentityTooEarly is not a denial: the founders of a new cluster get it until the cluster has raised its feature level.
+var errIdentityTooEarly = fault.Unavailable("feature_level", "at this feature level, a member must send its request to the leader directly")
+
 // identify returns the caller of a request that this member handles.
 func (g *Guard) identify(ctx context.Context, port Port) (*Principal, error) {
 	method, _ := grpc.Method(ctx)
@@ -58,6 +62,9 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 	}
 	if g.cfg.Anonymous {
 		return g.anonymous, nil
+	}
+	if port == Members && forwardedForMember(ctx) {
+		return nil, errIdentityTooEarly
 	}
 	return nil, errNoToken
 }
@@ -109,8 +116,12 @@ func (g *Guard) fromMember(ctx context.Context) bool {
 	if len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) == 0 {
 		return true
 	}
+	return forwardedForMember(ctx) && g.marked()
+}
+
+func forwardedForMember(ctx context.Context) bool {
 	identity := metadata.ValueFromIncomingContext(ctx, IdentityHeader)
-	return len(identity) == 1 && identity[0] == identityMember && g.marked()
+	return len(identity) == 1 && identity[0] == identityMember
 }
 
 // ownCertificate reports whether the caller showed a member's certificate.
