@@ -59,6 +59,8 @@ func CheckCommand(p *cli.Program) *cobra.Command {
 
 Every page, checksum, index and invariant is verified. Running members check a copy of their state file and
 keep serving requests. --data-dir checks a stopped member and replays its log, without modifying its files.
+Members with equal hashes can have different numbers of records and log entries, because each writes and trims
+its files independently.
 
 Use --repair only on a stopped member that holds the last copy of the data. It salvages readable records,
 rebuilds indexes and counts, and moves the rest to DIR/quarantine with a report. The member becomes a new
