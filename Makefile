@@ -152,10 +152,11 @@ oidc-test: test/oidc/node_modules ## Test single sign-on against npm's oidc-prov
 	go test -count=1 -tags oidc ./test/oidc
 
 .PHONY: web-test
-web-test: web/node_modules ## Lint and test the dashboard, in Chromium behind nginx (as root, they are installed if they are missing)
+web-test: web/node_modules ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
 	@command -v chromium >/dev/null || [ "$$(id -u)" != 0 ] || { apt-get update -qq && apt-get install -qq -y --no-install-recommends chromium >/dev/null; }
-	@PATH="$$PATH:/usr/sbin" command -v nginx >/dev/null || [ "$$(id -u)" != 0 ] || \
-	  { apt-get update -qq && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends nginx >/dev/null; }
+	@ls /usr/sbin/{nginx,haproxy} /usr/lib/nginx/modules/ngx_stream_module.so >/dev/null 2>&1 || [ "$$(id -u)" != 0 ] || \
+	  { apt-get update -qq && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
+	    nginx libnginx-mod-stream haproxy >/dev/null; }
 	cd web && npm run --silent types && npm run --silent lint && npm test --silent
 	cd test/web && go test -count=1 ./...
 

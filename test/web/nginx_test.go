@@ -1,24 +1,27 @@
 package web
 
 import (
-	"bytes"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
+
+	"github.com/rowlock/rowlock/test/process"
 )
 
 // prefix is the path under which nginx serves the dashboard.
 const prefix = "/ops/rowlock/"
 
-// One process without workers runs as the test's user and leaves nothing behind when it is killed.
+// nginxConfig takes top-level directives and the contents of the http block. One process without workers runs as the test's user and
+// leaves nothing behind when it is killed.
 const nginxConfig = `
 daemon off;
 master_process off;
 pid nginx.pid;
+error_log stderr warn;
+%s
 events {}
 http {
 	access_log off;
@@ -27,15 +30,18 @@ http {
 	fastcgi_temp_path fastcgi;
 	uwsgi_temp_path uwsgi;
 	scgi_temp_path scgi;
-	types { text/html html; text/javascript js; text/css css; image/svg+xml svg; }
-	server {
-		listen %s;
-		location %s {
-			proxy_pass http://%s/;
-			proxy_set_header Host $http_host;
-		}
-		%s
+	%s
+}`
+
+const dashboardConfig = `
+types { text/html html; text/javascript js; text/css css; image/svg+xml svg; }
+server {
+	listen %s;
+	location %s {
+		proxy_pass http://%s/;
+		proxy_set_header Host $http_host;
 	}
+	%s
 }`
 
 // proxy puts nginx in front of a server's HTTP address and returns the dashboard's URL.
@@ -44,17 +50,23 @@ func proxy(t *testing.T, upstream string) string {
 	return "http://" + startNginx(t, upstream) + prefix
 }
 
-func findNginx(t *testing.T) string {
+// missing skips the test, or fails it in CI, because a Debian package is not installed.
+func missing(t *testing.T, name string) {
 	t.Helper()
-	for _, name := range []string{"nginx", "/usr/sbin/nginx"} {
-		if path, err := exec.LookPath(name); err == nil {
+	if os.Getenv("CI") != "" {
+		t.Fatalf("%s is missing: make web-test installs it", name)
+	}
+	t.Skipf("%[1]s is missing (Debian: apt-get install %[1]s)", name)
+}
+
+func findProxy(t *testing.T, name string) string {
+	t.Helper()
+	for _, candidate := range []string{name, "/usr/sbin/" + name} {
+		if path, err := exec.LookPath(candidate); err == nil {
 			return path
 		}
 	}
-	if os.Getenv("CI") != "" {
-		t.Fatal("nginx is missing: make web-test installs it")
-	}
-	t.Skip("nginx is missing (Debian: apt-get install nginx)")
+	missing(t, name)
 	return ""
 }
 
@@ -70,7 +82,16 @@ func freeAddrs(t *testing.T, n int) (addrs []string) {
 	return addrs
 }
 
-// startNginx returns the address of a new nginx. It cannot listen on port 0, so it tries again if another process takes its port first.
+// reserve returns loopback addresses that no other test takes until this test ends.
+func reserve(t *testing.T, n int) []string {
+	t.Helper()
+	ports, err := process.Reserve(n)
+	must(t, err)
+	t.Cleanup(ports.Release)
+	return ports.Addrs
+}
+
+// startNginx returns the address of a new nginx that serves the dashboard.
 func startNginx(t *testing.T, upstream string) string {
 	t.Helper()
 	static := ""
@@ -80,39 +101,39 @@ func startNginx(t *testing.T, upstream string) string {
 		static = fmt.Sprintf("location = %[1]s { root %[2]s; try_files /index.html =404; }\nlocation %[1]sdashboard/ { alias %[2]s/dashboard/; }",
 			prefix, dist)
 	}
-	var log bytes.Buffer
-	for range 3 {
-		dir, addr := t.TempDir(), freeAddrs(t, 1)[0]
-		must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, addr, prefix, upstream, static), 0o600))
-		cmd := exec.Command(findNginx(t), "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-		cmd.Stderr = &log
-		must(t, cmd.Start())
-		exited := make(chan struct{})
-		go func() {
-			defer close(exited)
-			_ = cmd.Wait() // the log explains a failure
-		}()
-		t.Cleanup(func() {
-			_ = cmd.Process.Kill()
-			<-exited
-		})
-		if awaitFile(filepath.Join(dir, "nginx.pid"), exited) { // written after it listens
-			return addr
-		}
-	}
-	t.Fatalf("nginx did not start:\n%s", &log)
-	return ""
+	addr := reserve(t, 1)[0]
+	runNginx(t, addr, "", fmt.Sprintf(dashboardConfig, addr, prefix, upstream, static))
+	return addr
 }
 
-func awaitFile(path string, cancel <-chan struct{}) bool {
-	for {
-		if _, err := os.Stat(path); err == nil {
-			return true
+func runNginx(t *testing.T, addr, topLevel, httpBlock string) *process.Process {
+	t.Helper()
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, topLevel, httpBlock), 0o600))
+	return runProxy(t, addr, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+}
+
+// runProxy runs a proxy until the test ends, and returns once it listens on addr.
+func runProxy(t *testing.T, addr, name string, args ...string) *process.Process {
+	t.Helper()
+	p, err := process.Start(findProxy(t, name), process.Options{Args: args})
+	must(t, err)
+	t.Cleanup(func() { must(t, p.Kill()) })
+	eventually(t, name+" listens", func() bool {
+		if exited(p) {
+			t.Fatalf("%s did not start:\n%s", name, p.Stderr)
 		}
-		select {
-		case <-cancel:
-			return false
-		case <-time.After(10 * time.Millisecond):
-		}
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	})
+	return p
+}
+
+func exited(p *process.Process) bool {
+	select {
+	case <-p.Exited():
+		return true
+	default:
+		return false
 	}
 }

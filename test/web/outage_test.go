@@ -21,6 +21,11 @@ func startMember(t *testing.T, args ...string) (kill func()) {
 	return kill
 }
 
+// allHealthy reports whether the JSON output of `cluster members` lists three healthy members.
+func allHealthy(members string) bool {
+	return strings.Count(strings.ReplaceAll(members, " ", ""), `"healthy":true`) == 3
+}
+
 // TestOutages kills the members of a cluster behind nginx one by one. Every page must report each stage.
 func TestOutages(t *testing.T) {
 	t.Parallel()
@@ -35,7 +40,7 @@ func TestOutages(t *testing.T) {
 	b := open(t)
 	eventually(t, "three healthy members", func() bool {
 		out, _ := exec.Command(binary, "cluster", "members", "--addr", apis[0], "-o", "json").Output() // fails until there is a leader
-		return strings.Count(strings.ReplaceAll(string(out), " ", ""), `"healthy":true`) == 3
+		return allHealthy(string(out))
 	})
 	call(t, "POST", address+"v1/tasks", "", `{"tasks": [{"queue": "invoices"}]}`, "")
 	b.do(t, chromedp.Navigate(address+"#/queues"))
