@@ -31,6 +31,7 @@ type release struct {
 var releases = []release{
 	{commit: "2580bfa", lastIndex: 68, directories: []string{"data"}},
 	{commit: "2bdac1b", lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
+	{commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true},
 }
 
 // binary can begin at another time.

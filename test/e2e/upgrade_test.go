@@ -58,8 +58,8 @@ func TestUpgrade(t *testing.T) {
 	if err != nil || len(releases) == 0 {
 		t.Fatalf("found %d releases: %v", len(releases), err)
 	}
-	for _, commit := range releases {
-		t.Run(commit[:7], func(t *testing.T) { upgradeFrom(t, commit) })
+	for _, release := range releases {
+		t.Run(release.Version, func(t *testing.T) { upgradeFrom(t, release.Commit) })
 	}
 }
 

@@ -27,14 +27,31 @@ func BuildTool(ctx context.Context, dir, source string) (string, error) {
 	return build(ctx, root, source, filepath.Join(dir, filepath.Base(source)))
 }
 
-// Releases returns the released commits listed in .ci/released, oldest first.
-func Releases(ctx context.Context) ([]string, error) {
+// Release is a released version of Rowlock.
+type Release struct {
+	Version string // such as 0.3.0
+	Commit  string // the full hash
+}
+
+// Releases returns the releases listed in .ci/released, oldest first.
+func Releases(ctx context.Context) ([]Release, error) {
 	root, err := moduleRoot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	list, err := os.ReadFile(filepath.Join(root, ".ci", "released"))
-	return strings.Fields(string(list)), err
+	if err != nil {
+		return nil, err
+	}
+	var releases []Release
+	for line := range strings.Lines(string(list)) {
+		fields := strings.Fields(line)
+		if len(fields) != 2 {
+			return nil, fmt.Errorf(".ci/released: got line %q, want VERSION COMMIT", line)
+		}
+		releases = append(releases, Release{Version: fields[0], Commit: fields[1]})
+	}
+	return releases, nil
 }
 
 // BuildReleased builds the binary of a released commit into dir.

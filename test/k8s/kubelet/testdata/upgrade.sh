@@ -1,6 +1,6 @@
-# A release of the last released chart, with its Secrets created by hand, is scaled with kubectl, upgraded and repaired.
+# A release of chart 0.2.0, with its Secrets created by hand, is scaled with kubectl, upgraded and repaired.
 mkdir released
-git -c safe.directory='*' -C "$REPOSITORY" archive "$(tail -n 1 "$REPOSITORY/.ci/released")" deploy/helm | tar -x -C released
+git -c safe.directory='*' -C "$REPOSITORY" archive "$(awk '$1 == "0.2.0" {print $2}' "$REPOSITORY/.ci/released")" deploy/helm | tar -x -C released
 kubectl create namespace rowlock
 rowlock cert init --dir ca
 rowlock cert issue --ca ca --member --name server --host 'rowlock,rowlock.rowlock.svc,*.rowlock-members.rowlock.svc'
