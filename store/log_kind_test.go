@@ -65,6 +65,25 @@ func TestLogConversionModel(t *testing.T) {
 	})
 }
 
+// TestConversionKeepsNewKeys checks that a key that was first set after one conversion survives the next one.
+func TestConversionKeepsNewKeys(t *testing.T) {
+	dir := t.TempDir()
+	openTest(t, dir)
+	m := &logModel{version: map[uint64]byte{}}
+	reopen := func(kind LogKind, change func(l *LogStore) error) {
+		t.Helper()
+		l, err := OpenLog(converted(dir, kind))
+		must(t, err)
+		must(t, errors.Join(m.compare(l), change(l), l.Close()))
+	}
+	reopen(LogWAL, func(l *LogStore) error {
+		return errors.Join(m.write(l, 1, 0, 0), m.truncate(l, 1), m.write(l, 2, 140, 0))
+	})
+	reopen(LogBolt, func(l *LogStore) error { return errors.Join(m.compact(l, 2), m.vote(l)) })
+	reopen(LogWAL, m.vote)
+	reopen(LogBolt, m.compare)
+}
+
 // sampleLog makes a log of a kind with entries 5 to 64, and a term.
 func sampleLog(t *testing.T, dir string, kind LogKind) {
 	t.Helper()
@@ -210,15 +229,22 @@ func TestLostLogFiles(t *testing.T) {
 	}
 }
 
-// TestUnfinishedLog opens a directory whose first start died between the making of the segments and that of the file that counts.
+// TestUnfinishedLog opens a directory whose first start crashed after creating the segments and before creating the log's main file.
+// The log must be empty, and must keep what is written to it.
 func TestUnfinishedLog(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)
 	must(t, createLog(Dir(dir), LogWAL))
 	must(t, os.Remove(Dir(dir).Log()))
-	l, err := OpenLog(converted(dir, LogWAL))
-	must(t, err)
-	must(t, l.Close())
+	m := &logModel{version: map[uint64]byte{}}
+	for index := uint64(1); index <= 2; index++ {
+		l, err := OpenLog(converted(dir, LogWAL))
+		must(t, err)
+		if l.Kind() != LogWAL {
+			t.Errorf("the log is of kind %s, want %s", l.Kind(), LogWAL)
+		}
+		must(t, errors.Join(m.compare(l), m.write(l, index, 7), m.vote(l), l.Close()))
+	}
 }
 
 // TestTrimmedSegments vacuums a log of segments.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -22,61 +23,77 @@ type logModel struct {
 	votes       uint64
 }
 
-// change draws one change of a log, as raft makes them, and makes it.
+// change draws one of the changes that Raft makes to a log, and applies it.
 func (m *logModel) change(t *rapid.T, l *LogStore) error {
+	write := func(from uint64) error {
+		return m.write(l, from, rapid.SliceOfN(rapid.Byte(), 1, 5).Draw(t, "versions")...)
+	}
 	switch rapid.SampledFrom([]string{"append", "append", "append", "rewrite", "compact", "truncate", "clear", "vote"}).Draw(t, "change") {
 	case "append":
-		return m.write(t, l, m.last+1)
+		if m.last == 0 {
+			return write(rapid.Uint64Range(1, 1000).Draw(t, "first"))
+		}
+		return write(m.last + 1)
 	case "rewrite":
 		if m.last > 0 {
-			return m.write(t, l, rapid.Uint64Range(m.first, m.last).Draw(t, "from"))
+			return write(rapid.Uint64Range(m.first, m.last).Draw(t, "from"))
 		}
 	case "compact":
 		if m.last > m.first {
-			to := rapid.Uint64Range(m.first, m.last-1).Draw(t, "to")
-			err := l.DeleteRange(m.first, to)
-			m.first = to + 1
-			return err
+			return m.compact(l, rapid.Uint64Range(m.first, m.last-1).Draw(t, "to"))
 		}
 	case "truncate":
 		if m.last > m.first {
-			from := rapid.Uint64Range(m.first+1, m.last).Draw(t, "from")
-			err := l.DeleteRange(from, m.last)
-			m.last = from - 1
-			return err
+			return m.truncate(l, rapid.Uint64Range(m.first+1, m.last).Draw(t, "from"))
 		}
 	case "clear":
 		if m.last > 0 && rapid.IntRange(0, 3).Draw(t, "really") == 0 {
-			err := l.DeleteRange(m.first, m.last)
-			m.last = 0
-			return err
+			return m.truncate(l, m.first)
 		}
 	case "vote":
-		m.votes++
-		return l.SetUint64([]byte("votes"), m.votes)
+		return m.vote(l)
 	}
 	return nil
 }
 
-func (m *logModel) write(t *rapid.T, l *LogStore, from uint64) error {
-	if m.last == 0 {
-		from = rapid.Uint64Range(1, 1000).Draw(t, "first")
-		m.first = from
-	}
-	// Raft deletes what conflicts before it writes anew.
+// write stores one entry per version, starting at index from. Like Raft, it first deletes the conflicting entries.
+func (m *logModel) write(l *LogStore, from uint64, versions ...byte) error {
 	if from <= m.last {
-		if err := l.DeleteRange(from, m.last); err != nil {
+		if err := m.truncate(l, from); err != nil {
 			return err
 		}
 	}
+	if m.last == 0 {
+		m.first = from
+	}
 	var logs []*raft.Log
-	for i := range rapid.Uint64Range(1, 5).Draw(t, "entries") {
-		version := rapid.Byte().Draw(t, "version")
-		m.version[from+i] = version
-		logs = append(logs, modelEntry(from+i, version))
-		m.last = from + i
+	for i, version := range versions {
+		m.last = from + uint64(i)
+		m.version[m.last] = version
+		logs = append(logs, modelEntry(m.last, version))
 	}
 	return l.StoreLogs(logs)
+}
+
+// compact deletes the entries up to and including index to.
+func (m *logModel) compact(l *LogStore, to uint64) error {
+	err := l.DeleteRange(m.first, to)
+	m.first = to + 1
+	return err
+}
+
+// truncate deletes the entries from index from onwards.
+func (m *logModel) truncate(l *LogStore, from uint64) error {
+	err := l.DeleteRange(from, m.last)
+	if m.last = from - 1; from == m.first {
+		m.last = 0
+	}
+	return err
+}
+
+func (m *logModel) vote(l *LogStore) error {
+	m.votes++
+	return l.SetUint64([]byte("votes"), m.votes)
 }
 
 func modelEntry(index uint64, version byte) *raft.Log {
@@ -165,6 +182,32 @@ func TestLogVacuumModel(t *testing.T) {
 			t.Fatalf("%d bytes", size)
 		}
 	})
+}
+
+// TestLogVacuumOfATruncatedLog truncates the log before each step of a vacuum in turn. The copy must drop the deleted entries, even
+// though no new entries replace them.
+func TestLogVacuumOfATruncatedLog(t *testing.T) {
+	for at, steps := 0, 1; at < steps; at++ {
+		l, dir := newLog(t, LogBolt)
+		m := &logModel{version: map[uint64]byte{}}
+		must(t, m.write(l, 2, bytes.Repeat([]byte{200}, 15)...))
+		must(t, m.compact(l, 2))
+		v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), int64(l.Bytes()))}
+		steps = 0
+		v.pace.step = func() {
+			if steps == at {
+				must(t, m.truncate(l, 5))
+			}
+			steps++
+		}
+		must(t, v.run(t.Context()))
+		if m.last != 4 {
+			t.Fatalf("the vacuum had no step %d", at)
+		}
+		if err := m.compare(l); err != nil {
+			t.Errorf("truncated at step %d: %v", at, err)
+		}
+	}
 }
 
 // TestLogVacuumRewoundAndCompacted: what was written anew and then deleted at the beginning, past all of the copy that is still as it

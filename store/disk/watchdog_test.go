@@ -1,6 +1,8 @@
 package disk
 
 import (
+	"errors"
+	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -59,8 +61,22 @@ func TestWatchdogSeesProgress(t *testing.T) {
 	})
 }
 
+// TestNoWatchdog checks that a nil watchdog and one without a callback time nothing, and still run the work.
 func TestNoWatchdog(t *testing.T) {
-	var none *Watchdog
-	none.Start("op")()
-	NewWatchdog(0, nil).Start("op")()
+	for name, w := range map[string]*Watchdog{"nil": nil, "no callback": NewWatchdog(0, nil)} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				run := w.Watch("op")
+				if run != nil {
+					t.Errorf("Watch = %+v, want nil", run)
+				}
+				time.Sleep(2 * DefaultHungAfter)
+				run.Progress()
+				if err := run.Compute(func() error { return io.EOF }); !errors.Is(err, io.EOF) {
+					t.Errorf("Compute = %v, want the function's error", err)
+				}
+				run.Stop()
+			})
+		})
+	}
 }

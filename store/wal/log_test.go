@@ -135,6 +135,22 @@ func TestModel(t *testing.T) {
 	})
 }
 
+// TestDeleteBackOfTheLastBatch deletes exactly the entries of the last append.
+func TestDeleteBackOfTheLastBatch(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "log")
+	l, err := create(dir, 20<<10, 4<<10)
+	must(t, err)
+	for index := uint64(1); index <= 2; index++ {
+		must(t, l.Append(index, 1, func(_ int, b []byte) []byte { return append(b, text(index, 0)...) }))
+	}
+	must(t, l.DeleteBack(2))
+	want := &model{first: 1, versions: []byte{0}}
+	must(t, errors.Join(want.compare(l), l.Close()))
+	l, err = Open(dir)
+	must(t, err)
+	must(t, errors.Join(want.compare(l), l.Close()))
+}
+
 // filled makes a log of some batches in several segments, and returns how many entries each left behind it. It isn't closed in order.
 func filled(t testing.TB, dir string) (ends []uint64) {
 	t.Helper()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -286,16 +287,35 @@ func TestCost(t *testing.T) {
 	}
 }
 
-// FuzzCompile: no text makes the compiler or the evaluation panic.
+// FuzzCompile checks that an accepted filter is also accepted once stored, and that both forms select the tasks that CEL selects.
 func FuzzCompile(f *testing.F) {
-	for _, text := range []string{
+	for _, text := range slices.Concat(atoms, []string{
 		`queue == "mail" && age > duration("1h")`, `labels.a.b == 1`, `payload.x[0].y in [1, "2"]`, `error.matches("a+$")`, `[1].all(x, x > 0)`,
-	} {
+	}) {
 		f.Add(text)
 	}
+	tasks := variedTasks()
 	f.Fuzz(func(t *testing.T, text string) {
-		if c, err := Compile(text); err == nil {
-			_, _ = c.Match(dead(), now, t.Context().Err)
+		compiled, err := Compile(text)
+		if err != nil || compiled.program == nil {
+			return
+		}
+		stored, err := Stored(text)
+		if err != nil {
+			t.Fatalf("Compile accepts %q, but Stored returns %v", text, err)
+		}
+		for i := range tasks {
+			judge := compiled.At(now, t.Context().Err)
+			judge.hold(&tasks[i])
+			want, err := judge.evaluate()
+			if err != nil {
+				continue // too expensive for CEL
+			}
+			for _, form := range []*Filter{compiled, stored} {
+				if got, err := form.Match(&tasks[i], now, t.Context().Err); err != nil || got != want {
+					t.Errorf("%q on task %d: got %t, %v, want %t", text, i, got, err, want)
+				}
+			}
 		}
 	})
 }
