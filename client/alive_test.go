@@ -77,6 +77,7 @@ func (h *hanging) pass(from io.Reader, to io.Writer) {
 
 // A server that hangs with its connections open is given up long before AttemptTimeout; one that is slow isn't.
 func TestNoSignOfLife(t *testing.T) {
+	t.Parallel()
 	f := startFake(t)
 	h := startHanging(t, f.addr)
 	c := newClient(t, client.Config{Addrs: []string{h.addr, f.addr}, AttemptTimeout: time.Hour})
@@ -94,6 +95,7 @@ func TestNoSignOfLife(t *testing.T) {
 // A stream that is given up for that ends as one whose server isn't available, not as one that its caller has cancelled, also where the
 // server has hung since before there was a connection.
 func TestNoSignOfLifeOfStream(t *testing.T) {
+	t.Parallel()
 	for _, connected := range []bool{true, false} {
 		f := startFake(t)
 		h := startHanging(t, f.addr)

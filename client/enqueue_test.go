@@ -104,7 +104,7 @@ func TestEnqueueOverlapsOnASlowNetwork(t *testing.T) {
 	}
 	for range warmUp {
 		enqueue()
-		<-time.After(5 * time.Millisecond)
+		time.Sleep(5 * time.Millisecond) // fixed wait: the simulated round-trip time
 		release <- struct{}{}
 		calls.Wait()
 	}

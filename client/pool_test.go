@@ -61,6 +61,7 @@ func TestLeaderHint(t *testing.T) {
 
 // A server that takes calls and doesn't answer them loses its place too; the call keeps its sequence.
 func TestHungServer(t *testing.T) {
+	t.Parallel()
 	hung, f := startFake(t), startFake(t)
 	release := make(chan struct{})
 	defer close(release)

@@ -124,6 +124,7 @@ func changes(c *client.Client) map[string]func(context.Context) error {
 // Whatever changes something has an unknown outcome when its answer is lost, and goes out under one ID, which its caller may choose, however
 // often it is repeated.
 func TestLostAnswers(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: 500 * time.Millisecond})
 	ctx := client.WithRequestID(t.Context(), "order-4711")

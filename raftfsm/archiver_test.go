@@ -146,6 +146,7 @@ func TestArchiveFollows(t *testing.T) {
 // TestArchiveGoesOn: while the destination fails, or hangs, tasks go on; nothing is lost, and a change of the leader
 // doesn't wait.
 func TestArchiveGoesOn(t *testing.T) {
+	t.Parallel()
 	s := newShelf(t)
 	g := newGroup(t, 3, func(c *Config) { steadfast(c); archiving(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
 	s.archived(g)
@@ -186,6 +187,7 @@ func TestArchiveGoesOn(t *testing.T) {
 
 // TestArchiveGap: beyond the bound the log isn't kept; a full backup begins the archive anew, and the gap is told.
 func TestArchiveGap(t *testing.T) {
+	t.Parallel()
 	s := newShelf(t)
 	g := newGroup(t, 1, func(c *Config) { archiving(c); s.config(c); c.Raft.ArchiveBytes, c.Raft.linger = 64<<10, time.Second })
 	g.insist(enqueue("q", 1))

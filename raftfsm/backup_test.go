@@ -48,6 +48,7 @@ func restored(t *testing.T, b *Backup) (*task.Machine, store.Position) {
 // TestBackup takes backups at all members while tasks are enqueued: each has the state as it was at its entry, with the hash
 // that was taken there, and the members agree.
 func TestBackup(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, func(c *Config) { c.Checkpoints.Interval = 3 * time.Millisecond })
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
@@ -115,6 +116,7 @@ func TestBackupOfOne(t *testing.T) {
 
 // TestBackupWithoutMajority: a member that is alone can be backed up, but nobody agrees.
 func TestBackupWithoutMajority(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	g.insist(enqueue("mail", 1))
 	g.converge()
@@ -153,6 +155,7 @@ func TestBackupNeedsRoom(t *testing.T) {
 
 // TestJudgeHurries: who asks for a verdict needn't wait for the interval, and all are told it at once.
 func TestJudgeHurries(t *testing.T) {
+	t.Parallel()
 	for _, voters := range []int{1, 3} {
 		x := newCheckerTest(t, voters)
 		x.interval = time.Hour

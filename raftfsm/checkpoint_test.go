@@ -48,7 +48,7 @@ func TestCheckpointsOfAFullDisk(t *testing.T) {
 		}()
 		note := func(d time.Duration) {
 			for range d / (10 * time.Millisecond) {
-				pass(10 * time.Millisecond)
+				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
 				c.note(1 << 20)
 			}

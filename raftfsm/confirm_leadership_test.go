@@ -12,6 +12,7 @@ import (
 
 // TestStandbysDontConfirm: a leader of two voters that the other doesn't hear has lost its right to answer, whatever standbys say.
 func TestStandbysDontConfirm(t *testing.T) {
+	t.Parallel()
 	two := func(c *Config) { c.MaxVoters = 2 }
 	g := newGroup(t, 2, two)
 	for i := range 2 {

@@ -101,6 +101,7 @@ func completeForever(ctx context.Context, n *Node, session uint64) error {
 // TestKilled kills a process at random moments. Nothing that it acknowledged is lost, nothing that was completed is live
 // again, and the state is the same however often it is loaded.
 func TestKilled(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	acked := map[task.ID]bool{} // whether it was completed
 	for round := range 6 {

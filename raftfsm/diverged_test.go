@@ -248,6 +248,7 @@ func TestDivergedLeaderEnds(t *testing.T) {
 
 // TestNoMajorityOnlyAlarms: where everybody has another state nobody knows who is right.
 func TestNoMajorityOnlyAlarms(t *testing.T) {
+	t.Parallel()
 	x := newComparing(t, 3, nil)
 	x.hushed.Store(true)
 	x.passes(2) // no report from before is on its way

@@ -1,7 +1,9 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -60,7 +62,7 @@ func (g *group) successor() (next *member) {
 // expectNoElection checks that the term stays the same for longer than an early election takes.
 func (g *group) expectNoElection(term uint64) {
 	g.t.Helper()
-	pass(reconnectGrace + 2*pollPatience)
+	time.Sleep(reconnectGrace + 2*pollPatience) // fixed wait: nothing may happen in this time
 	for _, m := range g.running() {
 		if got := m.raft.CurrentTerm(); got != term {
 			g.t.Errorf("%s is in term %d, want %d", m.identity.NodeID, got, term)
@@ -152,7 +154,16 @@ func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 	for i, r := range relays {
 		r.block(i == 0)
 	}
-	propose(t, g.successor().Node, enqueue("q", 1))
+	// A message that was in flight can dispel the suspicion, and raft's timers are off. This stands in for the election timer.
+	timer := time.Now()
+	eventually(t, "a new leader", func() bool {
+		if time.Since(timer) > 2*time.Second && g.members[1].raft.State() != raft.Leader && g.members[2].raft.State() != raft.Leader {
+			slices.MaxFunc(g.members[1:], func(a, b *member) int { return cmp.Compare(a.raft.LastIndex(), b.raft.LastIndex()) }).campaign()
+			timer = time.Now()
+		}
+		return g.leader() != old
+	})
+	propose(t, g.leader().Node, enqueue("q", 1))
 	if old.raft.State() != raft.Leader || !old.leadership.lease.valid() {
 		t.Fatal("the old leader has learned of its successor")
 	}

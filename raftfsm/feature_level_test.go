@@ -32,6 +32,7 @@ func TestLevelOfOne(t *testing.T) {
 // TestLevelRises: the level is the lowest that the members support, standbys too, and rises when the last of them does and
 // says so.
 func TestLevelRises(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 2, supporting(1))
 	g.add(false, supporting(1))
 	g.join(2, false) // a standby that nobody promotes

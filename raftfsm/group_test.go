@@ -252,6 +252,7 @@ func TestGroupReplicates(t *testing.T) {
 // TestFailover stops the leader in order and then kills one: nothing acknowledged is lost, and a call that was repeated
 // because its outcome was unknown made no second task.
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	producer := uint64(g.insist(&task.OpenProducer{Name: "p"}).Items[0].ID)
 	var sequence, acked atomic.Uint64
@@ -316,6 +317,7 @@ func TestFailover(t *testing.T) {
 
 // TestUnknownOutcome cuts the leader off with a proposal in flight.
 func TestUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	var l *member
 	var notLeader *NotLeaderError
@@ -590,6 +592,7 @@ func counted(c prometheus.Counter) float64 {
 // TestConflictAtInstall: the member's log has an entry of another term at the installed state's index, and more behind
 // it. Without a guard the leader would send its state for ever (raft#697).
 func TestConflictAtInstall(t *testing.T) {
+	t.Parallel()
 	g, i := behind(t, 50)
 	m := g.restart(i)
 	wait(t, m.Ready())
@@ -603,6 +606,7 @@ func TestConflictAtInstall(t *testing.T) {
 // TestConflictAtTheLogsEnd: as before, but the conflicting entry is the log's last, whose term raft has in memory. The
 // member ends, and is mended by its next start.
 func TestConflictAtTheLogsEnd(t *testing.T) {
+	t.Parallel()
 	for range 5 {
 		g, i := behind(t, 0)
 		m := g.restart(i)

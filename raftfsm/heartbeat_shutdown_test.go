@@ -10,6 +10,7 @@ import (
 
 // A heartbeat that is being handled when its member stops can still write the term, so the log must stay open until it has finished.
 func TestShutdownWaitsForHeartbeats(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	g.insist(enqueue("q", 1))
 	g.converge()

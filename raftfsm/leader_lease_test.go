@@ -17,7 +17,7 @@ func TestLeaseCoalesces(t *testing.T) {
 		var asked atomic.Int32
 		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
 			asked.Add(1)
-			pass(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 			return nil
 		}}
 		ask := func() {
@@ -26,11 +26,11 @@ func TestLeaseCoalesces(t *testing.T) {
 			}
 		}
 		go ask()
-		pass(time.Millisecond)
+		time.Sleep(time.Millisecond)
 		for range 100 {
 			go ask() // they come after the first question has been sent: its answer is none to them
 		}
-		pass(15 * time.Millisecond)
+		time.Sleep(15 * time.Millisecond)
 		if n := asked.Load(); n != 2 {
 			t.Fatalf("asked %d times", n)
 		}
@@ -43,7 +43,7 @@ func TestLeaseRunsOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail error
 		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
-			pass(900 * time.Millisecond)
+			time.Sleep(900 * time.Millisecond)
 			return fail
 		}}
 		if l.valid() {
@@ -52,7 +52,7 @@ func TestLeaseRunsOut(t *testing.T) {
 		if err := l.confirm(t.Context()); err != nil || !l.valid() {
 			t.Fatal(err, l.valid())
 		}
-		pass(101 * time.Millisecond)
+		time.Sleep(101 * time.Millisecond)
 		if l.valid() {
 			t.Fatal("valid for longer than its length")
 		}
@@ -95,11 +95,11 @@ func TestStuckTransfer(t *testing.T) {
 		state := error(nil)
 		g := &transferGuard{fatal: newFatal(), probe: func() error { return state }}
 		g.answer(stuck)
-		pass(3 * time.Second)
+		time.Sleep(3 * time.Second)
 		g.answer(nil) // it was over in time
-		pass(time.Minute)
+		time.Sleep(time.Minute)
 		g.answer(stuck)
-		pass(stuckTransfer + time.Second)
+		time.Sleep(stuckTransfer + time.Second)
 		synctest.Wait()
 		if err := g.fatal.get(); err != nil {
 			t.Fatalf("ended though the probe went well: %v", err)
@@ -110,7 +110,7 @@ func TestStuckTransfer(t *testing.T) {
 		if err := g.fatal.get(); err != nil {
 			t.Fatalf("ended though no time has passed in which it could go on: %v", err)
 		}
-		pass(stuckTransfer + time.Second)
+		time.Sleep(stuckTransfer + time.Second)
 		synctest.Wait()
 		if err := g.fatal.get(); !errors.Is(err, stuck) {
 			t.Fatalf("%v", err)

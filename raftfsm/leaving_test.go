@@ -42,7 +42,7 @@ func TestRelease(t *testing.T) {
 	g.insist(enqueue("q", 1))
 	g.members[4].close(t)
 	g.release("the one that stopped is out", going, func() bool { return slices.Equal(g.ids(), []string{"n1", "n2", "n3", "n4"}) })
-	<-time.After(2 * stableFor) // in which autopilot would have promoted it
+	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if voters := g.voters(); len(voters) != 3 {
 		t.Fatalf("%v vote", voters)
 	}

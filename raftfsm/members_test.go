@@ -63,6 +63,7 @@ func (g *group) awaitVoters(want ...string) {
 
 // TestGrowAndShrink grows a group from one member to four, of which three vote, and shrinks it again, under load.
 func TestGrowAndShrink(t *testing.T) {
+	t.Parallel()
 	three := func(c *Config) { c.MaxVoters = 3 }
 	g := newGroup(t, 1, three)
 	load := func() { g.insist(enqueue("q", 5)) }
@@ -74,7 +75,7 @@ func TestGrowAndShrink(t *testing.T) {
 	g.awaitVoters("n1", "n2", "n3") // the next could be well before one of them is
 	g.enter(three)
 	load()
-	<-time.After(2 * stableFor) // in which autopilot would have promoted it
+	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if v := g.voters(); len(v) != 3 {
 		t.Fatalf("voters %v, of at most 3", v)
 	}
@@ -105,6 +106,7 @@ func TestGrowAndShrink(t *testing.T) {
 
 // TestRemovalKeepsTheMajority: with one of three voters down, neither of the others may go.
 func TestRemovalKeepsTheMajority(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, steadfast)
 	i, m := g.follower()
 	m.close(t)
@@ -157,6 +159,7 @@ func TestRemovalsAtOnce(t *testing.T) {
 
 // TestDemotedStaysStandby: nobody promotes a demoted member but an operator.
 func TestDemotedStaysStandby(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	i, m := g.follower()
 	name := m.identity.NodeID
@@ -166,7 +169,7 @@ func TestDemotedStaysStandby(t *testing.T) {
 	m.close(t)
 	m = g.restart(i) // it remembers
 	wait(t, m.Ready())
-	<-time.After(2 * stableFor) // in which autopilot would have promoted it
+	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if slices.Contains(g.voters(), name) {
 		t.Fatal("it was promoted")
 	}
@@ -201,6 +204,7 @@ func TestLeaderHandsOver(t *testing.T) {
 // TestWipedMemberIsNew: a member whose disk was wiped comes back under its name and address as another one. Nobody takes
 // the name of a member that lives.
 func TestWipedMemberIsNew(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, steadfast)
 	i, m := g.follower()
 	join := func(id, address string) (err error) {
@@ -242,6 +246,7 @@ func TestWipedMemberIsNew(t *testing.T) {
 
 // TestFoundersBeginTogether: the group begins with all of its founders as voters.
 func TestFoundersBeginTogether(t *testing.T) {
+	t.Parallel()
 	g := &group{t: t}
 	var others []Founder
 	for range 2 {
@@ -261,6 +266,7 @@ func TestFoundersBeginTogether(t *testing.T) {
 
 // TestRecover makes the only survivor of three a group of its own, with all that it has. Old members can't mix with it.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	g.insist(enqueue("q", 7))
 	g.converge()
@@ -343,6 +349,7 @@ func TestRecoverAnInstalledState(t *testing.T) {
 // TestRecoverGivesNothingOutAgain: what a lost majority acknowledged, and the survivor never saw, is lost; its IDs and tokens don't
 // come again.
 func TestRecoverGivesNothingOutAgain(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, nil)
 	kept := g.insist(enqueue("q", 1)).Items[0].ID
 	worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}

@@ -114,6 +114,7 @@ func TestMetricsOfOneMember(t *testing.T) {
 }
 
 func TestMetricsOfAGroup(t *testing.T) {
+	t.Parallel()
 	registries, change := measured(nil)
 	begun := time.Now()
 	g := newGroup(t, 3, change)

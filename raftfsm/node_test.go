@@ -130,13 +130,10 @@ func take[T any](t testing.TB, c <-chan T) (x T) {
 	return x
 }
 
-// pass lets time pass: in a synctest bubble that of the fake clock, elsewhere the pause between two looks at a condition.
-func pass(d time.Duration) { <-time.After(d) }
-
 // eventually polls until the condition holds.
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !condition(); pass(2 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			var stacks strings.Builder
 			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a builder takes all

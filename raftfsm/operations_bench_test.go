@@ -25,7 +25,7 @@ func probe(b *testing.B, n *Node) (stop func() []time.Duration) {
 				return
 			}
 			took = append(took, time.Since(start))
-			pass(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 	})
 	return func() []time.Duration {
@@ -59,7 +59,7 @@ func BenchmarkMillionDeadLetters(b *testing.B) {
 		f.work(1000, fmt.Sprintf("dial tcp 10.0.%d.7:5432: i/o timeout after %dms", i%256, i))
 	}
 	stop := probe(b, m.Node)
-	pass(3 * time.Second)
+	time.Sleep(3 * time.Second) // fixed wait: the measurement window
 	idle := stop()
 	for b.Loop() {
 		reportLatency(b, "idle", idle)
@@ -85,7 +85,7 @@ func BenchmarkMillionDeadLetters(b *testing.B) {
 		start = time.Now()
 		op := g.insist(plan(task.OperationPlan{Action: task.OperationRetry, Queue: "q", Filter: `error.contains("timeout")`})).Items[0].ID
 		for !g.operation(op).State.Ended() {
-			pass(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)
 		}
 		b.ReportMetric(time.Since(start).Seconds(), "retry-s")
 		reportLatency(b, "retry", stop())

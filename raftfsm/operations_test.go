@@ -77,6 +77,7 @@ func (g *group) ended(id task.ID) task.Operation {
 // once, and none that came later or had been retried in between. A worker has all that is retried fail again, so that the
 // number of a task's errors tells how often it was.
 func TestOperationSurvivesLeaders(t *testing.T) {
+	t.Parallel()
 	n := 20_000
 	if testing.Short() {
 		n = 4_000
@@ -148,6 +149,7 @@ func TestOperationSurvivesLeaders(t *testing.T) {
 
 // TestOperationGoesOn: a leader goes on with what it finds when it begins, though nothing else happens.
 func TestOperationGoesOn(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 1, patient)
 	for rate := uint32(200); rate > 2; rate /= 4 {
 		f := newFailing(g, "q")
@@ -169,6 +171,7 @@ func TestOperationGoesOn(t *testing.T) {
 
 // TestOperationCanary: one task goes first; when it fails again, the others stay as they are.
 func TestOperationCanary(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 1, patient)
 	f := newFailing(g, "q")
 	f.bury("q", 500, "down")
@@ -235,6 +238,7 @@ func TestOperationEnds(t *testing.T) {
 
 // TestOperationOnHistory deletes finished tasks, on disk and not yet, and leaves those that don't match or came later.
 func TestOperationOnHistory(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 1, patient)
 	cancelAll := func(queue string, n int) {
 		c := &task.Cancel{}

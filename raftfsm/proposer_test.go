@@ -102,7 +102,7 @@ func testProposer(t *testing.T, change func(p *proposer)) (*proposer, *fakeLog) 
 			take(t, log.entries).answer <- raft.ErrRaftShutdown
 		}
 		for !p.isEnded() {
-			pass(time.Millisecond)
+			time.Sleep(time.Millisecond)
 		}
 		close(p.watched)
 		wg.Wait()

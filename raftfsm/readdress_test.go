@@ -93,6 +93,7 @@ func (n *names) serve(server net.PacketConn) {
 // TestAllAddressesChange stops a whole group and starts it on other IP addresses, as when all pods were scheduled anew:
 // the members find each other by their names (dkron#1001, consul#10678).
 func TestAllAddressesChange(t *testing.T) {
+	t.Parallel()
 	dns := newNames(t)
 	name := func(i int) string { return fmt.Sprintf("n%d.rowlock.test", i) }
 	place := func(i, net int) string {

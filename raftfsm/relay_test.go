@@ -75,7 +75,7 @@ type slowReader struct {
 
 func (s slowReader) Read(p []byte) (int, error) {
 	n, err := s.from.Read(p)
-	pass(time.Duration(s.relay.delay.Load()))
+	time.Sleep(time.Duration(s.relay.delay.Load())) // fixed wait: the simulated network delay
 	s.relay.paused.RLock()
 	defer s.relay.paused.RUnlock()
 	return n, err

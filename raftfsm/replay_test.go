@@ -103,6 +103,7 @@ func history(t *testing.T, s *shelf) []moment {
 // TestReplayIsWhatWas: at whichever moment, the replayed state is the one that the group had, also across changes of the
 // leader.
 func TestReplayIsWhatWas(t *testing.T) {
+	t.Parallel()
 	s := newShelf(t)
 	moments := history(t, s)
 	first := s.line(t).Fulls[0].Index
@@ -169,6 +170,7 @@ func byTime(t *testing.T, s *shelf, first uint64) {
 
 // TestReplayRefusesAnotherState: where the replay's state isn't what the members agreed on, it ends.
 func TestReplayRefusesAnotherState(t *testing.T) {
+	t.Parallel()
 	s := newShelf(t)
 	g := newGroup(t, 3, s.config)
 	s.archived(g)
@@ -234,6 +236,7 @@ func putLog(t *testing.T, s *shelf, base logarchive.Link, entries []logarchive.E
 // TestReplayIsEqualOrRefused: with flipped bits in the archives a replay gives the same state, from another archive that has
 // the same entries, or none.
 func TestReplayIsEqualOrRefused(t *testing.T) {
+	t.Parallel()
 	s := newShelf(t)
 	g := newGroup(t, 1, s.config)
 	for range 60 {

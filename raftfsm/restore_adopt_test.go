@@ -9,6 +9,7 @@ import (
 
 // TestRestoreAdoptsTokens restores one backup into clusters with different histories.
 func TestRestoreAdoptsTokens(t *testing.T) {
+	t.Parallel()
 	start := func(t *testing.T, size int, level uint32) *group {
 		g := newGroup(t, size, func(c *Config) { steadfast(c); supporting(level)(c) })
 		eventually(t, "the feature level has risen", func() bool { return g.leader().replica.level() == level })

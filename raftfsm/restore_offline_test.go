@@ -74,6 +74,7 @@ func aBackup(t *testing.T) (backup, task.Leased) {
 
 // TestRestoreOffline makes groups of a backup, of one and of three members.
 func TestRestoreOffline(t *testing.T) {
+	t.Parallel()
 	b, lease := aBackup(t)
 	clusters := map[string]bool{"test": true}
 	for _, n := range []int{1, 3} {
@@ -117,6 +118,7 @@ func TestRestoreOffline(t *testing.T) {
 
 // TestRestoreOfflineUnfinished: no member starts from a directory into which a restore was begun, and the same restore ends it.
 func TestRestoreOfflineUnfinished(t *testing.T) {
+	t.Parallel()
 	b, _ := aBackup(t)
 	r := restoreOf(t, b, 3)
 	if _, err := r.Run(); err != nil {

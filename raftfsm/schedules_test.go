@@ -63,6 +63,7 @@ func fired(m *member, name string) (entries []task.LedgerEntry) {
 // TestSchedulesSurviveFailover closes the leader while many schedules fire every second. Each tick makes exactly one task, and
 // none is left out, but for one that is due when its schedule is paused at the end.
 func TestSchedulesSurviveFailover(t *testing.T) {
+	t.Parallel()
 	n, seconds := 1000, 6
 	if testing.Short() {
 		n, seconds = 200, 4
@@ -118,6 +119,7 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 // TestSchedulesAndTheClock restarts a node under clocks that are set wrong: back, and no tick fires twice; far ahead, and the
 // misfire policy says what fires.
 func TestSchedulesAndTheClock(t *testing.T) {
+	t.Parallel()
 	dir, now := t.TempDir(), time.Now()
 	const grace = 60 * usecond // no busy machine keeps a tick waiting for so long
 	boot := func(offset time.Duration) *member {
@@ -192,7 +194,7 @@ func BenchmarkSchedulesAtOnce(b *testing.B) {
 		if time.Now().After(at) {
 			b.Fatal("the schedules were put too slowly")
 		}
-		<-time.After(time.Until(at))
+		time.Sleep(time.Until(at)) // fixed wait: the measurement starts when the schedules are due
 		ctx, cancel := context.WithCancel(b.Context())
 		worst := make(chan time.Duration)
 		go func() {

@@ -47,15 +47,19 @@ func (g *group) urge() {
 			next = m
 		}
 	}
-	if next == nil {
-		return
+	if next != nil {
+		next.campaign()
 	}
+}
+
+// campaign makes the member start an election without waiting for its timer.
+func (m *member) campaign() {
 	answer := make(chan raft.RPCResponse, 1)
 	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	select {
-	case next.transport.requests <- raft.RPC{Command: now, RespChan: answer}:
+	case m.transport.requests <- raft.RPC{Command: now, RespChan: answer}:
 		<-answer
-	case <-next.done:
+	case <-m.done:
 	case <-time.After(100 * time.Millisecond): // it may lead by now
 	}
 }

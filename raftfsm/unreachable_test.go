@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -50,7 +51,7 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 					close(failed)
 				}
 			}()
-			pass(10 * readyPoll)
+			time.Sleep(10 * readyPoll) // fixed wait: the request must not fail in this time
 			select {
 			case <-failed:
 				t.Fatal("the request failed while the follower was unreachable")

@@ -32,7 +32,7 @@ func BenchmarkVacuum(b *testing.B) {
 		m := startReady(b, c)
 		fillState(b, m, megabytes)
 		b.ReportMetric(float64(m.Status().StateBytes)/(1<<20), "MiB-before")
-		quiet := underLoad(b, m, func() { pass(10 * time.Second) })
+		quiet := underLoad(b, m, func() { time.Sleep(10 * time.Second) }) // fixed wait: the measurement window
 		var state, log VacuumResult
 		start := time.Now()
 		busy := underLoad(b, m, func() {

@@ -52,6 +52,7 @@ func (g *group) roles() (leader, b, c int) {
 // TestWipedMemberDoesNotVote: A and B have acknowledged a task that C lacks. B's disk is lost, and A is away: C asks the empty server at
 // B's address, and must not be elected, or the task would be gone.
 func TestWipedMemberDoesNotVote(t *testing.T) {
+	t.Parallel()
 	g := newGroup(t, 3, briskly)
 	g.insist(enqueue("before", 1))
 	g.converge()

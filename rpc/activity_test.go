@@ -39,6 +39,7 @@ func TestActivitySurvivesRestart(t *testing.T) {
 
 // TestActivitySurvivesRollingRestart restarts each of three members while the others take tasks. The second one loses its history file.
 func TestActivitySurvivesRollingRestart(t *testing.T) {
+	t.Parallel()
 	var dirs []string
 	group := startGroup(t, 3, withActivityFile, func(n *raftfsm.Config, _ *Config) { dirs = append(dirs, n.DataDir) })
 	want := &pb.ActivityTotal{}

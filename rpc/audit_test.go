@@ -19,6 +19,7 @@ import (
 
 // TestAudit shows who did what, by whichever way, and that nothing is in it that isn't for everybody's eyes.
 func TestAudit(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
 	const secret = "s3cr3t-in-a-payload"

@@ -63,6 +63,7 @@ func (m *member) save() saved {
 
 // TestSaveBackup asks both members of a group: each sends its own state, which both agree on.
 func TestSaveBackup(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 2)
 	for range 3 {
 		group[0].enqueue(&pb.NewTask{Queue: "mail"})
@@ -89,6 +90,7 @@ func TestSaveBackup(t *testing.T) {
 
 // TestManyBackups: a member sends only so many at a time, and a client that goes away leaves its place and no file.
 func TestManyBackups(t *testing.T) {
+	t.Parallel()
 	var dir string
 	m := start(t, func(n *raftfsm.Config, _ *Config) { dir = n.DataDir })
 	payload := make([]byte, 0, 200<<10) // that don't compress, and are more than the flow control window together

@@ -229,6 +229,7 @@ func TestBadBatches(t *testing.T) {
 
 // TestCallbackIsTriedAgain: a callback whose queue is full, or whose unique key is taken, says so, and is enqueued when there is room.
 func TestCallbackIsTriedAgain(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	m.set("ops", &pb.QueueSettings{MaxTasks: 1})
 	in := m.enqueue(&pb.NewTask{Queue: "ops", UniqueKey: "report"})[0]
@@ -286,6 +287,7 @@ func (m *member) keptBatch() *pb.Batch {
 
 // TestBatchExpires: what nobody closes is closed by itself, and calls back, though not as a success.
 func TestBatchExpires(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	kept := m.keptBatch()
 	b := m.createBatch(&pb.CreateBatchRequest{
@@ -327,6 +329,7 @@ func (m *member) counted(name string) float64 {
 
 // TestBatchMetrics: callbacks that were refused are counted each time, and batches that expired.
 func TestBatchMetrics(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	m.set("ops", &pb.QueueSettings{MaxTasks: 1})
 	m.enqueue(&pb.NewTask{Queue: "ops"})

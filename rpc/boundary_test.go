@@ -167,6 +167,7 @@ func boundaryCases(t *testing.T, r *rand.Rand) (cases []boundaryCase) {
 // 40 days later so that its timers fire. Whatever the API accepts must be applied without a panic, keep every invariant, and load from
 // the state file with the same hash.
 func TestBoundaryValues(t *testing.T) {
+	t.Parallel()
 	cases := boundaryCases(t, rand.New(rand.NewPCG(*boundarySeed, 0)))
 	accepted := 0
 	for round := range slices.Chunk(cases, 500) {

@@ -82,6 +82,7 @@ func (o *queueOwner) cannotUseProducer(req *pb.EnqueueRequest) {
 }
 
 func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	m := group[1] // a follower, so that every request is forwarded
 	mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")

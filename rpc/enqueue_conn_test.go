@@ -167,6 +167,7 @@ func TestEnqueueConnLimit(t *testing.T) {
 }
 
 func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	tokens := pb.NewAccessServiceClient(group[0].conn)
 	create := func(name string, rate float64) string {

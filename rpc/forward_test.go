@@ -69,6 +69,7 @@ func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 
 // TestAnyMemberTakesAnyCall makes calls at a follower.
 func TestAnyMemberTakesAnyCall(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 2)
 	lead, m := group[0], group[1]
 	ids := m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("x")})

@@ -121,6 +121,7 @@ func TestCompressedRequests(t *testing.T) {
 
 // TestStalledSenderIsEvicted fills the budget with a request that never completes.
 func TestStalledSenderIsEvicted(t *testing.T) {
+	t.Parallel()
 	for _, protocol := range []string{"HTTP", "gRPC"} {
 		t.Run(protocol, func(t *testing.T) {
 			m := start(t, withRequestMemory(256<<10))

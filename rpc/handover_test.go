@@ -11,6 +11,7 @@ import (
 
 // TestHandoverUnnoticed: while the leadership is handed over no call fails, at whichever member, though nobody repeats one.
 func TestHandoverUnnoticed(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 3, func(_ *raftfsm.Config, c *Config) { c.patience = 20 })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 
 // The direct routes must behave as the gateway does. A method override to POST selects the gateway's handler of the same route.
 func TestDirectRoutesMatchTheGateway(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	made, err := pb.NewAccessServiceClient(group[0].conn).CreateToken(bearing(group[0].ctx(), root), &pb.CreateTokenRequest{
 		Name: "a", Grants: []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}},

@@ -40,6 +40,7 @@ func (m *member) follow(body, token string) (until func(text string) string) {
 
 // TestLive: a stream tells what calls answer, and again when that changes, also at a member that doesn't lead and when another one does.
 func TestLive(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 3)
 	m := group[1]
 	id := m.enqueue(some(1, "mail")...)[0]

@@ -146,6 +146,7 @@ func TestLongCallsOverHTTP(t *testing.T) {
 // TestLongCallsAtAFollower: long calls that a follower passes on leave room for short ones, although the leader takes few of one
 // connection.
 func TestLongCallsAtAFollower(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 2, withRoom(room{streams: 2, long: 2, waiting: 100, http: 100, lane: 2}))
 	lead, follower := group[0], group[1]
 	id := follower.enqueue(some(1, "q")...)[0]

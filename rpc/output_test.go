@@ -72,6 +72,7 @@ func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOut
 
 // TestOutput: what two attempts wrote to several members is read at any, in order and once; it goes with its task.
 func TestOutput(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 3)
 	lead, second, third := group[0], group[1], group[2]
 	id := lead.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{0.001}}})[0]

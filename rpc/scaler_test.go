@@ -15,6 +15,7 @@ import (
 
 // TestScaler asks a follower as KEDA does: by a trigger's metadata, and without headers.
 func TestScaler(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
 	admin := bearing(lead.ctx(), root)

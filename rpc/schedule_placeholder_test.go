@@ -38,6 +38,7 @@ func TestPlaceholderWarnings(t *testing.T) {
 
 // TestScheduleLocalDate fires a schedule in each way, in two zones of which at least one has another date than UTC at any time.
 func TestScheduleLocalDate(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	c, ctx := m.schedules(), m.ctx()
 	for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {

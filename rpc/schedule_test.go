@@ -144,6 +144,7 @@ func second[T any](_ T, err error) error { return err }
 
 // TestScheduleListIsBounded: schedules with much to tell come in pages that fit into an answer.
 func TestScheduleListIsBounded(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	c, ctx := m.schedules(), m.ctx()
 	const n = 300
@@ -415,6 +416,7 @@ func TestScheduleOfGroups(t *testing.T) {
 
 // TestScheduleFires: a schedule makes tasks by itself, and its worker learns for which tick; over HTTP too.
 func TestScheduleFires(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	m.schedules()
 	body := `{"spec":{"expression":"* * * * * *"},"task":{"queue":"q","payload_json":{"for":"{{nominal_time}}"}},"overlap":"queue_one"}`

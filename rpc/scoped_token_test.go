@@ -11,6 +11,7 @@ import (
 
 // TestScopedTokenAtFollower covers the requests that a follower authorizes itself instead of forwarding them.
 func TestScopedTokenAtFollower(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
 	admin := bearing(lead.ctx(), root)

@@ -326,6 +326,7 @@ func TestImportOfAnotherCluster(t *testing.T) {
 
 // TestImportsOfClusters has the tasks of several clusters come in at the same time, with the same IDs, while others are enqueued: all are there.
 func TestImportsOfClusters(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	const n, clusters = 300, 4
 	var wg sync.WaitGroup

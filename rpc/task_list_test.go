@@ -73,6 +73,7 @@ func TestListTasks(t *testing.T) {
 
 // Finished tasks are found whether they are in memory still or on disk, and are given with what they carry.
 func TestListFinished(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	s := m.session("q")
 	var want []string

@@ -11,6 +11,7 @@ import (
 // TestListNewestFirst: finished tasks of several queues come in one order, the newest first, page by page, from memory and from disk, also
 // when the newest of a queue were deleted.
 func TestListNewestFirst(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	rare := m.enqueue(&pb.NewTask{Queue: "q1", Kind: "rare"})
 	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: rare}); err != nil {

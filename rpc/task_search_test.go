@@ -48,6 +48,7 @@ func order(queue string, n int) *pb.NewTask {
 }
 
 func TestSearchTasks(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	dead := m.bury("mail", m.session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
 	large := order("a", 4711)
@@ -99,6 +100,7 @@ func TestSearchTasks(t *testing.T) {
 
 // A top-level search is sifted on encoded tasks, and one inside || is not. Both must find and count the same tasks.
 func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	words := []string{"4711", "47", "Mail", "mail", "MÜLLER", "müller", "\u212aelvin", "kelvin", "日本", "a/b", "x=y", "x", "y", "İd", "id"}

@@ -35,6 +35,7 @@ func startGuarded(t *testing.T, size int, options ...memberOption) ([]*member, s
 // TestRevocation shows that a token is good at every member as soon as it is there, and at none once it is revoked or has ended: open
 // streams end too.
 func TestRevocation(t *testing.T) {
+	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
 	tokens := pb.NewAccessServiceClient(follower.conn)
@@ -119,6 +120,7 @@ func TestRevocation(t *testing.T) {
 
 // TestMadeUpIdentity shows that nobody becomes a member by saying so.
 func TestMadeUpIdentity(t *testing.T) {
+	t.Parallel()
 	group, _ := startGuarded(t, 2)
 	for _, m := range group {
 		for _, headers := range [][]string{

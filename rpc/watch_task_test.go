@@ -92,6 +92,7 @@ func TestWaitTask(t *testing.T) {
 // TestWaitTaskAcrossLeaders: a call that waits at a leader which leads no longer ends, so that it is made again elsewhere; and
 // one at a follower waits at the leader.
 func TestWaitTaskAcrossLeaders(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 3)
 	lead, follower := group[0], group[1]
 	id := follower.enqueue(some(1, "q")...)[0]

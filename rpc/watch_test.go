@@ -106,6 +106,7 @@ func (w *watcher) story(n int) (lines []string) {
 }
 
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	all := m.watch(&pb.WatchRequest{Progress: true})
 	ends := m.watch(&pb.WatchRequest{Queue: "q", States: []pb.Task_State{pb.Task_completed, pb.Task_dead_letter}})
@@ -239,6 +240,7 @@ func TestWatchEndsWithTheState(t *testing.T) {
 // TestWatchAcrossLeaders watches at one member after the other, going on from the last position each time that a stream ends,
 // while tasks come and go and the leadership moves: nothing is missed, nothing comes twice, and all members tell the same.
 func TestWatchAcrossLeaders(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

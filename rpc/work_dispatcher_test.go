@@ -15,6 +15,7 @@ import (
 
 // A worker that doesn't read what it is sent gets no more, and goes on when it reads again.
 func TestSlowWorker(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	const tasks = 160
 	for range tasks / 8 {
@@ -39,6 +40,7 @@ func TestSlowWorker(t *testing.T) {
 
 // A member that no longer leads ends its streams and waiting calls; it takes them again when it leads.
 func TestLeadershipEnds(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	w := m.work(hello("q"), 5)
 	s := m.session("q")
@@ -71,6 +73,7 @@ func TestLeadershipEnds(t *testing.T) {
 
 // Producers and workers at the same time: every task is run once, and nobody is overlooked.
 func TestTraffic(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	const producers, workers, each = 8, 6, 300
 	var group sync.WaitGroup

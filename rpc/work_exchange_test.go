@@ -159,6 +159,7 @@ func TestExchangeDuringLongPoll(t *testing.T) {
 }
 
 func TestExchangeCountsDeathsOfStartedTasks(t *testing.T) {
+	t.Parallel()
 	m := start(t, withTTL(2*time.Second))
 	m.enqueue(some(2, "q")...)
 	s := m.session("q")

@@ -137,6 +137,7 @@ func TestConcurrentExchangeRetries(t *testing.T) {
 }
 
 func TestExchangeResponseLostAcrossLeaderChange(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	var later atomic.Int64
 	group := startGroup(t, 2, func(_ *raftfsm.Config, c *Config) {

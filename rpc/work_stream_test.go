@@ -150,6 +150,7 @@ func some(n int, queue string) []*pb.NewTask {
 }
 
 func TestWorkStream(t *testing.T) {
+	t.Parallel()
 	m := start(t)
 	w := m.work(hello("q"), 10)
 	ids := m.enqueue(some(3, "q")...)

@@ -308,6 +308,7 @@ func TestEndedParent(t *testing.T) {
 
 // A follower takes a graph, leases its tasks and cancels it, for the leader.
 func TestGraphAtFollower(t *testing.T) {
+	t.Parallel()
 	group := startGroup(t, 2)
 	m := group[1]
 	out := m.graph(step("a"), step("b", "a"))

@@ -204,7 +204,7 @@ func testRepairKilled(t *testing.T, kind LogKind) {
 		c := startChild(t, "repair", dir)
 		c.cmd.Stderr = nil
 		c.line(t)
-		<-time.After(time.Duration(random.IntN(60)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(60)) * time.Millisecond) // fixed wait: the kill comes at a random point
 		c.kill(t)
 		state, err := os.ReadFile(Dir(dir).State())
 		must(t, err)

@@ -21,7 +21,7 @@ func TestClock(t *testing.T) {
 		run := func(d time.Duration) {
 			t.Helper()
 			for range 100 {
-				pause(d / 100)
+				time.Sleep(d / 100)
 				now := c.Now()
 				passed := time.Duration(now-last) * time.Microsecond
 				if passed < d/100*89/100 || passed > d/100*111/100 {
@@ -53,7 +53,7 @@ func TestClockStart(t *testing.T) {
 		if now := c.Now(); now != ahead {
 			t.Fatalf("%d, want the state's %d", now, ahead)
 		}
-		pause(time.Second)
+		time.Sleep(time.Second)
 		if now := c.Now(); now <= ahead {
 			t.Fatal("the clock stands still")
 		}

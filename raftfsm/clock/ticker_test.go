@@ -11,9 +11,6 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// pause lets the time of a bubble pass.
-func pause(d time.Duration) { <-time.After(d) }
-
 // TestTicker shows that a Tick is proposed when a timer is due and not before, one at a time, at once when there is
 // more, and again when one fails.
 func TestTicker(t *testing.T) {
@@ -49,28 +46,28 @@ func TestTicker(t *testing.T) {
 			}
 		}
 		x.Due(in(time.Hour), true)
-		pause(time.Minute)
+		time.Sleep(time.Minute)
 		expect(0)
 		x.Due(in(2*time.Minute), true) // an earlier one
-		pause(59 * time.Second)
+		time.Sleep(59 * time.Second)
 		expect(0)
-		pause(time.Second)
+		time.Sleep(time.Second)
 		expect(1)
-		pause(time.Minute) // one in flight: no other
+		time.Sleep(time.Minute) // one in flight: no other
 		expect(1)
 		x.Due(in(time.Minute), true) // there is more
 		got[0].done([]task.Result{{}}, nil)
 		expect(2)
 		got[1].done(nil, errors.New("overloaded"))
-		pause(tickRetry)
+		time.Sleep(tickRetry)
 		expect(3)
 		got[2].done([]task.Result{{Items: []task.Item{{Code: task.WrongState}}}}, nil) // nothing was done: not again at once
 		expect(3)
-		pause(tickRetry)
+		time.Sleep(tickRetry)
 		expect(4)
 		x.Due(0, false)
 		got[3].done([]task.Result{{}}, nil)
-		pause(24 * time.Hour)
+		time.Sleep(24 * time.Hour)
 		expect(4)
 		cancel()
 		synctest.Wait()

@@ -18,9 +18,6 @@ import (
 // errFollows is what a member that doesn't lead says.
 var errFollows = errors.New("another member leads")
 
-// spend lets the time of a bubble pass.
-func spend(d time.Duration) { <-time.After(d) }
-
 // tasks enqueues some.
 func tasks(queue string, n int) *task.Enqueue {
 	return &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: queue, Kind: "k", Priority: 5}}, n)}
@@ -132,7 +129,7 @@ func inBubble(t *testing.T, fn func(x *lessorTest)) {
 // keep renews for a while; until is how long.
 func (x *lessorTest) keep(id uint64, until time.Duration) {
 	x.t.Helper()
-	for end := time.Now().Add(until); time.Now().Before(end); spend(10 * time.Second) {
+	for end := time.Now().Add(until); time.Now().Before(end); time.Sleep(10 * time.Second) {
 		if err := x.Renew(id); err != nil {
 			x.t.Fatalf("renew: %v", err)
 		}
@@ -181,13 +178,13 @@ func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
 		x.member.Overlap = x.TTL() // more than the random spread
 		id := x.openSession()
 		x.Lead(x.term)
-		for end := time.Now().Add(x.member.Overlap + x.TTL()); time.Now().Before(end); spend(time.Second) {
+		for end := time.Now().Add(x.member.Overlap + x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
 			x.look()
 		}
 		if !x.isOpen(id) {
 			t.Fatal("the session expired while its worker could still rely on it")
 		}
-		for end := time.Now().Add(x.TTL()); time.Now().Before(end); spend(time.Second) {
+		for end := time.Now().Add(x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
 			x.look()
 		}
 		if x.isOpen(id) {
@@ -202,7 +199,7 @@ func TestNoRenewalAfterProposal(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		id := x.openSession()
 		x.set(func() { x.fail = errors.New("overloaded") })
-		spend(31 * time.Second)
+		time.Sleep(31 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) != 1 {
 			t.Fatalf("%d proposals", len(x.proposals()))
@@ -211,7 +208,7 @@ func TestNoRenewalAfterProposal(t *testing.T) {
 			t.Fatalf("renewed while its expiry was proposed: %v", err)
 		}
 		x.set(func() { x.fail = nil })
-		spend(5 * time.Second)
+		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		if x.isOpen(id) {
 			t.Fatal("the expiry wasn't repeated")
@@ -224,7 +221,7 @@ func TestOldLeaderExpiresNothing(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		id := x.openSession()
 		x.set(func() { x.term = 6 }) // somebody else's, by the time the expiry is executed
-		spend(40 * time.Second)
+		time.Sleep(40 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) == 0 {
 			t.Fatal("nothing was proposed")
@@ -239,18 +236,18 @@ func TestOldLeaderExpiresNothing(t *testing.T) {
 func TestLostLease(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		id := x.openSession()
-		spend(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		x.set(func() { x.valid = false })
 		if err := x.Renew(id); !errors.Is(err, errFollows) {
 			t.Fatalf("renewed without a lease: %v", err)
 		}
-		spend(time.Hour)
+		time.Sleep(time.Hour)
 		synctest.Wait()
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired without a lease")
 		}
 		x.set(func() { x.valid = true })
-		spend(9 * time.Second)
+		time.Sleep(9 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired before its worker could have reached the leader")
@@ -258,7 +255,7 @@ func TestLostLease(t *testing.T) {
 		if err := x.Renew(id); err != nil {
 			t.Fatal(err)
 		}
-		spend(40 * time.Second)
+		time.Sleep(40 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) != 1 {
 			t.Fatal("didn't expire")
@@ -276,16 +273,16 @@ func TestNewLeader(t *testing.T) {
 		if len(x.all) != 0 {
 			t.Fatal("a follower watches sessions")
 		}
-		spend(time.Hour)
+		time.Sleep(time.Hour)
 		x.Lead(x.term)
 		ctx, cancel := context.WithCancel(t.Context())
 		go x.Run(ctx)
-		spend(29 * time.Second)
+		time.Sleep(29 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired before a full TTL")
 		}
-		spend(10 * time.Second)
+		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		left := 0
 		x.readState(func(m *task.Machine) { left = len(m.Sessions()) })
@@ -375,7 +372,7 @@ func TestSilenceIsNotedOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		spend(4 * time.Second)
+		time.Sleep(4 * time.Second)
 		if x.since(silent) != 0 || len(x.marks()) != 2 {
 			t.Errorf("heard again, and silent since %d after %d marks", x.since(silent), len(x.marks()))
 		}
@@ -387,12 +384,12 @@ func TestSilenceIsNotedAgain(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		id := x.openSession()
 		x.set(func() { x.fail = errors.New("overloaded") })
-		spend(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		if len(x.marks()) == 0 || x.since(id) != 0 {
 			t.Fatal("nothing was refused")
 		}
 		x.set(func() { x.fail = nil })
-		spend(4 * time.Second)
+		time.Sleep(4 * time.Second)
 		if x.since(id) == 0 {
 			t.Error("the silence wasn't noted after it had been refused")
 		}
@@ -417,7 +414,7 @@ func TestSilenceOutlivesLeaders(t *testing.T) {
 				defer close(done)
 				x.Run(ctx)
 			}()
-			spend(20 * time.Second)
+			time.Sleep(20 * time.Second)
 			synctest.Wait()
 			cancel()
 			<-done
@@ -440,19 +437,19 @@ func TestSilenceOutlivesLeaders(t *testing.T) {
 func TestSilentWorkerReachesNewLeader(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		id := x.openSession()
-		spend(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		if x.since(id) == 0 {
 			t.Fatal("the silence wasn't noted")
 		}
 		x.Follow()
-		spend(time.Hour)
+		time.Sleep(time.Hour)
 		x.Lead(x.term)
-		spend(9 * time.Second)
+		time.Sleep(9 * time.Second)
 		synctest.Wait()
 		if err := x.Renew(id); err != nil {
 			t.Fatalf("9 s after the new leader began: %v", err)
 		}
-		spend(29 * time.Second)
+		time.Sleep(29 * time.Second)
 		synctest.Wait()
 		if !x.isOpen(id) || len(x.proposals()) != 0 {
 			t.Error("it didn't get a full TTL with its renewal")
@@ -465,7 +462,7 @@ func TestLowLevelHasOldCommandsOnly(t *testing.T) {
 	inBubble(t, func(x *lessorTest) {
 		x.set(func() { x.machine = task.NewMachine() })
 		x.openSession()
-		spend(20 * time.Second)
+		time.Sleep(20 * time.Second)
 		if n := len(x.marks()); n != 0 {
 			t.Errorf("%d silences were noted", n)
 		}

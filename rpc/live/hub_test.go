@@ -24,7 +24,7 @@ func (a *api) ask(_ context.Context, c Call, caller *Caller) Answer {
 	a.asked++
 	body, status, takes := c.Path+" "+a.said, a.status[caller.Shown.Get("Name")], a.takes
 	a.mu.Unlock()
-	time.Sleep(takes)
+	time.Sleep(takes) // fixed wait: the simulated duration of the request
 	if status == 0 {
 		status = http.StatusOK
 	}

@@ -54,7 +54,9 @@ func TestPlanted(t *testing.T) {
 		"clock.go:20:2: go: the core starts no goroutine",
 		"clock.go:19:19: chan",
 		"exit.go:6:16: os.Exit outside of a program",
-		"sleep_test.go:10:2: time.Sleep in a test",
+		"sleep_test.go:11:2: a test sleeps",
+		"sleep_test.go:12:2: a test sleeps",
+		"sleep_test.go:16:2: a test sleeps",
 		"m/task/machine imports os: the core is pure",
 		"machine.go:10:9: time.Now: the core reads no clock",
 	}

@@ -108,7 +108,7 @@ func (s *source) impurities() []string {
 	return broken
 }
 
-// Smells checks that only programs exit the process, and that no test sleeps.
+// Smells checks that only programs exit the process, and that no test waits for a fixed time without a reason.
 func Smells(packages []Package) ([]string, error) {
 	var broken []string
 	for i := range packages {
@@ -127,10 +127,8 @@ func Smells(packages []Package) ([]string, error) {
 					broken = append(broken, s.at(call)+": os.Exit outside of a program")
 				}
 			}
-			if test && !s.imports("testing/synctest") { // in its bubbles time is the test's own
-				for _, call := range s.calls("time", "Sleep") {
-					broken = append(broken, s.at(call)+": time.Sleep in a test: wait for a signal or a condition")
-				}
+			if test {
+				broken = append(broken, s.fixedWaits()...)
 			}
 		}
 	}

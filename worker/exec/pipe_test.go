@@ -15,7 +15,7 @@ import (
 type late struct{ once sync.Once }
 
 func (l *late) Write(b []byte) (int, error) {
-	l.once.Do(func() { <-time.After(3 * drainTime / 2) })
+	l.once.Do(func() { time.Sleep(3 * drainTime / 2) }) // fixed wait: the simulated stall
 	return len(b), nil
 }
 

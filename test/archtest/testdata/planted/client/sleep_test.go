@@ -3,9 +3,30 @@ package client_test
 import (
 	_ "m/raftfsm"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 func TestSleep(*testing.T) {
 	time.Sleep(1)
+	<-time.After(1)
+}
+
+func pass() {
+	<-time.After(1) // fixed wait: a reason does not excuse a wrapper
+}
+
+func TestAllowedWaits(t *testing.T) {
+	time.Sleep(1) // fixed wait: nothing may happen in this time
+	for ; !t.Failed(); <-time.After(1) {
+		time.Sleep(1)
+	}
+	select {
+	case <-time.After(1):
+	default:
+	}
+}
+
+func TestSimulatedTime(t *testing.T) {
+	synctest.Test(t, func(*testing.T) { time.Sleep(1) })
 }
