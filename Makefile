@@ -27,9 +27,18 @@ HELMDOCS_VERSION := v1.14.2
 # Releases are built with this Go version, regardless of the installed one.
 GO_VERSION := $(shell awk '$$1 == "toolchain" {print $$2}' go.mod)
 
-# One set of build settings for all targets, so that they share the build cache.
+# One set of build settings for all targets, so that they share the build cache. The linker would discard the DWARF data anyway.
+SHARED_FLAGS       := -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
-export GOFLAGS     := $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath
+export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SHARED_FLAGS)
+
+# `make test` runs the short tests of these packages (slowest first), except the API sweeps and the longest model tests, and one
+# end-to-end test.
+CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test/archtest
+CORE_OMITTED  := Test(RequestCostOf.*|DirectRoutesMatchTheGateway|BoundaryValues|Graphs|BatchResultsModel|Churn)
+CORE_E2E      := TestTasksSurviveAKilledLeader
+CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8
+REPORT        := go run ./test/report -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
 NESTED_MODULES := bench/peers test/k8s test/rules test/web
 
@@ -93,13 +102,20 @@ reproducible: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Check that tw
 vulnerabilities: $(TOOLS)/govulncheck ## Report reachable known vulnerabilities (queries vuln.go.dev)
 	$(TOOLS)/govulncheck ./...
 
-.PHONY: test
-test: race-note ## Run the Go test suite in its short form
-	@.ci/test $(RACE) -short -timeout 15m
+.PHONY: test test-quick
+test-quick: test
+test: build ## Run the short tests of the core packages, and one test of a three-member cluster
+	@{ $(CORE_TEST) -skip '^$(CORE_OMITTED)$$' $(addprefix ./,$(CORE_PACKAGES)) && \
+	   $(CORE_TEST) -run '^$(CORE_E2E)$$' ./test/e2e; } | $(REPORT)
+	@echo
+	@echo 'Not run: the other Go packages and end-to-end tests, the API sweeps, the longest model tests and the race detector.'
+	@echo '  Run them with: make test-all'
+	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard and Kubernetes.'
+	@echo '  Run everything with: bash .ci/run'
 
-.PHONY: test-quick
-test-quick: ## Run the everyday subset: state machine, API, command line and import rules, without the race detector
-	@PACKAGES='./task/... ./rpc/... ./cmd/... ./cert ./input/... ./test/archtest' .ci/test -race=false -short -timeout 15m
+.PHONY: test-all
+test-all: race-note ## Run the short tests of all Go packages with the race detector, and all end-to-end tests
+	@.ci/test $(RACE) -short -timeout 20m
 
 .PHONY: test-privileged
 test-privileged: race-note ## Run the tests that need root (full disks, power loss, network namespaces)

@@ -67,8 +67,8 @@ func TestInAnotherModule(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Dir = dir
-		// With the flags of `make test`, the server does not have to be compiled again.
-		cmd.Env = append(os.Environ(), "ROWLOCK_BINARY=", "GOWORK=off", "GOFLAGS=-trimpath -ldflags=-w",
+		// GOFLAGS and the build cache are inherited, so the server does not have to be compiled again.
+		cmd.Env = append(os.Environ(), "ROWLOCK_BINARY=", "GOWORK=off",
 			"GOCACHE="+strings.TrimSpace(string(goCache)), "XDG_CACHE_HOME="+kept)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("go %v: %v\n%s", args, err, out)

@@ -31,16 +31,14 @@ func TestMain(m *testing.M) {
 
 type program struct{ *testing.M }
 
-// Run has short tests run the program itself in the place of the test binary: without the race detector, which watches the servers
-// in this process, its commands take a third of the time.
+// Run makes the scripts run the binary that ROWLOCK_BINARY names, if that is set in a short run, instead of the test binary. Without the
+// race detector, their commands take a third of the time. The servers still run in this process.
 func (p program) Run() int {
 	flag.Parse()
-	if testing.Short() {
+	if prebuilt := os.Getenv("ROWLOCK_BINARY"); prebuilt != "" && testing.Short() {
 		path, err := exec.LookPath("rowlock")
 		if err == nil {
-			build := exec.Command("go", "build", "-trimpath", "-ldflags=-w", "-o", path, ".") // as the end-to-end tests build it, so that the compiler's cache has it
-			build.Env, build.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
-			err = build.Run()
+			err = errors.Join(os.Remove(path), os.Symlink(prebuilt, path))
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -213,6 +213,47 @@ func TestClusterForms(t *testing.T) {
 	}
 }
 
+// TestTasksSurviveAKilledLeader is the end-to-end test of `make test`. The leader of three members is killed while a worker process
+// runs some tasks and others wait. All must complete, and the killed member must rejoin.
+func TestTasksSurviveAKilledLeader(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.start(0, 1, 2)
+	c.voters(0, 3)
+	all := &process.Node{API: c.api()}
+	api, err := client.New(client.Config{Addrs: strings.Split(all.API, ",")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { api.Close() })
+	started, release := filepath.Join(c.dir, "started"), filepath.Join(c.dir, "release")
+	w := work(t, all, "--queues", "q", "--concurrency", "2", "--exec", waitingScript(t, started, release, `"$(tr a-z A-Z)"`))
+
+	var ids []string
+	add := func(n int) {
+		for range n {
+			ids = append(ids, enqueue(t, api, "q", fmt.Sprintf("task %d", len(ids))))
+		}
+	}
+	add(10)
+	until(t, api, ids[0], "the first task runs", isState(client.Running))
+	leader := c.leader(0)
+	kill(t, c.nodes[leader].Process)
+	add(10)
+	if err := os.WriteFile(release, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for i, id := range ids {
+		done := until(t, api, id, "the task completes", isState(client.Completed))
+		if got, want := strings.TrimSpace(string(done.Result)), fmt.Sprintf("TASK %d", i); got != want {
+			t.Errorf("task %s: got result %q, want %q", id, got, want)
+		}
+	}
+	stop(t, w)
+	c.start(leader)
+	c.voters(leader, 3)
+}
+
 // TestClusterFailover kills the leader again and again under load, as TestKill does with a single server.
 func TestClusterFailover(t *testing.T) {
 	rounds := 3

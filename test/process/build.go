@@ -9,8 +9,12 @@ import (
 	"strings"
 )
 
-// Build builds the binary of this module into dir, with build tags, and returns its path.
+// Build builds the binary of this module into dir, with build tags, and returns its path. Without tags, it returns the binary that
+// ROWLOCK_BINARY names, if that is set, so that all packages of a test run share one build.
 func Build(ctx context.Context, dir string, tags ...string) (string, error) {
+	if prebuilt := os.Getenv("ROWLOCK_BINARY"); prebuilt != "" && len(tags) == 0 {
+		return prebuilt, nil
+	}
 	root, err := moduleRoot(ctx)
 	if err != nil {
 		return "", err
