@@ -3,15 +3,21 @@ package compat
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/test/process"
 )
 
 func TestEveryReleaseHasStoredData(t *testing.T) {
-	commits, err := process.Releases(t.Context())
-	if err != nil || len(commits) != len(releases) {
-		t.Fatalf("%d releases, stored data of %d: %v", len(commits), len(releases), err)
+	listed, err := process.Releases(t.Context())
+	if err != nil || len(listed) != len(releases) {
+		t.Fatalf("%d releases, stored data of %d: %v", len(listed), len(releases), err)
+	}
+	for i, r := range releases {
+		if r.version != listed[i].Version || !strings.HasPrefix(listed[i].Commit, r.commit) {
+			t.Errorf("got data of %s (%s), want %v", r.version, r.commit, listed[i])
+		}
 	}
 }
 

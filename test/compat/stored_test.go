@@ -22,16 +22,18 @@ const patience = 90 * time.Second
 
 // release describes an archive in testdata.
 type release struct {
-	commit      string
+	version     string
+	commit      string   // the name of the archive
 	lastIndex   uint64   // the last log entry when the data was stored
 	directories []string // data directories: stopped cleanly, or copied from a running member
 	secured     bool     // it has tokens, alerts, an audit log, task output and an encrypted payload
+	suspended   bool     // it has tasks that are suspended in durable steps, and their handler, order.sh
 }
 
 var releases = []release{
-	{commit: "2580bfa", lastIndex: 68, directories: []string{"data"}},
-	{commit: "2bdac1b", lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
-	{commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true},
+	{version: "0.1.0", commit: "2580bfa", lastIndex: 68, directories: []string{"data"}},
+	{version: "0.2.0", commit: "2bdac1b", lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
+	{version: "0.3.0", commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true, suspended: true},
 }
 
 // binary can begin at another time.
@@ -59,7 +61,8 @@ type stored struct {
 	release
 	t   *testing.T
 	dir string
-	env []string // shortly after it was stored
+	env []string // the first variable sets the clock
+	now time.Time
 }
 
 func unpack(t *testing.T, r release) *stored {
@@ -72,8 +75,13 @@ func unpack(t *testing.T, r release) *stored {
 		Created time.Time `json:"created"`
 	}
 	s.decode(s.command("backup", "inspect", "--from", s.path("full.backup"), "-o", "json"), &backup)
-	s.env = []string{"ROWLOCK_TEST_CLOCK=" + backup.Created.Add(time.Second).Format(time.RFC3339)}
+	s.setClock(backup.Created.Add(time.Second))
 	return s
+}
+
+// setClock sets the time at which the next server starts. The real time never matters, so the stored data does not age.
+func (s *stored) setClock(now time.Time) {
+	s.now, s.env = now, []string{"ROWLOCK_TEST_CLOCK=" + now.Format(time.RFC3339)}
 }
 
 func (s *stored) path(name string) string { return filepath.Join(s.dir, name) }
@@ -200,9 +208,13 @@ func (s *stored) await(what string, holds func() bool) {
 // TestStoredData: the data directory opens, whole, also after the group's level has risen and after another start; its tasks run; and the
 // archive of its log goes on where it was.
 func TestStoredData(t *testing.T) {
+	t.Parallel()
 	for _, r := range releases {
 		for _, data := range r.directories {
-			t.Run(r.commit+"/"+data, func(t *testing.T) { testStoredData(t, unpack(t, r), data) })
+			t.Run(r.version+"/"+data, func(t *testing.T) {
+				t.Parallel()
+				testStoredData(t, unpack(t, r), data)
+			})
 		}
 	}
 }
@@ -262,9 +274,11 @@ func testStoredData(t *testing.T, s *stored, data string) {
 
 // TestStoredBackups: a full backup restores, and so does the end of the log behind one.
 func TestStoredBackups(t *testing.T) {
+	t.Parallel()
 	for _, r := range releases {
 		for _, from := range []string{"full.backup", "archive"} {
-			t.Run(r.commit+"/"+from, func(t *testing.T) {
+			t.Run(r.version+"/"+from, func(t *testing.T) {
+				t.Parallel()
 				s := unpack(t, r)
 				s.command("backup", "verify", "--log", "--from", s.path(from))
 				s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path("restored"), "--node-id", "keep", "--yes")

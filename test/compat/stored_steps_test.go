@@ -1,0 +1,126 @@
+package compat
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// TestStoredTasksResume runs order.sh, the handler that a release suspended in a wait for a signal, a sleep and a wait for children.
+// Each task must complete without running a recorded step again.
+func TestStoredTasksResume(t *testing.T) {
+	t.Parallel()
+	for _, r := range releases {
+		if !r.suspended {
+			continue
+		}
+		for _, from := range append(slices.Clone(r.directories), "full.backup", "archive") {
+			t.Run(r.version+"/"+from, func(t *testing.T) {
+				t.Parallel()
+				s, data := unpack(t, r), from
+				if !slices.Contains(r.directories, from) {
+					data = "restored"
+					s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path(data), "--node-id", "keep", "--yes")
+				}
+				s.resumeTasks(data)
+			})
+		}
+	}
+}
+
+func (s *stored) resumeTasks(data string) {
+	s.traceSteps()
+	server := s.serve(data)
+	if data == "restored" {
+		s.command("cluster", "resume")
+	}
+	ids := map[string]string{}
+	var tasks []struct {
+		ID   string `json:"id"`
+		Kind string `json:"kind"`
+	}
+	s.decode(s.command("task", "list", "--queue", "orders", "-o", "json"), &tasks)
+	for _, t := range tasks {
+		ids[t.Kind] = t.ID
+	}
+	worker := s.work("orders", "sh order.sh")
+	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
+	if got, want := s.result(ids["signal"]), `42 "yes"`; got != want {
+		s.t.Errorf("result after the signal: got %q, want %q", got, want)
+	}
+	for _, p := range []*process.Process{worker, server.Process} {
+		if err := p.Kill(); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+
+	// The sleep and the delay of the unfinished child both last 9000 hours.
+	s.setClock(s.now.Add(9001 * time.Hour))
+	s.serve(data)
+	s.work("orders", "sh order.sh")
+	s.work("later", `echo '"late"'`)
+	s.result(ids["sleep"])
+	if got := s.result(ids["parent"]); !strings.Contains(got, "child done") || !strings.Contains(got, "late") {
+		s.t.Errorf("result of the parent: got %q, want the results of both children", got)
+	}
+
+	// A new task runs each step once, which also shows that the trace works.
+	s.result(strings.TrimSpace(string(s.command("enqueue", "orders", "--kind", "new"))))
+	if got, want := string(readFile(s.t, s.path("steps.log"))), "new echo\nnew seq\n"; got != want {
+		s.t.Errorf("steps that ran: got %q, want %q", got, want)
+	}
+}
+
+// traceSteps wraps the programs that order.sh runs as steps, so that each run appends a line to steps.log.
+func (s *stored) traceSteps() {
+	s.t.Helper()
+	if err := os.Mkdir(s.path("traced"), 0o700); err != nil {
+		s.t.Fatal(err)
+	}
+	for _, name := range []string{"echo", "seq"} {
+		program, err := exec.LookPath(name)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		script := "#!/bin/sh\necho \"$ROWLOCK_KIND " + name + "\" >>steps.log\nexec " + program + " \"$@\"\n"
+		if err := os.WriteFile(filepath.Join(s.path("traced"), name), []byte(script), 0o700); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// work starts a worker in the directory of the stored data.
+func (s *stored) work(queue, command string) *process.Process {
+	s.t.Helper()
+	env := append(slices.Clone(s.env), "R="+binary, "PATH="+s.path("traced")+string(os.PathListSeparator)+os.Getenv("PATH"))
+	w, err := process.Start(binary, process.Options{Args: []string{"worker", "--queues", queue, "--exec", command}, Env: env, Dir: s.dir})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() {
+		if err := w.Kill(); err != nil {
+			s.t.Error(err)
+		}
+		if s.t.Failed() {
+			s.t.Logf("worker log:\n%s", w.Stderr)
+		}
+	})
+	return w
+}
+
+// result waits until a task has completed, and returns the output of its handler.
+func (s *stored) result(id string) string {
+	s.t.Helper()
+	s.command("task", "wait", id)
+	var t struct {
+		Result []byte `json:"result_base64"`
+	}
+	s.decode(s.command("task", "get", id, "-o", "json"), &t)
+	return strings.TrimSpace(string(t.Result))
+}
