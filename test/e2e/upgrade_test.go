@@ -52,14 +52,18 @@ func (c *cluster) reaches(i int, level uint32) {
 }
 
 // TestUpgrade upgrades a cluster of each release one member at a time, under load. The feature level rises only after the last member
-// is upgraded, and the old version is refused from then on.
+// is upgraded, and the old version is refused from then on. If the level stays the same, a member can return to the old version.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	releases, err := process.Releases(t.Context())
 	if err != nil || len(releases) == 0 {
 		t.Fatalf("found %d releases: %v", len(releases), err)
 	}
 	for _, release := range releases {
-		t.Run(release.Version, func(t *testing.T) { upgradeFrom(t, release.Commit) })
+		t.Run(release.Version, func(t *testing.T) {
+			t.Parallel()
+			upgradeFrom(t, release.Commit)
+		})
 	}
 }
 
@@ -83,6 +87,10 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.reaches(i, was)
 	}
 	l := startLoad(t, api, newLedger(), 2, 2)
+	var orders *durableOrders
+	if was >= task.LevelSteps {
+		orders = startDurableOrders(t, api, 4)
+	}
 	c.binary = binary
 	for i := range 3 {
 		for through := range 3 {
@@ -101,6 +109,9 @@ func upgradeFrom(t *testing.T, commit string) {
 			a, b := l.counts()
 			return a > accepted+20 && b > completed+20, fmt.Errorf("%d accepted, %d completed", a-accepted, b-completed)
 		})
+		if orders != nil {
+			orders.advance()
+		}
 	}
 	for i := range 3 {
 		c.reaches(i, is)
@@ -112,9 +123,17 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.refuses(3, "too old", fmt.Sprintf("feature level %d", is))
 		c.refuses(0, "newer version", fmt.Sprintf("feature level %d", is))
 		c.binary = binary
+	} else {
+		c.binary = released // a rollback, on the files that the new version wrote
 	}
-	c.start(0, 3)
+	c.start(0)
+	c.binary = binary
+	c.start(3)
 	c.voters(1, 4)
+	if orders != nil {
+		orders.advance()
+		orders.check()
+	}
 	l.end()
 	l.checkAll(t, api)
 	checkNoDoubles(t, api)

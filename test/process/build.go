@@ -58,7 +58,8 @@ func Releases(ctx context.Context) ([]Release, error) {
 	return releases, nil
 }
 
-// BuildReleased builds the binary of a released commit into dir.
+// BuildReleased builds the binary of a released commit into dir. It inherits GOFLAGS and trims paths like Build, so the two share the
+// build cache for unchanged packages, and a later call only links.
 func BuildReleased(ctx context.Context, dir, commit string) (string, error) {
 	root, err := moduleRoot(ctx)
 	if err != nil {
