@@ -23,7 +23,7 @@ const (
 	LevelFeatures uint32 = 3
 	// LevelCorrected is level 4. Code compares against the named gates in level4.go.
 	LevelCorrected uint32 = 4
-	// level5 is the level under development. Each of its gates is declared beside the code that it guards.
+	// level5 was released in 0.3.0 and is frozen. Each of its gates is declared beside the code that it guards.
 	level5 uint32 = 5
 )
 

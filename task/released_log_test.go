@@ -1,12 +1,9 @@
 package task_test
 
 import (
-	"compress/gzip"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"io"
-	"os"
 	"testing"
 )
 
@@ -28,19 +25,7 @@ func TestEarlierLevelsStay(t *testing.T) {
 
 // replayRecorded reads length-prefixed frames. An empty frame starts a log; the others hold the term, the state hash and the entry.
 func replayRecorded(t *testing.T, file string, tight bool, wantSaved string) {
-	f, err := os.Open("testdata/" + file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	z, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	log, err := io.ReadAll(z)
-	if err != nil {
-		t.Fatal(err)
-	}
+	log := readGzip(t, "testdata/"+file)
 	var r *replica
 	entries, saved := 0, sha256.New()
 	for ; len(log) > 0; entries++ {

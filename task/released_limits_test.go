@@ -1,0 +1,52 @@
+package task
+
+import "testing"
+
+// TestLevel5LimitsAreFrozen pins the limits that Apply enforces, most of which are too large for a recorded history to reach. A member
+// with another value would compute another state than a 0.3.0 member, so a new value needs a new constant and a new feature level.
+func TestLevel5LimitsAreFrozen(t *testing.T) {
+	const day = 24 * 3600 * second
+	for name, limit := range map[string]struct{ got, want int64 }{
+		"audit bytes":               {maxAuditBytes, 16 << 20},
+		"audit records":             {maxAudits, 50_000},
+		"audit target":              {maxAuditTarget, 16 << 10},
+		"backfilled tasks":          {MaxBackfillTasks, 10_000},
+		"batch callback bytes":      {MaxBatchCallbackBytes, 64 << 10},
+		"callbacks per command":     {maxCallbacks, 256},
+		"document body":             {maxDocumentBody, 64 << 10},
+		"document bytes":            {maxDocumentBytes, 32 << 20},
+		"documents":                 {maxDocuments, 10_000},
+		"error text":                {maxErrorText, 4 << 10},
+		"errors per task":           {maxErrors, 10},
+		"finished group bytes":      {MaxFinishedBytes, 128 << 20},
+		"finished groups":           {MaxFinished, 100_000},
+		"imported tasks":            {MaxImportTasks, 1000},
+		"inline journal bytes":      {maxInlineJournal, 64 << 10},
+		"inline journal value":      {maxInlineValue, 256},
+		"interruptions per task":    {maxInterruptions, 5},
+		"journal bytes":             {maxJournalBytes, 1792 << 10},
+		"journal entries":           {MaxJournalEntries, 20_000},
+		"journal entry name":        {MaxEntryName, 256},
+		"journal entry value":       {MaxEntryValue, 1 << 20},
+		"journal value bytes":       {MaxJournalValueBytes, 64 << 20},
+		"leases per session":        {maxSessionLeases, 4096},
+		"payload":                   {maxPayload, 1 << 20},
+		"producer retry window":     {int64(minRetryWindow), int64(300 * second)},
+		"producers":                 {maxProducers, 100_000},
+		"queues":                    {maxQueues, 10_000},
+		"requests":                  {maxRequests, 1_000_000},
+		"requests expired per tick": {maxRequestExpiry, 65_536},
+		"result hold age":           {int64(MaxResultHoldAge), int64(14 * day)},
+		"result hold bytes":         {MaxResultHoldBytes, 1 << 30},
+		"schedule bytes":            {MaxScheduleBytes, 512 << 20},
+		"schedules":                 {MaxSchedules, 100_000},
+		"sticky keys":               {maxSticky, 10_000},
+		"tasks per purge step":      {maxPurgeScan, 65_536},
+		"tasks per workflow":        {MaxGraphTasks, 1000},
+		"transitions per command":   {maxTransitions, 4096},
+	} {
+		if limit.got != limit.want {
+			t.Errorf("%s: got %d, want %d", name, limit.got, limit.want)
+		}
+	}
+}
