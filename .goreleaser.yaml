@@ -15,16 +15,16 @@ builds:
     # Settings of this machine don't count.
     env: [CGO_ENABLED=0, GOFLAGS=, GOWORK=off, GOEXPERIMENT=, GOFIPS140=off, GODEBUG=]
     flags: [-trimpath]
-    ldflags: ["-s -w -X main.buildVersion=v{{ .Version }} -X main.buildCommit={{ .FullCommit }}"]
+    ldflags: ["-s -w -X main.buildCommit={{ .FullCommit }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
   - <<: *build
     id: others
     targets: [linux_arm64_v8.0, darwin_amd64_v1, darwin_arm64_v8.0]
     skip: '{{ isEnvSet "ONLY_LINUX_AMD64" }}'
 
-# A commit behind a tag is newer than that, and older than the next one.
+# Releases are built as snapshots, which need no git tag. 'make version' sets the number.
 snapshot:
-  version_template: "{{ if eq .Summary .Tag }}{{ .Version }}{{ else }}{{ incpatch .Version }}-dev.{{ .CommitTimestamp }}{{ end }}"
+  version_template: 0.4.0
 
 archives:
   - wrap_in_directory: true

@@ -9,7 +9,7 @@ SHELL         := bash
 .DELETE_ON_ERROR:
 
 TOOLS   := $(CURDIR)/.bin
-VERSION ?= $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo unknown)
+VERSION ?= $(shell cat cmd/rowlock/VERSION)
 COMMIT  ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X main.buildVersion=$(VERSION) -X main.buildCommit=$(COMMIT)
 
@@ -76,6 +76,10 @@ help: ## List the targets
 build: ## Build bin/rowlock
 	@mkdir -p bin
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/rowlock ./cmd/rowlock
+
+.PHONY: version
+version: ## Copy cmd/rowlock/VERSION to the SDKs, the chart, the manifests and the release configuration
+	go test -count=1 ./test/release -run '^TestVersionCopies$$' -update
 
 .PHONY: release
 release: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Build the archives, Debian packages, SBOMs and checksums in bin/release

@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,8 +14,12 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// buildVersion is set by the linker (-X main.buildVersion=v1.2.3) for a release; go install records the module's
-// version by itself.
+// sourceVersion is the version of this source tree. 'make version' copies it to the SDKs, the chart and the release configuration.
+//
+//go:embed VERSION
+var sourceVersion string
+
+// buildVersion replaces sourceVersion if the linker sets it, as in 'make build VERSION=1.2.3-patched'.
 var buildVersion string
 
 // buildCommit is set by the linker (-X main.buildCommit=…) where the Go tool records no commit by itself.
@@ -33,6 +40,9 @@ func versionCommand(p *cli.Program) *cobra.Command {
 		return out.Print(v, func(t *render.Table) {
 			t.Pair("version", v.Version)
 			t.Pair("commit", v.Commit)
+			if v.Modified {
+				t.Pair("modified", "yes")
+			}
 			t.Pair("built from", v.CommitTime)
 			t.Pair("go", v.Go+" "+v.Platform)
 		})
@@ -56,20 +66,13 @@ func version() versionInfo {
 	if build, ok := debug.ReadBuildInfo(); ok {
 		v.record(build)
 	}
-	if v.Version == "" {
-		v.Version = unknown
-	}
-	if v.Commit == "" {
-		v.Commit = unknown
-	}
+	v.Version = cmp.Or(v.Version, strings.TrimSpace(sourceVersion))
+	v.Commit = cmp.Or(v.Commit, unknown)
 	return v
 }
 
 // record takes over what the Go tool recorded; it knows the commit best.
 func (v *versionInfo) record(build *debug.BuildInfo) {
-	if v.Version == "" {
-		v.Version = build.Main.Version
-	}
 	for _, setting := range build.Settings {
 		switch setting.Key {
 		case "vcs.revision":

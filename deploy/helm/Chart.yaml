@@ -2,8 +2,9 @@ apiVersion: v2
 name: rowlock
 description: "Rowlock, a distributed task scheduler: its members and workers"
 type: application
-version: 0.2.0
-appVersion: latest
+# 'make version' sets both versions.
+version: 0.4.0
+appVersion: "0.4.0"
 # preStop sleeps without a shell.
 kubeVersion: ">=1.31.0-0"
 home: https://github.com/rowlock/rowlock

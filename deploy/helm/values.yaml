@@ -3,8 +3,8 @@
 image:
   # -- Image built from deploy/Containerfile
   repository: rowlock
-  # -- Image version. Pin it; changing it starts a rolling upgrade
-  tag: latest
+  # -- Image version, by default that of the chart. Changing it starts a rolling upgrade
+  tag: 0.4.0
   pullPolicy: IfNotPresent
 # -- Names of Secrets with registry credentials
 imagePullSecrets: []

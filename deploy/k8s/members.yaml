@@ -65,7 +65,7 @@ spec:
               app.kubernetes.io/component: member
       containers:
         - name: rowlock
-          image: rowlock:latest
+          image: rowlock:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - server

@@ -74,7 +74,7 @@ spec:
               mountPath: /tmp
       containers:
         - name: rowlock
-          image: rowlock:latest
+          image: rowlock:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - worker

@@ -84,7 +84,7 @@ func TestCommandLines(t *testing.T) {
 		m.members[0].Spec.Template.Spec.Containers[0], m.workers[0].Spec.Template.Spec.Containers[0],
 	} {
 		t.Run(c.Args[0], func(t *testing.T) {
-			if c.Command != nil || c.Image != "rowlock:latest" {
+			if c.Command != nil || c.Image != "rowlock:"+loadChart(t).AppVersion() {
 				t.Errorf("the container runs %s %v", c.Image, c.Command)
 			}
 			if err := parses(t, program, c.Args); err != nil {

@@ -1,6 +1,6 @@
 # The plain manifests' README and their procedures in the runbook, then their adoption by Helm.
 doc deploy/k8s/README.md#install 1
-sed -i 's|newName: rowlock|newName: REGISTRY/rowlock|; s|newTag: latest|newTag: TAG|' deploy/k8s/kustomization.yaml
+sed -i 's|newName: rowlock|newName: REGISTRY/rowlock|; s|newTag: .*|newTag: TAG|' deploy/k8s/kustomization.yaml
 doc deploy/k8s/README.md#install 2
 doc deploy/k8s/README.md#install 3
 doc deploy/k8s/README.md#install 4
