@@ -35,12 +35,12 @@ plugins:
       - standalone=true
       - omit_package_doc=true
       - grpc_api_configuration=rpc/gateway/routes.yaml
-  # Once for readers, once to be embedded and served as /openapi.json.
+  # Embedded, and served as /openapi.json.
   - local: protoc-gen-openapiv2
-    out: docs/api
+    out: rpc/gateway
     strategy: all
     exclude_types: [externalscaler.ExternalScaler]
-    opt: &openapi
+    opt:
       - grpc_api_configuration=rpc/gateway/routes.yaml
       - openapi_configuration=rpc/gateway/openapi.yaml
       - allow_merge=true
@@ -49,8 +49,3 @@ plugins:
       - openapi_naming_strategy=simple
       - disable_default_errors=true
       - preserve_rpc_order=true
-  - local: protoc-gen-openapiv2
-    out: rpc/gateway
-    strategy: all
-    exclude_types: [externalscaler.ExternalScaler]
-    opt: *openapi

@@ -6,7 +6,7 @@ package gateway
 
 import _ "embed" // for OpenAPI
 
-// OpenAPI is the description of the HTTP paths, in OpenAPI 2.0. docs/api has the same file.
+// OpenAPI is the description of the HTTP paths, in OpenAPI 2.0.
 //
 //go:embed rowlock.swagger.json
 var OpenAPI []byte
@@ -14,5 +14,5 @@ var OpenAPI []byte
 //go:embed rowlock.openapi.json
 var openAPI3 []byte
 
-// OpenAPI3 returns the description in OpenAPI 3.0. docs/api has the same file.
+// OpenAPI3 returns the description in OpenAPI 3.0.
 func OpenAPI3() []byte { return openAPI3 }

@@ -15,21 +15,20 @@ import (
 
 var update = flag.Bool("update", false, "regenerate rowlock.openapi.json")
 
-// TestOpenAPI3File checks that the description is valid, and that the embedded and documented copies are current.
+// TestOpenAPI3File checks that the description is valid, and that the embedded file is current.
 func TestOpenAPI3File(t *testing.T) {
 	want, err := describe.OpenAPI3(OpenAPI)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{"rowlock.openapi.json", "../../docs/api/rowlock.openapi.json"} {
-		if *update {
-			if err := os.WriteFile(path, want, 0o644); err != nil { //nolint:gosec // a public document
-				t.Fatal(err)
-			}
+	const file = "rowlock.openapi.json"
+	if *update {
+		if err := os.WriteFile(file, want, 0o644); err != nil { //nolint:gosec // a public document
+			t.Fatal(err)
 		}
-		if text, err := os.ReadFile(path); err != nil || !bytes.Equal(text, want) {
-			t.Errorf("stale (make generate): %s %v", path, err)
-		}
+	}
+	if text, err := os.ReadFile(file); err != nil || !bytes.Equal(text, want) {
+		t.Errorf("stale (make generate): %s %v", file, err)
 	}
 	api, err := openapi3.NewLoader().LoadFromData(want)
 	if err != nil {

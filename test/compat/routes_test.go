@@ -10,7 +10,7 @@ import (
 
 // TestReleasedRoutes: each HTTP route of the released version is there. A release writes the list anew: ROWLOCK_TEST_RELEASE=1.
 func TestReleasedRoutes(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "api", "rowlock.swagger.json"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "rpc", "gateway", "rowlock.swagger.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

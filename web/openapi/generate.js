@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import openapiTS, { astToString } from "openapi-typescript";
 
-const description = JSON.parse(readFileSync(new URL("../../docs/api/rowlock.openapi.json", import.meta.url), "utf8"));
+const description = JSON.parse(readFileSync(new URL("../../rpc/gateway/rowlock.openapi.json", import.meta.url), "utf8"));
 const { schemas } = description.components;
 
 /** Messages that the dashboard builds for requests. Their fields stay optional. */
