@@ -194,11 +194,12 @@ peers: build
 	cd bench/peers && go build -o ../../bin/peers/ . github.com/nats-io/nats-server/v2
 
 .PHONY: sdk-test
-sdk-test: typescript python transport-test steps-test ## Check and test the SDKs in other languages
+sdk-test: typescript python transport-test ## Check and test the SDKs in other languages
 
-.PHONY: steps-test
-steps-test: ## Run the Go and shell examples of durable steps while workers and the leader are killed
-	CGO_ENABLED=0 go test -trimpath -ldflags=-w -vet=off -count=1 -tags examples -run TestStepExamples ./test/e2e
+.PHONY: examples-test steps-test
+steps-test: examples-test
+examples-test: ## Run the programs in examples/; those with durable steps while workers and the leader are killed
+	go test -ldflags=-w -vet=off -count=1 -tags examples -run 'Examples?$$' ./test/e2e
 
 .PHONY: python
 python: build ## Lint, type-check, test and package the Python SDK

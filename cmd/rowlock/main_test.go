@@ -78,7 +78,7 @@ func TestServer(t *testing.T) {
 			env.Vars = append(env.Vars, endAtOnce)
 			env.Setenv("ROWLOCK_ADDR", server.API)
 			env.Setenv("HTTP_ADDR", server.HTTP)
-			examples, err := filepath.Abs("../../docs/examples")
+			examples, err := filepath.Abs("../../examples/workflows")
 			if err != nil {
 				return err
 			}

@@ -26,6 +26,7 @@ var arrows = map[string][]string{
 	"worker":    {"client", "rowlockv1", "input"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
+	"examples":  {"client", "worker"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // it runs servers as the end-to-end tests do
 	"deploy":    {},

@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// example is a worker from worker/examples. Each line of its log begins with the ID of the work that it reports.
+// example is a worker from examples/go or examples/shell. Each line of its log begins with the ID of the work that it reports.
 type example struct {
 	name, queue string
 	script      bool
@@ -106,6 +106,7 @@ func (e *example) noteRecorded(t *testing.T, c *client.Client) {
 
 // TestStepExamples runs the examples of durable steps in Go and in shell, while their workers and the leader are killed.
 func TestStepExamples(t *testing.T) {
+	t.Parallel()
 	members := newCluster(t, 3, "--session-ttl", "2s")
 	members.start(0, 1, 2)
 	members.voters(0, 3)
@@ -116,8 +117,8 @@ func TestStepExamples(t *testing.T) {
 	defer c.Close()
 	var examples []*example
 	for name, queue := range map[string]string{"export": "exports", "approval": "refunds", "crawl": "crawls"} {
-		program, err := process.BuildTool(t.Context(), t.TempDir(), "./worker/examples/"+name)
-		script, absErr := filepath.Abs("../../worker/examples/" + name + "/" + name + ".sh")
+		program, err := process.BuildTool(t.Context(), t.TempDir(), "./examples/go/"+name)
+		script, absErr := filepath.Abs("../../examples/shell/" + name + ".sh")
 		if err = errors.Join(err, absErr); err != nil {
 			t.Fatal(err)
 		}
