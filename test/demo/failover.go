@@ -12,12 +12,8 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-const (
-	// enoughProbes is how many writes must be acknowledged before the kill, and after it.
-	enoughProbes = 20
-	// patience is how long the group may take to serve again, or to be in step.
-	patience = time.Minute
-)
+// enoughProbes is the number of writes that must be acknowledged before the kill, and again after it.
+const enoughProbes = 20
 
 // outage is what the death of a leader did to the writes.
 type outage struct {
@@ -28,11 +24,11 @@ type outage struct {
 // failover kills the leader in the middle of the job, measures how long no write is acknowledged, and starts the member
 // again.
 func (d *demo) failover(ctx context.Context, worker *process.Process, total int) (*outage, error) {
-	leader, err := d.leader(ctx)
+	leader, err := d.cluster.Leader(ctx, d.cluster.AddrList())
 	if err != nil {
 		return nil, err
 	}
-	probe, err := startProber(ctx, slices.Delete(slices.Clone(d.group.addrs), leader, leader+1))
+	probe, err := startProber(ctx, slices.Delete(d.cluster.Addrs(), leader, leader+1))
 	if err != nil {
 		return nil, err
 	}
@@ -67,35 +63,13 @@ func (d *demo) failover(ctx context.Context, worker *process.Process, total int)
 	return o, nil
 }
 
-// leader says which member leads. It waits while none does.
-func (d *demo) leader(ctx context.Context) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for {
-		status, err := d.client.Status(ctx)
-		if err != nil {
-			return 0, err
-		}
-		for i := range d.group.nodes {
-			if name(i) == status.LeaderID {
-				return i, nil
-			}
-		}
-		select {
-		case <-time.After(probePause):
-		case <-ctx.Done():
-			return 0, fmt.Errorf("%s says that %q leads", status.NodeID, status.LeaderID)
-		}
-	}
-}
-
 // killLeader kills the member that leads by now, before the job is over, and says which it was.
 func (d *demo) killLeader(ctx context.Context, total int) (int, error) {
-	q, err := d.client.Queues().Get(ctx, queue)
+	leader, err := d.cluster.Leader(ctx, d.cluster.AddrList())
 	if err != nil {
 		return 0, err
 	}
-	leader, err := d.leader(ctx)
+	q, err := d.client.Queues().Get(ctx, queue)
 	if err != nil {
 		return 0, err
 	}
@@ -104,7 +78,7 @@ func (d *demo) killLeader(ctx context.Context, total int) (int, error) {
 		return 0, errors.New("the job was over before the leader was killed")
 	}
 	d.say("Killing the leader, %s, with kill -9: %d of %d tasks are done, %d are running", name(leader), ended, total, q.Running)
-	if err := d.group.nodes[leader].Kill(); err != nil {
+	if err := d.cluster.Node(leader).Kill(); err != nil {
 		return 0, err
 	}
 	return leader, os.WriteFile(filepath.Join(d.work, "killed"), nil, 0o600) // kindLast waits for it
@@ -114,10 +88,10 @@ func (d *demo) killLeader(ctx context.Context, total int) (int, error) {
 func (d *demo) bringBack(ctx context.Context, member int) error {
 	d.say("Starting %s again, on its data directory", name(member))
 	began := time.Now()
-	if err := d.group.start(ctx, member); err != nil {
+	if err := d.cluster.Start(ctx, member); err != nil {
 		return err
 	}
-	leader, err := d.group.awaitStep(ctx)
+	leader, err := d.awaitAgreement(ctx)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -34,9 +35,9 @@ type demo struct {
 	members     int // 1: a single node
 	out         io.Writer
 
-	work   string // the temporary directory
-	group  *group
-	client *client.Client
+	work    string // the temporary directory
+	cluster *cluster.Cluster
+	client  *client.Client
 }
 
 // play goes through the scenes.
@@ -51,11 +52,11 @@ func (d *demo) play(ctx context.Context) (err error) {
 			list[last].kind = kindLast
 		}
 	}
-	if d.group, err = d.startGroup(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, d.group.end(err != nil)) }()
-	if d.client, err = client.New(client.Config{Addrs: d.group.addrs}); err != nil {
+	defer func() { err = errors.Join(err, d.stopCluster(err != nil)) }()
+	if d.client, err = client.New(client.Config{Addrs: d.cluster.Addrs()}); err != nil {
 		return err
 	}
 	defer d.client.Close()
@@ -99,7 +100,7 @@ func (d *demo) play(ctx context.Context) (err error) {
 
 // job lets the worker do all tasks. The leader of a group is killed in the middle.
 func (d *demo) job(ctx context.Context, worker *process.Process, total int) (*outage, error) {
-	if len(d.group.nodes) == 1 {
+	if d.members == 1 {
 		return nil, d.watch(ctx, worker, total, total)
 	}
 	if err := d.watch(ctx, worker, total, total/3); err != nil {
@@ -146,7 +147,7 @@ func (d *demo) startWorker() (*process.Process, error) {
 	d.say("Starting a worker that runs sha256sum, %d at a time", d.concurrency)
 	return process.Start(d.binary, process.Options{
 		Dir:  d.work,
-		Args: []string{"worker", "--addr", d.group.join(), "--queues", queue + "," + tourQueue, "--concurrency", strconv.Itoa(d.concurrency), "--exec", "exec sh hash.sh"},
+		Args: []string{"worker", "--addr", d.cluster.AddrList(), "--queues", queue + "," + tourQueue, "--concurrency", strconv.Itoa(d.concurrency), "--exec", "exec sh hash.sh"},
 	})
 }
 
@@ -206,7 +207,7 @@ func (d *demo) repair(ctx context.Context, worker *process.Process, list []item)
 
 // rowlock runs a command against the servers and returns what it printed.
 func (d *demo) rowlock(ctx context.Context, args ...string) (string, error) {
-	code, stdout, stderr, err := process.Run(ctx, d.binary, process.Options{Args: args, Env: []string{"ROWLOCK_ADDR=" + d.group.join()}})
+	code, stdout, stderr, err := process.Run(ctx, d.binary, process.Options{Args: args, Env: []string{"ROWLOCK_ADDR=" + d.cluster.AddrList()}})
 	if err == nil && code != 0 {
 		err = fmt.Errorf("rowlock %s: exit code %d: %s", strings.Join(args, " "), code, stderr)
 	}

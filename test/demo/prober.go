@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 const (
@@ -96,7 +97,7 @@ func (p *prober) all() ([]ack, error) {
 
 // await waits until so many more writes were acknowledged.
 func (p *prober) await(ctx context.Context, more int) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, cluster.DefaultTimeout)
 	defer cancel()
 	tick := time.NewTicker(probePause)
 	defer tick.Stop()

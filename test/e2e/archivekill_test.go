@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -20,7 +21,7 @@ import (
 func appliedIndex(t *testing.T, through *process.Node) string {
 	t.Helper()
 	var index uint64
-	eventually(t, "the leader tells its index", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the leader tells its index", func(context.Context) (bool, error) {
 		var status struct {
 			AppliedIndex uint64 `json:"applied_index"`
 		}
@@ -41,7 +42,7 @@ func restoreWhenArchived(t *testing.T, dest string, args ...string) *process.Nod
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "restored")
 	args = append([]string{"backup", "restore", "--from", dest, "--data-dir", dir, "--yes"}, args...)
-	eventually(t, "the archive covers it", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the archive covers it", func(ctx context.Context) (bool, error) {
 		code, _, stderr, err := process.Run(ctx, binary, process.Options{Args: args})
 		if err == nil && code != 0 && code != 3 {
 			t.Fatalf("rowlock %s: exit code %d: %s", strings.Join(args, " "), code, stderr)
@@ -59,21 +60,15 @@ func TestArchivingLeaderKilled(t *testing.T) {
 		rounds = 12
 	}
 	dest := t.TempDir()
-	c := newCluster(t, 3, "--archive-to", dest, "--archive-every", "100ms")
-	c.start(0, 1, 2)
-	c.voters(0, 3)
-	api, err := client.New(client.Config{Addrs: strings.Split(c.api(), ",")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { api.Close() })
+	c := startCluster(t, "--archive-to", dest, "--archive-every", "100ms")
+	api := c.connect()
 	l := startLoad(t, api, newLedger(), 4, 2)
 	for round := range rounds {
 		before, done := l.counts()
 		lead := c.leader(round % 3)
 		pause(t.Context(), time.Duration(rand.IntN(400))*time.Millisecond)
-		kill(t, c.nodes[lead].Process)
-		eventually(t, "progress under another leader", func(context.Context) (bool, error) {
+		kill(t, c.Node(lead).Process)
+		cluster.Eventually(t, "progress under another leader", func(context.Context) (bool, error) {
 			accepted, completed := l.counts()
 			return accepted > before+20 && completed > done+20, fmt.Errorf("%d accepted, %d completed", accepted-before, completed-done)
 		})
@@ -81,7 +76,7 @@ func TestArchivingLeaderKilled(t *testing.T) {
 		c.voters(round%3, 3)
 	}
 	l.end()
-	index := appliedIndex(t, &c.addrs[0])
+	index := appliedIndex(t, c.Node(0))
 	restored := restoreWhenArchived(t, dest, "--to-index", index)
 	l.checkAll(t, connect(t, restored))
 	accepted, completed := l.counts()

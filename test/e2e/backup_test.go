@@ -136,10 +136,8 @@ func TestBackupKilled(t *testing.T) {
 // TestBackupWhileLeadersChange saves again and again through all members while their leaders are killed: each save that says it
 // succeeded is proven by a trial restore.
 func TestBackupWhileLeadersChange(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(0, 1, 2)
-	c.voters(0, 3)
-	fillState(t, connect(t, c.nodes[0]), 16)
+	c := startCluster(t)
+	fillState(t, connect(t, c.Node(0)), 16)
 	dest := t.TempDir()
 	ctx, stop := context.WithCancel(t.Context())
 	var saving sync.WaitGroup
@@ -149,7 +147,7 @@ func TestBackupWhileLeadersChange(t *testing.T) {
 	saving.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
 			to := filepath.Join(dest, fmt.Sprintf("%d.rowlock", i))
-			addrs := strings.Split(c.api(), ",")
+			addrs := c.Addrs()
 			addrs = append(addrs[i%3:], addrs[:i%3]...)
 			code, _, stderr, err := process.Run(limited(t), binary, process.Options{Args: []string{
 				"backup", "save", "--to", to, "--addr", strings.Join(addrs, ",")}})
@@ -174,7 +172,7 @@ func TestBackupWhileLeadersChange(t *testing.T) {
 	for range 2 {
 		through := 0
 		l := c.leader(through)
-		kill(t, c.nodes[l].Process)
+		kill(t, c.Node(l).Process)
 		c.start(l)
 		c.voters(l, 3)
 		select {
@@ -192,6 +190,6 @@ func TestBackupWhileLeadersChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range files {
-		must(t, c.nodes[0], "backup", "verify", path, "--allow-unagreed")
+		must(t, c.Node(0), "backup", "verify", path, "--allow-unagreed")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -77,7 +78,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 	case <-limited(t).Done():
 		t.Fatal("the worker does nothing")
 	}
-	eventually(t, "the first task has added another one", func(context.Context) (bool, error) { return added.Load() > 0, nil })
+	cluster.Eventually(t, "the first task has added another one", func(context.Context) (bool, error) { return added.Load() > 0, nil })
 	kill(t, n.Process)
 	n = serve(t, dir, n)
 	if info, err := c.Batches().Close(limited(t), batch.ID); err != nil || info.Total != 100 || info.State != client.BatchClosed {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -106,7 +107,7 @@ func TestStuck(t *testing.T) {
 	if stuck := list(t, n, "stuck", "list", "--older-than", "1h"); len(stuck) != 0 {
 		t.Errorf("stuck for an hour: %+v", stuck)
 	}
-	eventually(t, "the task is stuck", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the task is stuck", func(context.Context) (bool, error) {
 		stuck := list(t, n, "stuck", "list", "--older-than", "200ms")
 		return slices.ContainsFunc(stuck, func(l listed) bool { return l.ID == id && l.State == "running" }), nil
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -113,7 +114,7 @@ func TestDamagedPayload(t *testing.T) {
 	}
 	ran := filepath.Join(t.TempDir(), "ran")
 	work(t, n, "--queues", "q", "--exec", script(t, "cat >/dev/null\necho $ROWLOCK_TASK_ID >>'"+ran+"'\n"))
-	eventually(t, "the lease is given back unburnt", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the lease is given back unburnt", func(ctx context.Context) (bool, error) {
 		tasks, _, err := c.Page(ctx, client.Query{Queue: "q", OmitPayload: true})
 		return len(tasks) == 1 && tasks[0].State == client.Scheduled && tasks[0].Attempt == 0, err
 	})

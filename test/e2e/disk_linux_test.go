@@ -8,6 +8,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // TestFullDisk fills the disk: new tasks are refused with a clear error before the database fails, what makes room goes
@@ -42,7 +43,7 @@ func TestFullDisk(t *testing.T) {
 
 	// Completions go on, all of them.
 	workers := startLoad(t, c, l, 0, 4)
-	eventually(t, "all tasks are completed on the full disk", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "all tasks are completed on the full disk", func(context.Context) (bool, error) {
 		accepted, completed := l.counts()
 		return completed == accepted, nil
 	})
@@ -54,7 +55,7 @@ func TestFullDisk(t *testing.T) {
 	l.checkAll(t, c)
 
 	resize(1024 << 20)
-	eventually(t, "new tasks are taken again", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "new tasks are taken again", func(ctx context.Context) (bool, error) {
 		_, err := c.Enqueue(ctx, client.Raw("", []byte(payload)), client.Queue(loadQueue))
 		return err == nil, err
 	})

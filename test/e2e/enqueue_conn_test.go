@@ -18,6 +18,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // secondConn counts the writes to a client's second connection.
@@ -62,7 +63,7 @@ func TestEnqueueConnWithCertificatesAndTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, name+": requests on the enqueue connection", func(context.Context) (bool, error) {
+		cluster.Eventually(t, name+": requests on the enqueue connection", func(context.Context) (bool, error) {
 			for range 10 {
 				enqueue(t, c, loadQueue, "x")
 			}

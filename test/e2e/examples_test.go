@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -48,7 +49,7 @@ func TestMailExamples(t *testing.T) {
 	}
 	t.Cleanup(func() { kill(t, w) })
 	until(t, c, ids[2], "the invalid address is a dead letter", isState(client.DeadLetter))
-	eventually(t, "both messages are being sent", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "both messages are being sent", func(context.Context) (bool, error) {
 		return strings.Count(w.Stdout.String(), "sending") == 2, nil
 	})
 	stop(t, w) // during the second that the handlers take

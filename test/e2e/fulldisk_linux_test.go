@@ -16,6 +16,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/store/disk/disktest"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -172,7 +173,7 @@ func TestFullDiskOfImport(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	resize(512 << 20)
-	eventually(t, "there is room", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "there is room", func(context.Context) (bool, error) {
 		code, _, stderr := rowlock(t, n, "backup", "import", file)
 		return code == 0, errors.New(stderr)
 	})
@@ -189,7 +190,7 @@ func TestFullDiskOfArchive(t *testing.T) {
 	c := connect(t, n)
 	fillState(t, c, 48) // 6 MiB
 	enqueueMany(t, c, "q", 100)
-	eventually(t, "the archive can't be written", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the archive can't be written", func(context.Context) (bool, error) {
 		return strings.Contains(n.Stderr.String(), "no space left"), nil
 	})
 	enqueueMany(t, c, "q", 100)
@@ -223,12 +224,12 @@ func TestFullDiskCure(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the disk is full", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the disk is full", func(context.Context) (bool, error) {
 		code, stderr := enqueue()
 		return code == 4 && strings.Contains(stderr, "no space left"), errors.New(stderr)
 	})
 	fillBut(t, filepath.Join(small, "ballast"), 2<<20)
-	eventually(t, "all are finished", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "all are finished", func(ctx context.Context) (bool, error) {
 		q, err := c.Queues().Get(ctx, "done")
 		return err == nil && q.Pending+q.Running == 0, err
 	})
@@ -238,7 +239,7 @@ func TestFullDiskCure(t *testing.T) {
 		t.Fatalf("the doctor says %s", out)
 	}
 	must(t, n, append(strings.Fields(advice[1]), "1s")...) // these tasks are younger than an hour
-	eventually(t, "there is room", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "there is room", func(context.Context) (bool, error) {
 		code, stderr := enqueue()
 		return code == 0, errors.New(stderr)
 	})
@@ -279,13 +280,13 @@ func TestFullDiskTakesOutput(t *testing.T) {
 	for range 40 {
 		run()
 	}
-	eventually(t, "the output is kept", func(context.Context) (bool, error) { return kept() > 39e6, fmt.Errorf("%d bytes", kept()) })
+	cluster.Eventually(t, "the output is kept", func(context.Context) (bool, error) { return kept() > 39e6, fmt.Errorf("%d bytes", kept()) })
 	others(20 << 20)
-	eventually(t, "some of it gives way", func(context.Context) (bool, error) { return kept() < 30e6, fmt.Errorf("%d bytes", kept()) })
+	cluster.Eventually(t, "some of it gives way", func(context.Context) (bool, error) { return kept() < 30e6, fmt.Errorf("%d bytes", kept()) })
 	if kept() == 0 {
 		t.Error("all of it is gone, though there is room for some")
 	}
-	eventually(t, "all of it gives way", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "all of it gives way", func(context.Context) (bool, error) {
 		others(19 << 20)
 		return kept() == 0, fmt.Errorf("%d bytes", kept())
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -49,7 +50,7 @@ func TestImportKilled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the import goes on", func(ctx context.Context) (bool, error) {
+		cluster.Eventually(t, "the import goes on", func(ctx context.Context) (bool, error) {
 			now, err := pending(ctx)
 			return now > before || now+uint64(len(ended)) == number, err
 		})

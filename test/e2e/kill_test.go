@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // quickly has a server that is alone lead sooner after its start: it can't lose the leadership.
@@ -55,7 +56,7 @@ func TestKill(t *testing.T) {
 	n = serve(t, dir, n, "--session-ttl", "10s")
 	l = startLoad(t, c, l.ledger, 0, 4)
 	for _, queue := range []string{loadQueue, streamQueue} {
-		eventually(t, "the queue "+queue+" is empty", func(ctx context.Context) (bool, error) {
+		cluster.Eventually(t, "the queue "+queue+" is empty", func(ctx context.Context) (bool, error) {
 			q, err := c.Queues().Get(ctx, queue)
 			return err == nil && q.Pending+q.Scheduled+q.Running == 0, err
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -39,11 +40,11 @@ func TestKilledDrain(t *testing.T) {
 		code, stdout, stderr := rowlock(t, n, "workers", "get", "w", "-o", "json")
 		return code == 0 && strings.Contains(stdout, `"draining"`), errors.New(stdout + stderr)
 	}
-	eventually(t, "it drains", draining)
+	cluster.Eventually(t, "it drains", draining)
 	kill(t, drain)
 	kill(t, n.Process)
 	n = serve(t, dir, n)
-	eventually(t, "it drains still", draining)
+	cluster.Eventually(t, "it drains still", draining)
 	after := enqueue(t, c, "q", "2")
 	again := start(t, n, "workers", "drain", "w", "--wait")
 	touch(t, open)

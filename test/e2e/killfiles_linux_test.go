@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -168,7 +169,7 @@ func TestKilledRebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { kill(t, b.Process) })
-	var members []member
+	var members []cluster.Status
 	if err := json.Unmarshal([]byte(must(t, n, "cluster", "members", "-o", "json")), &members); err != nil || len(members) != 2 {
 		t.Errorf("members %+v, %v", members, err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -39,24 +40,24 @@ func TestClientsGoToTheLeader(t *testing.T) {
 
 // goToTheLeader has a client and a worker that know a member that follows do tasks before and after that one is killed, and returns what they
 // noticed.
-func goToTheLeader(t *testing.T, c *cluster, leader, known int) (told string) {
+func goToTheLeader(t *testing.T, c *testCluster, leader, known int) (told string) {
 	t.Helper()
-	cl, err := client.New(client.Config{Addrs: []string{c.addrs[known].API}})
+	cl, err := client.New(client.Config{Addrs: []string{c.Members[known].API}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	eventually(t, "calls go to the leader", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "calls go to the leader", func(ctx context.Context) (bool, error) {
 		if now := c.leader(known); now != leader {
 			return true, nil
 		}
 		var to peer.Peer
 		_, err := rowlockv1.NewQueueServiceClient(cl.Conn()).ListQueues(ctx, &rowlockv1.ListQueuesRequest{}, grpc.Peer(&to))
-		return err == nil && to.Addr.String() == c.addrs[leader].API, err
+		return err == nil && to.Addr.String() == c.Members[leader].API, err
 	})
 
 	said := process.NewLog()
-	own, err := client.New(client.Config{Addrs: []string{c.addrs[known].API}})
+	own, err := client.New(client.Config{Addrs: []string{c.Members[known].API}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,7 @@ func goToTheLeader(t *testing.T, c *cluster, leader, known int) (told string) {
 	}()
 	until(t, cl, enqueue(t, cl, "q", "1"), "done", isState(client.Completed))
 	connected := strings.Count(said.String(), "msg=connected")
-	kill(t, c.nodes[known].Process)
+	kill(t, c.Node(known).Process)
 	until(t, cl, enqueue(t, cl, "q", "2"), "done", isState(client.Completed))
 	if n := strings.Count(said.String(), "msg=connected"); n != connected || strings.Contains(said.String(), "no connection") {
 		return fmt.Sprintf("the worker was connected %d times, and then %d:\n%s", connected, n, said)

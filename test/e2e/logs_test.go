@@ -11,13 +11,14 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
 // untilLogs waits until the task's output is what is wanted.
 func untilLogs(t *testing.T, n *process.Node, id, want string, flags ...string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("the output is %q", want), func(context.Context) (bool, error) {
+	cluster.Eventually(t, fmt.Sprintf("the output is %q", want), func(context.Context) (bool, error) {
 		code, stdout, stderr := rowlock(t, n, append([]string{"task", "logs", id}, flags...)...)
 		return code == 0 && stdout == want, fmt.Errorf("exit code %d, %q, %q", code, stdout, stderr)
 	})
@@ -79,9 +80,7 @@ echo the end >&2
 // TestLogsOfLostMember: a worker goes on writing at another member when its own is killed. What that had is missing until it is back, and the
 // reader is told.
 func TestLogsOfLostMember(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(0, 1, 2)
-	c.voters(0, 3)
+	c := startCluster(t)
 	begun, release := filepath.Join(t.TempDir(), "begun"), filepath.Join(t.TempDir(), "release")
 	worker, err := process.Start(binary, process.Options{
 		Args: []string{"worker", "--queues", "q", "--exec", script(t, fmt.Sprintf(`
@@ -90,18 +89,18 @@ echo >>'%s'
 while ! [ -e '%s' ]; do sleep 0.02; done
 echo after >&2
 `, begun, release))},
-		Env: []string{"ROWLOCK_ADDR=" + c.api()},
+		Env: []string{"ROWLOCK_ADDR=" + c.AddrList()},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { kill(t, worker) })
-	id := enqueue(t, connect(t, &c.addrs[0]), "q", "x")
+	id := enqueue(t, connect(t, c.Node(0)), "q", "x")
 	untilLines(t, begun, 1)
 	lost := -1
-	eventually(t, "a member has the output", func(context.Context) (bool, error) {
-		for i := range c.nodes {
-			files, err := filepath.Glob(filepath.Join(c.data(i), "output", "*"))
+	cluster.Eventually(t, "a member has the output", func(context.Context) (bool, error) {
+		for i := range c.Members {
+			files, err := filepath.Glob(filepath.Join(c.Members[i].DataDir, "output", "*"))
 			for _, path := range files {
 				if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("before\n")) { // what can't be read now is later
 					lost = i
@@ -113,16 +112,16 @@ echo after >&2
 		}
 		return lost >= 0, nil
 	})
-	n := &c.addrs[(lost+1)%3]
+	n := c.Node((lost + 1) % 3)
 	api := connect(t, n)
 	untilLogs(t, n, id, "before\n")
-	if err := c.nodes[lost].Signal(syscall.SIGKILL); err != nil {
+	if err := c.Node(lost).Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	touch(t, release)
 	until(t, api, id, "it completes", isState(client.Completed))
 	untilLogs(t, n, id, "after\n")
-	eventually(t, "the reader is told", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the reader is told", func(context.Context) (bool, error) {
 		_, _, stderr := rowlock(t, n, "task", "logs", id)
 		return strings.Contains(stderr, fmt.Sprintf("no response from n%d", lost)), fmt.Errorf("%s", stderr)
 	})

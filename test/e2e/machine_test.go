@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -162,55 +162,34 @@ func TestCompose(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	ports, err := process.Reserve(3 * len(names))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(ports.Release)
-	var join []string
-	for i := range names {
-		join = append(join, ports.Addrs[3*i])
-	}
-	credentials := "ROWLOCK_CREDENTIALS_DIR=" + filepath.Join(dir, "credentials") // which the image sets
-	members := make([]*process.Node, len(names))
-	var all errgroup.Group
-	for i, name := range names {
-		all.Go(func() (err error) {
-			service := file.Services[name]
-			args := slices.Clone(service.Command)
-			for j := range args {
-				args[j] = strings.NewReplacer("--data-dir=/data", "--data-dir="+filepath.Join(dir, name), "--join=n1,n2,n3", "--join="+strings.Join(join, ",")).Replace(args[j])
-			}
-			env := []string{credentials, "ROWLOCK_NODE_ID=" + service.Environment["ROWLOCK_NODE_ID"]}
-			if service.Environment["ROWLOCK_ADVERTISE_HOST"] != name {
-				return fmt.Errorf("%s is advertised as %v", name, service.Environment)
-			}
-			before := &process.Node{API: ports.Addrs[3*i], Raft: ports.Addrs[3*i+1], HTTP: ports.Addrs[3*i+2]}
-			members[i], err = process.StartNodeIn(limited(t), binary, env, before, args...)
-			return err
-		})
-	}
-	err = all.Wait()
-	for _, m := range members {
-		if m != nil {
-			t.Cleanup(func() { kill(t, m.Process) })
+	for _, name := range names {
+		if env := file.Services[name].Environment; env["ROWLOCK_ADVERTISE_HOST"] != name {
+			t.Fatalf("%s is advertised as %v", name, env)
 		}
 	}
-	if err != nil {
-		t.Fatal(err)
+	credentials := "ROWLOCK_CREDENTIALS_DIR=" + filepath.Join(dir, "credentials") // the image sets this variable
+	c := newCluster(t, len(names))
+	c.Customize = func(i int, cmd *cluster.Command) {
+		service := file.Services[names[i]]
+		local := strings.NewReplacer("--data-dir=/data", "--data-dir="+c.Members[i].DataDir, "--join=n1,n2,n3", "--join="+c.AddrList())
+		cmd.Args, cmd.Env = nil, []string{credentials, "ROWLOCK_NODE_ID=" + service.Environment["ROWLOCK_NODE_ID"]}
+		for _, arg := range service.Command {
+			cmd.Args = append(cmd.Args, local.Replace(arg))
+		}
 	}
+	c.start()
 	check := file.Services[names[0]].Healthcheck.Test
 	if len(check) < 2 || check[0] != "CMD" || check[1] != "rowlock" {
 		t.Fatalf("the members' health is found by %v", check)
 	}
-	for _, m := range members {
-		eventually(t, "the member is healthy", func(ctx context.Context) (bool, error) {
+	for _, m := range c.Members {
+		cluster.Eventually(t, "the member is healthy", func(ctx context.Context) (bool, error) {
 			code, stdout, stderr, err := process.Run(ctx, binary, process.Options{Args: check[2:], Env: []string{credentials, "ROWLOCK_ADDR=" + m.API}})
 			return code == 0 && err == nil && strings.Count(stdout, "(voter") == 3, fmt.Errorf("exit code %d, %w\n%s%s", code, err, stdout, stderr)
 		})
 	}
 	if code, _, stderr, _ := process.Run(limited(t), binary, process.Options{
-		Args: []string{"queue", "list", "--addr", members[0].API, "--tls-ca", filepath.Join(dir, "credentials", "ca.crt")},
+		Args: []string{"queue", "list", "--addr", c.Members[0].API, "--tls-ca", filepath.Join(dir, "credentials", "ca.crt")},
 	}); code != 4 {
 		t.Errorf("without a token: exit code %d, %s", code, stderr)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -101,7 +102,7 @@ func testFullMemory(t *testing.T, options func(key string) []client.Option) {
 	must(t, n, "queue", "purge", "small", "--yes")
 
 	drainExactly(t, c, accepted)
-	eventually(t, "tasks are accepted again", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "tasks are accepted again", func(ctx context.Context) (bool, error) {
 		_, err := c.Enqueue(ctx, client.Raw("", nil), client.Queue("small"))
 		return err == nil, err
 	})
@@ -155,7 +156,7 @@ func drainExactly(t *testing.T, c *client.Client, accepted map[string]string) {
 	defer running.Wait()
 	defer cancel()
 	for completed, left := uint64(0), uint64(1); left > 0 || completed < uint64(len(accepted)); {
-		eventually(t, "more tasks are completed", func(ctx context.Context) (bool, error) {
+		cluster.Eventually(t, "more tasks are completed", func(ctx context.Context) (bool, error) {
 			q, err := c.Queues().Get(ctx, "mail")
 			if err != nil || q.CompletedTotal == completed {
 				return false, err

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
 // patience is how long anything may take that should happen soon. It is long, so that a busy machine fails no test.
-const patience = 60 * time.Second
+const patience = cluster.DefaultTimeout
 
 // limited is the test's context with an end.
 func limited(t *testing.T) context.Context {
@@ -66,7 +66,13 @@ func signal(t *testing.T, p *process.Process, s syscall.Signal) {
 // connect returns a client of the node.
 func connect(t *testing.T, n *process.Node) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Addrs: []string{n.API}})
+	return dial(t, n.API)
+}
+
+// dial returns a client that is closed when the test ends.
+func dial(t *testing.T, addrs ...string) *client.Client {
+	t.Helper()
+	c, err := client.New(client.Config{Addrs: addrs})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,31 +130,12 @@ func enqueue(t *testing.T, c *client.Client, queue, payload string, options ...c
 func until(t *testing.T, c *client.Client, id, what string, holds func(*client.TaskInfo) bool) *client.TaskInfo {
 	t.Helper()
 	var task *client.TaskInfo
-	eventually(t, what, func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, what, func(ctx context.Context) (bool, error) {
 		var err error
 		task, err = c.Get(ctx, id)
 		return err == nil && holds(task), err
 	})
 	return task
-}
-
-// eventually polls the condition until it holds. The last error is told when it doesn't.
-func eventually(t *testing.T, what string, holds func(context.Context) (bool, error)) {
-	t.Helper()
-	ctx := limited(t)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		ok, err := holds(ctx)
-		if ok {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waited in vain until %s; the last error was %v", what, err)
-		}
-	}
 }
 
 // isState is a condition for until.

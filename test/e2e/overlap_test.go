@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -55,7 +56,7 @@ func TestTickWaitsForTheWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the first task runs", func(context.Context) (bool, error) { return running.Load() == 1, nil })
+	cluster.Eventually(t, "the first task runs", func(context.Context) (bool, error) { return running.Load() == 1, nil })
 	if next, err := c.Schedules().Trigger(limited(t), "poll"); err != nil || next != "" {
 		t.Fatalf("the second tick: task %q, %v", next, err)
 	}
@@ -73,15 +74,15 @@ func TestTickWaitsForTheWorker(t *testing.T) {
 		t.Errorf("while the handler runs: %+v, %v, %d begun", info, err, begun.Load())
 	}
 	release()
-	eventually(t, "the second task runs", func(context.Context) (bool, error) { return begun.Load() == 2, nil })
+	cluster.Eventually(t, "the second task runs", func(context.Context) (bool, error) { return begun.Load() == 2, nil })
 	if most.Load() != 1 {
 		t.Errorf("%d ran at the same time", most.Load())
 	}
-	eventually(t, "the first is cancelled", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the first is cancelled", func(ctx context.Context) (bool, error) {
 		info, err := c.Get(ctx, first)
 		return err == nil && info.State == client.Cancelled, err
 	})
-	eventually(t, "the second one completes", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the second one completes", func(ctx context.Context) (bool, error) {
 		q, err := c.Queues().Get(ctx, "polls")
 		return err == nil && q.CompletedTotal == 1, err
 	})

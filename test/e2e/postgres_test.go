@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/outbox"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/postgres"
 	"github.com/rowlock/rowlock/test/process"
 )
@@ -45,7 +46,7 @@ func TestOutbox(t *testing.T) {
 	c := connect(t, n)
 	pending := func(atLeast uint64) {
 		t.Helper()
-		eventually(t, "tasks arrive", func(ctx context.Context) (bool, error) {
+		cluster.Eventually(t, "tasks arrive", func(ctx context.Context) (bool, error) {
 			q, err := c.Queues().Get(ctx, "mail")
 			return err == nil && q.Pending >= atLeast, err
 		})
@@ -61,7 +62,7 @@ func TestOutbox(t *testing.T) {
 	kill(t, n.Process)
 	n = serve(t, dir, n)
 	pending(rows)
-	eventually(t, "only what is refused is left", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "only what is refused is left", func(context.Context) (bool, error) {
 		left := db.Query("SELECT count(*) || ':' || string_agg(error, ', ') FROM rowlock_outbox")
 		return strings.HasPrefix(left, "3:") && strings.Contains(left, `unknown field "color"`) && strings.Contains(left, "a queue is required"), errors.New(left)
 	})
@@ -91,7 +92,7 @@ func TestOutboxStalls(t *testing.T) {
 	}
 	await := func(what, query string) {
 		t.Helper()
-		eventually(t, what, func(context.Context) (bool, error) { return db.Query(query) == "t", nil })
+		cluster.Eventually(t, what, func(context.Context) (bool, error) { return db.Query(query) == "t", nil })
 	}
 	signal(n.Process, syscall.SIGSTOP)
 	db.Run(`INSERT INTO rowlock_outbox (task) SELECT '{"queue": "mail"}' FROM generate_series(1, 200)`)

@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/archive"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -96,10 +97,10 @@ func statusOf(t *testing.T, n *process.Node) (s restoredStatus, err error) {
 
 // restore restores a backup through a server, and returns what the command printed. It does what the command says where the leader changes
 // meanwhile.
-func (c *cluster) restore(through int, from string) (stdout string) {
+func (c *testCluster) restore(through int, from string) (stdout string) {
 	c.t.Helper()
-	eventually(c.t, "the backup is restored", func(context.Context) (bool, error) {
-		code, out, stderr := rowlock(c.t, &c.addrs[through], "backup", "restore", "--from", from, "--yes", "-o", "json")
+	cluster.Eventually(c.t, "the backup is restored", func(context.Context) (bool, error) {
+		code, out, stderr := rowlock(c.t, c.Node(through), "backup", "restore", "--from", from, "--yes", "-o", "json")
 		if code != 0 && !strings.Contains(stderr, "restore again") {
 			c.t.Fatalf("exit code %d: %s", code, stderr)
 		}
@@ -113,22 +114,20 @@ func (c *cluster) restore(through int, from string) (stdout string) {
 func TestRestoreIntoCluster(t *testing.T) {
 	const saved = 500
 	from := sourceArchive(t, saved, 10)
-	c := newCluster(t, 3)
-	c.start(0, 1, 2)
-	c.voters(0, 3)
-	before, err := statusOf(t, &c.addrs[0])
+	c := startCluster(t)
+	before, err := statusOf(t, c.Node(0))
 	if err != nil {
 		t.Fatal(err)
 	}
-	producer := connect(t, &c.addrs[1])
+	producer := connect(t, c.Node(1))
 	enqueue(t, producer, "lost", "1")
-	work(t, &c.addrs[2], "--queues", "saved,fresh", "--exec", "cat")
+	work(t, c.Node(2), "--queues", "saved,fresh", "--exec", "cat")
 	enqueue(t, producer, "fresh", "0")
 
-	if code, _, stderr := rowlock(t, &c.addrs[0], "backup", "restore", "--from", from); code != 2 || !strings.Contains(stderr, "--yes") {
+	if code, _, stderr := rowlock(t, c.Node(0), "backup", "restore", "--from", from); code != 2 || !strings.Contains(stderr, "--yes") {
 		t.Errorf("without --yes: exit code %d, %s", code, stderr)
 	}
-	if out := must(t, &c.addrs[0], "backup", "restore", "--from", from, "--dry-run"); !strings.Contains(out, "nothing was changed") {
+	if out := must(t, c.Node(0), "backup", "restore", "--from", from, "--dry-run"); !strings.Contains(out, "nothing was changed") {
 		t.Errorf("a dry run said %s", out)
 	}
 	follower := (c.leader(0) + 1) % 3
@@ -141,8 +140,8 @@ func TestRestoreIntoCluster(t *testing.T) {
 		t.Fatalf("restore said %s, %v", out, err)
 	}
 	for i := range 3 {
-		eventually(t, "all members have the restored state", func(context.Context) (bool, error) {
-			s, err := statusOf(t, &c.addrs[i])
+		cluster.Eventually(t, "all members have the restored state", func(context.Context) (bool, error) {
+			s, err := statusOf(t, c.Node(i))
 			return err == nil && s.Timeline.ID == "0000000000000001" && s.SuspendedSince != "" && s.LiveTasks >= saved, errors.Join(err, fmt.Errorf("%+v", s))
 		})
 	}
@@ -159,7 +158,7 @@ func TestRestoreIntoCluster(t *testing.T) {
 	}
 	c.at(1, "cluster", "resume", "--yes")
 	until(t, producer, id, "it is done", isState(client.Completed))
-	eventually(t, "the saved tasks are done", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the saved tasks are done", func(ctx context.Context) (bool, error) {
 		q, err := producer.Queues().Get(ctx, "saved")
 		return err == nil && q.CompletedTotal == saved && q.Pending+q.Running == 0, errors.Join(err, fmt.Errorf("%+v", q))
 	})
@@ -179,15 +178,13 @@ func TestRestoreKill(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	c := newCluster(t, 3)
-	c.start(0, 1, 2)
-	c.voters(0, 3)
+	c := startCluster(t)
 	timelines := map[string]bool{}
 	for round := range rounds {
-		through := connect(t, &c.addrs[round%3])
+		through := connect(t, c.Node(round%3))
 		enqueue(t, through, "marker", "1")
 		restore, err := process.Start(binary, process.Options{Args: []string{
-			"backup", "restore", "--from", from, "--yes", "--call-timeout", "5s", "--addr", c.addrs[round%3].API}})
+			"backup", "restore", "--from", from, "--yes", "--call-timeout", "5s", "--addr", c.Members[round%3].API}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,7 +195,7 @@ func TestRestoreKill(t *testing.T) {
 			victims = []int{(lead + 1) % 3, (lead + 2) % 3}
 		}
 		for _, i := range victims {
-			kill(t, c.nodes[i].Process)
+			kill(t, c.Node(i).Process)
 		}
 		c.start(victims...)
 		code, err := restore.Wait(limited(t))
@@ -207,9 +204,9 @@ func TestRestoreKill(t *testing.T) {
 		}
 		c.voters(0, 3)
 		var first restoredStatus
-		eventually(t, "all members have the same state", func(context.Context) (bool, error) {
+		cluster.Eventually(t, "all members have the same state", func(context.Context) (bool, error) {
 			for i := range 3 {
-				s, err := statusOf(t, &c.addrs[i])
+				s, err := statusOf(t, c.Node(i))
 				if err != nil {
 					return false, err
 				}
@@ -237,10 +234,10 @@ func TestRestoreKill(t *testing.T) {
 }
 
 // connectAndEnqueue sees to it that the cluster takes tasks.
-func connectAndEnqueue(t *testing.T, c *cluster) {
+func connectAndEnqueue(t *testing.T, c *testCluster) {
 	t.Helper()
-	id := enqueue(t, connect(t, &c.addrs[0]), "after", "1")
-	until(t, connect(t, &c.addrs[2]), id, "it is there", isState(client.Pending))
+	id := enqueue(t, connect(t, c.Node(0)), "after", "1")
+	until(t, connect(t, c.Node(2)), id, "it is there", isState(client.Pending))
 }
 
 // TestRestoreOfflineKill kills the command while it makes data directories: a server refuses what is left, or begins anew; the
@@ -252,12 +249,10 @@ func TestRestoreOfflineKill(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for round := range 6 {
-		dir := t.TempDir()
 		args := []string{"backup", "restore", "--from", from, "--yes", "--temp-dir", t.TempDir()}
 		c := newCluster(t, 3)
 		for i := range 3 {
-			c.dir = dir
-			args = append(args, "--member", fmt.Sprintf("n%d=%s=%s", i, c.addrs[i].Raft, c.data(i)))
+			args = append(args, "--member", fmt.Sprintf("n%d=%s=%s", i, c.Members[i].Raft, c.Members[i].DataDir))
 		}
 		restore, err := process.Start(binary, process.Options{Args: args})
 		if err != nil {
@@ -268,11 +263,11 @@ func TestRestoreOfflineKill(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 3 { // none may start from a part
-			if _, err := os.Stat(filepath.Join(c.data(i), "restoring")); err != nil {
+			if _, err := os.Stat(filepath.Join(c.Members[i].DataDir, "restoring")); err != nil {
 				continue
 			}
 			code, _, stderr, err := process.Run(limited(t), binary, process.Options{Args: []string{
-				"server", "--data-dir", c.data(i), "--node-id", fmt.Sprintf("n%d", i), "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}})
+				"server", "--data-dir", c.Members[i].DataDir, "--node-id", fmt.Sprintf("n%d", i), "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}})
 			if err != nil || code == 0 || !strings.Contains(stderr, "backup restore") {
 				t.Errorf("a server started from an unfinished restore: %d, %s %v", code, stderr, err)
 			}
@@ -283,12 +278,12 @@ func TestRestoreOfflineKill(t *testing.T) {
 		}
 		c.start(0, 1, 2)
 		c.voters(0, 3)
-		s, err := statusOf(t, &c.addrs[round%3])
+		s, err := statusOf(t, c.Node(round%3))
 		if err != nil || s.LiveTasks != saved || s.SuspendedSince == "" {
 			t.Errorf("status %+v %v", s, err)
 		}
 		for i := range 3 {
-			stop(t, c.nodes[i].Process)
+			stop(t, c.Node(i).Process)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // identities are the certificates of a cluster's members and of a client, in files.
@@ -114,7 +115,7 @@ func (c *callers) start(config client.Config) *caller {
 func (c *caller) goesOn(t *testing.T) {
 	t.Helper()
 	was := c.done.Load()
-	eventually(t, "enqueues", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "enqueues", func(context.Context) (bool, error) {
 		n := c.done.Load() - was
 		return n > 50, fmt.Errorf("%d answers", n)
 	})
@@ -127,13 +128,13 @@ func TestTurningTLSOn(t *testing.T) {
 	ids := newIdentities(t)
 	all := &callers{t: t}
 	t.Cleanup(all.wait.Wait)
-	addrs := strings.Split(c.api(), ",")
+	addrs := c.Addrs()
 	turning := ids.flags("member", "--tls-accept-plaintext")
 	restart := func(flags []string, which ...int) {
 		t.Helper()
 		for _, i := range which {
-			stop(t, c.nodes[i].Process)
-			c.with = flags
+			stop(t, c.Node(i).Process)
+			c.Members[i].Flags = flags
 			c.start(i)
 			c.voters(i, 3)
 		}
@@ -154,7 +155,7 @@ func TestTurningTLSOn(t *testing.T) {
 	t.Cleanup(secure.stop)
 	secure.goesOn(t)
 	plain.stop()
-	c.client = ids.flags("client")
+	c.ClientFlags = ids.flags("client")
 	restart(ids.flags("member", "--tls-require-client-cert"), 0, 1, 2)
 	secure.goesOn(t)
 	if _, err := once(t, client.Config{Addrs: addrs[:1], RetryFor: 100 * time.Millisecond}); err == nil {
@@ -163,12 +164,13 @@ func TestTurningTLSOn(t *testing.T) {
 
 	reload := func() {
 		t.Helper()
-		for _, n := range c.nodes {
+		for i := range c.Members {
+			n := c.Node(i)
 			lines := strings.Count(n.Stderr.String(), "certificates reloaded")
 			if err := n.Signal(syscall.SIGHUP); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "new certificates", func(context.Context) (bool, error) {
+			cluster.Eventually(t, "new certificates", func(context.Context) (bool, error) {
 				return strings.Count(n.Stderr.String(), "certificates reloaded") > lines, errors.New("none")
 			})
 		}
@@ -192,14 +194,15 @@ func TestTurningTokensOn(t *testing.T) {
 	c := newCluster(t, 3, "--raft-profile", "fast")
 	all := &callers{t: t}
 	t.Cleanup(all.wait.Wait)
-	addrs := strings.Split(c.api(), ",")
+	addrs := c.Addrs()
 	dir := t.TempDir()
 	first, held := filepath.Join(dir, "first"), filepath.Join(dir, "held")
 	restart := func(flags ...string) {
 		t.Helper()
-		for i, n := range c.nodes {
+		for i := range c.Members {
+			n := c.Node(i)
 			stop(t, n.Process)
-			c.with = append([]string{"--bootstrap-token-file", first}, flags...)
+			c.Members[i].Flags = append([]string{"--bootstrap-token-file", first}, flags...)
 			c.start(i)
 			c.voters(i, 3)
 		}
@@ -210,11 +213,11 @@ func TestTurningTokensOn(t *testing.T) {
 	t.Cleanup(anonymous.stop)
 	anonymous.goesOn(t)
 
-	must(t, c.nodes[0], "token", "new", "--out", first)
-	c.client = []string{"--token-file", first}
+	must(t, c.Node(0), "token", "new", "--out", first)
+	c.ClientFlags = []string{"--token-file", first}
 	restart("--accept-anonymous")
 	anonymous.goesOn(t)
-	must(t, c.nodes[0], "token", "create", "producer", "--role", "producer", "--queues", loadQueue, "--out", held, "--token-file", first)
+	must(t, c.Node(0), "token", "create", "producer", "--role", "producer", "--queues", loadQueue, "--out", held, "--token-file", first)
 	read := func() (string, error) {
 		text, err := os.ReadFile(held)
 		return strings.TrimSpace(string(text)), err
@@ -233,7 +236,7 @@ func TestTurningTokensOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	must(t, c.nodes[1], "token", "rotate", "producer", "--out", held, "--overlap", "1h", "--token-file", first)
+	must(t, c.Node(1), "token", "rotate", "producer", "--out", held, "--overlap", "1h", "--token-file", first)
 	if now, err := read(); err != nil || now == old {
 		t.Errorf("the token wasn't replaced: %v", err)
 	}

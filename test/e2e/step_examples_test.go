@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -110,7 +111,7 @@ func TestStepExamples(t *testing.T) {
 	members := newCluster(t, 3, "--session-ttl", "2s")
 	members.start(0, 1, 2)
 	members.voters(0, 3)
-	c, err := client.New(client.Config{Addrs: strings.Split(members.api(), ",")})
+	c, err := client.New(client.Config{Addrs: members.Addrs()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,16 +164,16 @@ func TestStepExamples(t *testing.T) {
 
 	for round := 1; round <= 2; round++ {
 		for _, e := range examples {
-			e.start(t, members.api())
+			e.start(t, members.AddrList())
 		}
 		if round == 2 { // while the workers are writing
 			leader := members.leader(0)
 			export := examples[slices.IndexFunc(examples, func(e *example) bool { return e.queue == "exports" })]
 			before := min(len(export.work()), want[export.queue]-1)
-			eventually(t, "the export continues", func(context.Context) (bool, error) { return len(export.work()) > before, nil })
-			kill(t, members.nodes[leader].Process)
+			cluster.Eventually(t, "the export continues", func(context.Context) (bool, error) { return len(export.work()) > before, nil })
+			kill(t, members.Node(leader).Process)
 		}
-		eventually(t, "each worker is killed during its work", func(context.Context) (bool, error) {
+		cluster.Eventually(t, "each worker is killed during its work", func(context.Context) (bool, error) {
 			all := true
 			for _, e := range examples {
 				if e.worker != nil && len(e.work()) >= min(want[e.queue]*round/3+1, want[e.queue]-2) {
@@ -188,7 +189,7 @@ func TestStepExamples(t *testing.T) {
 		}
 	}
 	for _, e := range examples {
-		e.start(t, members.api())
+		e.start(t, members.AddrList())
 	}
 	for _, send := range late {
 		send()

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
 // levels are the group's feature level as a server has it, and the one that the server supports.
-func (c *cluster) levels(i int) (group, supported uint32) {
+func (c *testCluster) levels(i int) (group, supported uint32) {
 	c.t.Helper()
 	var status struct {
 		FeatureLevel   uint32 `json:"feature_level"`
@@ -26,9 +26,9 @@ func (c *cluster) levels(i int) (group, supported uint32) {
 }
 
 // refuses starts a server that has to end, and say why.
-func (c *cluster) refuses(i int, words ...string) {
+func (c *testCluster) refuses(i int, words ...string) {
 	c.t.Helper()
-	args := append(c.args(i), "--api-addr", c.addrs[i].API, "--raft-addr", c.addrs[i].Raft, "--http-addr", c.addrs[i].HTTP)
+	args := append(c.Command(i).Args, "--api-addr", c.Members[i].API, "--raft-addr", c.Members[i].Raft, "--http-addr", c.Members[i].HTTP)
 	code, _, stderr, err := process.Run(limited(c.t), c.binary, process.Options{Args: args})
 	if err != nil {
 		c.t.Fatal(err)
@@ -43,9 +43,9 @@ func (c *cluster) refuses(i int, words ...string) {
 }
 
 // reaches waits until a member knows that the group is at a feature level.
-func (c *cluster) reaches(i int, level uint32) {
+func (c *testCluster) reaches(i int, level uint32) {
 	c.t.Helper()
-	eventually(c.t, "the level rises", func(context.Context) (bool, error) {
+	cluster.Eventually(c.t, "the level rises", func(context.Context) (bool, error) {
 		group, _ := c.levels(i)
 		return group == level, fmt.Errorf("level %d", group)
 	})
@@ -78,11 +78,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.start(0, 1, 2)
 	_, was := c.levels(0)
 	c.voters(0, 3)
-	api, err := client.New(client.Config{Addrs: strings.Split(c.api(), ",")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { api.Close() })
+	api := c.connect()
 	for i := range 3 {
 		c.reaches(i, was)
 	}
@@ -98,14 +94,14 @@ func upgradeFrom(t *testing.T, commit string) {
 				t.Fatalf("with %d members of the new version, the group is at level %d", i, group)
 			}
 		}
-		stop(t, c.nodes[i].Process)
+		stop(t, c.Node(i).Process)
 		c.start(i)
 		if _, supported := c.levels(i); supported != is {
 			t.Fatalf("the new member supports level %d", supported)
 		}
 		c.voters(i, 3)
 		accepted, completed := l.counts()
-		eventually(t, "progress", func(context.Context) (bool, error) {
+		cluster.Eventually(t, "progress", func(context.Context) (bool, error) {
 			a, b := l.counts()
 			return a > accepted+20 && b > completed+20, fmt.Errorf("%d accepted, %d completed", a-accepted, b-completed)
 		})
@@ -117,7 +113,7 @@ func upgradeFrom(t *testing.T, commit string) {
 		c.reaches(i, is)
 	}
 
-	stop(t, c.nodes[0].Process)
+	stop(t, c.Node(0).Process)
 	if was < is {
 		c.binary = released
 		c.refuses(3, "too old", fmt.Sprintf("feature level %d", is))

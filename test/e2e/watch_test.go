@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // watched is what a Watch told of new tasks.
@@ -33,14 +33,8 @@ func (w *watched) count(ids []string) (missing int) {
 // TestWatchSurvivesLeaders watches, and waits for a task, through the SDK while one leader is killed and another hangs: the watch tells every
 // task once and in order, and the waiter gets its answer.
 func TestWatchSurvivesLeaders(t *testing.T) {
-	c := newCluster(t, 3)
-	c.start(0, 1, 2)
-	c.voters(0, 3)
-	api, err := client.New(client.Config{Addrs: strings.Split(c.api(), ",")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { api.Close() })
+	c := startCluster(t)
+	api := c.connect()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	_, _, position, err := api.PageAt(limited(t), client.Query{Queue: "seen"})
@@ -93,19 +87,19 @@ func TestWatchSurvivesLeaders(t *testing.T) {
 		enqueue(50)
 		lead := c.leader(round)
 		if round == 0 {
-			kill(t, c.nodes[lead].Process)
+			kill(t, c.Node(lead).Process)
 		} else { // it hangs, and keeps its connections
-			signal(t, c.nodes[lead].Process, syscall.SIGSTOP)
+			signal(t, c.Node(lead).Process, syscall.SIGSTOP)
 		}
 		enqueue(50)
-		eventually(t, "the watch goes on", func(context.Context) (bool, error) {
+		cluster.Eventually(t, "the watch goes on", func(context.Context) (bool, error) {
 			missing := seen.count(ids)
 			return missing == 0, fmt.Errorf("%d of %d tasks weren't told", missing, len(ids))
 		})
 		if round == 0 {
 			c.start(lead)
 		} else {
-			signal(t, c.nodes[lead].Process, syscall.SIGCONT)
+			signal(t, c.Node(lead).Process, syscall.SIGCONT)
 		}
 		c.voters((lead+1)%3, 3)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // script writes a program for `rowlock worker --exec` and returns the command.
@@ -38,7 +39,7 @@ func touch(t *testing.T, path string) {
 // untilLines waits until the file has so many lines.
 func untilLines(t *testing.T, path string, lines int) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s has %d lines", filepath.Base(path), lines), func(context.Context) (bool, error) {
+	cluster.Eventually(t, fmt.Sprintf("%s has %d lines", filepath.Base(path), lines), func(context.Context) (bool, error) {
 		content, err := os.ReadFile(path)
 		return strings.Count(string(content), "\n") >= lines, err
 	})
@@ -71,7 +72,7 @@ func TestStoppedWorker(t *testing.T) {
 	// The program of the first worker ends, and the worker wakes to an outcome that nobody wants any more.
 	touch(t, release)
 	signal(t, first, syscall.SIGCONT)
-	eventually(t, "the first worker notices that it lost the lease", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the first worker notices that it lost the lease", func(context.Context) (bool, error) {
 		return strings.Contains(first.Stderr.String(), "lease"), fmt.Errorf("it said %q", first.Stderr)
 	})
 	task := until(t, c, id, "the task is as it was", isState(client.Completed))

@@ -2,40 +2,32 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// stepPause is how long after one look at the members comes the next.
-const stepPause = 100 * time.Millisecond
-
-// awaitStep waits until all members are voters who agree on the leader, which it returns, and each has applied what any of
-// them had committed a moment before.
-func (g *group) awaitStep(ctx context.Context) (leader string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	tick := time.NewTicker(stepPause)
-	defer tick.Stop()
+// awaitAgreement waits until all members are voters that agree on the leader, and each has applied every entry that any member had
+// committed at the previous check. It returns the leader's ID.
+func (d *demo) awaitAgreement(ctx context.Context) (leader string, err error) {
 	var committed uint64
-	for {
-		views, err := g.views(ctx)
-		if err == nil {
-			if err = compare(views, committed); err == nil && committed > 0 {
-				return views[0].LeaderID, nil
-			}
-			for _, v := range views {
-				committed = max(committed, v.CommitIndex)
-			}
+	err = cluster.Until(ctx, cluster.DefaultTimeout, func(ctx context.Context) (bool, error) {
+		views, err := d.views(ctx)
+		if err != nil {
+			return false, err
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return "", fmt.Errorf("the members aren't in step: %w", errors.Join(err, ctx.Err()))
+		previous := committed
+		for _, v := range views {
+			committed = max(committed, v.CommitIndex)
 		}
+		leader, err = views[0].LeaderID, compare(views, previous)
+		return err == nil && previous > 0, err
+	})
+	if err != nil {
+		return "", fmt.Errorf("wait for the members to agree: %w", err)
 	}
+	return leader, nil
 }
 
 // compare says in what the members aren't in step.
@@ -61,18 +53,18 @@ func compare(views []*client.Status, committed uint64) error {
 }
 
 // views is how each member sees the group.
-func (g *group) views(ctx context.Context) ([]*client.Status, error) {
-	views := make([]*client.Status, len(g.nodes))
-	err := g.each(func(i int, c *client.Client) (err error) {
+func (d *demo) views(ctx context.Context) ([]*client.Status, error) {
+	views := make([]*client.Status, d.members)
+	err := d.eachMember(func(i int, c *client.Client) (err error) {
 		views[i], err = c.Status(ctx)
 		return err
 	})
 	return views, err
 }
 
-// each calls f with a client of each member alone.
-func (g *group) each(f func(i int, c *client.Client) error) error {
-	for i, addr := range g.addrs {
+// eachMember calls f with a client of each member alone.
+func (d *demo) eachMember(f func(i int, c *client.Client) error) error {
+	for i, addr := range d.cluster.Addrs() {
 		c, err := client.New(client.Config{Addrs: []string{addr}, OneShot: true})
 		if err != nil {
 			return err

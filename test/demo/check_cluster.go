@@ -15,11 +15,11 @@ func (d *demo) checkGroup(ctx context.Context, list []item, o *outage) error {
 	if err := d.checkProbes(ctx, o.acks); err != nil {
 		return err
 	}
-	leader, err := d.group.awaitStep(ctx)
+	leader, err := d.awaitAgreement(ctx)
 	if err != nil {
 		return err
 	}
-	err = d.group.each(func(_ int, c *client.Client) error {
+	err = d.eachMember(func(_ int, c *client.Client) error {
 		own := client.Query{Queue: queue, States: []client.State{client.Completed}, Stale: true, OmitPayload: true, PageSize: 1000}
 		completed := 0
 		for _, err := range c.List(ctx, own) {
@@ -37,7 +37,7 @@ func (d *demo) checkGroup(ctx context.Context, list []item, o *outage) error {
 		return err
 	}
 	d.say("All %d members follow %s, and each has the %d results; all %d probes that were acknowledged are there",
-		len(d.group.nodes), leader, len(list), len(o.acks))
+		d.members, leader, len(list), len(o.acks))
 	return nil
 }
 
