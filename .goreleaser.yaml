@@ -15,6 +15,7 @@ builds:
     # Settings of this machine don't count.
     env: [CGO_ENABLED=0, GOFLAGS=, GOWORK=off, GOEXPERIMENT=, GOFIPS140=off, GODEBUG=]
     flags: [-trimpath]
+    gcflags: [all=-dwarf=false] # as in the Makefile, to share its build cache
     ldflags: ["-s -w -X main.buildCommit={{ .FullCommit }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
   - <<: *build
