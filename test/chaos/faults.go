@@ -67,7 +67,7 @@ func (r *run) take(members ...int) (release func()) {
 
 // frozen stops a member for a while, at whose end something else is done.
 func (r *run) frozen(i int, gap time.Duration, last func() error) error {
-	n := r.group.node(i)
+	n := r.cluster.Node(i)
 	if err := n.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
@@ -102,11 +102,11 @@ func (r *run) lose(gap time.Duration, directions ...[2]int) error {
 	defer r.wires.Unlock()
 	var errs []error
 	for _, d := range directions {
-		errs = append(errs, r.group.apart.cut(r.ctx, d[0], d[1]))
+		errs = append(errs, r.cluster.network.cut(r.ctx, d[0], d[1]))
 	}
 	pause(r.ctx, gap)
 	for _, d := range directions {
-		errs = append(errs, r.group.apart.heal(r.ctx, d[0], d[1]))
+		errs = append(errs, r.cluster.network.heal(r.ctx, d[0], d[1]))
 	}
 	return errors.Join(errs...)
 }
@@ -115,11 +115,11 @@ func (r *run) fillDisk(random *rand.Rand) error {
 	i, gap := random.IntN(size), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
 	defer r.take(i)()
 	r.say("the disk of %s is full for %s", name(i), gap.Round(time.Millisecond))
-	if err := r.group.apart.fill(i); err != nil {
+	if err := r.cluster.network.fill(i); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)
-	return r.group.apart.empty(i)
+	return r.cluster.network.empty(i)
 }
 
 // wipeOne takes away the disk of one of two members that have what was acknowledged last, and then the other one for a moment. The third,
@@ -129,35 +129,35 @@ func (r *run) wipeOne(random *rand.Rand) error {
 	late := (i + 1 + random.IntN(size-1)) % size
 	last := size - i - late
 	defer r.take(0, 1, 2)()
-	if err := r.group.whole(r.ctx); err != nil { // else a second copy could be lost
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // else a second copy could be lost
 		return err
 	}
 	r.say("freeze %s for %s, then wipe %s while %s is away for %s", name(late), missed.Round(time.Millisecond), name(i), name(last), gap.Round(time.Millisecond))
 	if err := r.frozen(late, missed, func() error {
-		if err := r.group.kill(i); err != nil {
+		if err := r.cluster.kill(i); err != nil {
 			return err
 		}
 		if dead {
-			return r.group.kill(last)
+			return r.cluster.kill(last)
 		}
-		return r.group.node(last).Signal(syscall.SIGSTOP)
+		return r.cluster.Node(last).Signal(syscall.SIGSTOP)
 	}); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(r.group.data(i)); err != nil {
+	if err := os.RemoveAll(r.cluster.Members[i].DataDir); err != nil {
 		return err
 	}
 	empty := make(chan error, 1)
-	go func() { empty <- r.group.start(r.ctx, i) }()
+	go func() { empty <- r.cluster.Start(r.ctx, i) }()
 	pause(r.ctx, gap)
 	var err error
 	if dead {
-		err = r.group.start(r.ctx, last)
+		err = r.cluster.Start(r.ctx, last)
 	} else {
-		err = r.group.node(last).Signal(syscall.SIGCONT)
+		err = r.cluster.Node(last).Signal(syscall.SIGCONT)
 	}
 	if err := errors.Join(err, <-empty); err != nil {
 		return err
 	}
-	return r.group.whole(r.ctx)
+	return r.cluster.awaitHealthy(r.ctx)
 }

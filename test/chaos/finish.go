@@ -23,7 +23,7 @@ const (
 // finish lets the workers do what is left, and looks at all of it.
 func (r *run) finish(l *load) error {
 	r.say("the end: all is looked at")
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	l.stop()
@@ -37,7 +37,7 @@ func (r *run) finish(l *load) error {
 	l.leave()
 	l.workers.Wait()
 	checks := []func() error{
-		func() error { return r.audit(r.ctx, true) }, r.allDone, r.noDoubles, r.callbacks, r.ticks, r.sameHashes, r.proven, r.group.alive,
+		func() error { return r.audit(r.ctx, true) }, r.allDone, r.noDoubles, r.callbacks, r.ticks, r.sameHashes, r.proven, r.cluster.alive,
 	}
 	for _, check := range checks {
 		if err := check(); err != nil {

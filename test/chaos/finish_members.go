@@ -18,7 +18,7 @@ func (r *run) sameHashes() error {
 		hash    string
 	)
 	err := until(r.ctx, agreeTime, func(ctx context.Context) bool {
-		a, err := r.group.command(ctx, 0, "check", "-o", "json")
+		a, err := r.cluster.command(ctx, 0, "check", "-o", "json")
 		if err != nil || a.code == unavailable {
 			return false
 		}
@@ -54,7 +54,7 @@ func (r *run) sameHashes() error {
 func (r *run) proven() error {
 	var drill answer
 	err := until(r.ctx, agreeTime, func(ctx context.Context) bool {
-		a, err := r.group.command(ctx, 0, "backup", "drill")
+		a, err := r.cluster.command(ctx, 0, "backup", "drill")
 		drill = a
 		return err == nil && a.code != unavailable && a.code != refused // the leader may have just changed
 	})
@@ -65,7 +65,7 @@ func (r *run) proven() error {
 	if err := r.operateOr(nil, "backup", "verify", "latest", "--from", r.dest); err != nil {
 		return err
 	}
-	a, err := r.group.command(r.ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
+	a, err := r.cluster.command(r.ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
 	if err != nil {
 		return err
 	}

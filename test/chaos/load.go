@@ -94,7 +94,7 @@ func (r *run) startLoad(ctx context.Context) (*load, error) {
 
 // connect makes a client of the load's, whose first address is that of a member.
 func (l *load) connect(first int) (*client.Client, error) {
-	c, err := client.New(client.Config{Addrs: l.group.api(first), RetryFor: 8 * time.Second})
+	c, err := client.New(client.Config{Addrs: l.cluster.AddrsFrom(first), RetryFor: 8 * time.Second})
 	if err == nil {
 		l.clients = append(l.clients, c)
 	}

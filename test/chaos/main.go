@@ -40,7 +40,7 @@ func main() {
 	flag.StringVar(&c.without, "without", "", "with -single: leave out the faults in whose names one of these words is, comma-separated")
 	flag.StringVar(&c.reportTo, "report", "", "with -single: write what was done there, as JSON")
 	flag.Parse()
-	if code, ran := runApart(); ran {
+	if code, ran := runIsolated(); ran {
 		os.Exit(code)
 	}
 	if plan != "" {

@@ -24,11 +24,11 @@ type run struct {
 	cancel context.CancelCauseFunc
 	began  time.Time
 
-	group  *group
-	client *client.Client // of audits and unary workers
-	ledger *ledger
-	tally  *tally
-	dest   string // of backups and archives
+	cluster *testCluster
+	client  *client.Client // of audits and unary workers
+	ledger  *ledger
+	tally   *tally
+	dest    string // of backups and archives
 
 	hands [size]sync.Mutex // whoever harms a member has its own
 	wires sync.Mutex       // whoever cuts members off has it
@@ -71,13 +71,13 @@ func (r *run) play() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close(err != nil)) }()
-	if err := r.group.start(r.ctx, 0, 1, 2); err != nil {
+	if err := r.cluster.Start(r.ctx); err != nil {
 		return err
 	}
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
-	if r.client, err = client.New(client.Config{Addrs: r.group.api(0)}); err != nil {
+	if r.client, err = client.New(client.Config{Addrs: r.cluster.Addrs()}); err != nil {
 		return err
 	}
 	defer r.client.Close()
@@ -115,7 +115,7 @@ func (r *run) steps() error {
 		if !pause(r.ctx, time.Duration(300+random.IntN(2200))*time.Millisecond) {
 			return context.Cause(r.ctx)
 		}
-		if s.apart && r.group.apart == nil {
+		if s.apart && r.cluster.network == nil {
 			r.say("LEFT OUT: %s", s.name)
 			r.tally.add("LEFT OUT: step " + s.name)
 			continue
@@ -124,7 +124,7 @@ func (r *run) steps() error {
 			return fmt.Errorf("step %d, %s: %w", n, s.name, err)
 		}
 		r.tally.add("step " + s.name)
-		if err := r.group.alive(); err != nil {
+		if err := r.cluster.alive(); err != nil {
 			return fmt.Errorf("behind step %d, %s: %w", n, s.name, err)
 		}
 	}

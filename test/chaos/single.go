@@ -70,11 +70,11 @@ func (s *single) play() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(err != nil)) }()
-	s.group.limitMemory("64MiB")
-	if err := s.group.start(s.ctx, 0, 1, 2); err != nil {
+	s.cluster.limitMemory("64MiB")
+	if err := s.cluster.Start(s.ctx); err != nil {
 		return err
 	}
-	if err := s.group.whole(s.ctx); err != nil {
+	if err := s.cluster.awaitHealthy(s.ctx); err != nil {
 		return err
 	}
 	s.load.begin(s)
@@ -122,12 +122,12 @@ func (s *single) possible(f *fault) bool {
 			return false
 		}
 	}
-	return s.group.apart != nil || !f.apart
+	return s.cluster.network != nil || !f.apart
 }
 
 // finish has the group come to rest and looks at everything.
 func (s *single) finish(events *follower) error {
-	if err := s.group.whole(s.ctx); err != nil {
+	if err := s.cluster.awaitHealthy(s.ctx); err != nil {
 		return err
 	}
 	if err := s.journals.finish(s.caller(0)); err != nil {
@@ -138,7 +138,7 @@ func (s *single) finish(events *follower) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(events.caughtUp(s.ctx, found), s.sameHashes(), s.group.alive()); err != nil {
+	if err := errors.Join(events.caughtUp(s.ctx, found), s.sameHashes(), s.cluster.alive()); err != nil {
 		return err
 	}
 	r := s.history.Check()
@@ -158,26 +158,24 @@ func (r *run) found(flags ...string) (err error) {
 			return err
 		}
 	}
-	a, err := newApart(r.ctx)
+	network, err := newIsolatedNetwork(r.ctx)
 	if err != nil {
 		r.leftOut = err
 		r.say("%s", err)
-		r.group, err = newGroup(r.binary, dir, logs, flags...)
-		return err
 	}
-	r.group, err = newGroupApart(a, r.binary, dir, logs, flags...)
+	r.cluster, err = newCluster(network, r.binary, dir, logs, flags...)
 	return err
 }
 
 // close ends the group. What is on disks of the run's own outlives them if something was wrong.
 func (r *run) close(wrong bool) error {
-	err := r.group.end()
-	if r.group.apart == nil {
+	err := r.cluster.end()
+	if r.cluster.network == nil {
 		return err
 	}
 	keep := ""
 	if r.keep || wrong || err != nil || r.ctx.Err() != nil {
 		keep = filepath.Join(r.dir, "kept")
 	}
-	return errors.Join(err, r.group.apart.end(keep))
+	return errors.Join(err, r.cluster.network.end(keep))
 }

@@ -108,7 +108,7 @@ func (c *caller) call(do func(context.Context, grpc.ClientConnInterface) error) 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), callTime)
 	defer cancel()
 	o.Call = c.history.Now()
-	err = do(ctx, c.group.conns[c.at])
+	err = do(ctx, c.cluster.conns[c.at])
 	o.Return = c.history.Now()
 	switch o.Answer = answered(err); o.Answer {
 	case history.Unknown:

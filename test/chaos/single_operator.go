@@ -179,7 +179,7 @@ func (s *single) auditChanges(ctx context.Context) error {
 	for pause(ctx, 100*time.Millisecond) {
 		for i := range size {
 			ask, cancel := context.WithTimeout(ctx, 3*askPause)
-			now, err := rowlockv1.NewClusterServiceClient(s.group.conns[i]).GetStatus(ask, &rowlockv1.GetStatusRequest{})
+			now, err := rowlockv1.NewClusterServiceClient(s.cluster.conns[i]).GetStatus(ask, &rowlockv1.GetStatusRequest{})
 			cancel()
 			if err != nil || now.GetTerm() <= term || now.GetLeaderId() == "" {
 				continue

@@ -46,7 +46,7 @@ func TestEvents(t *testing.T) {
 
 // TestFaults: what isn't possible or wanted isn't chosen, and everything else can be.
 func TestFaults(t *testing.T) {
-	s := &single{run: &run{config: config{without: "killed,frozen"}, group: &group{}}}
+	s := &single{run: &run{config: config{without: "killed,frozen"}, cluster: &testCluster{}}}
 	var possible []string
 	for _, f := range allFaults() {
 		if f.weight < 1 || f.do == nil {

@@ -53,7 +53,7 @@ func (f *follower) listen(ctx context.Context) error {
 	defer cancel()
 	alive := time.AfterFunc(silence, cancel)
 	defer alive.Stop()
-	stream, err := rowlockv1.NewWatchServiceClient(f.group.conns[f.at]).Watch(ctx, &rowlockv1.WatchRequest{
+	stream, err := rowlockv1.NewWatchServiceClient(f.cluster.conns[f.at]).Watch(ctx, &rowlockv1.WatchRequest{
 		Queue: singleQueue, After: f.position, HeartbeatSeconds: 1,
 	})
 	if err != nil {

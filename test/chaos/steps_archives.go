@@ -34,7 +34,7 @@ func (r *run) prune(*rand.Rand) error {
 
 // drill restores a backup beside and compares the states' hashes.
 func (r *run) drill(*rand.Rand) error {
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	return r.operateOr([]int{refused, unavailable}, "backup", "drill")

@@ -28,11 +28,11 @@ func (r *run) killOne(random *rand.Rand) error {
 	i, gap := random.IntN(size), upTo(random, r.atMost(3*time.Second))
 	defer r.take(i)()
 	r.say("kill -9 %s for %s", name(i), gap.Round(time.Millisecond))
-	if err := r.group.kill(i); err != nil {
+	if err := r.cluster.kill(i); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)
-	return r.group.start(r.ctx, i)
+	return r.cluster.Start(r.ctx, i)
 }
 
 // killAll kills all members at once: what was acknowledged is on their disks.
@@ -40,11 +40,11 @@ func (r *run) killAll(random *rand.Rand) error {
 	defer r.take(0, 1, 2)()
 	r.say("kill -9 of all members")
 	for _, i := range random.Perm(size) {
-		if err := r.group.kill(i); err != nil {
+		if err := r.cluster.kill(i); err != nil {
 			return err
 		}
 	}
-	return r.group.start(r.ctx, 0, 1, 2)
+	return r.cluster.Start(r.ctx)
 }
 
 // stopOne stops a member for a while, longer than leases of the leader or sessions last, or not.
@@ -58,43 +58,43 @@ func (r *run) stopOne(random *rand.Rand) error {
 // wipe takes a member's disk away: it comes back as a new member.
 func (r *run) wipe(random *rand.Rand) error {
 	i := random.IntN(size)
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	r.say("wipe %s", name(i))
 	if err := r.wipeNow(i); err != nil {
 		return err
 	}
-	return r.group.whole(r.ctx)
+	return r.cluster.awaitHealthy(r.ctx)
 }
 
 func (r *run) wipeNow(i int) error {
-	if err := r.group.kill(i); err != nil {
+	if err := r.cluster.kill(i); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(r.group.data(i)); err != nil {
+	if err := os.RemoveAll(r.cluster.Members[i].DataDir); err != nil {
 		return err
 	}
-	return r.group.start(r.ctx, i)
+	return r.cluster.Start(r.ctx, i)
 }
 
 // rebuild gives a stopped member its state from the others.
 func (r *run) rebuild(random *rand.Rand) error {
 	i := random.IntN(size)
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	return r.rebuildNow(i)
 }
 
 func (r *run) rebuildNow(i int) error {
-	if err := r.group.kill(i); err != nil {
+	if err := r.cluster.kill(i); err != nil {
 		return err
 	}
 	var a answer
 	err := until(r.ctx, startTime, func(context.Context) bool {
 		var err error
-		a, err = r.group.command(r.ctx, i+1, "cluster", "rebuild", "--data-dir", r.group.data(i), "--yes")
+		a, err = r.cluster.command(r.ctx, i+1, "cluster", "rebuild", "--data-dir", r.cluster.Members[i].DataDir, "--yes")
 		return err == nil && a.code != unavailable // the leader may have been the one that was killed
 	})
 	if err != nil {
@@ -104,10 +104,10 @@ func (r *run) rebuildNow(i int) error {
 	if a.code != 0 {
 		return fmt.Errorf("rebuild %s: exit code %d: %s", name(i), a.code, a.stderr)
 	}
-	if err := r.group.start(r.ctx, i); err != nil {
+	if err := r.cluster.Start(r.ctx, i); err != nil {
 		return err
 	}
-	return r.group.whole(r.ctx)
+	return r.cluster.awaitHealthy(r.ctx)
 }
 
 // transfer hands the leadership over.
@@ -161,12 +161,12 @@ func (r *run) trouble(t trouble) error {
 	if t.kind >= troubles || !pause(r.ctx, t.after) {
 		return nil
 	}
-	switch n := r.group.node(t.member); t.kind {
+	switch n := r.cluster.Node(t.member); t.kind {
 	case killed:
-		if err := r.group.kill(t.member); err != nil {
+		if err := r.cluster.kill(t.member); err != nil {
 			return err
 		}
-		return r.group.start(r.ctx, t.member)
+		return r.cluster.Start(r.ctx, t.member)
 	case wiped:
 		return r.wipeNow(t.member)
 	case stopped:

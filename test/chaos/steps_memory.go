@@ -21,32 +21,32 @@ const (
 )
 
 // limitMemory sets the small member's limit, from its next start on. An empty limit removes it.
-func (g *group) limitMemory(limit string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.memoryLimit = limit
+func (c *testCluster) limitMemory(limit string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.memoryLimit = limit
 }
 
-func (g *group) memoryFlags(i int) []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if i != smallMember || g.memoryLimit == "" {
+func (c *testCluster) memoryFlags(i int) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i != smallMember || c.memoryLimit == "" {
 		return nil
 	}
-	return []string{"--memory-limit", g.memoryLimit}
+	return []string{"--memory-limit", c.memoryLimit}
 }
 
 // shrinkAndFillMemory is fillMemory for long runs, whose own load would eventually fill a member that stayed small.
 func (r *run) shrinkAndFillMemory(random *rand.Rand) error {
 	restart := func(limit string) error {
-		r.group.limitMemory(limit)
-		if err := r.group.kill(smallMember); err != nil {
+		r.cluster.limitMemory(limit)
+		if err := r.cluster.kill(smallMember); err != nil {
 			return err
 		}
-		if err := r.group.start(r.ctx, smallMember); err != nil {
+		if err := r.cluster.Start(r.ctx, smallMember); err != nil {
 			return err
 		}
-		return r.group.whole(r.ctx)
+		return r.cluster.awaitHealthy(r.ctx)
 	}
 	if err := restart("160MiB"); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (r *run) fillMemory(random *rand.Rand) error {
 func (r *run) withFullMemory(random *rand.Rand, afterPurge func() error) error {
 	r.ballast.Lock()
 	defer r.ballast.Unlock()
-	c, err := client.New(client.Config{Addrs: r.group.api(0), RetryFor: askTime})
+	c, err := client.New(client.Config{Addrs: r.cluster.Addrs(), RetryFor: askTime})
 	if err != nil {
 		return err
 	}

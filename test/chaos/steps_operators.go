@@ -35,7 +35,7 @@ func (r *run) operate(args ...string) error {
 
 // operateOr runs a command whose exit code must be 0 or one of those.
 func (r *run) operateOr(codes []int, args ...string) error {
-	a, err := r.group.command(r.ctx, 0, args...)
+	a, err := r.cluster.command(r.ctx, 0, args...)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (r *run) vacuum(random *rand.Rand) error {
 
 // checkMembers has all members check their states while they work.
 func (r *run) checkMembers(*rand.Rand) error {
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	return r.operateOr([]int{unavailable}, "check")
@@ -81,7 +81,7 @@ func (r *run) pauseQueue(random *rand.Rand) error {
 	}
 	pause(r.ctx, upTo(random, time.Second))
 	return until(r.ctx, startTime, func(ctx context.Context) bool {
-		a, err := r.group.command(ctx, 0, "queue", "resume", queue)
+		a, err := r.cluster.command(ctx, 0, "queue", "resume", queue)
 		return err == nil && a.code == 0
 	})
 }
@@ -120,7 +120,7 @@ func (r *run) purge(random *rand.Rand) error {
 			return err
 		}
 		err = until(r.ctx, startTime, func(ctx context.Context) bool {
-			if a, err := r.group.command(ctx, 0, "queue", "purge", purgedQueue, "--yes"); err != nil || a.code != 0 {
+			if a, err := r.cluster.command(ctx, 0, "queue", "purge", purgedQueue, "--yes"); err != nil || a.code != 0 {
 				return false
 			}
 			left, err := r.waitingIn(purgedQueue)

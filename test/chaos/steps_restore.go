@@ -48,7 +48,7 @@ func (r *run) covered(random *rand.Rand) (time.Time, bool) {
 
 // coverage is the newest stretch of time that the archive covers.
 func (r *run) coverage(ctx context.Context) (from, to time.Time, err error) {
-	a, err := r.group.command(ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
+	a, err := r.cluster.command(ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
 	if err != nil {
 		return from, to, err
 	}
@@ -70,13 +70,13 @@ func (r *run) restoreBeside(random *rand.Rand) error {
 	}
 	r.beside++
 	dir := filepath.Join(r.dir, fmt.Sprintf("beside-%d", r.beside))
-	g, err := newGroup(r.binary, dir, r.group.logs)
+	g, err := newCluster(nil, r.binary, dir, r.cluster.logs)
 	if err != nil {
 		return err
 	}
 	args := []string{"backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes"}
 	for i := range size {
-		args = append(args, "--member", fmt.Sprintf("%s=%s=%s", name(i), g.addrs[i].Raft, g.data(i)))
+		args = append(args, "--member", fmt.Sprintf("%s=%s=%s", name(i), g.Members[i].Raft, g.Members[i].DataDir))
 	}
 	if err := r.operateOr(nil, args...); err != nil {
 		return err
@@ -87,14 +87,14 @@ func (r *run) restoreBeside(random *rand.Rand) error {
 	return os.RemoveAll(dir)
 }
 
-func (r *run) lookBeside(g *group, at time.Time) error {
-	if err := g.start(r.ctx, 0, 1, 2); err != nil {
+func (r *run) lookBeside(g *testCluster, at time.Time) error {
+	if err := g.Start(r.ctx); err != nil {
 		return err
 	}
-	if err := g.whole(r.ctx); err != nil {
+	if err := g.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
-	c, err := client.New(client.Config{Addrs: g.api(0)})
+	c, err := client.New(client.Config{Addrs: g.Addrs()})
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (r *run) lookBeside(g *group, at time.Time) error {
 
 // restoreGroup brings a moment back in the running group, with trouble meanwhile, and resumes it.
 func (r *run) restoreGroup(random *rand.Rand) error {
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
 	at, ok := r.covered(random)
@@ -120,7 +120,7 @@ func (r *run) restoreGroup(random *rand.Rand) error {
 	var a answer
 	r.say("restore to %s %s", at.Format(clock), t)
 	err := r.during(t, func() (err error) {
-		a, err = r.group.command(r.ctx, 0, "backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes", "-o", "json")
+		a, err = r.cluster.command(r.ctx, 0, "backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes", "-o", "json")
 		return err
 	})
 	if err != nil {
@@ -146,10 +146,10 @@ func (r *run) restoreGroup(random *rand.Rand) error {
 	if killAgain {
 		pause(r.ctx, gap)
 		r.say("kill -9 %s while the group is suspended", name(victim))
-		if err := r.group.kill(victim); err != nil {
+		if err := r.cluster.kill(victim); err != nil {
 			return err
 		}
-		if err := r.group.start(r.ctx, victim); err != nil {
+		if err := r.cluster.Start(r.ctx, victim); err != nil {
 			return err
 		}
 	}
@@ -167,15 +167,15 @@ func (r *run) leftBehind(t trouble) error {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, behindTime)
 	defer cancel()
-	if r.group.whole(ctx) == nil {
+	if r.cluster.awaitHealthy(ctx) == nil {
 		return nil
 	}
-	n := r.group.node(t.member)
+	n := r.cluster.Node(t.member)
 	if end := ended(n); end == nil || !strings.Contains(end.Error(), raftfsm.ErrNoImage.Error()) {
 		return nil // whatever is wrong, it isn't that
 	}
 	r.tally.add("members that had lost the file of a restore")
-	r.group.excuse(t.member)
+	r.cluster.excuse(t.member)
 	return r.rebuildNow(t.member)
 }
 
@@ -184,12 +184,12 @@ func (r *run) outcome(a answer) (s status, came bool, err error) {
 	if a.code == failed {
 		return s, false, fmt.Errorf("restore: exit code %d: %s", a.code, a.stderr)
 	}
-	if err := r.group.whole(r.ctx); err != nil {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return s, false, err
 	}
 	err = until(r.ctx, startTime, func(ctx context.Context) bool {
 		for i := range size {
-			of, err := r.group.status(ctx, i)
+			of, err := r.cluster.status(ctx, i)
 			if err != nil || i > 0 && (of.Timeline != s.Timeline || of.SuspendedSince != s.SuspendedSince) {
 				return false
 			}
@@ -211,7 +211,7 @@ func (r *run) outcome(a answer) (s status, came bool, err error) {
 // resume lets the restored group go on.
 func (r *run) resume() error {
 	err := until(r.ctx, startTime, func(ctx context.Context) bool {
-		a, err := r.group.command(ctx, 0, "cluster", "resume", "--yes")
+		a, err := r.cluster.command(ctx, 0, "cluster", "resume", "--yes")
 		return err == nil && a.code == 0
 	})
 	if err != nil {

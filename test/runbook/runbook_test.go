@@ -88,7 +88,7 @@ func TestPages(t *testing.T) {
 
 func execute(t *testing.T, page *Page) {
 	t.Helper()
-	s := newShell(t, newGroup(t))
+	s := newShell(t, newDeployment(t))
 	if err := s.setup(settled); err != nil {
 		t.Fatal(err)
 	}

@@ -25,18 +25,18 @@ worker() { ask worker "$@"; }
 
 // shell runs the commands of one page.
 type shell struct {
-	g       *group
-	control net.Listener
-	names   map[string]string
+	deployment *deployment
+	control    net.Listener
+	names      map[string]string
 }
 
-func newShell(t *testing.T, g *group) *shell {
+func newShell(t *testing.T, d *deployment) *shell {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &shell{g: g, control: l, names: map[string]string{}}
+	s := &shell{deployment: d, control: l, names: map[string]string{}}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -74,39 +74,39 @@ func (s *shell) obey(words []string) error {
 		return fmt.Errorf("%q: want member or worker, a verb, and a number or a name", words)
 	}
 	if words[0] == "member" {
-		return s.g.member(words[1], words[2], words[3:])
+		return s.deployment.member(words[1], words[2], words[3:])
 	}
-	return s.g.worker(words[1], words[2], words[3:])
+	return s.deployment.worker(words[1], words[2], words[3:])
 }
 
 // run runs a command and returns what it printed, in the words of the page.
 func (s *shell) run(text string, own bool) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
-	text = s.g.names.Replace(text)
+	text = s.deployment.names.Replace(text)
 	if own {
 		text = prelude + text
 	}
 	cmd := exec.CommandContext(ctx, "bash", "-c", "set -o pipefail\n"+text)
-	cmd.Dir = s.g.dir
+	cmd.Dir = s.deployment.dir
 	cmd.WaitDelay = time.Second
 	for _, variable := range os.Environ() {
 		if !strings.HasPrefix(variable, "ROWLOCK_") {
 			cmd.Env = append(cmd.Env, variable)
 		}
 	}
-	cmd.Env = append(append(cmd.Env, s.g.environment()...), "CONTROL="+s.control.Addr().String())
+	cmd.Env = append(append(cmd.Env, s.deployment.environment()...), "CONTROL="+s.control.Addr().String())
 	for name, value := range s.names {
-		cmd.Env = append(cmd.Env, name+"="+s.g.names.Replace(value))
+		cmd.Env = append(cmd.Env, name+"="+s.deployment.names.Replace(value))
 	}
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
 	err = cmd.Run()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return s.g.real.Replace(b.String()), exit.ExitCode(), nil
+		return s.deployment.real.Replace(b.String()), exit.ExitCode(), nil
 	}
-	return s.g.real.Replace(b.String()), 0, err
+	return s.deployment.real.Replace(b.String()), 0, err
 }
 
 // setup runs the hidden part of a page.

@@ -13,8 +13,8 @@ import (
 	"syscall"
 )
 
-// apartVariable tells the program that it runs in namespaces of its own.
-const apartVariable = "CHAOS_APART"
+// isolatedVariable tells the program that it runs in namespaces of its own.
+const isolatedVariable = "CHAOS_ISOLATED"
 
 // The addresses in the run's own network, which nothing outside of it has or reaches.
 const (
@@ -25,16 +25,16 @@ const (
 	nobody = "02:00:00:00:00:ff"
 )
 
-// runApart runs this program again in a network and a file system table of its own, with the same arguments, and returns its exit code.
+// runIsolated runs this program again in a network and a file system table of its own, with the same arguments, and returns its exit code.
 // Whatever it mounts and however it ends, nothing of it is left. False: it isn't possible here, or is the case already.
-func runApart() (code int, ran bool) {
-	if os.Getenv(apartVariable) != "" || os.Geteuid() != 0 {
+func runIsolated() (code int, ran bool) {
+	if os.Getenv(isolatedVariable) != "" || os.Geteuid() != 0 {
 		return 0, false
 	}
 	runtime.LockOSThread() // the child ends with the thread that started it
 	defer runtime.UnlockOSThread()
 	again := exec.Command("/proc/self/exe", os.Args[1:]...)
-	again.Env = append(os.Environ(), apartVariable+"=1")
+	again.Env = append(os.Environ(), isolatedVariable+"=1")
 	again.Stdin, again.Stdout, again.Stderr = os.Stdin, os.Stdout, os.Stderr
 	again.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	signals := make(chan os.Signal, 1)
@@ -58,12 +58,12 @@ func runApart() (code int, ran bool) {
 	}
 }
 
-// apart is a network with a namespace for each member, and small disks.
-type apart struct{ disks [size]string }
+// isolatedNetwork is a network with a namespace for each member, and small disks.
+type isolatedNetwork struct{ disks [size]string }
 
-// newApart is nil where the run has no namespaces of its own, and says why.
-func newApart(ctx context.Context) (*apart, error) {
-	if os.Getenv(apartVariable) == "" {
+// newIsolatedNetwork is nil where the run has no namespaces of its own, and says why.
+func newIsolatedNetwork(ctx context.Context) (*isolatedNetwork, error) {
+	if os.Getenv(isolatedVariable) == "" {
 		return nil, errors.New("the steps that need network namespaces and small disks are left out: only root can make them")
 	}
 	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
@@ -88,7 +88,7 @@ func newApart(ctx context.Context) (*apart, error) {
 			return nil, fmt.Errorf("the steps that need network namespaces and small disks are left out: %w", err)
 		}
 	}
-	return &apart{}, nil
+	return &isolatedNetwork{}, nil
 }
 
 func addressOf(i int) string { return fmt.Sprintf(memberAddress, i+1) }
@@ -101,16 +101,16 @@ func ip(ctx context.Context, args ...string) error {
 }
 
 // cut loses what one member sends to another; heal ends that.
-func (a *apart) cut(ctx context.Context, from, to int) error {
+func (a *isolatedNetwork) cut(ctx context.Context, from, to int) error {
 	return ip(ctx, "-n", name(from), "neigh", "replace", addressOf(to), "lladdr", nobody, "nud", "permanent", "dev", "eth0")
 }
 
-func (a *apart) heal(ctx context.Context, from, to int) error {
+func (a *isolatedNetwork) heal(ctx context.Context, from, to int) error {
 	return ip(ctx, "-n", name(from), "neigh", "del", addressOf(to), "dev", "eth0")
 }
 
 // mount gives a member a disk of its own.
-func (a *apart) mount(i int, dir string) error {
+func (a *isolatedNetwork) mount(i int, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (a *apart) mount(i int, dir string) error {
 }
 
 // fill leaves no room on a member's disk; empty gives it back.
-func (a *apart) fill(i int) error {
+func (a *isolatedNetwork) fill(i int) error {
 	var now syscall.Statfs_t
 	if err := syscall.Statfs(a.disks[i], &now); err != nil {
 		return err
@@ -127,14 +127,14 @@ func (a *apart) fill(i int) error {
 	return a.resize(i, (now.Blocks-now.Bfree)*uint64(now.Bsize))
 }
 
-func (a *apart) empty(i int) error { return a.resize(i, diskBytes) }
+func (a *isolatedNetwork) empty(i int) error { return a.resize(i, diskBytes) }
 
-func (a *apart) resize(i int, bytes uint64) error {
+func (a *isolatedNetwork) resize(i int, bytes uint64) error {
 	return syscall.Mount("tmpfs", a.disks[i], "tmpfs", syscall.MS_REMOUNT, "size="+strconv.FormatUint(bytes, 10))
 }
 
 // end takes the disks away. What is on them is copied to keep first, unless that is empty.
-func (a *apart) end(keep string) error {
+func (a *isolatedNetwork) end(keep string) error {
 	var errs []error
 	for i, disk := range a.disks {
 		if disk == "" {

@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/process"
+)
+
+const (
+	size = 3 // members of a group
+
+	// startTime is how long a member may take to serve, and a group to be whole again: there may be little left of the machine.
+	startTime = 2 * time.Minute
+	// commandTime bounds a command.
+	commandTime = 3 * time.Minute
+	askPause    = 100 * time.Millisecond
+	askTime     = 5 * time.Second
+)
+
+// testCluster is the cluster under test. It saves and checks the log of every run of a member, and detects unexpected exits.
+type testCluster struct {
+	*cluster.Cluster
+	dir     string             // holds the data directories
+	logs    string             // the directory for the members' logs
+	conns   []*grpc.ClientConn // one per member, for calls without retries
+	network *isolatedNetwork   // nil if the members listen on loopback
+
+	mu          sync.Mutex             // guards the fields below
+	expected    map[*process.Node]bool // the runs whose exit is expected
+	runs        int                    // numbers the log files
+	memoryLimit string                 // the --memory-limit of smallMember
+}
+
+// newCluster allocates the members and starts none of them. If network is not nil, each gets its own network namespace and disk.
+func newCluster(network *isolatedNetwork, binary, dir, logs string, flags ...string) (*testCluster, error) {
+	members, err := cluster.New(binary, dir, size, flags...)
+	if err != nil {
+		return nil, err
+	}
+	c := &testCluster{Cluster: members, dir: dir, logs: logs, network: network, expected: map[*process.Node]bool{}}
+	c.Timeout, c.Customize = startTime, c.customize
+	for i, m := range c.Members {
+		m.DataDir = filepath.Join(dir, m.ID, "data")
+		if network != nil {
+			if err := network.mount(i, filepath.Dir(m.DataDir)); err != nil {
+				return nil, err
+			}
+			m.API, m.Raft, m.HTTP = addressOf(i)+":7300", addressOf(i)+":7301", addressOf(i)+":7302"
+		}
+		conn, err := grpc.NewClient(m.API, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: askPause, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 3 * askPause},
+			MinConnectTimeout: time.Second,
+		}))
+		if err != nil {
+			return nil, err
+		}
+		c.conns = append(c.conns, conn)
+	}
+	return c, nil
+}
+
+// customize completes the command of member i. Member 0 uses a different log store from the others, so that a run covers both.
+func (c *testCluster) customize(i int, cmd *cluster.Command) {
+	logStore := "wal"
+	if i == 0 {
+		logStore = "bolt"
+	}
+	cmd.Args = slices.Concat(cmd.Args, []string{"--log-store", logStore}, c.memoryFlags(i))
+	if c.network != nil { // --insecure is safe because nothing else can reach this network
+		cmd.Path, cmd.Args = "ip", slices.Concat([]string{"netns", "exec", name(i), cmd.Path}, cmd.Args, []string{"--insecure"})
+	}
+}
+
+func name(i int) string { return fmt.Sprintf("n%d", i) }
+
+// kill ends a member as kill -9 does, and keeps what it logged.
+func (c *testCluster) kill(i int) error {
+	n := c.Node(i)
+	if n.Process == nil {
+		return nil
+	}
+	c.mu.Lock()
+	again := c.expected[n]
+	c.expected[n] = true
+	c.runs++
+	file := filepath.Join(c.logs, fmt.Sprintf("%s-%s-%d.log", filepath.Base(c.dir), name(i), c.runs))
+	c.mu.Unlock()
+	if again {
+		return nil
+	}
+	if early := ended(n); early != nil {
+		return fmt.Errorf("member %s: %w", name(i), early)
+	}
+	if err := n.Kill(); err != nil {
+		return err
+	}
+	log := n.Stderr.String()
+	if err := os.WriteFile(file, []byte(log), 0o600); err != nil {
+		return err
+	}
+	return suspicious(name(i), log)
+}
+
+// excuse notes that a member was right to end by itself.
+func (c *testCluster) excuse(i int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expected[c.Node(i)] = true
+}
+
+// suspicious finds what no member should ever log.
+func suspicious(member, log string) error {
+	for line := range strings.Lines(log) {
+		for _, sign := range []string{"state differs", "states differ", "panic: ", "fatal error: "} {
+			if strings.Contains(line, sign) {
+				return fmt.Errorf("member %s logged: %s", member, strings.TrimSpace(line))
+			}
+		}
+	}
+	return nil
+}
+
+// ended is an error if a member has ended by itself.
+func ended(n *process.Node) error {
+	select {
+	case <-n.Exited():
+		lines := strings.Split(strings.TrimSpace(n.Stderr.String()), "\n")
+		return fmt.Errorf("it has ended by itself; its last words:\n%s", strings.Join(lines[max(0, len(lines)-15):], "\n"))
+	default:
+		return nil
+	}
+}
+
+// alive is an error if a member has ended by itself.
+func (c *testCluster) alive() error {
+	for i := range size {
+		n := c.Node(i)
+		c.mu.Lock()
+		expected := n.Process == nil || c.expected[n]
+		c.mu.Unlock()
+		if expected {
+			continue
+		}
+		if err := ended(n); err != nil {
+			return fmt.Errorf("member %s: %w", name(i), err)
+		}
+	}
+	return nil
+}
+
+// end kills what runs.
+func (c *testCluster) end() error {
+	var errs []error
+	for i := range size {
+		errs = append(errs, c.kill(i))
+		_ = c.conns[i].Close() // nobody is there any more
+	}
+	return errors.Join(append(errs, c.Close())...)
+}
+
+// answer is what a command ended with.
+type answer struct {
+	code           int
+	stdout, stderr string
+}
+
+// short is the end of what the command said.
+func (a answer) short() string {
+	text := strings.Join(strings.Fields(a.stdout+" "+a.stderr), " ")
+	if len(text) > 160 {
+		text = "…" + strings.ToValidUTF8(text[len(text)-160:], "")
+	}
+	return text
+}
+
+// command runs rowlock; through is the member whose address comes first.
+func (c *testCluster) command(ctx context.Context, through int, args ...string) (answer, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, commandTime, fmt.Errorf("no answer after %s", commandTime))
+	defer cancel()
+	code, stdout, stderr, err := process.Run(ctx, c.Binary, process.Options{
+		Args: args, Env: []string{"ROWLOCK_ADDR=" + strings.Join(c.AddrsFrom(through), ","), "TMPDIR=" + filepath.Dir(c.dir)},
+	})
+	if err != nil {
+		return answer{}, fmt.Errorf("rowlock %s: %w", strings.Join(args, " "), err)
+	}
+	return answer{code, stdout, stderr}, nil
+}
+
+// status is what `rowlock cluster status` tells.
+type status struct {
+	AppliedIndex   uint64    `json:"applied_index"`
+	SuspendedSince time.Time `json:"suspended_since"`
+	Timeline       struct {
+		ID string `json:"id"`
+	} `json:"timeline"`
+}
+
+// status asks one member.
+func (c *testCluster) status(ctx context.Context, i int) (s status, err error) {
+	a, err := c.command(ctx, i, "cluster", "status", "-o", "json", "--addr", c.Members[i].API)
+	if err == nil && a.code != 0 {
+		err = fmt.Errorf("status of %s: exit code %d: %s", name(i), a.code, a.stderr)
+	}
+	if err != nil {
+		return s, err
+	}
+	return s, json.Unmarshal([]byte(a.stdout), &s)
+}
+
+// awaitHealthy waits until all members are healthy voters, one of them leads, and there are no other members.
+func (c *testCluster) awaitHealthy(ctx context.Context) error {
+	_, err := c.AwaitVoters(ctx, c.AddrList(), size)
+	return err
+}
+
+// until is cluster.Until for a condition that reports no error.
+func until(ctx context.Context, timeout time.Duration, cond func(context.Context) bool) error {
+	return cluster.Until(ctx, timeout, func(ctx context.Context) (bool, error) { return cond(ctx), nil })
+}
+
+// pause waits; false: the context ended before.
+func pause(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

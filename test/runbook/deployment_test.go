@@ -1,0 +1,192 @@
+package runbook
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/process"
+)
+
+const members = 3
+
+// patience is how long anything may take to come about.
+const patience = cluster.DefaultTimeout
+
+// deployment is the cluster and the workers that a page runs against. The page's shell sends it one request at a time.
+type deployment struct {
+	*cluster.Cluster // has one spare member, for a page that adds one
+
+	t       *testing.T
+	dir     string
+	names   *strings.Replacer // replaces the addresses and paths of the pages with the real ones
+	real    *strings.Replacer // the reverse of names
+	workers map[string]*process.Process
+}
+
+func newDeployment(t *testing.T) *deployment {
+	t.Helper()
+	dir := shortDir(t)
+	d := &deployment{Cluster: cluster.ForTest(t, binary, members+1), t: t, dir: dir, workers: map[string]*process.Process{}}
+	d.BootstrapExpect, d.Join = members, d.Addrs()[:members]
+	for i, m := range d.Members {
+		m.ID, m.DataDir = fmt.Sprintf("rowlock-%d", i), filepath.Join(dir, "data", strconv.Itoa(i))
+	}
+	d.translate()
+	t.Cleanup(d.killWorkers)
+	if err := d.start(nil, 0, 1, 2); err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+// start starts members with additional flags.
+func (d *deployment) start(flags []string, members ...int) error {
+	d.Flags = flags
+	return d.Start(d.t.Context(), members...)
+}
+
+// shortDir is a directory whose path is short: the program cuts long ones where it prints them.
+func shortDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "page") //nolint:usetesting // t.TempDir has the name of the test in it
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}
+
+// translate pairs what pages say with what is so here.
+func (d *deployment) translate() {
+	backups := filepath.Join(d.dir, "backups")
+	if err := os.Mkdir(backups, 0o700); err != nil {
+		d.t.Fatal(err)
+	}
+	pairs := []string{"/var/backups/rowlock", backups}
+	for i := len(d.Members) - 1; i >= 0; i-- { // longer paths come first
+		host := fmt.Sprintf("rowlock-%d.rowlock-members:", i)
+		pairs = append(pairs, host+"7300", d.Members[i].API, host+"7301", d.Members[i].Raft, host+"7302", d.Members[i].HTTP)
+		if i > 0 {
+			pairs = append(pairs, fmt.Sprintf("/var/lib/rowlock-%d", i), d.Members[i].DataDir)
+		}
+	}
+	pairs = append(pairs, "/var/lib/rowlock", d.Members[0].DataDir)
+	back := make([]string, len(pairs))
+	for i := 0; i < len(pairs); i += 2 {
+		back[i], back[i+1] = pairs[i+1], pairs[i]
+	}
+	d.names, d.real = strings.NewReplacer(pairs...), strings.NewReplacer(back...)
+}
+
+// member starts and ends members, as a page's set-up asks.
+func (d *deployment) member(verb, number string, flags []string) error {
+	if verb == "start" && number == "all" {
+		return d.start(flags, 0, 1, 2)
+	}
+	if verb == "crashed" && number == "any" {
+		return d.crashed(strings.Join(flags, " "))
+	}
+	i, err := strconv.Atoi(number)
+	if err != nil || i < 0 || i > members {
+		return fmt.Errorf("member %q: want 0 to %d", number, members)
+	}
+	n := d.Node(i)
+	switch {
+	case verb == "start":
+		return d.start(flags, i)
+	case verb == "wipe":
+		return os.RemoveAll(d.Members[i].DataDir)
+	case n.Process == nil:
+		return fmt.Errorf("member %d doesn't run", i)
+	case verb == "kill":
+		return n.Kill()
+	case verb == "stop":
+		return stop(n.Process)
+	}
+	return fmt.Errorf("member %s: want start, stop, kill or wipe", verb)
+}
+
+// crashed succeeds if a member has exited after printing the text.
+func (d *deployment) crashed(text string) error {
+	for i := range d.Members {
+		n := d.Node(i)
+		if n.Process == nil || !strings.Contains(n.Stderr.String(), text) {
+			continue
+		}
+		select {
+		case <-n.Exited():
+			return nil
+		default:
+		}
+	}
+	return fmt.Errorf("no member has exited with %q", text)
+}
+
+// worker starts and ends workers.
+func (d *deployment) worker(verb, name string, flags []string) error {
+	w := d.workers[name]
+	switch {
+	case verb == "start":
+		p, err := process.Start(binary, process.Options{
+			Args: append([]string{"worker", "--name", name, "--addr", strings.Join(d.Join, ",")}, flags...), Dir: d.dir, Env: d.environment(),
+		})
+		d.workers[name] = p
+		return err
+	case w == nil:
+		return fmt.Errorf("there is no worker %s", name)
+	case verb == "kill":
+		return w.Kill()
+	case verb == "stop":
+		return stop(w)
+	case verb == "wait":
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		code, err := w.Wait(ctx)
+		if err == nil && code != 0 {
+			err = fmt.Errorf("worker %s ended with %d: %s", name, code, w.Stderr)
+		}
+		return err
+	}
+	return fmt.Errorf("worker %s: want start, stop, kill or wait", verb)
+}
+
+// environment is what commands and workers find: the program, jq, and the group's addresses.
+func (d *deployment) environment() []string {
+	return []string{"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir}
+}
+
+func stop(p *process.Process) error {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := p.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	_, err := p.Wait(ctx)
+	return err
+}
+
+// killWorkers kills the workers, and prints their logs if the test failed.
+func (d *deployment) killWorkers() {
+	for name, w := range d.workers {
+		if w == nil {
+			continue
+		}
+		if err := w.Kill(); err != nil {
+			d.t.Error(err)
+		}
+		if d.t.Failed() {
+			d.t.Logf("log of worker %s:\n%s", name, w.Stderr)
+		}
+	}
+}
