@@ -9,33 +9,33 @@ import (
 )
 
 const (
-	// fireBatch is after how many ticks no further schedule is added to a command. What is due beyond it follows in the next
-	// entries, between which others' work gets its turn.
+	// fireBatch is the number of ticks after which no more schedules are added to a command. The remaining schedules fire in later entries,
+	// so that other commands can run in between.
 	fireBatch = 500
-	// maxCounted is up to where late ticks are counted one by one.
+	// maxCounted is the number of late ticks up to which the count is exact.
 	maxCounted = 1000
-	// everything bounds nothing.
-	everything = math.MaxInt
+	// unlimited is the limit for a walk over all ticks.
+	unlimited = math.MaxInt
 )
 
-// Scheduler says what the ticks that are due ask for. It keeps nothing that a new leader would have to know: which tick comes
-// next, and when, is in the state, and a tick that isn't the next one is ignored there.
+// Scheduler builds the commands that fire due schedule ticks. It holds no state that a new leader would need, because the state machine
+// stores each schedule's next tick and ignores any other tick.
 type Scheduler struct {
 	now    func() task.Time // the leader's clock
 	read   func(fn func(m *task.Machine))
 	logger *slog.Logger
 
-	// broken are schedules whose times can't be told here, such as of a time zone that only newer members know, with what was
-	// complained about. Only commands uses it.
+	// broken holds the schedules whose ticks this member cannot compute, for example because only newer members know the time zone. The
+	// value is the spec that failed, so that an updated schedule is tried again. Only Commands uses it.
 	broken map[string]task.ScheduleSpec
 }
 
-// New makes one that reads a clock and the state.
+// New returns a Scheduler that gets the time from now and accesses the state machine through read.
 func New(now func() task.Time, read func(fn func(m *task.Machine)), logger *slog.Logger) *Scheduler {
 	return &Scheduler{now: now, read: read, logger: logger}
 }
 
-// Commands returns what to propose now; nothing, if nothing is due.
+// Commands returns the commands that fire the due ticks, or nil if no tick is due.
 func (s *Scheduler) Commands() []task.Command {
 	var due []task.DueSchedule
 	now := s.now()
@@ -52,7 +52,7 @@ func (s *Scheduler) Commands() []task.Command {
 		}
 		parsed, err := cron.Stored(&d.Spec)
 		if err != nil {
-			s.complain(d, err)
+			s.markBroken(d, err)
 			continue
 		}
 		from := len(fire.Ticks)
@@ -67,8 +67,9 @@ func (s *Scheduler) Commands() []task.Command {
 	return []task.Command{&fire}
 }
 
-// complain says once that a schedule doesn't fire here. Under another leader it may.
-func (s *Scheduler) complain(d *task.DueSchedule, err error) {
+// markBroken logs that this member cannot fire a schedule, and skips the schedule until its spec changes. Another leader may be able to
+// fire it.
+func (s *Scheduler) markBroken(d *task.DueSchedule, err error) {
 	if s.broken == nil {
 		s.broken = map[string]task.ScheduleSpec{}
 	}
@@ -76,23 +77,23 @@ func (s *Scheduler) complain(d *task.DueSchedule, err error) {
 	s.logger.Error("this leader cannot fire a schedule", "schedule", d.Name, "error", err)
 }
 
-// nominalTick is a tick with the time at which it is due. The zero value is none.
+// nominalTick is a tick's nominal time and due time. The zero value means that there is no tick.
 type nominalTick struct{ nominal, due task.Time }
 
-// calendar tells a schedule's ticks in the state's units.
+// calendar computes a schedule's ticks in state time.
 type calendar struct {
 	*cron.Schedule
 	name string
 }
 
-// after is the tick that comes behind a nominal time.
+// after returns the first tick after a nominal time.
 func (c calendar) after(nominal task.Time) nominalTick {
 	next, due := c.Tick(c.name, nominal)
 	return nominalTick{next, due}
 }
 
-// appendTicks adds what a schedule's next tick asks for, and the late ones behind it: runs that are missed, and those that
-// the misfire policy lets fire.
+// appendTicks appends the next tick of d. If that tick is late, it applies the misfire policy to all late ticks instead: it appends one
+// item for the missed ticks, followed by the ticks that may still fire.
 func appendTicks(ticks []task.ScheduleTick, parsed *cron.Schedule, d *task.DueSchedule, now task.Time) []task.ScheduleTick {
 	c := calendar{parsed, d.Name}
 	add := func(from, next nominalTick, missed int, last task.Time) {
@@ -108,23 +109,23 @@ func appendTicks(ticks []task.ScheduleTick, parsed *cron.Schedule, d *task.DueSc
 	late, counted, next := c.late(first, now-d.Policy.Grace, allowed(&d.Policy))
 	fires := late[max(0, len(late)-allowed(&d.Policy)):]
 	if missed := counted - len(fires); missed > 0 {
-		behind := next
+		following := next
 		if len(fires) > 0 {
-			behind = fires[0]
+			following = fires[0]
 		}
-		add(first, behind, missed, late[len(late)-len(fires)-1].nominal)
+		add(first, following, missed, late[len(late)-len(fires)-1].nominal)
 	}
 	for i, t := range fires {
-		behind := next
+		following := next
 		if i+1 < len(fires) {
-			behind = fires[i+1]
+			following = fires[i+1]
 		}
-		add(t, behind, 0, 0)
+		add(t, following, 0, 0)
 	}
 	return ticks
 }
 
-// allowed is how many late ticks fire.
+// allowed returns the number of late ticks that the misfire policy fires.
 func allowed(p *task.SchedulePolicy) int {
 	switch p.Misfire {
 	case task.MisfireSkip:
@@ -135,30 +136,31 @@ func allowed(p *task.SchedulePolicy) int {
 	return 1
 }
 
-// late returns the last ticks that were due before cut, one more than keep at least where there are as many; how many there
-// are from the first on, counted to a bound; and the tick behind them.
+// late examines the ticks, starting at first, that were due before cut. It returns a suffix of them that has more than keep ticks, or all
+// of them if there are no more than that. It also returns their number, which above maxCounted may be a lower bound, and the tick that
+// follows them.
 func (c calendar) late(first nominalTick, cut task.Time, keep int) (ticks []nominalTick, counted int, next nominalTick) {
 	head, next := c.walk(first, cut, maxCounted)
 	if next.nominal == 0 || next.due >= cut {
 		return head, len(head), next
 	}
-	// Too many to go through: look back from the end, further and further.
+	// There are too many ticks to enumerate. Search backward from cut, doubling the span until it contains enough ticks.
 	for span := (next.nominal - first.nominal) / maxCounted * task.Duration(keep+2); ; span *= 2 {
 		from := cut - span
 		if from <= next.nominal {
-			rest, end := c.walk(next, cut, everything)
+			rest, end := c.walk(next, cut, unlimited)
 			ticks = append(head, rest...)
 			return ticks, len(ticks), end
 		}
-		if tail, end := c.walk(c.after(from), cut, everything); len(tail) > keep {
+		if tail, end := c.walk(c.after(from), cut, unlimited); len(tail) > keep {
 			return tail, len(head) + len(tail), end
 		}
 	}
 }
 
-// walk returns the ticks from one on that were due before cut, up to a number, and the one behind them.
-func (c calendar) walk(t nominalTick, cut task.Time, most int) (ticks []nominalTick, next nominalTick) {
-	for t.nominal != 0 && t.due < cut && len(ticks) < most {
+// walk returns up to limit ticks, starting at t, that were due before cut, and the next tick.
+func (c calendar) walk(t nominalTick, cut task.Time, limit int) (ticks []nominalTick, next nominalTick) {
+	for t.nominal != 0 && t.due < cut && len(ticks) < limit {
 		ticks = append(ticks, t)
 		t = c.after(t.nominal)
 	}

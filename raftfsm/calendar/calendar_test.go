@@ -14,7 +14,7 @@ import (
 
 const second = task.Duration(1_000_000)
 
-// TestLateTicks holds what is proposed for a schedule that is behind against a list of all its ticks, for each policy.
+// TestLateTicks compares the ticks proposed for a late schedule with an enumeration of all its ticks, for each misfire policy.
 func TestLateTicks(t *testing.T) {
 	expressions := []string{"@every 1s", "*/7 * * * * *", "* * * * *", "30 9 * * mon-fri", "* * 3 * * *"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -57,7 +57,7 @@ func TestLateTicks(t *testing.T) {
 				next = fires[0]
 			}
 			if run.Next != next.nominal || run.Due != next.due {
-				t.Fatalf("behind the missed run %+v comes %+v", run, next)
+				t.Fatalf("got missed run %+v, want it to be followed by %+v", run, next)
 			}
 		}
 		if len(ticks) != len(fires) {
@@ -75,9 +75,8 @@ func TestLateTicks(t *testing.T) {
 	})
 }
 
-// TestScheduleThatCantFire: a schedule of a time zone that isn't known here is complained about once, is left as it is, and holds
-// up no other.
-func TestScheduleThatCantFire(t *testing.T) {
+// TestBrokenScheduleIsSkipped checks that a schedule with an unknown time zone is logged once, and does not block other schedules.
+func TestBrokenScheduleIsSkipped(t *testing.T) {
 	m := task.NewMachine()
 	noon := time.Date(2026, 3, 4, 12, 0, 0, 0, time.UTC) // at midnight another tick would be due
 	entry := task.AppendHeader(nil, task.Header{Time: noon.UnixMicro()})
@@ -101,6 +100,6 @@ func TestScheduleThatCantFire(t *testing.T) {
 		}
 	}
 	if n := strings.Count(log.String(), "Mars/Base"); n != 1 {
-		t.Errorf("%d complaints: %s", n, &log)
+		t.Errorf("got %d log lines, want 1: %s", n, &log)
 	}
 }
