@@ -7,28 +7,30 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// slewPart bounds the correction of the leader's clock: a tenth of the time that passes.
-const slewPart = 10
+// slewDivisor limits corrections of the clock to a tenth of the elapsed time.
+const slewDivisor = 10
 
-// Clock stamps the entries that a leader proposes. It begins where the state's time or the wall clock is, whichever is
-// later, follows the monotonic clock from there, and is slewed towards the wall clock. It never goes back, and a step of
-// the wall clock (NTP, an operator) never makes it jump: timers and retention don't fire at once by mistake.
+// Clock provides the timestamps for the entries that a leader proposes. It starts at the later of the state time and the wall clock,
+// advances with the monotonic clock, and is slewed toward the wall clock.
+//
+// It never goes backward, and does not jump when NTP or an operator steps the wall clock. A wrong wall clock therefore cannot make timers
+// fire or history expire all at once.
 type Clock struct {
 	wall func() time.Time
-	mono func() time.Duration // time since some moment, never set
+	mono func() time.Duration // monotonic time since an arbitrary origin
 
-	mu   sync.Mutex // guards the rest
+	mu   sync.Mutex // guards the fields below
 	at   task.Time
-	last time.Duration // mono's reading at at
+	last time.Duration // value of mono when at was computed
 }
 
-// New makes a clock that follows a wall clock.
+// New returns a Clock that is slewed toward wall.
 func New(wall func() time.Time) *Clock {
 	start := time.Now()
 	return &Clock{wall: wall, mono: func() time.Duration { return time.Since(start) }}
 }
 
-// Start begins a leadership with the state's time.
+// Start advances the clock to at least the state time and the wall clock. It is called when this member becomes the leader.
 func (c *Clock) Start(state task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +38,7 @@ func (c *Clock) Start(state task.Time) {
 	c.last = c.mono()
 }
 
-// Now reads the clock.
+// Now returns the current time.
 func (c *Clock) Now() task.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,17 +49,17 @@ func (c *Clock) Now() task.Time {
 	}
 	c.last += time.Duration(passed) * time.Microsecond
 	ahead := c.at + passed - c.wall().UnixMicro()
-	most := passed / slewPart
-	c.at += passed - min(max(ahead, -most), most)
+	limit := passed / slewDivisor
+	c.at += passed - min(max(ahead, -limit), limit)
 	return c.at
 }
 
-// Offset is how far it is ahead of the wall clock.
+// Offset returns how far the clock is ahead of the wall clock.
 func (c *Clock) Offset() time.Duration {
 	return time.Duration(c.Now()-c.wall().UnixMicro()) * time.Microsecond
 }
 
-// Until is how long to wait until the clock shows t, at most: it may run faster by the slew.
+// Until returns the duration until t. Because of slewing, the clock may reach t slightly earlier or later.
 func (c *Clock) Until(t task.Time) time.Duration {
 	return time.Duration(t-c.Now()) * time.Microsecond
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestClock moves the wall clock about: the leader's clock never goes back, never jumps, and comes near in time.
-func TestClock(t *testing.T) {
+// TestClockSlewsTowardWallClock steps the wall clock, and checks that the leader's clock converges to it without jumping or going backward.
+func TestClockSlewsTowardWallClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		step := time.Duration(0) // of the wall clock
+		step := time.Duration(0) // offset of the wall clock
 		c := New(func() time.Time { return time.Now().Add(step) })
 		c.Start(0)
 		if o := c.Offset(); o != 0 {
@@ -25,7 +25,7 @@ func TestClock(t *testing.T) {
 				now := c.Now()
 				passed := time.Duration(now-last) * time.Microsecond
 				if passed < d/100*89/100 || passed > d/100*111/100 {
-					t.Fatalf("it went %s in %s", passed, d/100)
+					t.Fatalf("the clock advanced by %s in %s", passed, d/100)
 				}
 				last = now
 			}
@@ -44,7 +44,7 @@ func TestClock(t *testing.T) {
 	})
 }
 
-// TestClockStart begins with the later of the state's time and the wall clock.
+// TestClockStart checks that the clock starts at the later of the state time and the wall clock.
 func TestClockStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(time.Now)
@@ -55,9 +55,9 @@ func TestClockStart(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if now := c.Now(); now <= ahead {
-			t.Fatal("the clock stands still")
+			t.Fatal("the clock did not advance")
 		}
-		c.Start(task.Time(0)) // another leadership
+		c.Start(task.Time(0)) // a new leadership
 		if now := c.Now(); now <= ahead {
 			t.Fatal("the clock went back")
 		}

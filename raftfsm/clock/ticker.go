@@ -10,25 +10,25 @@ import (
 )
 
 const (
-	// tickWait bounds how long the ticker sleeps, as its clock is slewed.
+	// tickWait limits each sleep of the ticker, because slewing makes long sleeps inaccurate.
 	tickWait = time.Second
-	// tickRetry is how long it waits after a proposal that wasn't executed, or did nothing.
+	// tickRetry is the delay after a proposal that failed or had no effect.
 	tickRetry = 100 * time.Millisecond
-	// never is the time of a timer that isn't there.
+	// never is the due time when there is no timer.
 	never = task.Time(math.MaxInt64)
 )
 
-// Ticker proposes a Tick when the machine's earliest timer is due, and the next at once while more is. There is at most
-// one in flight, so that timers never crowd out work. Another one proposes the ticks of schedules in the same way.
+// Ticker proposes a Tick when the state machine's earliest timer is due, and repeats immediately while timers remain due. It has at most
+// one proposal in flight, so that timers never crowd out other commands. The leader runs a second Ticker for schedules.
 type Ticker struct {
 	clock    *Clock
-	commands func() []task.Command // what to propose; nothing: there is nothing to be done now
+	commands func() []task.Command // returns the commands to propose, if any
 	submit   func(cs []task.Command, urgent bool, done func([]task.Result, error))
 	next     atomic.Int64 // the state time of the earliest timer
 	wake     chan struct{}
 }
 
-// NewTicker makes a ticker whose proposals go to submit. commands are what it proposes; nil: a Tick.
+// NewTicker returns a Ticker that passes the result of commands to submit. If commands is nil, it proposes a task.Tick.
 func NewTicker(c *Clock, submit func(cs []task.Command, urgent bool, done func([]task.Result, error)), commands func() []task.Command) *Ticker {
 	t := &Ticker{clock: c, submit: submit, commands: commands, wake: make(chan struct{}, 1)}
 	if commands == nil {
@@ -38,7 +38,7 @@ func NewTicker(c *Clock, submit func(cs []task.Command, urgent bool, done func([
 	return t
 }
 
-// Due notes the machine's earliest timer, after each entry.
+// Due sets the time of the earliest timer, or clears it if ok is false. It is called after each entry.
 func (t *Ticker) Due(at task.Time, ok bool) {
 	if !ok {
 		at = never
@@ -52,7 +52,7 @@ func (t *Ticker) Due(at task.Time, ok bool) {
 	}
 }
 
-// Run proposes until ctx is done.
+// Run proposes commands as they become due, until ctx is done.
 func (t *Ticker) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -77,14 +77,14 @@ func (t *Ticker) Run(ctx context.Context) {
 	}
 }
 
-// tick makes one proposal and waits for it; false: ctx is done.
+// tick makes one proposal and waits for its result. It returns false if ctx is done.
 func (t *Ticker) tick(ctx context.Context) bool {
 	cs := t.commands()
 	if len(cs) == 0 {
 		return t.pause(ctx, tickWait)
 	}
 	done := make(chan bool, 1)
-	t.submit(cs, true, func(rs []task.Result, err error) { done <- err == nil && !idle(rs) })
+	t.submit(cs, true, func(rs []task.Result, err error) { done <- err == nil && !noEffect(rs) })
 	select {
 	case <-ctx.Done():
 		return false
@@ -96,8 +96,8 @@ func (t *Ticker) tick(ctx context.Context) bool {
 	return t.pause(ctx, tickRetry)
 }
 
-// idle reports whether commands had parts and none did anything: to propose the same at once would be of no use.
-func idle(rs []task.Result) bool {
+// noEffect reports whether the results have items and all of them were rejected. Repeating the proposal immediately would be pointless.
+func noEffect(rs []task.Result) bool {
 	parts := 0
 	for _, r := range rs {
 		for _, item := range r.Items {
@@ -109,7 +109,7 @@ func idle(rs []task.Result) bool {
 	return parts > 0
 }
 
-// pause waits; false: ctx is done.
+// pause waits for d. It returns false if ctx is done first.
 func (t *Ticker) pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

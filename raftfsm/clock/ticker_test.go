@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestTicker shows that a Tick is proposed when a timer is due and not before, one at a time, at once when there is
-// more, and again when one fails.
+// TestTicker checks that a Tick is proposed exactly when a timer is due, with one in flight at a time. The next Tick must follow
+// immediately if more timers are due, and after a delay if the last one failed.
 func TestTicker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := New(time.Now)
@@ -48,20 +48,20 @@ func TestTicker(t *testing.T) {
 		x.Due(in(time.Hour), true)
 		time.Sleep(time.Minute)
 		expect(0)
-		x.Due(in(2*time.Minute), true) // an earlier one
+		x.Due(in(2*time.Minute), true) // an earlier timer
 		time.Sleep(59 * time.Second)
 		expect(0)
 		time.Sleep(time.Second)
 		expect(1)
-		time.Sleep(time.Minute) // one in flight: no other
+		time.Sleep(time.Minute) // no second Tick while one is in flight
 		expect(1)
-		x.Due(in(time.Minute), true) // there is more
+		x.Due(in(time.Minute), true) // more timers are due
 		got[0].done([]task.Result{{}}, nil)
 		expect(2)
 		got[1].done(nil, errors.New("overloaded"))
 		time.Sleep(tickRetry)
 		expect(3)
-		got[2].done([]task.Result{{Items: []task.Item{{Code: task.WrongState}}}}, nil) // nothing was done: not again at once
+		got[2].done([]task.Result{{Items: []task.Item{{Code: task.WrongState}}}}, nil) // no effect, so the retry is delayed
 		expect(3)
 		time.Sleep(tickRetry)
 		expect(4)
