@@ -14,18 +14,18 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// ErrOtherNode is a data directory that was made by a node of another name or cluster.
+// ErrOtherNode means that a data directory was created with a different node ID or for a different cluster.
 var ErrOtherNode = errors.New("the data directory belongs to another member")
 
 var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// ValidNodeID reports whether a member may have a name.
+// ValidNodeID reports whether name is a valid node ID.
 func ValidNodeID(name string) bool { return nodeID.MatchString(name) }
 
-// NewClusterID makes up the ID of a cluster.
+// NewClusterID returns a random cluster ID.
 func NewClusterID() (string, error) { return randomName(16) }
 
-// NewIncarnation makes up what tells a member from those that had its node ID before.
+// NewIncarnation returns a random ID that distinguishes a member from earlier members with the same node ID.
 func NewIncarnation() (string, error) { return randomName(4) }
 
 func randomName(bytes int) (string, error) {
@@ -36,12 +36,12 @@ func randomName(bytes int) (string, error) {
 	return hex.EncodeToString(b), nil
 }
 
-// ServerID is a member's name in its cluster: a wiped directory's is new.
+// ServerID returns a member's Raft server ID. It includes the incarnation, so it changes when the data directory is wiped.
 func ServerID(id store.Identity) raft.ServerID {
 	return raft.ServerID(id.NodeID + "~" + id.Incarnation)
 }
 
-// NodeOf is the node ID in a server ID.
+// NodeOf returns the node ID part of a server ID.
 func NodeOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), "~")
 	return node
