@@ -6,12 +6,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxChildReads bounds the children that one page of a finished task's journal looks up, because a view holds up the member. A child
-// counts once more for each childReadBytes of its payload and result.
+// maxChildReads limits the children that are looked up for one page of a finished task's journal, because a view blocks the application of
+// entries. A child counts once more for each childReadBytes of its payload and result.
 const maxChildReads, childReadBytes = 1000, 16 << 10
 
-// ReadJournal returns the journal entries of a live or finished task after a number, as many as fit in budget bytes. Without values, it
-// reads only error texts from the disk.
+// ReadJournal returns the journal entries of a live or finished task with numbers above after, as many as fit in budget bytes. If values is
+// false, it reads only error texts from the disk.
 func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (task.JournalPage, error) {
 	page, live := v.Journal(id, after, budget)
 	if !live {

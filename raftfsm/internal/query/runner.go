@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// runnerWait bounds how long the runner sleeps while an operation waits for its rate or its canary.
+	// runnerWait is the longest that the runner sleeps while an operation waits for its rate limit or its canary.
 	runnerWait = 250 * time.Millisecond
-	// runnerRetry is how long it waits after a step that wasn't executed, or couldn't be made.
+	// runnerRetry is the delay after a step could not be built or applied.
 	runnerRetry = 200 * time.Millisecond
-	// gatherTime is after which time a step is proposed that has found little, so that its cursor is kept.
+	// gatherTime limits the scan for one step. The step is then proposed even if it has few tasks, to save the cursor.
 	gatherTime = 200 * time.Millisecond
-	// rateParts is into how many steps a second an operation with a rate is cut.
-	rateParts = 10
+	// stepsPerSecond is the number of steps per second for an operation with a rate limit.
+	stepsPerSecond = 10
 )
 
 // Runner advances bulk operations while this member is the leader. It scans for matching tasks and proposes one step at a time. The state
@@ -32,10 +32,10 @@ type Runner struct {
 	submit Submitter
 	clock  *clock.Clock
 	logger *slog.Logger
-	newest atomic.Uint64 // the last operation that was started, as of the last entry
+	newest atomic.Uint64 // ID of the newest operation as of the last entry
 	wake   chan struct{}
 
-	filters map[task.ID]*filter.Filter // Run's; of the unfinished operations
+	filters map[task.ID]*filter.Filter // filters of the unfinished operations; used only by Run
 }
 
 // Submitter proposes commands and calls done with their results.
@@ -75,8 +75,8 @@ func (o *Runner) Run(ctx context.Context) {
 	}
 }
 
-// round gives each unfinished operation a step, if it is time for one, and returns when to come again; false: when there
-// is a new one.
+// round proposes one step for each unfinished operation that is due, and returns the delay until the next round. If more is false, no round
+// is needed until a new operation starts.
 func (o *Runner) round(ctx context.Context) (wait time.Duration, more bool) {
 	wait = runnerWait
 	if o.suspended() {
@@ -88,24 +88,24 @@ func (o *Runner) round(ctx context.Context) (wait time.Duration, more bool) {
 		if ctx.Err() != nil {
 			return 0, false
 		}
-		wait = min(wait, o.move(ctx, &unfinished[i]))
+		wait = min(wait, o.advance(ctx, &unfinished[i]))
 	}
 	return wait, len(unfinished) > 0
 }
 
-// suspended reports whether nothing happens by itself, as after a restore.
-func (o *Runner) suspended() (is bool) {
+// suspended reports whether the cluster is suspended, as it is after a restore.
+func (o *Runner) suspended() (suspended bool) {
 	_ = o.view(func(v *View) error { // reading memory doesn't fail
-		_, is = v.Suspended()
+		_, suspended = v.Suspended()
 		return nil
 	})
-	return is
+	return suspended
 }
 
-// job is an unfinished operation as the runner finds it.
+// job is an unfinished operation and the status of its canary.
 type job struct {
 	task.Operation
-	open bool // tasks of its canary have neither ended nor failed again
+	open bool // some canary tasks have neither finished nor failed again
 }
 
 func (o *Runner) unfinished() (jobs []job) {
@@ -132,8 +132,8 @@ func (o *Runner) forget(jobs []job) {
 	}
 }
 
-// move proposes an operation's next step if it is time for it, and returns when to come again.
-func (o *Runner) move(ctx context.Context, j *job) time.Duration {
+// advance proposes an operation's next step if it is due, and returns the delay until the operation should be checked again.
+func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
 	early := o.clock.Until(j.NextAt)
 	if early > 0 && (j.State != task.OperationWaiting || j.open) {
 		return min(early, runnerWait)
@@ -151,7 +151,7 @@ func (o *Runner) move(ctx context.Context, j *job) time.Duration {
 	return 0
 }
 
-// next makes an operation's next command.
+// next builds an operation's next command.
 func (o *Runner) next(ctx context.Context, j *job) (task.Command, error) {
 	if j.State == task.OperationWaiting {
 		return &task.StepOperation{ID: j.ID, From: j.Cursor, To: j.Cursor}, nil
@@ -167,7 +167,7 @@ func (o *Runner) next(ctx context.Context, j *job) (task.Command, error) {
 	return step, err
 }
 
-// filterOf returns an operation's filter, or why it can't be evaluated: it was checked by another version, say.
+// filterOf returns an operation's filter, or the reason why it cannot be compiled. That can happen if a different version validated it.
 func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	if f := o.filters[op.ID]; f != nil {
 		return f, ""
@@ -180,14 +180,14 @@ func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	return f, ""
 }
 
-// gather looks for the tasks of the next step, until there are enough, some time has passed, or nothing is left.
+// gather scans for the tasks of the next step, until it has enough, gatherTime has elapsed, or the scan ends.
 func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filter) (*task.StepOperation, error) {
 	step := &task.StepOperation{ID: op.ID, From: op.Cursor, To: op.Cursor}
 	scan := Scan{Queue: op.Queue, Kind: op.Kind, States: op.States, Below: op.ID, Filter: f, At: op.Cursor}
-	most := stepSize(op)
-	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < gatherTime && len(step.Tasks) < most && len(scan.Failed) < task.MaxOperationStep; {
+	limit := stepSize(op)
+	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < gatherTime && len(step.Tasks) < limit && len(scan.Failed) < task.MaxOperationStep; {
 		scan.Now = o.clock.Now()
-		tasks, err := scan.Next(ctx, o.view, most-len(step.Tasks))
+		tasks, err := scan.Next(ctx, o.view, limit-len(step.Tasks))
 		if err != nil {
 			return nil, err
 		}
@@ -196,7 +196,7 @@ func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filte
 			step.Tasks = append(step.Tasks, task.OperationTask{ID: t.ID, State: t.State, Queue: t.QueueNumber, Sequence: t.HistorySequence})
 		}
 		step.To, step.End, step.Visited, step.Failed = scan.At, scan.End, scan.Visited, scan.Failed
-		if len(step.Tasks) == most { // a canary is waited for, whether more tasks follow or not
+		if len(step.Tasks) == limit { // a full canary stage must be awaited even if no more tasks follow
 			step.To, step.End = scan.After(&tasks[len(tasks)-1]), false
 		}
 		if scan.End {
@@ -206,22 +206,22 @@ func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filte
 	return step, ctx.Err()
 }
 
-// stepSize is how many tasks the next step changes at most.
+// stepSize returns the maximum number of tasks in the next step.
 func stepSize(op *task.Operation) int {
 	n := op.StageLeft()
 	if op.Rate > 0 {
-		n = min(n, max(int(op.Rate)/rateParts, 1))
+		n = min(n, max(int(op.Rate)/stepsPerSecond, 1))
 	}
 	return n
 }
 
 func (o *Runner) propose(ctx context.Context, c task.Command) (task.Result, error) {
-	type answer struct {
+	type response struct {
 		results []task.Result
 		err     error
 	}
-	done := make(chan answer, 1)
-	o.submit([]task.Command{c}, false, func(rs []task.Result, err error) { done <- answer{rs, err} })
+	done := make(chan response, 1)
+	o.submit([]task.Command{c}, false, func(rs []task.Result, err error) { done <- response{rs, err} })
 	select {
 	case a := <-done:
 		if a.err != nil {

@@ -10,53 +10,55 @@ import (
 )
 
 const (
-	// scanTasks is how many tasks one look of a Scan returns at most, and scanPayloads how many with their payloads, which may have to be read
-	// from disk.
+	// scanTasks is the most tasks that one call of Next returns. The limit is scanPayloads if payloads are included, because they may have
+	// to be read from disk.
 	scanTasks    = 512
 	scanPayloads = 64
-	// scanLooks is how many live tasks it examines while it holds the member's lock.
-	scanLooks = 8192
-	// ScanTime is the longest time for which it holds that lock.
+	// scanVisits is the most live tasks that a scan examines per acquisition of the state lock.
+	scanVisits = 8192
+	// ScanTime is the longest time for which a scan of live tasks holds the state lock.
 	ScanTime = time.Millisecond
-	// scanHistory is how many finished tasks it reads from disk.
+	// scanHistory is the number of finished tasks that a scan reads from disk at a time.
 	scanHistory = 256
-	// countHistory is how many it counts there.
+	// countHistory is the number of finished tasks that a scan counts on disk at a time.
 	countHistory = 4096
-	// siftBytes is how many bytes are sifted in the time that counting one task takes.
+	// siftBytes is the number of encoded bytes that can be prefiltered in the time that it takes to count one task.
 	siftBytes = 256
-	// quickPayload is up to how many bytes of a payload are looked through while the member stands still.
+	// quickPayload is the size in bytes of the largest payload that is examined under the state lock.
 	quickPayload = 4 << 10
 )
 
-// Scan goes through tasks in portions. The member stands still for a millisecond at a time, however many tasks there are and whatever the filter
-// says: what isn't seen at once is evaluated for copies. What it finds is of different moments; each task is met once at most.
+// Scan iterates over tasks in portions. It holds the state lock for about a millisecond at a time, regardless of the number of tasks and
+// the filter. Expensive conditions are evaluated on copies, outside the lock.
+//
+// The results are not a consistent snapshot, but each task is visited at most once.
 type Scan struct {
-	Queue   string         // only tasks of this queue; "": of any
-	Within  []string       // only tasks of queues that match one of these patterns; nil: of any
-	Kind    string         // only tasks of this kind; "": of any
-	States  []task.State   // live ones only, or finished ones only
-	Below   task.ID        // only tasks with smaller IDs; 0: all
-	Filter  *filter.Filter // only tasks that match it; nil: all
-	Now     task.Time      // for the filter
-	Payload bool           // with payloads
+	Queue   string         // if not empty, selects tasks of this queue
+	Within  []string       // if not nil, selects tasks of queues that match one of these patterns
+	Kind    string         // if not empty, selects tasks of this kind
+	States  []task.State   // must be all live or all finished states
+	Below   task.ID        // if not 0, selects tasks with smaller IDs
+	Filter  *filter.Filter // if not nil, selects tasks that match
+	Now     task.Time      // current time for the filter
+	Payload bool           // whether to include payloads
 
-	// At is where it is; the zero value is the beginning. See task.OperationCursor.
+	// At is the scan's position. The zero value is the beginning. See task.OperationCursor.
 	At task.OperationCursor
-	// End: nothing is left.
+	// End reports that the scan is complete.
 	End bool
 
-	Visited uint64    // tasks that it has met, whether they match or not
-	Failed  []task.ID // those of them for which the filter couldn't be evaluated; it stops at task.MaxOperationStep of them
+	Visited uint64    // number of tasks visited, matching or not
+	Failed  []task.ID // tasks for which the filter failed; the scan pauses at task.MaxOperationStep of them
 
-	Examples int         // so many of the tasks that it looks at and counts Count keeps
-	Found    []task.Task // here, without their payloads
+	Examples int         // maximum number of matching tasks that Count adds to Found
+	Found    []task.Task // examples collected by Count, without payloads
 
 	surveyed bool
-	poll     *task.Poll // what the filter says of each sort of live tasks; nil: it isn't known
-	portion  portion    // memory for the next one
+	poll     *task.Poll // the filter's result for each group of live tasks, or nil if unknown
+	portion  portion    // reused for each portion
 }
 
-// After is where a scan goes on behind a task that it returned.
+// After returns the cursor that resumes the scan after t, which the scan has returned.
 func (s *Scan) After(t *task.Task) task.OperationCursor {
 	if t.State.Finished() {
 		return task.OperationCursor{A: uint64(t.QueueNumber), B: t.HistorySequence + 1}
@@ -67,10 +69,11 @@ func (s *Scan) After(t *task.Task) task.OperationCursor {
 // Reader runs fn on a view of the state, as Node.Read does. A scan calls it several times.
 type Reader func(fn func(*View) error) error
 
-// Next returns the next tasks, so many at most, maybe none though more follow. A payload that can't be read stays on disk: PayloadOnDisk.
-func (s *Scan) Next(ctx context.Context, read Reader, most int) (found []task.Task, err error) {
-	if most = min(most, scanTasks); s.Payload {
-		most = min(most, scanPayloads)
+// Next returns up to limit matching tasks. It may return none before the scan is complete, so callers must check End. A task whose payload
+// cannot be read is returned with PayloadOnDisk set.
+func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.Task, err error) {
+	if limit = min(limit, scanTasks); s.Payload {
+		limit = min(limit, scanPayloads)
 	}
 	p, err := s.fill(ctx, read, false)
 	if err != nil {
@@ -79,17 +82,18 @@ func (s *Scan) Next(ctx context.Context, read Reader, most int) (found []task.Ta
 	defer p.close()
 	err = s.sift(ctx, p, func(i int) bool {
 		found = append(found, p.copy(i, s.Payload))
-		return len(found) < most
+		return len(found) < limit
 	})
 	return found, err
 }
 
-// Each goes on as Next does, and shows the tasks instead of copying them: they are valid during the call only, and may have none of their rarer
-// fields but the last error. Look takes less than a microsecond: without a filter the member stands still meanwhile.
-func (s *Scan) Each(ctx context.Context, read Reader, look func(t *task.Task)) error {
+// Each advances the scan like Next, but passes the tasks to visit instead of copying them. A task is valid only during that call, and may
+// lack its rarely used fields, except for the last error. visit should take less than a microsecond, because without a filter it runs under
+// the state lock.
+func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) error {
 	if s.Live() && s.Filter.All() {
 		return read(func(v *View) error {
-			s.show(v, look)
+			s.visitLive(v, visit)
 			return nil
 		})
 	}
@@ -99,16 +103,17 @@ func (s *Scan) Each(ctx context.Context, read Reader, look func(t *task.Task)) e
 	}
 	defer p.close()
 	return s.sift(ctx, p, func(i int) bool {
-		look(p.whole(i))
+		visit(p.whole(i))
 		return true
 	})
 }
 
-// Count goes on as Next does, and only counts. What follows from the sorts of the tasks is known at once.
+// Count advances the scan like Next, but only counts the matching tasks. If the summary index determines the count, the scan completes in
+// one call.
 func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
 	if !s.Live() {
 		if err := read(func(v *View) error {
-			n, err = s.pass(ctx, v)
+			n, err = s.countEncoded(ctx, v)
 			return err
 		}); n > 0 || err != nil {
 			return n, err
@@ -133,14 +138,14 @@ func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
 	return p.counted, err
 }
 
-// Live reports whether it goes through live tasks.
+// Live reports whether the scan covers live tasks rather than finished ones.
 func (s *Scan) Live() bool { return len(s.States) == 0 || !s.States[0].Finished() }
 
 func (s *Scan) listFilter() task.ListFilter {
 	return task.ListFilter{Queue: s.Queue, Within: s.Within, Kind: s.Kind, States: s.States}
 }
 
-// total counts all live tasks that match, if that takes no look at any.
+// total counts all matching live tasks if that is possible without examining individual tasks.
 func (s *Scan) total(ctx context.Context, read Reader) (n uint64, known bool, err error) {
 	var all uint64
 	if s.Filter.All() {
@@ -159,7 +164,7 @@ func (s *Scan) total(ctx context.Context, read Reader) (n uint64, known bool, er
 	return n, known, err
 }
 
-// survey asks once what the filter says of each sort of tasks.
+// survey evaluates the filter for each group in the summary index. It does so only once per scan.
 func (s *Scan) survey(ctx context.Context, read Reader) error {
 	if s.surveyed || s.Filter.All() {
 		return nil
@@ -177,22 +182,22 @@ func (s *Scan) survey(ctx context.Context, read Reader) error {
 	return nil
 }
 
-// fill puts the next tasks into a portion. To tally is to count those that match for sure instead.
+// fill loads the next tasks into a portion. If tally is set, tasks that certainly match are counted instead of loaded.
 func (s *Scan) fill(ctx context.Context, read Reader, tally bool) (*portion, error) {
 	p := &s.portion
 	p.reset(s, tally)
 	if !s.Live() {
-		return p, read(func(v *View) error { return s.finished(v, p) })
+		return p, read(func(v *View) error { return s.fillFinished(v, p) })
 	}
 	if err := s.survey(ctx, read); err != nil {
 		return nil, err
 	}
-	return p, read(func(v *View) error { return s.live(ctx, v, p) })
+	return p, read(func(v *View) error { return s.fillLive(ctx, v, p) })
 }
 
 func (s *Scan) search(tally bool) task.Search {
 	f := task.Search{Tally: tally, Poll: s.poll, ListFilter: s.listFilter()}
-	f.Below, f.After, f.Scan = s.Below, task.ID(s.At.A), scanLooks
+	f.Below, f.After, f.Scan = s.Below, task.ID(s.At.A), scanVisits
 	if s.At.Backwards() {
 		f.Below, f.After, f.Backwards = f.After, 0, true
 	}
@@ -204,29 +209,29 @@ func (s *Scan) search(tally bool) task.Search {
 	return f
 }
 
-// live looks at the next live tasks, and copies those that may match. It asks them what takes no time: the member stands still meanwhile.
-func (s *Scan) live(ctx context.Context, v *View, p *portion) error {
+// fillLive copies the next live tasks that may match into p. It runs under the state lock, so it evaluates only cheap conditions.
+func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 	search, judge := s.search(p.tally), s.Filter.At(s.Now, ctx.Err)
 	payload := s.Payload || s.Filter.NeedsPayload()
 	count := p.tally && judge.Sure()
-	begin, looks, rarely := time.Now(), 0, 64 // as the clock takes longer than most looks
+	begin, visits, clockEvery := time.Now(), 0, 64 // reading the clock costs more than examining most tasks
 	if judge.Asks(filter.Whole) {
-		rarely = 8
+		clockEvery = 8
 	}
 	next := v.Search(&search, func(t *task.Sight) bool {
 		switch {
-		case !may(judge, t):
+		case !mayMatch(judge, t):
 		case count && len(s.Found)+p.live.Len() >= s.Examples:
 			p.counted++
 		default:
 			p.live.Add(t, payload)
-			p.places = append(p.places, place{task.OperationCursor{A: uint64(t.ID), B: s.At.B}, s.Visited + search.Visited})
+			p.positions = append(p.positions, scanPosition{task.OperationCursor{A: uint64(t.ID), B: s.At.B}, s.Visited + search.Visited})
 			if p.live.Len() == portionTasks || p.live.Size() >= portionBytes {
 				return false
 			}
 		}
-		looks++
-		return looks%rarely != 0 || time.Since(begin) < ScanTime
+		visits++
+		return visits%clockEvery != 0 || time.Since(begin) < ScanTime
 	})
 	p.counted += search.Sure
 	s.Visited += search.Visited
@@ -241,15 +246,15 @@ func (s *Scan) live(ctx context.Context, v *View, p *portion) error {
 	return err
 }
 
-// show shows the next live tasks where they are.
-func (s *Scan) show(v *View, look func(t *task.Task)) {
-	const rarely = 8 // looks at a clock
-	search, begin, looks := s.search(false), time.Now(), 0
+// visitLive calls visit for the next live tasks without copying them.
+func (s *Scan) visitLive(v *View, visit func(t *task.Task)) {
+	const clockEvery = 8 // tasks between two readings of the clock
+	search, begin, visits := s.search(false), time.Now(), 0
 	next := v.Search(&search, func(t *task.Sight) bool {
 		t.FillLastError()
-		look(&t.Task)
-		looks++
-		return looks%rarely != 0 || time.Since(begin) < ScanTime
+		visit(&t.Task)
+		visits++
+		return visits%clockEvery != 0 || time.Since(begin) < ScanTime
 	})
 	s.Visited += search.Visited
 	if s.End = next == 0; !s.End {
@@ -257,8 +262,8 @@ func (s *Scan) show(v *View, look func(t *task.Task)) {
 	}
 }
 
-// may reports whether a task may match, part by part: most don't, and that is mostly seen in the first.
-func may(judge *filter.Judge, t *task.Sight) bool {
+// mayMatch reports whether a task may match the filter. It checks the cheapest parts first, because they rule out most tasks.
+func mayMatch(judge *filter.Judge, t *task.Sight) bool {
 	if !judge.May(&t.Task, filter.Outline) {
 		return false
 	}
@@ -279,8 +284,8 @@ func may(judge *filter.Judge, t *task.Sight) bool {
 	return true
 }
 
-// finished reads a part of one queue's history.
-func (s *Scan) finished(v *View, p *portion) error {
+// fillFinished reads the next part of one queue's history into p.
+func (s *Scan) fillFinished(v *View, p *portion) error {
 	number := uint32(max(s.At.A, 1))
 	if uint64(number) != s.At.A {
 		s.At = task.OperationCursor{A: uint64(number)}
@@ -305,28 +310,29 @@ func (s *Scan) finished(v *View, p *portion) error {
 		if s.selects(t.ID, t.State, t.Kind) {
 			s.Visited++
 			p.finished = append(p.finished, *t)
-			p.places = append(p.places, place{s.At, s.Visited})
+			p.positions = append(p.positions, scanPosition{s.At, s.Visited})
 		}
 	}
-	if len(tasks) == 0 { // so many were deleted and still are on disk, or there are none
+	if len(tasks) == 0 { // the range is empty, or holds only deleted tasks that are still on disk
 		s.At.B = min(s.At.B+scanHistory, q.History.Next)
 	}
 	return nil
 }
 
-// pass counts finished tasks as long as they need not be decoded for it, and they are on disk.
-func (s *Scan) pass(ctx context.Context, v *View) (n uint64, err error) {
+// countEncoded counts the finished tasks on disk, and stops at the first one that must be decoded to evaluate the filter.
+func (s *Scan) countEncoded(ctx context.Context, v *View) (n uint64, err error) {
 	q, ok := v.QueueByNumber(uint32(s.At.A))
 	if !ok || !s.selectsQueue(q.Name) {
 		return 0, nil
 	}
 	left, judge := countHistory, s.Filter.At(s.Now, ctx.Err)
-	var last task.Headline // and what is known of all like it
+	var last task.Headline // chance caches the result for tasks with the state, kind and priority of last
 	var chance task.Chance
 	err = v.PassEncoded(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.EncodedTask) bool {
 		if s.selects(h.ID, h.State, h.Kind) {
 			if s.Filter != nil && (h.State != last.State || h.Kind != last.Kind || h.Priority != last.Priority) {
-				last, chance = h.Headline, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true}) // maybe it has
+				// The task may have failed.
+				last, chance = h.Headline, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true})
 			}
 			if chance == task.SomeChance {
 				if !judge.Sifts() || judge.MayEncoded("", "", h.Record, h.Payload) {

@@ -14,35 +14,36 @@ import (
 )
 
 const (
-	// portionTasks is how many live tasks a portion has at most, and portionBytes up to when it takes further ones.
+	// A portion of live tasks is full when it reaches portionTasks tasks or portionBytes bytes.
 	portionTasks = 1024
 	portionBytes = 1 << 20
-	// siftTasks is how many are evaluated before those that match are taken, and siftTime after what time that ends in the midst of a portion.
+	// siftTasks is the number of tasks that are evaluated before the matches are delivered. Evaluation stops after siftTime, even in the
+	// middle of a portion.
 	siftTasks = 128
 	siftTime  = 20 * time.Millisecond
 )
 
-// portion are tasks that may match, copied or read from the history. They are evaluated while the member goes on.
+// portion holds tasks that may match, copied from memory or read from the history. They are evaluated outside the state lock.
 type portion struct {
-	live     task.Portion
-	finished []task.Task
-	start    place       // before the first
-	places   []place     // behind each
-	disk     *store.View // where payloads are; nil: none is needed
-	filter   *filter.Filter
-	now      task.Time
-	tally    bool   // tasks that match for sure are counted only
-	counted  uint64 // those
-	judged   []judged
+	live      task.Portion
+	finished  []task.Task
+	start     scanPosition   // position before the first task
+	positions []scanPosition // position after each task
+	disk      *store.View    // source of payloads, or nil if they are not needed
+	filter    *filter.Filter
+	now       task.Time
+	tally     bool   // tasks that certainly match are counted instead of copied
+	counted   uint64 // number of matching tasks counted
+	results   []evaluation
 }
 
-// place is how far a scan has come.
-type place struct {
+// scanPosition records the progress of a scan.
+type scanPosition struct {
 	at      task.OperationCursor
 	visited uint64
 }
 
-type judged struct {
+type evaluation struct {
 	done, matches bool
 	err           error
 }
@@ -50,8 +51,8 @@ type judged struct {
 func (p *portion) reset(s *Scan, tally bool) {
 	p.live.Reset()
 	clear(p.finished)
-	p.finished, p.places, p.disk, p.counted = p.finished[:0], p.places[:0], nil, 0
-	p.filter, p.now, p.tally, p.start = s.Filter, s.Now, tally, place{s.At, s.Visited}
+	p.finished, p.positions, p.disk, p.counted = p.finished[:0], p.positions[:0], nil, 0
+	p.filter, p.now, p.tally, p.start = s.Filter, s.Now, tally, scanPosition{s.At, s.Visited}
 }
 
 func (p *portion) close() {
@@ -61,7 +62,7 @@ func (p *portion) close() {
 	}
 }
 
-// whole is a task with all that the filter may ask for, but for a payload on disk.
+// whole returns task i with all the fields that a filter can read, except a payload that is on disk.
 func (p *portion) whole(i int) *task.Task {
 	if len(p.finished) > 0 {
 		return &p.finished[i]
@@ -71,7 +72,7 @@ func (p *portion) whole(i int) *task.Task {
 	return &t.Task
 }
 
-// payload adds the payload of a live task.
+// payload loads the payload of task i if it is a live task.
 func (p *portion) payload(i int) error {
 	if len(p.finished) > 0 {
 		return nil
@@ -83,13 +84,13 @@ func (p *portion) payload(i int) error {
 	return hydrate(p.disk, &t.Task)
 }
 
-// copy is a task to keep.
+// copy returns a copy of task i that the caller may keep.
 func (p *portion) copy(i int, payload bool) task.Task {
 	if len(p.finished) > 0 {
 		return p.finished[i]
 	}
 	if payload {
-		_ = p.payload(i) // the task says so
+		_ = p.payload(i) // PayloadOnDisk stays set on failure
 	}
 	t := p.live.Task(i)
 	if !payload {
@@ -98,33 +99,33 @@ func (p *portion) copy(i int, payload bool) task.Task {
 	return t
 }
 
-// sift calls take for the tasks of a portion that match, until it returns false. The scan stands behind the last one then, as it does where the
-// evaluation takes long. An error of the context comes only if nothing was evaluated.
+// sift calls take for each matching task of a portion, until take returns false or the time runs out. The scan is then positioned after the
+// last task that was handled. sift returns the context's error only if no task was evaluated.
 func (s *Scan) sift(ctx context.Context, p *portion, take func(i int) (more bool)) error {
 	until := time.Now().Add(siftTime)
-	for from := 0; from < len(p.places); {
-		to := min(from+siftTasks, len(p.places))
-		results := p.judge(ctx, until, from, to)
+	for from := 0; from < len(p.positions); {
+		to := min(from+siftTasks, len(p.positions))
+		results := p.evaluate(ctx, until, from, to)
 		for i, r := range results {
 			switch i += from; {
 			case !r.done:
-				s.back(p, i-1)
+				s.rewind(p, i-1)
 				return nil
 			case r.err != nil && ctx.Err() != nil && errors.Is(r.err, ctx.Err()):
 				if i == 0 {
 					s.At, s.Visited, s.End = p.start.at, p.start.visited, false
 					return r.err
 				}
-				s.back(p, i-1)
+				s.rewind(p, i-1)
 				return nil
 			case r.err != nil:
 				s.Failed = append(s.Failed, p.whole(i).ID)
 			case r.matches && !take(i):
-				s.back(p, i)
+				s.rewind(p, i)
 				return nil
 			}
 			if len(s.Failed) >= task.MaxOperationStep {
-				s.back(p, i)
+				s.rewind(p, i)
 				return nil
 			}
 		}
@@ -133,22 +134,22 @@ func (s *Scan) sift(ctx context.Context, p *portion, take func(i int) (more bool
 	return nil
 }
 
-// back has the scan go on behind a task of a portion, unless that is the last one.
-func (s *Scan) back(p *portion, i int) {
-	if i < len(p.places)-1 {
-		s.At, s.Visited, s.End = p.places[i].at, p.places[i].visited, false
+// rewind positions the scan after task i of the portion. After the last task, the position is already correct.
+func (s *Scan) rewind(p *portion, i int) {
+	if i < len(p.positions)-1 {
+		s.At, s.Visited, s.End = p.positions[i].at, p.positions[i].visited, false
 	}
 }
 
-// judge evaluates the filter for some tasks until it is late, for the first one in any case. It does so on all processors but one: that is for
-// those who don't search.
-func (p *portion) judge(ctx context.Context, until time.Time, from, to int) []judged {
+// evaluate evaluates the filter for the tasks in [from, to) until the deadline, but always for the first task of the portion. It leaves one
+// processor free for other work.
+func (p *portion) evaluate(ctx context.Context, until time.Time, from, to int) []evaluation {
 	n := to - from
-	p.judged = slices.Grow(p.judged[:0], n)[:n]
-	clear(p.judged)
+	p.results = slices.Grow(p.results[:0], n)[:n]
+	clear(p.results)
 	if p.filter.NeedsPayload() {
-		for i := range p.judged { // one after the other: a view of the disk is for one
-			p.judged[i].err = p.payload(from + i)
+		for i := range p.results { // a store.View is not safe for concurrent use
+			p.results[i].err = p.payload(from + i)
 		}
 	}
 	workers := max(1, min(runtime.GOMAXPROCS(0)-1, n/16))
@@ -161,7 +162,7 @@ func (p *portion) judge(ctx context.Context, until time.Time, from, to int) []ju
 			if from+i > 0 && time.Now().After(until) {
 				return
 			}
-			j := &p.judged[i]
+			j := &p.results[i]
 			if j.done = true; j.err == nil {
 				j.matches, j.err = judge.Match(p.whole(from + i))
 			}
@@ -173,5 +174,5 @@ func (p *portion) judge(ctx context.Context, until time.Time, from, to int) []ju
 	}
 	part(0, n/workers)
 	group.Wait()
-	return p.judged
+	return p.results
 }

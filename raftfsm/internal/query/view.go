@@ -9,18 +9,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// View is the state at one moment: what is in memory and, under the same lock, what is on disk. It is valid during the
-// call that it is given to, which holds up the member meanwhile: be quick, and never propose from within.
+// View is a consistent view of the state in memory and on disk. It is valid only inside the callback that receives it. That callback blocks
+// the application of entries, so it must be quick and must not propose.
 //
-// The machine's own methods read memory only; those of View read both.
+// The methods of the embedded Machine read only memory. The methods of View also read the disk.
 type View struct {
 	*task.Machine
 	store *store.Store
-	disk  *store.View // opened when it is needed
+	disk  *store.View // opened on first use
 	index uint64
 }
 
-// WithView runs fn on a view of a machine, which has applied the log up to index, and its store. The caller holds the machine's read lock.
+// WithView calls fn with a view of machine m, which has applied the log up to index, and store s. The caller must hold the machine's read
+// lock.
 func WithView(m *task.Machine, s *store.Store, index uint64, fn func(*View) error) error {
 	v := &View{Machine: m, store: s, index: index}
 	defer v.close()
@@ -44,19 +45,19 @@ func (v *View) open() (*store.View, error) {
 	return v.disk, nil
 }
 
-// takeDisk opens what is on disk for the caller, who may read it when the call is over, and closes it.
+// takeDisk returns the view of the state file and transfers its ownership. The caller may use it after the callback returns, and must close
+// it.
 func (v *View) takeDisk() (*store.View, error) {
 	disk, err := v.open()
 	v.disk = nil
 	return disk, err
 }
 
-// Index is the entry of the log up to which the view has the state.
+// Index returns the index of the last log entry that the view includes.
 func (v *View) Index() uint64 { return v.index }
 
-// Task returns a task, live or finished, with its payload; false: there is none, or its history has been dropped.
-//
-// store.ErrCorrupt: the disk doesn't hold what was written.
+// Task returns a live or finished task with its payload. It returns false if the task does not exist or has been trimmed from the history,
+// and store.ErrCorrupt if the data on disk is damaged.
 func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	if t, ok := v.Machine.Task(id); ok {
 		err := v.hydrate(&t)
@@ -82,7 +83,7 @@ func (v *View) PeekTask(id task.ID) (task.Task, error) {
 	return t, err
 }
 
-// watermark is the oldest sequence of a queue's history that may be served.
+// watermark returns the oldest sequence number in a queue's history that may be served.
 func (v *View) watermark(queue uint32) uint64 {
 	q, ok := v.QueueByNumber(queue)
 	if !ok {
@@ -91,7 +92,7 @@ func (v *View) watermark(queue uint32) uint64 {
 	return q.History.First
 }
 
-// hydrate reads a payload that is on disk only.
+// hydrate loads the payload of t if it has been evicted from memory.
 func (v *View) hydrate(t *task.Task) error {
 	if !t.PayloadOnDisk {
 		return nil
@@ -103,13 +104,13 @@ func (v *View) hydrate(t *task.Task) error {
 	return hydrate(disk, t)
 }
 
-// hydrate reads a payload from the disk as it was when the task was looked at.
+// hydrate loads an evicted payload from disk, which must have been opened under the same lock under which t was read.
 func hydrate(disk *store.View, t *task.Task) error {
 	if !t.PayloadOnDisk {
 		return nil
 	}
 	payload, err := disk.Payload(t.ID)
-	if errors.Is(err, store.ErrNotFound) && t.State.Finished() { // the checkpoint that moved it is committed already
+	if errors.Is(err, store.ErrNotFound) && t.State.Finished() { // a checkpoint has already moved the task to the history
 		var f task.Task
 		var ok bool
 		if f, ok, err = disk.Finished(t.ID); err == nil && !ok {
@@ -124,13 +125,13 @@ func hydrate(disk *store.View, t *task.Task) error {
 	return nil
 }
 
-// kept leaves out what was deleted and still is on disk.
-func (v *View) kept(tasks []task.Task) []task.Task {
+// withoutErased removes the tasks that have been deleted but are still on disk.
+func (v *View) withoutErased(tasks []task.Task) []task.Task {
 	return slices.DeleteFunc(tasks, func(t task.Task) bool { return v.Erased(t.ID) })
 }
 
-// FinishedFrom returns up to limit tasks of a queue's history, oldest first, from a sequence on. To go on, ask from the
-// last one's sequence plus one.
+// FinishedFrom returns up to limit tasks of a queue's history, oldest first, starting at sequence number from. For the next page, pass the
+// last task's sequence number plus one.
 func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, error) {
 	from = max(from, v.watermark(queue))
 	disk, err := v.open()
@@ -139,12 +140,12 @@ func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, 
 	}
 	tasks, err := disk.FinishedFrom(queue, from, limit)
 	if err != nil || len(tasks) >= limit {
-		return v.kept(tasks), err
+		return v.withoutErased(tasks), err
 	}
 	if n := len(tasks); n > 0 {
 		from = tasks[n-1].HistorySequence + 1
 	}
-	tasks = v.kept(tasks)
+	tasks = v.withoutErased(tasks)
 	recent := v.RecentFinished(queue, from, limit-len(tasks))
 	for i := range recent {
 		if err := v.hydrate(&recent[i]); err != nil {
@@ -154,8 +155,8 @@ func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, 
 	return append(tasks, recent...), nil
 }
 
-// FinishedBefore returns up to limit tasks of a queue's history, newest first, of sequences below before (0: all). To go
-// on, ask before the last one's sequence.
+// FinishedBefore returns up to limit tasks of a queue's history, newest first, with sequence numbers below before. If before is 0, it
+// starts at the newest task. For the next page, pass the last task's sequence number.
 func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Task, error) {
 	q, ok := v.QueueByNumber(queue)
 	if !ok || limit <= 0 {
@@ -166,7 +167,7 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 	}
 	first := q.History.First
 	var tasks []task.Task
-	lowest := before // of the sequences that memory has
+	lowest := before // lowest sequence number in memory
 	if recent := v.RecentFinished(queue, first, 1); len(recent) > 0 {
 		lowest = recent[0].HistorySequence
 	}
@@ -192,10 +193,11 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 		return nil, err
 	}
 	older, err := disk.FinishedBefore(queue, before, first, limit-len(tasks))
-	return append(tasks, v.kept(older)...), err
+	return append(tasks, v.withoutErased(older)...), err
 }
 
-// SiftFinished is FinishedBefore for a search: of the next limit tasks on disk, it decodes only the oldest and those that pass a sieve.
+// SiftFinished is like FinishedBefore, for searches. Of the next limit tasks on disk, it decodes only those that pass the sieve, and the
+// oldest.
 func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
 	first := v.watermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
@@ -207,28 +209,28 @@ func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store
 	}
 	tasks, err := disk.SiftFinished(queue, before-min(before-first, uint64(limit)), before, passes)
 	slices.Reverse(tasks)
-	return v.kept(tasks), err
+	return v.withoutErased(tasks), err
 }
 
-// PassFinished calls look for what tasks of a queue's history begin with, as far as they are on disk, until it returns false: from a sequence on
-// and below another, in order or backwards.
-func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
-	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
+// PassFinished calls visit with the headline of each task on disk in a queue's history whose sequence number is in [from, before), until
+// visit returns false. The order is ascending unless backwards is set.
+func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, visit func(sequence uint64, h task.Headline) (more bool)) error {
+	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return visit(sequence, t.Headline) })
 }
 
 // PassEncoded is PassFinished with each task's stored bytes.
-func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
+func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, visit func(uint64, task.EncodedTask) bool) error {
 	disk, err := v.open()
 	if err != nil {
 		return err
 	}
 	return disk.PassEncoded(queue, max(from, v.watermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
-		return v.Erased(h.ID) || look(sequence, h)
+		return v.Erased(h.ID) || visit(sequence, h)
 	})
 }
 
-// StateOf is the state of a task, live or finished, without reading more of it than that needs; None: there is none, or its history
-// has been dropped.
+// StateOf returns the state of a live or finished task without reading a live task's payload. It returns task.None if the task does not
+// exist or has been trimmed from the history.
 func (v *View) StateOf(id task.ID) (task.State, error) {
 	if s := v.LiveState(id); s != task.None {
 		return s, nil
