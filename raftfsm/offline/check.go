@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Check verifies the files of a stopped member like store.CheckDir, and replays its log in memory. It changes nothing.
-// An entry that cannot be applied is a finding of the part store.PartReplay. If that entry panics, the panic is returned as well.
+// Check verifies the files of a stopped member like store.CheckDir, and replays its log in memory. It changes nothing. An entry that cannot
+// be applied is reported as a finding with the part store.PartReplay. If that entry panics, the panic is returned as well.
 func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.CheckReport, *setaside.PanicError, error) {
 	var panicked *setaside.PanicError
 	o.Replay = func(m *task.Machine, l *raft.Log) (bool, error) {

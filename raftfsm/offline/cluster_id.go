@@ -13,19 +13,19 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Renaming is what ChangeClusterID finds and does.
+// Renaming describes a change of cluster ID.
 type Renaming struct {
 	NodeID, OldClusterID, ClusterID string
 }
 
-// clusterIDForm is what names of archives take, too.
+// clusterIDForm matches the cluster IDs that are also valid in archive names.
 var clusterIDForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 
-// ChangeClusterID gives the stopped member of a data directory, a copy that is meant to live, another cluster ID: so it can't mix with the
-// cluster that it was copied from, nor with its backups. With an empty ID one is made up; all members of a copied cluster must get the same.
-// Members with different ones refuse each other. confirm is shown what will be done and may refuse.
+// ChangeClusterID assigns a new cluster ID to the data directory of a stopped member. It lets a copy of a cluster run without connecting to
+// the original or mixing with its backups. If id is empty, a random ID is used. All members of the copy must get the same ID, because
+// members with different IDs reject each other. confirm is called before the change, and an error from it cancels the change.
 //
-// The ID is changed by one rename: whoever is killed in it calls again, and where the ID is the wanted one already nothing changes.
+// The change is one atomic rename, so an interrupted call can be repeated. Nothing changes if the directory already has the ID.
 func ChangeClusterID(dataDir, id string, logger *slog.Logger, confirm func(Renaming) error) (r Renaming, err error) {
 	if id != "" && (len(id) > stream.MaxClusterID || !clusterIDForm.MatchString(id)) {
 		return r, fmt.Errorf("%w: cluster ID %q: want up to %d letters, digits, - and _", ErrRefused, id, stream.MaxClusterID)
@@ -45,11 +45,11 @@ func ChangeClusterID(dataDir, id string, logger *slog.Logger, confirm func(Renam
 	if !ok || own.ClusterID == "" {
 		return r, fmt.Errorf("%w: the data directory does not belong to a cluster yet", ErrRefused)
 	}
-	made, err := identity.NewClusterID()
+	generated, err := identity.NewClusterID()
 	if err != nil {
 		return r, err
 	}
-	r = Renaming{NodeID: own.NodeID, OldClusterID: own.ClusterID, ClusterID: cmp.Or(id, made)}
+	r = Renaming{NodeID: own.NodeID, OldClusterID: own.ClusterID, ClusterID: cmp.Or(id, generated)}
 	if r.ClusterID == r.OldClusterID {
 		return r, nil
 	}

@@ -6,8 +6,8 @@ package offline
 import "errors"
 
 var (
-	// ErrRefused is a refusal: nothing was changed.
+	// ErrRefused means that an operation was refused and changed nothing.
 	ErrRefused = errors.New("refused")
-	// ErrUnfinished refuses a data directory into which a restore hasn't come to its end.
+	// ErrUnfinished means that a restore into the data directory was interrupted.
 	ErrUnfinished = errors.New("the restore is unfinished")
 )

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// OnlyMember is the name of a data directory's member where its cluster has no other; empty: it has, or nothing is there yet.
+// OnlyMember returns the node ID in a data directory if its cluster has exactly one member. It returns "" if the cluster has other members
+// or the directory has no state.
 func OnlyMember(dataDir string) (string, error) {
 	id, ok, err := store.LoadIdentity(dataDir)
 	if err != nil || !ok {

@@ -9,21 +9,21 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Rebuilding describes what Rebuild finds and does.
+// Rebuilding describes the member that Rebuild resets.
 type Rebuilding struct {
 	NodeID, ClusterID string
-	OldServerID       string // empty: the directory doesn't say
-	Aside             string // where the old files are
+	OldServerID       string // empty if the identity file is missing or corrupt
+	Aside             string // directory that holds the old files
 }
 
-// Rebuild makes the stopped member of a data directory, whose data is damaged, an empty one that joins its cluster anew and gets the
-// state from the others. It keeps the node ID and the cluster, so that it can be of no other, and gets another incarnation: to
-// the cluster it is a new member. The old files are set aside.
+// Rebuild resets the damaged data directory of a stopped member, so that the server rejoins its cluster and receives the state from the
+// other members. The old files are moved aside. The server keeps its node ID and cluster ID, so it cannot join another cluster. It gets a
+// new incarnation, so the cluster treats it as a new member.
 //
-// leave is called before anything is changed, with the directory held: it takes the old member out of the cluster, which refuses
-// where the rest would have no majority, and may refuse itself.
+// leave is called with the directory locked, before anything is changed. It must remove the old member from the cluster, which fails if no
+// majority would remain. An error from it cancels the rebuild.
 //
-// nodeID and clusterID are taken where the directory can't tell them.
+// nodeID is used if the directory's identity cannot be read. clusterID must match the directory's cluster ID, if it has one.
 func Rebuild(dataDir, nodeID, clusterID string, leave func(Rebuilding) error) (_ Rebuilding, err error) {
 	release, err := store.Hold(dataDir)
 	if err != nil {
@@ -38,8 +38,8 @@ func Rebuild(dataDir, nodeID, clusterID string, leave func(Rebuilding) error) (_
 	if known {
 		r.NodeID, r.OldServerID = id.NodeID, string(identity.ServerID(id))
 		if id.ClusterID != "" && id.ClusterID != clusterID {
-			return r, fmt.Errorf("%w: the directory belongs to cluster %q, "+
-				"but the reachable members belong to %q", identity.ErrOtherNode, id.ClusterID, clusterID)
+			return r, fmt.Errorf("%w: the directory belongs to cluster %q, but the reachable members belong to %q",
+				identity.ErrOtherNode, id.ClusterID, clusterID)
 		}
 	}
 	if !identity.ValidNodeID(r.NodeID) {

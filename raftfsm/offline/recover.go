@@ -15,23 +15,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Recovery describes what Recover finds and does.
+// Recovery describes the member that Recover turns into a new cluster.
 type Recovery struct {
 	NodeID, ClusterID, NewClusterID string
-	// Members are the node IDs of the cluster as this member knows it; all others will be forgotten.
+	// Members are the node IDs in this member's last configuration. All other members are dropped.
 	Members []string
-	// LastIndex and LastTerm are of the log. What a lost member had beyond is lost.
+	// LastIndex and LastTerm identify the end of the log. Later entries on other members are lost.
 	LastIndex, LastTerm uint64
 	LiveTasks           uint64
 }
 
-// Recover makes the stopped member of a data directory the only member of a new cluster with its state, after a majority of
-// the old one was lost for good. confirm is shown what will be done and may refuse.
+// Recover makes a stopped member the only member of a new cluster that has its state. It is for use after a majority of the old cluster has
+// been lost permanently. confirm is called before the change, and an error from it cancels the recovery.
 //
-// The new cluster has a cluster ID of its own: an old member that comes back can't mix with it. Its data directory must be
-// removed before it joins. What had been acknowledged by members that are lost, and had not reached this one, is gone;
-// entries at the end of this one's log that no majority had are kept. Task IDs and tokens go on beyond all that the lost ones can
-// have given out.
+// The new cluster has a new cluster ID, so an old member that returns cannot connect to it until its data directory is removed.
+// Acknowledged writes that had not reached this member are lost, and uncommitted entries at the end of its log are kept. Task IDs and
+// fencing tokens advance past any value that the lost members could have issued.
 func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) (err error) {
 	options := store.Options{Dir: dataDir, Logger: logger, Now: time.Now}
 	s, err := store.Open(options)
@@ -70,7 +69,7 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if !ok || r.LastIndex == 0 {
 		return fmt.Errorf("%w: the data directory holds no state to recover", ErrRefused)
 	}
-	own, former := "", "" // a member whose identity was lost has another, and its name
+	own, former := "", "" // former matches by node ID, in case the identity was lost and recreated
 	for _, m := range members.Servers {
 		r.Members = append(r.Members, identity.NodeOf(m.ID))
 		switch {
@@ -90,7 +89,7 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if err := confirm(r); err != nil {
 		return err
 	}
-	// The entries first: a member that dies between the two is recovered once more.
+	// Write the entries before the identity. After a crash between the two, Recover can be run again.
 	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: identity.ServerID(id), Address: raft.ServerAddress(address)}}}
 	if err := log.StoreLogs(r.entries(alone, machine.FeatureLevel())); err != nil {
 		return err
@@ -99,8 +98,8 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	return store.SaveIdentity(dataDir, id)
 }
 
-// entries are what the new cluster's log goes on with: who its members are, and that nothing is given out once more that the lost
-// entries had given out.
+// entries returns the first entries of the new cluster: its configuration and, if the feature level allows, a command that advances the
+// counters past any value that lost entries may have issued.
 func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	now := time.Now()
 	list := []*raft.Log{{
@@ -115,8 +114,8 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	})
 }
 
-// read takes the log's end, and the cluster's last configuration, into account: the state file may be many entries behind, and lack the
-// feature level.
+// read replays the log after position p to find its end, the last configuration and the feature level. The state file may be many entries
+// behind in all three.
 func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Machine, members *raft.Configuration) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -126,7 +125,9 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 	if err != nil || last <= p.Index {
 		return err
 	}
-	replaced := false // by a restore: its state, which the member has beside, is at LevelFeatures at least, as the machine is
+	// Commands after a restore entry apply to the restored state, and are skipped here. The machine's feature level is sufficient from then
+	// on, because a restore requires LevelFeatures.
+	replaced := false
 	for i := max(first, p.Index+1); i <= last; i++ {
 		var entry raft.Log
 		if err := log.GetLog(i, &entry); err != nil {

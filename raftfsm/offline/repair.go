@@ -11,11 +11,12 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Repair makes a sound state of what can be read of a stopped member's damaged files (see store.Repair), and that member the
-// only one of a new cluster (see Recover): no other may take its state for the cluster's. It is for the last copy of a state.
+// Repair builds a consistent state from the readable parts of a stopped member's damaged files (see store.Repair). It then makes the member
+// the only member of a new cluster (see Recover), so that the old cluster's members never mistake the repaired state for theirs. Use it
+// only on the last copy of a state.
 //
-// nodeID is taken where the directory can't tell it any more. A crash in between leaves a directory that is refused for serving:
-// repeat the call.
+// nodeID is used if the directory's identity cannot be read. After a crash during Repair, the directory cannot serve until the call is
+// repeated.
 func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.Logger) (*store.RepairReport, Recovery, error) {
 	var done Recovery
 	// If the files are intact, repairing them would only cut the member off from its cluster.
@@ -39,7 +40,7 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	return report, done, store.ClearDiverged(dataDir)
 }
 
-// ensureIdentity writes another identity where the directory's can't be read.
+// ensureIdentity writes a new identity if the directory's identity is missing or corrupt.
 func ensureIdentity(dataDir, nodeID string) (err error) {
 	release, err := store.Hold(dataDir)
 	if err != nil {

@@ -15,41 +15,41 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Member is a voter of the cluster that an offline restore makes.
+// Member is a voter of the cluster that an offline restore creates.
 type Member struct {
 	NodeID string
-	// Address is its Raft address, host:port, as the other members dial it.
+	// Address is the Raft address, as the host:port that other members dial.
 	Address string
-	// Dir is its data directory: empty, or not there yet.
+	// Dir is the data directory. It must be empty or not exist.
 	Dir string
 }
 
-// Restore makes the data directories of a new cluster with the state of a backup.
+// Restore creates the data directories of a new cluster from a backup.
 type Restore struct {
 	Members []Member // all voters, at least one
 	// Fetch writes the state file of the backup.
 	Fetch func(to *os.File) error
-	// Hash is what its state hash must be; nil: it isn't known.
+	// Hash is the expected state hash, or nil if it is unknown.
 	Hash *uint64
-	// Confirm is shown what will be done, once the backup is known to be good; an error refuses it. Nothing has been changed by then.
+	// Confirm is called after the backup is verified and before anything is changed. An error cancels the restore.
 	Confirm func(Summary) error
-	// Why is what the cluster says while it is suspended.
+	// Why is the reason that the cluster reports while it is suspended.
 	Why    string
 	Logger *slog.Logger
 	Now    func() time.Time
 }
 
-// Summary says what a restore does.
+// Summary describes a restore.
 type Summary struct {
 	store.Restored
 	ClusterID string
 }
 
-// Run restores. It is atomic for each directory and for all together: as long as one isn't complete, no member starts from it,
-// and the same call may be repeated.
+// Run performs the restore. No member can start from any of the directories until all of them hold the state, and an interrupted call can
+// be repeated.
 //
-// store.ErrNotEmpty, store.ErrLocked: a directory can't be used. store.ErrCorrupt, store.ErrHash: the backup isn't good.
-// task.ErrNewerLevel: it is a newer version's.
+// It returns store.ErrNotEmpty or store.ErrLocked if a directory cannot be used, store.ErrCorrupt or store.ErrHash if the backup is
+// damaged, and task.ErrNewerLevel if the backup requires a newer version.
 func (r *Restore) Run() (done Summary, err error) {
 	if len(r.Members) == 0 {
 		return done, fmt.Errorf("%w: specify at least one member", ErrRefused)
@@ -84,7 +84,7 @@ func (r *Restore) Run() (done Summary, err error) {
 	return done, r.fill(claims, identities, image, done.ClusterID)
 }
 
-// voters makes up who the members are.
+// voters generates the members' identities and the encoded Raft configuration.
 func (r *Restore) voters(clusterID string) ([]store.Identity, []byte, error) {
 	var ids []store.Identity
 	var c raft.Configuration
@@ -100,7 +100,7 @@ func (r *Restore) voters(clusterID string) ([]store.Identity, []byte, error) {
 	return ids, raft.EncodeConfiguration(c), nil
 }
 
-// prepare fetches the backup into the first directory and makes it the new cluster's state.
+// prepare fetches the backup into the first directory and converts it to the new cluster's state.
 func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summary) (string, error) {
 	f, err := first.CreateImage()
 	if err != nil {
@@ -114,7 +114,7 @@ func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summar
 		Restoration: func(m *task.Machine, p store.Position) (task.Restoration, error) {
 			return task.Restoration{
 				Now: r.Now().UnixMicro(), Index: p.Index, Timeline: m.Timeline().ID + 1, Why: r.Why,
-				Counters: m.Counters().Ahead(), // also where this machine's clock is behind that of an earlier restore
+				Counters: m.Counters().Ahead(), // advance even if the local clock is behind that of an earlier restore
 			}, nil
 		},
 		Place: func(p store.Position) store.Position { return foundingPosition(p.Index, configuration) },
@@ -122,21 +122,22 @@ func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summar
 	return f.Name(), err
 }
 
-// foundingPosition is where a new cluster begins with a state: as if its first term had brought all entries up to there. All its
-// members have the same.
+// foundingPosition returns the position at which all members of a restored cluster start, as if the entries up to index had been written in
+// term 1.
 func foundingPosition(index uint64, configuration []byte) store.Position {
 	index = max(index, 1)
 	return store.Position{Index: index, Term: 1, Configuration: configuration, ConfigurationIndex: index}
 }
 
-// fill puts the state into all directories. A process that dies in it leaves marks, so that no member starts from a part.
+// fill installs the state in all directories. It marks them as unfinished first, so that no member starts from a partial restore after a
+// crash.
 func (r *Restore) fill(claims []*store.Claim, ids []store.Identity, image, clusterID string) error {
 	for _, c := range claims {
 		if err := c.Begin(clusterID); err != nil {
 			return err
 		}
 	}
-	for i := len(claims) - 1; i >= 0; i-- { // the first directory's, of which the others get copies, comes last
+	for i := len(claims) - 1; i >= 0; i-- { // fill the first directory last, because the others copy its image
 		path := image
 		if i > 0 {
 			var err error
@@ -173,7 +174,7 @@ func copyImage(to *store.Claim, image string) (string, error) {
 	return f.Name(), nil
 }
 
-// Finished returns ErrUnfinished for a directory into which a restore hasn't come to its end.
+// Finished returns ErrUnfinished if a restore into dir was interrupted.
 func Finished(dir string) error {
 	if _, marked, err := store.Unfinished(dir); err != nil || !marked {
 		return err

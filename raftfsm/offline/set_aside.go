@@ -163,8 +163,7 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 			return err
 		}
 		if evidence != nil && !j.NewCluster && evidence.Applied(&l) {
-			return fmt.Errorf("%w: %s: entry %d shows that a leader continued past it. If the other members are serving, run "+
-				"'rowlock cluster rebuild' on this one. Otherwise start the version that applied the entry, or pass --new-cluster on one member",
+			return fmt.Errorf("%w: %s: entry %d shows that a leader continued past it. If the other members are serving, run 'rowlock cluster rebuild' on this one. Otherwise start the version that applied the entry, or pass --new-cluster on one member",
 				ErrRefused, j.replay.Summary().Panics[0], l.Index)
 		}
 		p.Index, p.Term = l.Index, l.Term

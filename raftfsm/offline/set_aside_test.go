@@ -46,7 +46,7 @@ func entry(term uint64, commands ...task.Command) *raft.Log {
 	return l
 }
 
-// failing is entry 3 of most tests. It assigns the task IDs 2 to 4.
+// failing returns the entry that most tests use as entry 3. It assigns the task IDs 2 to 4.
 func failing() *raft.Log { return entry(1, enqueue("before"), enqueue("bad"), enqueue("after")) }
 
 func withFiles(t *testing.T, dir string, kind store.LogKind, fn func(*store.Store, *store.LogStore)) {
@@ -138,7 +138,7 @@ func TestOfflineCommandsReportPanic(t *testing.T) {
 	declined := job(dir, false)
 	declined.Confirm = func(SetAsideReport) error { return ErrRefused }
 	if _, err := declined.Run(t.Context()); !errors.Is(err, ErrRefused) {
-		t.Errorf("declined: %v", err)
+		t.Errorf("declined: got %v, want ErrRefused", err)
 	}
 	report, panicked, err := Check(t.Context(), dir, store.CheckOptions{})
 	if err != nil || panicked == nil || report.Total != 1 {
