@@ -14,78 +14,80 @@ import (
 )
 
 const (
-	// expireBatch is how many sessions one command expires.
+	// expireBatch is the most sessions that one command expires or marks as silent.
 	expireBatch = 256
-	// pruneStarted is the least number of started tokens at which those of ended leases are forgotten.
+	// pruneStarted is the number of started tokens in a session at which the tokens of ended leases are discarded.
 	pruneStarted = 256
-	// spreadPart of the TTL is what a new leader adds at random, so that what it finds silent doesn't expire at once.
-	spreadPart = 4
+	// spreadDivisor bounds the random delay, up to TTL/spreadDivisor, that a new leader adds to each deadline so that sessions do not all
+	// expire at once.
+	spreadDivisor = 4
 )
 
-// ErrUnknown refuses to renew a worker session that is closed, expired or about to be.
+// ErrUnknown means that a worker session cannot be renewed because it is closed, expired or about to expire.
 var ErrUnknown = errors.New("unknown or expired worker session")
 
-// Member is what a Keeper needs of the member that it is of.
+// Member holds the settings and functions that a Keeper needs from its cluster member.
 type Member struct {
 	TTL     time.Duration // how long a session lives without a renewal
 	Valid   func() bool   // whether the leader lease holds
 	Overlap time.Duration // how long after this member's election the previous leader's lease can hold
 	Read    func(fn func(*task.Machine))
 	Submit  func(cs []task.Command, urgent bool, done func([]task.Result, error))
-	Now     func() task.Time // the state's time
-	Refusal func() error     // why nothing is renewed by a member that doesn't lead
+	Now     func() task.Time // returns the current state time
+	Refusal func() error     // returns the error for a renewal while this member is not the leader
 	Logger  *slog.Logger
-	// Expired counts the sessions that were expired, and Pauses the times that all got a fresh TTL because no renewal could arrive.
+	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended because renewals could not arrive.
 	Expired, Pauses prometheus.Counter
 }
 
-// Keeper keeps the worker sessions of the leader alive, after etcd's lessor. Renewals stay here and are not
-// replicated; only the end of a session goes through the log. All times are monotonic.
+// Keeper tracks worker sessions on the leader, in the manner of etcd's lessor. Renewals are kept in memory and are not replicated. Only
+// expiry and changes in silence go through the log. All deadlines use the monotonic clock.
 //
 // Invariants:
-//   - A session is renewed only while this leader's lease holds, so that an old leader that wakes up renews nothing.
-//   - The previous leader may renew sessions until its lease ends. A new leader adds that time to every deadline, so that the worker
-//     still times out first.
-//   - Time during which renewals could not arrive (this process stood still, the leader lease was lost) counts for no
-//     session.
-//   - Once the expiry of a session has been proposed it is never renewed. The expiry carries the term, under another it
-//     is refused.
-//   - A new leader gives every session a full TTL, but for those whose silence the log knows: for these it counts from
-//     there, and gives a third of a TTL at least, in which the worker can reach it. A dead worker's session ends although
-//     no leader lasts for a TTL.
+//   - A session is renewed only while the leader lease holds, so a deposed leader that resumes after a pause renews nothing.
+//   - The previous leader may renew sessions until its lease ends. A new leader adds that time to every deadline, so that the worker still
+//     times out first.
+//   - Time during which renewals could not arrive, because this process was paused or the leader lease had lapsed, does not count against
+//     any session.
+//   - A session is never renewed after its expiry has been proposed. The expiry carries the leader's term, and is ignored in any other
+//     term.
+//   - A new leader gives each session a full TTL, unless the log marks the session as silent. The countdown of a silent session continues,
+//     with at least a third of the TTL left for the worker to reach the new leader. A dead worker's session therefore expires even if no
+//     leader lasts for a full TTL.
 type Keeper struct {
 	member Member
 	wake   chan struct{}
 
-	mu      sync.Mutex // guards the rest; the machine is never read under it
-	leading bool
-	term    uint64
-	looked  time.Time // when run last looked with a valid lease
-	all     map[uint64]*session
+	mu        sync.Mutex // guards the fields below; never held while reading the machine
+	leading   bool
+	term      uint64
+	lastCheck time.Time // time of the last check under a valid leader lease
+	all       map[uint64]*session
 }
 
-// session is what the leader knows of one.
+// session is the leader's record of one worker session.
 type session struct {
-	beat      time.Time // the last renewal
+	beat      time.Time // time of the last renewal
 	deadline  time.Time
-	expiring  bool // its end has been proposed, or is about to be
+	expiring  bool // expiry has been proposed, or is about to be
 	proposing bool
-	silent    bool                // the log has it as silent, or is about to
-	heard     bool                // since then
-	started   map[uint64]struct{} // tokens of leases whose worker said that it started
+	silent    bool                // marked as silent in the log, or about to be
+	heard     bool                // renewed since it was marked as silent
+	started   map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
 }
 
-// New makes the sessions of a member, which doesn't lead yet.
+// New returns a Keeper that is inactive until Lead is called.
 func New(m Member) *Keeper {
 	return &Keeper{member: m, wake: make(chan struct{}, 1)}
 }
 
-// TTL is how long a session lives without a renewal.
+// TTL returns how long a session lives without a renewal.
 func (s *Keeper) TTL() time.Duration { return s.member.TTL }
 
-// Renew keeps a session for another TTL.
+// Renew extends a session by one TTL from now.
 //
-// ErrUnknown: it is closed, expired or about to be. *NotLeaderError: this member can't say.
+// It returns ErrUnknown if the session is closed, expired or about to expire. If this member does not hold the leader lease, it returns the
+// error from Member.Refusal.
 func (s *Keeper) Renew(id uint64) error {
 	known, err := s.renew(id)
 	if known || err != nil {
@@ -120,7 +122,7 @@ func (s *Keeper) renew(id uint64) (known bool, err error) {
 	return true, nil
 }
 
-// Opened begins to watch over a session, with a full TTL. The leader calls it for every session that it opens.
+// Opened starts tracking a session, with a full TTL. The leader calls it for every session that it opens.
 func (s *Keeper) Opened(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,8 +136,8 @@ func (s *Keeper) fresh(now time.Time) *session {
 	return &session{beat: now, deadline: now.Add(s.member.TTL), started: map[uint64]struct{}{}}
 }
 
-// MarkStarted notes tokens of leases whose worker says that it has started: if the session expires, these count as
-// deaths of a worker.
+// MarkStarted records the tokens of leases whose tasks the worker has started. If the session expires, each of those tasks counts a worker
+// death.
 func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	s.mu.Lock()
 	x := s.all[id]
@@ -153,7 +155,7 @@ func (s *Keeper) MarkStarted(id uint64, tokens []uint64) {
 	}
 }
 
-// prune forgets the tokens of leases that have ended.
+// prune discards the tokens of leases that have ended.
 func (s *Keeper) prune(id uint64) {
 	live := map[uint64]struct{}{}
 	s.member.Read(func(m *task.Machine) {
@@ -172,7 +174,7 @@ func (s *Keeper) prune(id uint64) {
 	}
 }
 
-// LastBeat is when this leader last heard of the session; zero if it doesn't know it.
+// LastBeat returns when this leader last heard from a session, or the zero time if the session is unknown.
 func (s *Keeper) LastBeat(id uint64) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,7 +184,8 @@ func (s *Keeper) LastBeat(id uint64) time.Time {
 	return time.Time{}
 }
 
-// Lead begins a leadership: every open session gets what is left of its TTL and a random part of one.
+// Lead starts tracking all open sessions when this member becomes the leader. Each deadline is the session's remaining TTL plus
+// Member.Overlap and a random delay.
 func (s *Keeper) Lead(term uint64) {
 	var open []task.Session
 	s.member.Read(func(m *task.Machine) { open = m.Sessions() })
@@ -190,26 +193,27 @@ func (s *Keeper) Lead(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	s.leading, s.term, s.looked = true, term, now
+	s.leading, s.term, s.lastCheck = true, term, now
 	s.all = make(map[uint64]*session, len(open))
 	for i := range open {
 		x := s.fresh(now)
 		if since := open[i].SilentSince; since != 0 {
 			x.inherit(now, time.Duration(state-since)*time.Microsecond, s.member.TTL)
 		}
-		x.deadline = x.deadline.Add(s.member.Overlap + rand.N(s.member.TTL/spreadPart))
+		x.deadline = x.deadline.Add(s.member.Overlap + rand.N(s.member.TTL/spreadDivisor))
 		s.all[open[i].ID] = x
 	}
 }
 
-// Follow ends a leadership.
+// Follow stops tracking sessions when this member loses leadership.
 func (s *Keeper) Follow() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leading, s.all = false, nil
 }
 
-// Applied takes note of the sessions that an entry opened or ended. own are its commands, with their results, if this leader proposed it.
+// Applied records the sessions that an entry opened or closed. If this leader proposed the entry, own and results are its commands and
+// their results.
 func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uint64) {
 	for i, c := range own {
 		if _, ok := task.Inner(c).(*task.OpenSession); ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
@@ -245,7 +249,7 @@ func (s *Keeper) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		timer.Reset(s.look())
+		timer.Reset(s.check())
 		select {
 		case <-ctx.Done():
 			return
@@ -255,12 +259,13 @@ func (s *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// beatPart of the TTL is how often run looks at least: a longer gap means that this process stood still.
-const beatPart = 10
+// checksPerTTL is the minimum number of checks that Run makes per TTL. A much longer gap means that the process was paused or lost its
+// lease.
+const checksPerTTL = 10
 
-// look gives back lost time, proposes what has expired and who fell silent, and returns how long to wait until the next look.
-func (s *Keeper) look() time.Duration {
-	step := s.member.TTL / beatPart
+// check extends the deadlines after a pause, proposes expiries and changes in silence, and returns the delay until the next check.
+func (s *Keeper) check() time.Duration {
+	step := s.member.TTL / checksPerTTL
 	if !s.member.Valid() {
 		return step
 	}
@@ -271,14 +276,14 @@ func (s *Keeper) look() time.Duration {
 		s.mu.Unlock()
 		return step
 	}
-	if gap := now.Sub(s.looked); gap > 2*step {
-		s.giveTime(now, gap)
+	if gap := now.Sub(s.lastCheck); gap > 2*step {
+		s.extendDeadlines(now, gap)
 	}
-	s.looked = now
+	s.lastCheck = now
 	wait, due := s.due(now, step)
 	var changed []task.Silence
 	if marks {
-		changed = s.changed(now)
+		changed = s.silenceChanges(now)
 	}
 	term := s.term
 	s.mu.Unlock()
@@ -291,9 +296,9 @@ func (s *Keeper) look() time.Duration {
 	return wait
 }
 
-// giveTime moves all deadlines by the time in which no renewal could arrive, and at least a third of a TTL away: the
-// workers have to reach this leader first. Needs mu.
-func (s *Keeper) giveTime(now time.Time, gap time.Duration) {
+// extendDeadlines postpones all deadlines by gap, the time during which renewals could not arrive. It leaves each session at least a third
+// of a TTL, so that its worker can reconnect. The caller must hold s.mu.
+func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	s.member.Pauses.Inc()
 	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions", "gap", gap, "sessions", len(s.all))
 	for _, x := range s.all {
@@ -303,7 +308,8 @@ func (s *Keeper) giveTime(now time.Time, gap time.Duration) {
 	}
 }
 
-// due marks sessions whose end is to be proposed now, and tells when to look again. Needs mu.
+// due marks the sessions whose deadline has passed as expiring, and returns them with the delay until the next check. The caller must hold
+// s.mu.
 func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
 	wait = step
 	for id, x := range s.all {
@@ -322,7 +328,7 @@ func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due
 	return wait, due
 }
 
-// expire proposes the end of sessions. Of the leases that their workers hold, those that were started count as deaths.
+// expire proposes the expiry of sessions. The command lists their started leases, which count as worker deaths.
 func (s *Keeper) expire(ids []uint64) {
 	c := &task.ExpireSessions{Sessions: make([]task.Expiry, len(ids))}
 	leases := make([][]task.LeaseRef, len(ids))
@@ -337,7 +343,7 @@ func (s *Keeper) expire(ids []uint64) {
 		c.Sessions[i].Session = id
 		x := s.all[id]
 		if x == nil {
-			continue // closed meanwhile, which the machine will say
+			continue // already closed, as the command's result will report
 		}
 		for _, l := range leases[i] {
 			if _, ok := x.started[l.Token]; ok {
@@ -350,8 +356,8 @@ func (s *Keeper) expire(ids []uint64) {
 	s.member.Submit([]task.Command{c}, true, func(rs []task.Result, err error) { s.expired(c, rs, err) })
 }
 
-// expired takes note of the answer. What failed is proposed again; it isn't renewed in between, as the first proposal
-// may yet come to be.
+// expired handles the result of an expiry. A failed expiry is proposed again later. The session cannot be renewed in the meantime, because
+// the first proposal may still be applied.
 func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -363,36 +369,37 @@ func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
 		}
 		if x := s.all[c.Sessions[i].Session]; x != nil {
 			x.proposing = false
-			x.deadline = time.Now().Add(s.member.TTL / beatPart)
+			x.deadline = time.Now().Add(s.member.TTL / checksPerTTL)
 		}
 	}
 }
 
-// silentPart of the TTL is how often a worker beats at least. One that is late by a step of run as well is silent.
-const silentPart = 3
+// beatsPerTTL is the minimum number of heartbeats that a worker sends per TTL. Its session is silent once a heartbeat is overdue by more
+// than one check interval.
+const beatsPerTTL = 3
 
-// inherit goes on with a silence that an earlier leader noted. The clocks of two leaders may differ: the worker gets at
-// least a third of a TTL to reach this one, and never more than a full one.
+// inherit continues the countdown of a session that an earlier leader marked as silent. The two leaders' clocks may differ, so the
+// remaining time is clamped to between a third of the TTL and a full TTL.
 func (x *session) inherit(now time.Time, silence, ttl time.Duration) {
-	silence = min(max(silence, 0), ttl-ttl/silentPart)
+	silence = min(max(silence, 0), ttl-ttl/beatsPerTTL)
 	x.beat = now.Add(-silence)
 	x.deadline = x.beat.Add(ttl)
 	x.silent = true
 }
 
-// silence is for how long a session hasn't been renewed, without the time in which no renewal could arrive.
+// silence returns the time since the last renewal, excluding periods in which renewals could not arrive.
 func (x *session) silence(now time.Time, ttl time.Duration) time.Duration {
 	return max(ttl-x.deadline.Sub(now), 0)
 }
 
-// mayMark reports whether all members know the command.
+// mayMark reports whether the cluster's feature level supports task.MarkSilent.
 func (s *Keeper) mayMark() (may bool) {
 	s.member.Read(func(m *task.Machine) { may = m.FeatureLevel() >= task.LevelMarkSilent })
 	return may
 }
 
-// changed returns the sessions whose worker fell silent, or was heard again, since the log was told. Needs mu.
-func (s *Keeper) changed(now time.Time) []task.Silence {
+// silenceChanges returns the sessions that have become silent, or have been renewed again, since the last mark. The caller must hold s.mu.
+func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
 	var list []task.Silence
 	for id, x := range s.all {
 		silence := x.silence(now, s.member.TTL)
@@ -401,7 +408,7 @@ func (s *Keeper) changed(now time.Time) []task.Silence {
 		case x.expiring:
 			continue
 		case x.silent && x.heard:
-		case !x.silent && silence > s.member.TTL/silentPart+s.member.TTL/beatPart:
+		case !x.silent && silence > s.member.TTL/beatsPerTTL+s.member.TTL/checksPerTTL:
 			change.For = silence.Microseconds()
 		default:
 			continue
@@ -414,7 +421,7 @@ func (s *Keeper) changed(now time.Time) []task.Silence {
 	return list
 }
 
-// mark has the log note who is silent.
+// mark proposes the changes in silence.
 func (s *Keeper) mark(term uint64, list []task.Silence) {
 	c := &task.MarkSilent{Term: term, Silences: list}
 	s.member.Submit([]task.Command{c}, true, func(rs []task.Result, err error) {
@@ -424,7 +431,7 @@ func (s *Keeper) mark(term uint64, list []task.Silence) {
 	})
 }
 
-// unmark takes back what wasn't noted; the next look tries again.
+// unmark reverts the local flags after a mark has failed, so that the next check proposes it again.
 func (s *Keeper) unmark(list []task.Silence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,66 +15,66 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// errFollows is what a member that doesn't lead says.
-var errFollows = errors.New("another member leads")
+// errNotLeader is the tests' Member.Refusal error.
+var errNotLeader = errors.New("another member leads")
 
-// tasks enqueues some.
+// tasks returns an enqueue of n tasks.
 func tasks(queue string, n int) *task.Enqueue {
 	return &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: queue, Kind: "k", Priority: 5}}, n)}
 }
 
-// lessorTest is a lessor on a real machine, without raft: commands are executed at once, or fail.
-type lessorTest struct {
+// keeperTest is a Keeper on a real state machine without raft. Commands are applied immediately, or fail with fail.
+type keeperTest struct {
 	*Keeper
 	t *testing.T
 
-	state   sync.Mutex // guards the rest
+	state   sync.Mutex // guards the fields below
 	machine *task.Machine
-	term    uint64 // of the entries
+	term    uint64 // term in which entries are applied
 	valid   bool
 	fail    error
 	seen    []*task.ExpireSessions
 	marked  []*task.MarkSilent
 }
 
-func newLessorTest(t *testing.T) *lessorTest {
-	x := &lessorTest{t: t, machine: task.NewMachine(), term: 5, valid: true}
+func newKeeperTest(t *testing.T) *keeperTest {
+	x := &keeperTest{t: t, machine: task.NewMachine(), term: 5, valid: true}
 	counter := func() prometheus.Counter { return prometheus.NewCounter(prometheus.CounterOpts{Name: "n"}) }
 	x.Keeper = New(Member{
 		TTL: 30 * time.Second, Valid: func() bool { return locked(x, func() bool { return x.valid }) },
-		Read: x.readState, Submit: x.submit, Now: func() task.Time { return time.Now().UnixMicro() }, Refusal: func() error { return errFollows },
+		Read: x.readState, Submit: x.submit, Now: func() task.Time { return time.Now().UnixMicro() }, Refusal: func() error { return errNotLeader },
 		Logger: slog.New(slog.DiscardHandler), Expired: counter(), Pauses: counter(),
 	})
-	x.execute(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
+	x.apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	return x
 }
 
-func locked[T any](x *lessorTest, fn func() T) T {
+func locked[T any](x *keeperTest, fn func() T) T {
 	x.state.Lock()
 	defer x.state.Unlock()
 	return fn()
 }
 
-func (x *lessorTest) set(fn func()) {
+func (x *keeperTest) set(fn func()) {
 	x.state.Lock()
 	defer x.state.Unlock()
 	fn()
 }
 
-func (x *lessorTest) readState(fn func(*task.Machine)) { x.set(func() { fn(x.machine) }) }
+func (x *keeperTest) readState(fn func(*task.Machine)) { x.set(func() { fn(x.machine) }) }
 
-// proposals returns the expiries that were proposed, once all goroutines wait.
-func (x *lessorTest) proposals() []*task.ExpireSessions {
+// proposals waits until all goroutines are blocked, and returns the proposed expiries.
+func (x *keeperTest) proposals() []*task.ExpireSessions {
 	synctest.Wait()
 	return locked(x, func() []*task.ExpireSessions { return x.seen })
 }
 
-func (x *lessorTest) isOpen(id uint64) (open bool) {
+func (x *keeperTest) isOpen(id uint64) (open bool) {
 	x.readState(func(m *task.Machine) { _, open = m.Session(id) })
 	return open
 }
 
-func (x *lessorTest) execute(c task.Command) task.Result {
+func (x *keeperTest) apply(c task.Command) task.Result {
 	x.state.Lock()
 	entry := task.AppendHeader(nil, task.Header{Time: time.Now().UnixMicro()})
 	rs, eff, err := x.machine.Apply(x.term, task.AppendCommand(entry, c), true)
@@ -86,7 +86,7 @@ func (x *lessorTest) execute(c task.Command) task.Result {
 	return rs[0]
 }
 
-func (x *lessorTest) submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
+func (x *keeperTest) submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
 	fail := locked(x, func() error {
 		switch c := cs[0].(type) {
 		case *task.ExpireSessions:
@@ -100,18 +100,18 @@ func (x *lessorTest) submit(cs []task.Command, _ bool, done func([]task.Result, 
 		done(nil, fail)
 		return
 	}
-	done([]task.Result{x.execute(cs[0])}, nil)
+	done([]task.Result{x.apply(cs[0])}, nil)
 }
 
-func (x *lessorTest) openSession() uint64 {
-	r := x.execute(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
+func (x *keeperTest) openSession() uint64 {
+	r := x.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
 	return uint64(r.Items[0].ID)
 }
 
-// inBubble runs a test of the lessor with its loop, under a fake clock.
-func inBubble(t *testing.T, fn func(x *lessorTest)) {
+// inBubble calls fn with a running Keeper, under a fake clock.
+func inBubble(t *testing.T, fn func(x *keeperTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newLessorTest(t)
+		x := newKeeperTest(t)
 		x.Lead(x.term)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -126,8 +126,8 @@ func inBubble(t *testing.T, fn func(x *lessorTest)) {
 	})
 }
 
-// keep renews for a while; until is how long.
-func (x *lessorTest) keep(id uint64, until time.Duration) {
+// keep renews a session every 10 seconds for the duration until.
+func (x *keeperTest) keep(id uint64, until time.Duration) {
 	x.t.Helper()
 	for end := time.Now().Add(until); time.Now().Before(end); time.Sleep(10 * time.Second) {
 		if err := x.Renew(id); err != nil {
@@ -137,10 +137,10 @@ func (x *lessorTest) keep(id uint64, until time.Duration) {
 }
 
 func TestSessionsExpire(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
-		x.execute(tasks("q", 3))
+	inBubble(t, func(x *keeperTest) {
+		x.apply(tasks("q", 3))
 		silent, alive := x.openSession(), x.openSession()
-		leased := x.execute(&task.Lease{Session: silent, Max: 3}).Leased
+		leased := x.apply(&task.Lease{Session: silent, Max: 3}).Leased
 		x.MarkStarted(silent, []uint64{leased[1].Token, 999})
 		x.keep(alive, 20*time.Second)
 		if len(x.proposals()) != 0 {
@@ -162,7 +162,7 @@ func TestSessionsExpire(t *testing.T) {
 			}
 		}
 		if err := x.Renew(silent); !errors.Is(err, ErrUnknown) {
-			t.Fatalf("renewed after its expiry: %v", err)
+			t.Fatalf("renewed after its expiry: got %v, want ErrUnknown", err)
 		}
 		x.keep(alive, time.Hour)
 		if !x.LastBeat(silent).IsZero() || x.LastBeat(alive).IsZero() {
@@ -174,18 +174,18 @@ func TestSessionsExpire(t *testing.T) {
 // The previous leader can renew a session until its lease ends, and the worker then counts a full TTL.
 func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newLessorTest(t)
+		x := newKeeperTest(t)
 		x.member.Overlap = x.TTL() // more than the random spread
 		id := x.openSession()
 		x.Lead(x.term)
 		for end := time.Now().Add(x.member.Overlap + x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
-			x.look()
+			x.check()
 		}
 		if !x.isOpen(id) {
 			t.Fatal("the session expired while its worker could still rely on it")
 		}
 		for end := time.Now().Add(x.TTL()); time.Now().Before(end); time.Sleep(time.Second) {
-			x.look()
+			x.check()
 		}
 		if x.isOpen(id) {
 			t.Error("the session did not expire")
@@ -193,10 +193,10 @@ func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
 	})
 }
 
-// TestNoRenewalAfterProposal: once the expiry is on its way a renewal would be a promise that can't be kept
-// (etcd#15247); and the expiry is repeated until it is executed.
-func TestNoRenewalAfterProposal(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestNoRenewalAfterExpiryIsProposed checks that a session cannot be renewed once its expiry has been proposed (etcd#15247), and that a
+// failed expiry is retried.
+func TestNoRenewalAfterExpiryIsProposed(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.set(func() { x.fail = errors.New("overloaded") })
 		time.Sleep(31 * time.Second)
@@ -205,7 +205,7 @@ func TestNoRenewalAfterProposal(t *testing.T) {
 			t.Fatalf("%d proposals", len(x.proposals()))
 		}
 		if err := x.Renew(id); !errors.Is(err, ErrUnknown) {
-			t.Fatalf("renewed while its expiry was proposed: %v", err)
+			t.Fatalf("renewed while its expiry was proposed: got %v, want ErrUnknown", err)
 		}
 		x.set(func() { x.fail = nil })
 		time.Sleep(5 * time.Second)
@@ -216,11 +216,11 @@ func TestNoRenewalAfterProposal(t *testing.T) {
 	})
 }
 
-// TestOldLeaderExpiresNothing: an expiry that was proposed under another term is refused (etcd#12528).
+// TestOldLeaderExpiresNothing checks that an expiry that was proposed in another term is ignored (etcd#12528).
 func TestOldLeaderExpiresNothing(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
-		x.set(func() { x.term = 6 }) // somebody else's, by the time the expiry is executed
+		x.set(func() { x.term = 6 }) // the expiry is applied in a later term
 		time.Sleep(40 * time.Second)
 		synctest.Wait()
 		if len(x.proposals()) == 0 {
@@ -232,14 +232,15 @@ func TestOldLeaderExpiresNothing(t *testing.T) {
 	})
 }
 
-// TestLostLease: without a leader lease nothing is renewed and nothing expires, and the time comes back to the sessions.
-func TestLostLease(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestSessionsPauseWithoutLeaderLease checks that no session is renewed or expired without the leader lease, and that deadlines are
+// extended afterward.
+func TestSessionsPauseWithoutLeaderLease(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		time.Sleep(20 * time.Second)
 		x.set(func() { x.valid = false })
-		if err := x.Renew(id); !errors.Is(err, errFollows) {
-			t.Fatalf("renewed without a lease: %v", err)
+		if err := x.Renew(id); !errors.Is(err, errNotLeader) {
+			t.Fatalf("renewed without a lease: got %v, want errNotLeader", err)
 		}
 		time.Sleep(time.Hour)
 		synctest.Wait()
@@ -263,10 +264,10 @@ func TestLostLease(t *testing.T) {
 	})
 }
 
-// TestNewLeader gives every session that it finds a full TTL, and not all the same.
-func TestNewLeader(t *testing.T) {
+// TestNewLeaderGrantsFullTTL checks that a new leader gives each session a full TTL, and spreads their deadlines.
+func TestNewLeaderGrantsFullTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newLessorTest(t)
+		x := newKeeperTest(t)
 		for range 100 {
 			x.openSession()
 		}
@@ -294,9 +295,9 @@ func TestNewLeader(t *testing.T) {
 	})
 }
 
-// TestRenewFindsSession renews a session that was opened without this leader's knowledge.
-func TestRenewFindsSession(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestRenewFindsUntrackedSession renews an open session that the Keeper is not tracking yet.
+func TestRenewFindsUntrackedSession(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.mu.Lock()
 		delete(x.all, id)
@@ -305,21 +306,21 @@ func TestRenewFindsSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := x.Renew(id + 1); !errors.Is(err, ErrUnknown) {
-			t.Fatalf("%v", err)
+			t.Fatalf("got %v, want ErrUnknown", err)
 		}
-		x.execute(&task.CloseSession{Session: id})
+		x.apply(&task.CloseSession{Session: id})
 		if err := x.Renew(id); !errors.Is(err, ErrUnknown) {
-			t.Fatalf("%v", err)
+			t.Fatalf("got %v, want ErrUnknown", err)
 		}
 	})
 }
 
-// TestStartedIsBounded: tokens of leases that have ended are forgotten.
-func TestStartedIsBounded(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestStartedTokensArePruned checks that the tokens of ended leases are discarded.
+func TestStartedTokensArePruned(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
-		x.execute(tasks("q", 1))
-		live := x.execute(&task.Lease{Session: id, Max: 1}).Leased[0].Token
+		x.apply(tasks("q", 1))
+		live := x.apply(&task.Lease{Session: id, Max: 1}).Leased[0].Token
 		x.MarkStarted(id, []uint64{live})
 		for i := range uint64(10_000) {
 			x.MarkStarted(id, []uint64{1_000_000 + i})
@@ -330,19 +331,19 @@ func TestStartedIsBounded(t *testing.T) {
 			t.Errorf("%d tokens", n)
 		}
 		if _, ok := x.all[id].started[live]; !ok {
-			t.Error("the live lease's was forgotten")
+			t.Error("the token of a live lease was pruned")
 		}
 	})
 }
 
-// marks returns what the log was told of silences, once all goroutines wait.
-func (x *lessorTest) marks() []*task.MarkSilent {
+// marks waits until all goroutines are blocked, and returns the proposed MarkSilent commands.
+func (x *keeperTest) marks() []*task.MarkSilent {
 	synctest.Wait()
 	return locked(x, func() []*task.MarkSilent { return x.marked })
 }
 
-// since returns since when the log has a session as silent.
-func (x *lessorTest) since(id uint64) (at task.Time) {
+// since returns the time since which the state marks a session as silent, or 0.
+func (x *keeperTest) since(id uint64) (at task.Time) {
 	synctest.Wait()
 	x.readState(func(m *task.Machine) {
 		s, _ := m.Session(id)
@@ -351,15 +352,15 @@ func (x *lessorTest) since(id uint64) (at task.Time) {
 	return at
 }
 
-// TestSilenceIsNotedOnce: a worker that misses its beats is noted in the log once, and once more when it is heard again;
-// one that beats costs the log nothing.
-func TestSilenceIsNotedOnce(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestSilenceIsMarkedOnce checks that a silent session is marked once, and unmarked once when it is renewed. A session with regular
+// heartbeats must cause no entries.
+func TestSilenceIsMarkedOnce(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		silent, alive := x.openSession(), x.openSession()
 		begin := time.Now()
 		x.keep(alive, 20*time.Second)
 		if n := len(x.marks()); n != 1 {
-			t.Fatalf("the log was told %d times of one silence", n)
+			t.Fatalf("got %d marks, want 1", n)
 		}
 		if at := time.UnixMicro(x.since(silent)); at.Sub(begin).Abs() > time.Second {
 			t.Errorf("silent since %s after it was last heard", at.Sub(begin))
@@ -379,9 +380,9 @@ func TestSilenceIsNotedOnce(t *testing.T) {
 	})
 }
 
-// TestSilenceIsNotedAgain: a mark that wasn't executed is proposed again.
-func TestSilenceIsNotedAgain(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestFailedSilenceMarkIsRetried checks that a mark that was not applied is proposed again.
+func TestFailedSilenceMarkIsRetried(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.set(func() { x.fail = errors.New("overloaded") })
 		time.Sleep(20 * time.Second)
@@ -391,15 +392,15 @@ func TestSilenceIsNotedAgain(t *testing.T) {
 		x.set(func() { x.fail = nil })
 		time.Sleep(4 * time.Second)
 		if x.since(id) == 0 {
-			t.Error("the silence wasn't noted after it had been refused")
+			t.Error("the failed mark was not retried")
 		}
 	})
 }
 
-// TestSilenceOutlivesLeaders: leaders that last for less than a TTL each don't keep a dead worker alive.
-func TestSilenceOutlivesLeaders(t *testing.T) {
+// TestSilentSessionExpiresAcrossLeaders checks that a dead worker's session expires even if each leader lasts less than a TTL.
+func TestSilentSessionExpiresAcrossLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newLessorTest(t)
+		x := newKeeperTest(t)
 		var dead uint64
 		begin := time.Now()
 		for term := range uint64(6) {
@@ -432,14 +433,13 @@ func TestSilenceOutlivesLeaders(t *testing.T) {
 	})
 }
 
-// TestSilentWorkerReachesNewLeader: however long the log says that a worker has been silent, a new leader gives it a third
-// of a TTL.
-func TestSilentWorkerReachesNewLeader(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestSilentWorkerCanReachNewLeader checks that a new leader gives a session at least a third of a TTL, however long it has been silent.
+func TestSilentWorkerCanReachNewLeader(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		time.Sleep(20 * time.Second)
 		if x.since(id) == 0 {
-			t.Fatal("the silence wasn't noted")
+			t.Fatal("the session was not marked as silent")
 		}
 		x.Follow()
 		time.Sleep(time.Hour)
@@ -452,19 +452,19 @@ func TestSilentWorkerReachesNewLeader(t *testing.T) {
 		time.Sleep(29 * time.Second)
 		synctest.Wait()
 		if !x.isOpen(id) || len(x.proposals()) != 0 {
-			t.Error("it didn't get a full TTL with its renewal")
+			t.Error("the renewal did not grant a full TTL")
 		}
 	})
 }
 
-// TestLowLevelHasOldCommandsOnly: what needs a level isn't proposed below it.
-func TestLowLevelHasOldCommandsOnly(t *testing.T) {
-	inBubble(t, func(x *lessorTest) {
+// TestSilenceMarkRequiresFeatureLevel checks that no MarkSilent is proposed below its feature level.
+func TestSilenceMarkRequiresFeatureLevel(t *testing.T) {
+	inBubble(t, func(x *keeperTest) {
 		x.set(func() { x.machine = task.NewMachine() })
 		x.openSession()
 		time.Sleep(20 * time.Second)
 		if n := len(x.marks()); n != 0 {
-			t.Errorf("%d silences were noted", n)
+			t.Errorf("got %d marks, want 0", n)
 		}
 	})
 }
