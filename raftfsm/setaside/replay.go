@@ -39,7 +39,7 @@ type pass struct {
 	summary   Summary
 	rewritten []*raft.Log
 	lastToken uint64 // before the first omitted command
-	err       error  // of the first failed write
+	err       error  // first error from writing the file
 }
 
 // Run calls replay until it returns something other than a *PanicError. Each call must start from the same state with an empty file, and
