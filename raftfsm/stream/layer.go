@@ -17,21 +17,21 @@ import (
 	"github.com/rowlock/rowlock/cert"
 )
 
-// maxPrefaces is how many connections may be in their preface at a time.
+// maxPrefaces limits the number of accepted connections that have not completed their preface.
 const maxPrefaces = 64
 
-// Layer is the network under raft's transport and the members' gRPC. Its address is a name that is resolved anew at every dial, so that
-// a cluster whose pods all got new IP addresses finds itself again.
+// Layer provides the connections for Raft and for gRPC between members. Addresses are resolved on every dial, so a cluster recovers even if
+// all its pods get new IP addresses.
 type Layer struct {
 	listener  net.Listener
 	advertise memberAddr
-	clusterID atomic.Pointer[string] // empty while this member belongs to no cluster: nobody is welcome
+	clusterID atomic.Pointer[string] // empty until this member has a cluster; all connections are rejected until then
 	logger    *slog.Logger
-	security  *cert.Security // nil: connections aren't encrypted
+	security  *cert.Security // nil if TLS is disabled
 
 	accepted chan net.Conn // for raft
 	peers    chan net.Conn // for the members' gRPC
-	prefaces chan struct{} // one token for each connection in its preface
+	prefaces chan struct{} // semaphore for connections in their preface
 	closed   chan struct{}
 	closing  sync.Once
 	wg       sync.WaitGroup
@@ -39,7 +39,7 @@ type Layer struct {
 	disconnects chan struct{} // see Disconnects
 
 	mu    sync.Mutex             // guards conns
-	conns map[net.Conn]*tls.Conn // nil: it isn't encrypted
+	conns map[net.Conn]*tls.Conn // open connections; the value is nil without TLS
 }
 
 var _ raft.StreamLayer = (*Layer)(nil)
@@ -51,17 +51,17 @@ func (a memberAddr) Network() string { return "tcp" }
 
 func (a memberAddr) String() string { return string(a) }
 
-// Config says where a member listens.
+// Config configures a Layer.
 type Config struct {
 	Addr string // host:port
-	// AdvertiseHost is by what host others dial it; empty: the one that it listens at.
+	// AdvertiseHost is the host that other members dial. The default is the listening host.
 	AdvertiseHost string
-	ClusterID     string // empty: it belongs to none yet
+	ClusterID     string // empty if the member has no cluster yet
 	Logger        *slog.Logger
-	Security      *cert.Security // nil: connections aren't encrypted
+	Security      *cert.Security // nil if TLS is disabled
 }
 
-// Listen begins to listen.
+// Listen returns a Layer that listens on c.Addr.
 func Listen(c Config) (*Layer, error) {
 	listen := net.ListenConfig{Control: controlSocket, KeepAliveConfig: keepAlive()}
 	l, err := listen.Listen(context.Background(), "tcp", c.Addr)
@@ -102,14 +102,14 @@ func Listen(c Config) (*Layer, error) {
 	return s, nil
 }
 
-// Enter makes this member one of a cluster, whose members it talks to from now on.
+// Enter sets the cluster ID. From then on, the layer connects only to members of that cluster.
 func (s *Layer) Enter(clusterID string) { s.clusterID.Store(&clusterID) }
 
 func keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 }
 
-// listen accepts connections and has each introduce itself, none of which holds up another.
+// listen accepts connections. It handles each preface on its own goroutine, so that a slow client does not delay others.
 func (s *Layer) listen() {
 	defer s.wg.Done()
 	for {
@@ -124,7 +124,7 @@ func (s *Layer) listen() {
 			select {
 			case <-s.closed:
 				return
-			case <-time.After(50 * time.Millisecond): // out of file descriptors, perhaps
+			case <-time.After(50 * time.Millisecond): // the process may be out of file descriptors
 				s.logger.Error("cannot accept a member connection", "error", err)
 			}
 			continue
@@ -135,14 +135,14 @@ func (s *Layer) listen() {
 			return
 		}
 		s.wg.Add(1)
-		go s.introduce(c)
+		go s.handlePreface(c)
 	}
 }
 
-func (s *Layer) introduce(c net.Conn) {
+func (s *Layer) handlePreface(c net.Conn) {
 	defer s.wg.Done()
 	magic := ""
-	next, err := s.welcome(c)
+	next, err := s.acceptTLS(c)
 	if err == nil {
 		magic, err = receivePreface(next, *s.clusterID.Load(), prefaceTimeout)
 	}
@@ -167,7 +167,7 @@ func (s *Layer) introduce(c net.Conn) {
 	}
 }
 
-// track notes a connection, which Close closes; false: it is too late.
+// track registers a connection for Close. It returns false if the layer is already closed.
 func (s *Layer) track(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,10 +185,10 @@ func (s *Layer) drop(c net.Conn) {
 	_ = c.Close()
 }
 
-// memberConn is a connection that is forgotten when it is closed.
+// memberConn is a connection that unregisters itself from the layer when it is closed.
 type memberConn struct {
 	net.Conn
-	raw   net.Conn // below the encryption
+	raw   net.Conn // underlying TCP connection
 	layer *Layer
 }
 
@@ -207,11 +207,11 @@ func (s *Layer) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial connects to a member's Raft by its name.
+// Dial opens a Raft connection to the member at address.
 func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	go func() { // whoever closes the layer waits for no address that doesn't answer
+	go func() { // cancel the dial on Close, so that shutdown does not wait for an unresponsive address
 		select {
 		case <-s.closed:
 			cancel()
@@ -240,7 +240,7 @@ func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bo
 	}
 	next := c
 	if encrypted {
-		if next, err = s.shake(ctx, c, tls.Client(c, s.security.Files.Peer())); err != nil {
+		if next, err = s.handshake(ctx, c, tls.Client(c, s.security.Files.Peer())); err != nil {
 			s.drop(c)
 			return nil, fmt.Errorf("dial %s: %w", address, err)
 		}
@@ -253,7 +253,7 @@ func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bo
 	return &memberConn{Conn: next, raw: c, layer: s}, nil
 }
 
-// Addr is the name under which other members reach this one.
+// Addr returns the address that other members dial.
 func (s *Layer) Addr() net.Addr { return s.advertise }
 
 // Close stops listening and closes all connections. It may be called more than once.

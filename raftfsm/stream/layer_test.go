@@ -24,7 +24,7 @@ func listen(t *testing.T, cluster, advertise string) *Layer {
 	return s
 }
 
-// echo answers the first connection with what it sends.
+// echo accepts one connection and echoes its input.
 func echo(s *Layer) {
 	c, err := s.Accept()
 	if err != nil {
@@ -56,20 +56,20 @@ func TestDialByName(t *testing.T) {
 	}
 }
 
-// TestForeignCluster: members of two clusters whose addresses got mixed up don't talk (nomad#3837), nor does one that
-// has no cluster yet.
-func TestForeignCluster(t *testing.T) {
+// TestForeignClusterIsRejected checks that members of different clusters cannot connect (nomad#3837), and neither can a member without a
+// cluster.
+func TestForeignClusterIsRejected(t *testing.T) {
 	for _, x := range [][2]string{{"c1", "c2"}, {"", ""}, {"c1", ""}} {
 		s := listen(t, x[0], "")
 		_, err := listen(t, x[1], "").Dial(raft.ServerAddress(s.Addr().String()), time.Minute)
 		if !errors.Is(err, ErrForeignCluster) {
-			t.Errorf("%q dials %q: %v", x[1], x[0], err)
+			t.Errorf("%q dials %q: got %v, want ErrForeignCluster", x[1], x[0], err)
 		}
 	}
 }
 
-// TestGarbageOnThePort: whatever connects that isn't a member is turned away, and holds up nobody.
-func TestGarbageOnThePort(t *testing.T) {
+// TestNonMembersDoNotBlockListener checks that connections that send garbage or nothing do not delay a member's connection.
+func TestNonMembersDoNotBlockListener(t *testing.T) {
 	s := listen(t, "c1", "")
 	for _, b := range [][]byte{[]byte("GET / HTTP/1.1\r\n\r\n"), bytes.Repeat([]byte{0xff}, 1<<16), []byte(prefaceRaft), {}} {
 		c, err := net.Dial("tcp", s.Addr().String())
@@ -80,21 +80,22 @@ func TestGarbageOnThePort(t *testing.T) {
 		_, _ = c.Write(b)
 	}
 	go echo(s)
-	c, err := s.Dial(raft.ServerAddress(s.Addr().String()), 8*time.Second) // two that say nothing would hold it up for longer
+	// Handled sequentially, the two stalled connections would take longer.
+	c, err := s.Dial(raft.ServerAddress(s.Addr().String()), 8*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = c.Close()
 }
 
-func TestUnspecifiedNeedsName(t *testing.T) {
+func TestUnspecifiedAddressRequiresAdvertiseHost(t *testing.T) {
 	_, err := Listen(Config{Addr: "0.0.0.0:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler)})
 	if err == nil || !strings.Contains(err.Error(), "advertise") {
 		t.Fatalf("%v", err)
 	}
 }
 
-// TestCloseEndsConnections: nothing is left when the layer is closed.
+// TestCloseEndsConnections checks that Close closes open connections and prevents new ones.
 func TestCloseEndsConnections(t *testing.T) {
 	s := listen(t, "c1", "")
 	go echo(s)
@@ -128,7 +129,7 @@ func FuzzPreface(f *testing.F) {
 		}()
 		magic, err := receivePreface(there, "c1", time.Second)
 		if err == nil && ((magic != prefaceRaft && magic != prefacePeers) || !bytes.HasPrefix(b, []byte(magic+"\x02c1"))) {
-			t.Errorf("%q was welcome", b)
+			t.Errorf("preface %q was accepted", b)
 		}
 		_ = there.Close()
 	})

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Every connection between members begins with a preface, so that members of different clusters whose addresses got
-// mixed up never exchange a byte of Raft (nomad#3837), and whatever else connects is turned away:
+// Every connection between members begins with a preface. It keeps members of different clusters from exchanging Raft messages if their
+// addresses are mixed up (nomad#3837), and rejects clients that are not members.
 //
-//	dialer:   "ROWLOCK1" or "ROWLOCKP" length(1) cluster ID
+//	dialer:   "ROWLOCK1" or "ROWLOCKP"  length(1)  cluster ID
 //	acceptor: one byte, prefaceOK or prefaceForeign
 //
-// What follows is Raft behind ROWLOCK1, and the members' gRPC behind ROWLOCKP.
+// ROWLOCK1 is followed by the Raft protocol, and ROWLOCKP by gRPC.
 const (
 	prefaceRaft  = "ROWLOCK1"
 	prefacePeers = "ROWLOCKP"
@@ -33,36 +33,36 @@ const MaxClusterID = 64
 const prefaceTimeout = 5 * time.Second
 
 var (
-	// ErrForeignCluster is a connection between members of different clusters.
+	// ErrForeignCluster means that the two ends of a connection belong to different clusters.
 	ErrForeignCluster = errors.New("the peer belongs to another cluster")
-	// errNotMember is a connection from something that isn't a member.
+	// errNotMember means that the other end of a connection does not speak the member protocol.
 	errNotMember = errors.New("not a Rowlock member")
 )
 
-// sendPreface introduces the dialer, and returns ErrForeignCluster if it isn't welcome.
+// sendPreface performs the dialer's side of the preface. It returns ErrForeignCluster if the acceptor rejects the cluster ID.
 func sendPreface(c net.Conn, magic, clusterID string, deadline time.Time) error {
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
 	}
 	b := append([]byte(magic), byte(len(clusterID)))
 	if _, err := c.Write(append(b, clusterID...)); err != nil {
-		return fmt.Errorf("introduce: %w", err)
+		return fmt.Errorf("send preface: %w", err)
 	}
-	var answer [1]byte
-	if _, err := io.ReadFull(c, answer[:]); err != nil {
-		return fmt.Errorf("introduce: %w", err)
+	var response [1]byte
+	if _, err := io.ReadFull(c, response[:]); err != nil {
+		return fmt.Errorf("send preface: %w", err)
 	}
-	switch answer[0] {
+	switch response[0] {
 	case prefaceOK:
 		return c.SetDeadline(time.Time{})
 	case prefaceForeign:
 		return ErrForeignCluster
 	}
-	return fmt.Errorf("introduce: %w", errNotMember)
+	return fmt.Errorf("send preface: %w", errNotMember)
 }
 
-// redirect tells a client that speaks HTTP, or gRPC, that it has met the wrong port. What it sends is read for a moment: a connection that
-// is closed before may lose the answer.
+// redirect tells an HTTP or gRPC client that it has connected to the wrong port. It then reads the request for a moment, because closing a
+// connection with unread data can discard the response.
 func redirect(c net.Conn, head string) {
 	if !strings.HasPrefix(head, "GET ") && !strings.HasPrefix(head, "PRI ") {
 		return
@@ -70,11 +70,11 @@ func redirect(c net.Conn, head string) {
 	const text = "this is the Raft port of a Rowlock member, for the other members: the API is at port 7300 and HTTP at 7302 by default\n"
 	_, err := fmt.Fprintf(c, "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
 	if half, ok := c.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil && c.SetDeadline(time.Now().Add(time.Second)) == nil {
-		_, _ = io.Copy(io.Discard, io.LimitReader(c, 64<<10)) // nobody wants it
+		_, _ = io.Copy(io.Discard, io.LimitReader(c, 64<<10)) // discard the request
 	}
 }
 
-// receivePreface checks who dialed, answers, and tells what is to follow.
+// receivePreface performs the acceptor's side of the preface, and returns the magic string that selects the protocol.
 func receivePreface(c net.Conn, clusterID string, timeout time.Duration) (magic string, err error) {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", err
@@ -93,7 +93,7 @@ func receivePreface(c net.Conn, clusterID string, timeout time.Duration) (magic 
 		return "", fmt.Errorf("read preface: %w", err)
 	}
 	if string(theirs) != clusterID || clusterID == "" {
-		_, _ = c.Write([]byte{prefaceForeign}) // it is turned away whether it hears or not
+		_, _ = c.Write([]byte{prefaceForeign}) // the connection is rejected even if this write fails
 		return "", fmt.Errorf("%w: received %q", ErrForeignCluster, theirs)
 	}
 	if _, err := c.Write([]byte{prefaceOK}); err != nil {

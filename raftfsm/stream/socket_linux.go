@@ -11,8 +11,7 @@ import (
 // userTimeout is how long sent data may stay unacknowledged before a connection counts as dead.
 const userTimeout = 5 * time.Second
 
-// controlSocket bounds how long sent data may stay unacknowledged: without it a peer that vanished holds up whoever
-// writes to it for a quarter of an hour.
+// controlSocket sets TCP_USER_TIMEOUT. Without it, a write to a peer that has vanished blocks for about 15 minutes.
 func controlSocket(_, _ string, raw syscall.RawConn) error {
 	var err error
 	control := raw.Control(func(fd uintptr) {

@@ -4,6 +4,5 @@ package stream
 
 import "syscall"
 
-// controlSocket leaves sockets as they are: only Linux bounds how long sent data may stay unacknowledged, and elsewhere a peer that vanished
-// is noticed later.
+// controlSocket does nothing. TCP_USER_TIMEOUT is specific to Linux, so other systems take longer to detect a peer that has vanished.
 func controlSocket(_, _ string, _ syscall.RawConn) error { return nil }

@@ -11,11 +11,11 @@ import (
 	"github.com/rowlock/rowlock/cert"
 )
 
-// recheck is how often the certificates of open connections are looked at, for those that have ended.
-const recheck = time.Minute
+// trustCheckInterval is how often the certificates of open connections are checked for expiry.
+const trustCheckInterval = time.Minute
 
-// welcome makes an encrypted connection of one that was accepted, where members use TLS.
-func (s *Layer) welcome(c net.Conn) (net.Conn, error) {
+// acceptTLS performs the TLS handshake on an accepted connection. It passes plaintext connections through if TLS is disabled or optional.
+func (s *Layer) acceptTLS(c net.Conn) (net.Conn, error) {
 	if s.security == nil {
 		return c, nil
 	}
@@ -32,10 +32,10 @@ func (s *Layer) welcome(c net.Conn) (net.Conn, error) {
 		}
 		return nil, cert.ErrPlaintext
 	}
-	return s.shake(context.Background(), c, tls.Server(next, s.security.Files.Server(true, cert.Members)))
+	return s.handshake(context.Background(), c, tls.Server(next, s.security.Files.Server(true, cert.Members)))
 }
 
-func (s *Layer) shake(ctx context.Context, raw net.Conn, c *tls.Conn) (net.Conn, error) {
+func (s *Layer) handshake(ctx context.Context, raw net.Conn, c *tls.Conn) (net.Conn, error) {
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
@@ -47,10 +47,10 @@ func (s *Layer) shake(ctx context.Context, raw net.Conn, c *tls.Conn) (net.Conn,
 	return c, nil
 }
 
-// watchTrust closes connections whose certificate has ended, or whose authority is no longer among those in use.
+// watchTrust closes connections whose certificate has expired or whose CA is no longer trusted, until the layer is closed.
 func (s *Layer) watchTrust() {
 	defer s.wg.Done()
-	tick := time.NewTicker(recheck)
+	tick := time.NewTicker(trustCheckInterval)
 	defer tick.Stop()
 	for {
 		changed := s.security.Files.Changed()

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 )
 
-// pki is an authority and a place for files.
+// pki is a test certificate authority.
 type pki struct {
 	t         *testing.T
 	authority *cert.Authority
@@ -29,7 +29,7 @@ func newPKI(t *testing.T) *pki {
 	return &pki{t, a, ca}
 }
 
-// files issues a certificate and opens it with the authorities.
+// files issues a certificate, and opens it with the given trusted authorities.
 func (p *pki) files(id cert.Identity, authorities ...*pki) (*cert.Files, cert.Config) {
 	p.t.Helper()
 	pair, err := p.authority.Issue(cert.Request{Identity: id, Hosts: []string{"127.0.0.1"}, Valid: time.Hour}, time.Now())
@@ -74,9 +74,9 @@ func listenSecure(t *testing.T, security *cert.Security) *Layer {
 	return s
 }
 
-// TestMembersOnly shows whom a member lets in and whom it dials: others with a member's certificate, and while a cluster turns
-// TLS on those without any.
-func TestMembersOnly(t *testing.T) {
+// TestTLSAdmitsOnlyMembers checks that connections require a member certificate. While TLS is being enabled, plaintext peers are allowed
+// too.
+func TestTLSAdmitsOnlyMembers(t *testing.T) {
 	ours, theirs := newPKI(t), newPKI(t)
 	security := func(p *pki, id cert.Identity, plaintext bool) *cert.Security {
 		files, _ := p.files(id, ours)
@@ -118,8 +118,8 @@ func TestMembersOnly(t *testing.T) {
 	}
 }
 
-// TestDroppedAuthority shows that an open connection ends with the authority that it was made under.
-func TestDroppedAuthority(t *testing.T) {
+// TestRemovedAuthorityClosesConnections checks that an open connection is closed when its peer's CA is no longer trusted.
+func TestRemovedAuthorityClosesConnections(t *testing.T) {
 	first, second := newPKI(t), newPKI(t)
 	member := cert.Identity{Member: true}
 	toFiles, toConfig := second.files(member, first, second)
@@ -149,6 +149,6 @@ func TestDroppedAuthority(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
-		t.Errorf("the connection goes on: %v", err)
+		t.Errorf("the connection is still open: %v", err)
 	}
 }
