@@ -10,27 +10,26 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// LogEntry is an entry of the cluster's log as it was executed: raft's own too, which the machine doesn't see.
+// LogEntry is an applied entry of the cluster's log. It may be an internal Raft entry, which the state machine does not see.
 type LogEntry = logarchive.Entry
 
-// ErrLogGap says that this member's log doesn't have entries any more that were asked for: they were compacted, or came
-// with a state that was installed.
+// ErrLogGap means that the requested entries are not in this member's log, because they were compacted or replaced by a snapshot.
 var ErrLogGap = errors.New("the log does not reach back far enough")
 
-// appliedLog reads the entries that this member has executed back from its log.
+// appliedLog reads applied entries back from this member's log.
 //
-// Invariant: an entry at or below the index that was executed is the one that was: raft overwrites and deletes only what
-// isn't committed, and raftLog.follow and LogStore.Reconcile drop what an installed state has left behind. The one exception is the
-// noop that follow writes at an installed state's index, which is known by its lack of a time.
+// A log entry at or below the applied index is always the entry that was applied. raft overwrites and deletes only uncommitted entries, and
+// raftLog.reconcileSnapshot and LogStore.Reconcile remove stale entries after a snapshot is installed. The only exception is the
+// placeholder that reconcileSnapshot writes at the snapshot's index (see isPlaceholder).
 type appliedLog struct {
 	log     *raftLog
 	applied func() uint64
 }
 
-// read hands the entries behind after to take, in their order, until those of bytes have been handed over, or all that
-// were executed. It returns the index of the last; after: there is none. What take keeps of the data is its own.
+// read calls take for each applied entry with an index above after, in order, until their total size reaches bytes. take may retain the
+// entry's data. read returns the index of the last entry, or after if there was none.
 //
-// ErrLogGap: the entry behind after, or one that follows, isn't there.
+// It returns ErrLogGap if one of the entries is not in the log.
 func (a *appliedLog) read(after uint64, bytes int, take func(LogEntry) error) (last uint64, err error) {
 	to := a.applied()
 	for last = after; last < to && bytes > 0; {
@@ -51,13 +50,13 @@ func (a *appliedLog) read(after uint64, bytes int, take func(LogEntry) error) (l
 	return last, nil
 }
 
-// behind is read as a logarchive.Log.
-func (a *appliedLog) behind(_ context.Context, end logarchive.Link, bytes int, take func(LogEntry) error) error {
+// readAfter adapts read to logarchive.Log.
+func (a *appliedLog) readAfter(_ context.Context, end logarchive.Link, bytes int, take func(LogEntry) error) error {
 	_, err := a.read(end.Index, bytes, take)
 	return err
 }
 
-// term returns the term of an entry that was executed. ErrLogGap: the log doesn't have it.
+// term returns the term of an applied entry, or ErrLogGap if the entry is not in the log or not yet applied.
 func (a *appliedLog) term(index uint64) (uint64, error) {
 	var l raft.Log
 	err := a.log.LogStore.GetLog(index, &l)
@@ -67,6 +66,6 @@ func (a *appliedLog) term(index uint64) (uint64, error) {
 	return l.Term, err
 }
 
-// isPlaceholder reports whether an entry is what raftLog.follow puts in the place of one that it doesn't have. A leader
-// gives each entry the time at which it was appended.
+// isPlaceholder reports whether l was written by raftLog.reconcileSnapshot in place of a conflicting entry. A placeholder has no timestamp,
+// whereas a leader sets one on every entry.
 func isPlaceholder(l *raft.Log) bool { return l.Type == raft.LogNoop && l.AppendedAt.IsZero() }

@@ -13,11 +13,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// verdictTimeout is how long the members get to agree on the state of a full backup.
+// verdictTimeout is how long a full backup waits for the members to confirm its state hash.
 const verdictTimeout = 30 * time.Second
 
-// saveFull makes a full backup of this member's state at the destination. Where the members don't agree on the state in time
-// it is saved all the same, without a verdict: what follows it in the log tells sooner or later.
+// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm the state in time, the
+// backup is saved without a verdict. The hashes in later log entries can still verify it.
 func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 	c := n.config.Archive
 	b, err := n.Backup(ctx)
@@ -35,14 +35,14 @@ func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 		return m, err
 	}
 	_, err = bucket.Stream(ctx, c.Bucket, m.Name().String(), func(_ context.Context, w io.Writer) (err error) {
-		m, err = pack(w, b, c.Options, m)
+		m, err = writeArchive(w, b, c.Options, m)
 		return err
 	})
 	return m, err
 }
 
-// pack writes an archive of what from holds.
-func pack(w io.Writer, from io.Reader, o archive.Options, m archive.Manifest) (archive.Manifest, error) {
+// writeArchive writes the contents of from to w as an archive, and returns the completed manifest.
+func writeArchive(w io.Writer, from io.Reader, o archive.Options, m archive.Manifest) (archive.Manifest, error) {
 	a, err := archive.Create(w, o)
 	if err != nil {
 		return m, err
@@ -53,8 +53,8 @@ func pack(w io.Writer, from io.Reader, o archive.Options, m archive.Manifest) (a
 	return a.Close(m)
 }
 
-// Archive tells how the archive of the log does; false: this member isn't configured to keep one, and knows at most how far
-// others have archived it.
+// Archive returns the status of the log archive, and reports whether this member is configured to archive the log. If it is not, only Index
+// and At are set.
 func (n *Node) Archive() (ArchiveStatus, bool) {
 	var s ArchiveStatus
 	n.replica.read(func(m *task.Machine) { s.Index, s.At = m.Archived().Index, m.Archived().At })
@@ -70,7 +70,7 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	if !c.active {
 		return s, true
 	}
-	// What the members were told may be what a full backup has that isn't made yet.
+	// Use the archiver's own position, because the replicated one may anticipate a full backup that is not yet written.
 	s.Index, s.At = c.end.Index, c.end.StateTime
 	switch {
 	case c.end.Index != 0 && c.end.Index >= n.Applied():
@@ -82,20 +82,20 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	return s, true
 }
 
-// newArchiver returns nil where the log isn't to be archived.
+// newArchiver returns nil if archiving is not configured.
 func (n *Node) newArchiver(clk *clock.Clock, hold func(index uint64) (release func(linger bool))) *archiver {
 	c, counters := n.config.Archive, n.metrics.archive()
 	if c == nil {
 		return nil
 	}
 	return &archiver{
-		shipper: logarchive.Shipper{To: c.Bucket, Options: c.Options, Log: n.executed.behind},
-		config:  c, full: n.saveFull, hold: hold, cluster: n.identity.ClusterID, nodeID: n.identity.NodeID, log: n.executed, lineage: &lineage{n.executed, n.replica.at}, current: n.catchUp, read: n.replica.read,
-		submit: n.proposer.submit, clock: clk, logger: n.config.Logger, metrics: counters, out: newOutcall(), hurry: make(chan chan struct{}),
+		shipper: logarchive.Shipper{To: c.Bucket, Options: c.Options, Log: n.appliedLog.readAfter},
+		config:  c, full: n.saveFull, hold: hold, cluster: n.identity.ClusterID, nodeID: n.identity.NodeID, log: n.appliedLog, lineage: &lineage{n.appliedLog, n.replica.at}, awaitReadIndex: n.awaitReadIndex, read: n.replica.read,
+		submit: n.proposer.submit, clock: clk, logger: n.config.Logger, metrics: counters, calls: newBoundedCall(), flushes: make(chan chan struct{}),
 	}
 }
 
-// archiveGauges show how far the archive is.
+// archiveGauges adds the gauges for the progress of the log archive.
 func (m *metrics) archiveGauges(n *Node) {
 	gauge := func(name, help string, value func(s ArchiveStatus) float64) {
 		m.gauge(name, help, func() float64 {
@@ -129,25 +129,25 @@ func (m *metrics) archiveGauges(n *Node) {
 	})
 }
 
-// ReadLog hands the entries that this member has executed behind an index to take, in their order, until those of bytes have
-// been handed over. It returns the index of the last, which is after where there is none.
+// ReadLog calls take for each applied entry with an index above after, in order, until their total size reaches bytes. It returns the index
+// of the last entry, or after if there was none.
 //
-// ErrLogGap: this member's log doesn't have the entry behind after, or one that follows.
+// It returns ErrLogGap if one of the entries is not in this member's log.
 func (n *Node) ReadLog(after uint64, bytes int, take func(LogEntry) error) (last uint64, err error) {
-	return n.executed.read(after, bytes, take)
+	return n.appliedLog.read(after, bytes, take)
 }
 
-// LogTerm returns the term of an entry that this member has executed. ErrLogGap: its log doesn't have the entry.
-func (n *Node) LogTerm(index uint64) (uint64, error) { return n.executed.term(index) }
+// LogTerm returns the term of an applied entry, or ErrLogGap if the entry is not in this member's log.
+func (n *Node) LogTerm(index uint64) (uint64, error) { return n.appliedLog.term(index) }
 
-// SameHistory makes sure that what a destination has under this cluster's ID is of this cluster's history: of each timeline the last full
-// backup and the last archive of the log. Only a member that leads knows.
+// SameHistory verifies that the archives stored in b under this cluster's ID belong to this cluster's history. It checks the last full
+// backup and the last log archive of each timeline. The result is reliable only on the leader.
 //
-// ErrOtherHistory: it isn't. Other errors are of the way to the destination.
+// It returns ErrOtherHistory if an archive belongs to another history. Other errors mean that the check could not be completed.
 func (n *Node) SameHistory(ctx context.Context, b bucket.Bucket, keys archive.Keys) error {
 	lines, err := logarchive.List(ctx, b, n.identity.ClusterID)
 	if err != nil {
 		return err
 	}
-	return (&lineage{n.executed, n.replica.at}).all(ctx, b, lines, keys)
+	return (&lineage{n.appliedLog, n.replica.at}).verifyAll(ctx, b, lines, keys)
 }

@@ -9,15 +9,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// BenchmarkArchive measures what archiving the log continuously, to a directory on the same disk, costs proposals of enqueues of
-// tasks of 200 bytes.
+// BenchmarkArchive measures how continuous archiving to a directory on the same disk affects enqueues of 200-byte tasks.
 func BenchmarkArchive(b *testing.B) {
 	for _, every := range []time.Duration{0, 5 * time.Second, 200 * time.Millisecond} {
 		for _, x := range []struct{ callers, tasks int }{{64, 1}, {8, 100}} {
 			b.Run(fmt.Sprintf("every=%s/callers=%d/tasks=%d", every, x.callers, x.tasks), func(b *testing.B) {
 				c := testConfig(b, b.TempDir())
 				if every > 0 {
-					c.Archive = &ArchiveConfig{Bucket: newShelf(b).Bucket, Every: every}
+					c.Archive = &ArchiveConfig{Bucket: newTestBucket(b).Bucket, Every: every}
 				}
 				m := startReady(b, c)
 				payload := make([]byte, 200)
@@ -37,13 +36,13 @@ func BenchmarkArchive(b *testing.B) {
 	}
 }
 
-// BenchmarkReplay measures how fast a log of enqueues is executed again, in tasks.
+// BenchmarkReplay measures the replay of a log of enqueues, in tasks per second.
 func BenchmarkReplay(b *testing.B) {
-	s := newShelf(b)
-	g := newGroup(b, 1, s.config)
+	s := newTestBucket(b)
+	g := newCluster(b, 1, s.config)
 	const tasks = 200_000
 	for range tasks / 1000 {
-		g.insist(enqueue("q", 1000))
+		g.mustApply(enqueue("q", 1000))
 	}
 	s.archived(g)
 	b.ResetTimer()

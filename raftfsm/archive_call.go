@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-// errBusy says that the destination hasn't answered a former call yet.
+// errBusy means that an earlier call to the destination has not returned yet.
 var errBusy = errors.New("an earlier request to the destination is still pending")
 
-// outcall makes calls that may hang, whatever their context says, as those to a file system on a network do. One that isn't
-// over in its time is left alone; no other is made until it is.
-type outcall struct{ busy chan struct{} }
+// boundedCall puts a timeout on calls that may ignore their context and hang, such as calls to a network file system. A call that times out
+// keeps running in the background, and further calls fail with errBusy until it returns.
+type boundedCall struct{ busy chan struct{} }
 
-func newOutcall() *outcall { return &outcall{busy: make(chan struct{}, 1)} }
+func newBoundedCall() *boundedCall { return &boundedCall{busy: make(chan struct{}, 1)} }
 
-// call runs fn and returns what it returns, or an error once its time is over or ctx is done.
-func call[T any](ctx context.Context, o *outcall, limit time.Duration, fn func(ctx context.Context) (T, error)) (none T, err error) {
+// call returns the result of fn, or an error if limit elapses or ctx is done first.
+func call[T any](ctx context.Context, o *boundedCall, limit time.Duration, fn func(ctx context.Context) (T, error)) (none T, err error) {
 	select {
 	case o.busy <- struct{}{}:
 	default:
 		return none, errBusy
 	}
-	type answer struct {
+	type result struct {
 		value T
 		err   error
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	done := make(chan answer, 1)
+	done := make(chan result, 1)
 	go func() {
 		v, err := fn(limited)
-		<-o.busy // before the caller can make its next call
-		done <- answer{v, err}
+		<-o.busy // free the slot before the caller can make its next call
+		done <- result{v, err}
 	}()
 	select {
 	case a := <-done:

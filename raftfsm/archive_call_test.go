@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// A call that has returned in time is neither reported as timed out nor counted as pending, however its goroutines are scheduled.
-func TestOutcallsInQuickSuccession(t *testing.T) {
-	o := newOutcall()
+// TestBoundedCallsInQuickSuccession checks that a call that returns in time is neither reported as timed out nor counted as pending,
+// however its goroutines are scheduled.
+func TestBoundedCallsInQuickSuccession(t *testing.T) {
+	o := newBoundedCall()
 	for i := range 200_000 {
 		got, err := call(t.Context(), o, time.Hour, func(context.Context) (int, error) { return i, nil })
 		if got != i || err != nil {

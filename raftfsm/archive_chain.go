@@ -13,20 +13,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// errNoFull says that there is nothing that logs could follow.
+// errNoFull means that the destination has no full backup on which log archives could build.
 var errNoFull = errors.New("there is no full backup of this timeline to start from")
 
-// found is what locate finds at the destination.
-type found struct {
+// chainStatus describes the chain at the destination. A chain is a full backup and the consecutive log archives after it.
+type chainStatus struct {
 	end *logarchive.Link
-	gap error // why a full backup must come first; nil: there is an end
+	gap error // why a new full backup is needed, or nil if end is valid
 }
 
-// locate finds the end of the chain at the destination. Where there is none, or the log doesn't reach back to it, a full
-// backup begins one.
+// locate finds the end of the chain at the destination and resumes from it. If there is no chain, or the log no longer reaches back to its
+// end, locate starts a new chain with a full backup.
 func (a *archiver) locate(ctx context.Context) error {
 	timeline := a.timeline
-	f, err := call(ctx, a.out, a.config.Timeout, func(ctx context.Context) (found, error) { return a.look(ctx, timeline) })
+	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) { return a.inspect(ctx, timeline) })
 	if err != nil {
 		return err
 	}
@@ -34,16 +34,16 @@ func (a *archiver) locate(ctx context.Context) error {
 	if f.gap != nil {
 		return a.startOver(ctx, 0, f.gap)
 	}
-	return a.goOn(ctx, f.end)
+	return a.resume(ctx, f.end)
 }
 
-// look lists the destination.
-func (a *archiver) look(ctx context.Context, timeline string) (f found, err error) {
+// inspect lists the destination, verifies that its archives belong to this cluster's history, and finds the end of the timeline's chain.
+func (a *archiver) inspect(ctx context.Context, timeline string) (f chainStatus, err error) {
 	lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
 	if err != nil {
 		return f, err
 	}
-	if err := a.lineage.all(ctx, a.config.Bucket, lines, a.config.Options.Keys()); err != nil {
+	if err := a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys()); err != nil {
 		return f, err
 	}
 	for i := range lines {
@@ -51,18 +51,18 @@ func (a *archiver) look(ctx context.Context, timeline string) (f found, err erro
 		if l.Timeline != timeline || len(l.Fulls) == 0 {
 			continue
 		}
-		sound, spoilt, err := l.Sound(ctx, a.config.Bucket, a.config.Options.Keys())
+		usable, damaged, err := l.Sound(ctx, a.config.Bucket, a.config.Options.Keys())
 		if err != nil {
 			return f, err
 		}
-		for _, s := range spoilt {
-			a.logger.Warn("the last archive is unusable; "+
-				"archiving its entries again if they are still in the log", "to", a.config.Bucket.String(), "name", s.Name, "error", s.Err)
+		for _, s := range damaged {
+			a.logger.Warn("the last archive is unusable; archiving its entries again if they are still in the log",
+				"to", a.config.Bucket.String(), "name", s.Name, "error", s.Err)
 		}
-		end, err := sound.End(ctx, a.config.Bucket, a.config.Options.Keys())
+		end, err := usable.End(ctx, a.config.Bucket, a.config.Options.Keys())
 		if errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrTruncated) || errors.Is(err, archive.ErrFormat) || errors.Is(err, bucket.ErrUnreadable) {
-			a.logger.Warn("the last full backup is unusable; "+
-				"restarting the archive with a new one", "to", a.config.Bucket.String(), "error", err)
+			a.logger.Warn("the last full backup is unusable; restarting the archive with a new one",
+				"to", a.config.Bucket.String(), "error", err)
 			f.gap, err = err, nil
 		}
 		f.end = &end
@@ -72,20 +72,22 @@ func (a *archiver) look(ctx context.Context, timeline string) (f found, err erro
 	return f, nil
 }
 
-// continues reports what keeps this member's log from going on behind an end of the chain, which is of this history: ErrLogGap.
-func (a *archiver) continues(end logarchive.Link) error {
+// checkContinuity returns ErrLogGap if this member's log cannot continue the chain from end. The chain must belong to this cluster's
+// history.
+func (a *archiver) checkContinuity(end logarchive.Link) error {
 	_, err := a.log.term(end.Index)
-	if errors.Is(err, ErrLogGap) && end.Index < a.log.applied() { // the next entry is all that is needed
+	if errors.Is(err, ErrLogGap) && end.Index < a.log.applied() { // only the next entry is needed
 		_, err = a.log.term(end.Index + 1)
 	}
 	return err
 }
 
-// recheck looks now and then whether what was archived is still there: somebody, or a rule of the bucket's, may have removed the full
-// backup that the logs begin with, without which they are of no use. Then the archive goes on from what is left, or begins anew.
+// recheck periodically verifies that the chain is still at the destination. An operator or a bucket lifecycle rule may have removed the
+// full backup, without which the log archives are useless. Archiving then resumes from the remaining archives, or restarts with a full
+// backup.
 //
-// The first time is soon: a copy of a data directory that was started with its original's archive can't tell it from its own as long as
-// neither has written. The original writes once a minute at least.
+// The first recheck comes early, to detect a second writer. A cluster started from a copy of a data directory cannot tell the original
+// cluster's archive from its own until one of them writes to it, and the original writes at least once every NoteEvery.
 func (a *archiver) recheck(ctx context.Context) error {
 	every := a.config.RecheckEvery
 	if a.fresh {
@@ -94,12 +96,12 @@ func (a *archiver) recheck(ctx context.Context) error {
 	if time.Since(a.located) < every {
 		return nil
 	}
-	timeline, behind, wrote := a.timeline, a.behind, a.wrote
-	f, err := call(ctx, a.out, a.config.Timeout, func(ctx context.Context) (found, error) {
-		if err := a.withdraw(ctx, timeline, behind, wrote); err != nil {
-			return found{}, err
+	timeline, resumedAt, wrote := a.timeline, a.resumedAt, a.wrote
+	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
+		if err := a.withdraw(ctx, timeline, resumedAt, wrote); err != nil {
+			return chainStatus{}, err
 		}
-		return a.look(ctx, timeline)
+		return a.inspect(ctx, timeline)
 	})
 	if err != nil {
 		return err
@@ -110,21 +112,21 @@ func (a *archiver) recheck(ctx context.Context) error {
 		return nil
 	}
 	a.metrics.gaps.Inc()
-	reach := uint64(0)
+	foundUpTo := uint64(0)
 	if f.end != nil {
-		reach = f.end.Index
+		foundUpTo = f.end.Index
 	}
 	a.logger.Error("archives were removed from the destination; earlier points may no longer be restorable (see 'rowlock backup coverage')",
-		"to", a.config.Bucket.String(), "archived_up_to", a.end.Index, "found_up_to", reach)
+		"to", a.config.Bucket.String(), "archived_up_to", a.end.Index, "found_up_to", foundUpTo)
 	if f.gap != nil {
 		return a.startOver(ctx, 0, f.gap)
 	}
-	return a.goOn(ctx, f.end)
+	return a.resume(ctx, f.end)
 }
 
-// withdraw makes sure that nobody else writes another history there since this member began to. If somebody does, what this member wrote
-// is removed: the other was there first.
-func (a *archiver) withdraw(ctx context.Context, timeline string, behind uint64, wrote []string) error {
+// withdraw checks whether another cluster has archived a different history after index after, where this member began writing. If so, it
+// removes the archives that this member wrote, because the destination belonged to the other cluster first.
+func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, wrote []string) error {
 	if len(wrote) == 0 {
 		return nil
 	}
@@ -136,17 +138,17 @@ func (a *archiver) withdraw(ctx context.Context, timeline string, behind uint64,
 		if lines[i].Timeline != timeline {
 			continue
 		}
-		for _, s := range lines[i].Behind(behind) {
+		for _, s := range lines[i].Behind(after) {
 			if slices.Contains(wrote, s.Name) {
 				continue
 			}
 			m, err := logarchive.ReadManifest(ctx, a.config.Bucket, s.Name, a.config.Options.Keys())
-			if err != nil { // written again with what follows, or damaged
+			if err != nil { // the archive was merged into a later one, or is damaged
 				continue
 			}
-			if err := a.judge(ctx, m); err != nil {
+			if err := a.verifyAsLeader(ctx, m); err != nil {
 				if errors.Is(err, ErrOtherHistory) {
-					err = errors.Join(err, a.takeBack(ctx, wrote))
+					err = errors.Join(err, a.removeOwn(ctx, wrote))
 				}
 				return err
 			}
@@ -155,36 +157,36 @@ func (a *archiver) withdraw(ctx context.Context, timeline string, behind uint64,
 	return nil
 }
 
-// judge is lineage.judge by a member that is sure to lead. One whose time is over, and doesn't know yet, would take what the next leader archives for
-// another history's, and take back what that builds on.
-func (a *archiver) judge(ctx context.Context, m archive.Manifest) error {
-	if err := a.lineage.judge(ctx, m); !errors.Is(err, ErrOtherHistory) {
+// verifyAsLeader is like lineage.verify, but confirms leadership before it reports ErrOtherHistory. A deposed leader that does not yet know
+// it would otherwise mistake its successor's archives for another history, and remove archives on which they build.
+func (a *archiver) verifyAsLeader(ctx context.Context, m archive.Manifest) error {
+	if err := a.lineage.verify(ctx, m); !errors.Is(err, ErrOtherHistory) {
 		return err
 	}
-	if err := a.current(ctx); err != nil {
+	if err := a.awaitReadIndex(ctx); err != nil {
 		return err
 	}
-	return a.lineage.judge(ctx, m)
+	return a.lineage.verify(ctx, m)
 }
 
-// takeBack removes what this member has written since it found the end of the chain, unless the other has written it anew.
-func (a *archiver) takeBack(ctx context.Context, wrote []string) error {
+// removeOwn removes the archives that this member has written, except any that the other cluster has since overwritten.
+func (a *archiver) removeOwn(ctx context.Context, wrote []string) error {
 	for _, name := range wrote {
-		if m, err := logarchive.ReadManifest(ctx, a.config.Bucket, name, a.config.Options.Keys()); err != nil || a.lineage.judge(ctx, m) != nil {
+		if m, err := logarchive.ReadManifest(ctx, a.config.Bucket, name, a.config.Options.Keys()); err != nil || a.lineage.verify(ctx, m) != nil {
 			continue
 		}
 		if err := a.config.Bucket.Remove(ctx, name); err != nil {
 			return err
 		}
-		a.logger.Warn("removing the new archive: "+
-			"the destination belongs to a different history", "to", a.config.Bucket.String(), "name", name)
+		a.logger.Warn("removing the new archive: the destination belongs to a different history",
+			"to", a.config.Bucket.String(), "name", name)
 	}
 	return nil
 }
 
-// goOn continues behind an end of the chain. Where the log doesn't reach back to it, a full backup begins a chain.
-func (a *archiver) goOn(ctx context.Context, end *logarchive.Link) error {
-	err := a.continues(*end)
+// resume continues the chain from end. If the log no longer reaches back that far, it starts a new chain with a full backup.
+func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
+	err := a.checkContinuity(*end)
 	if errors.Is(err, ErrLogGap) {
 		return a.startOver(ctx, end.Index, err)
 	}
@@ -192,30 +194,32 @@ func (a *archiver) goOn(ctx context.Context, end *logarchive.Link) error {
 		return err
 	}
 	a.end, a.tail = end, archive.Manifest{}
-	a.fresh, a.behind, a.wrote = true, end.Index, nil
+	a.fresh, a.resumedAt, a.wrote = true, end.Index, nil
 	a.condition.reach(*a.end)
 	a.logger.Info("archiving the log", "to", a.config.Bucket.String(), "timeline", a.timeline, "behind", a.end.Index)
 	return nil
 }
 
-// startOver begins the chain, which ends behind an entry, anew with a full backup. Entries from now on are kept for what follows it.
-func (a *archiver) startOver(ctx context.Context, behind uint64, why error) error {
+// startOver starts a new chain with a full backup, and makes the members keep the entries that follow the backup. oldEnd is the last index
+// of the previous chain, or 0.
+func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) error {
 	a.end, a.tail = nil, archive.Manifest{}
-	if errors.Is(why, ErrLogGap) && a.gapBehind != behind { // once, however often the full backup is tried
-		a.gapBehind = behind
+	if errors.Is(why, ErrLogGap) && a.lastGap != oldEnd { // report each gap once, even if the full backup is retried
+		a.lastGap = oldEnd
 		a.metrics.gaps.Inc()
-		a.logger.Warn("the archive has a gap because the next entries were compacted; "+
-			"restarting it with a full backup", "to", a.config.Bucket.String(), "error", why)
+		a.logger.Warn("the archive has a gap because the next entries were compacted; restarting it with a full backup",
+			"to", a.config.Bucket.String(), "error", why)
 	}
 	var level uint32
 	a.read(func(m *task.Machine) { level = m.FeatureLevel() })
 	if level < task.LevelFeatures {
-		// A new cluster's members can't be told yet to keep what follows the backup, which takes some seconds: under load it would be gone.
+		// For its first few seconds, a new cluster's feature level is too low for NoteArchived. Pin the local log instead, or under load
+		// the entries after the backup would be compacted.
 		defer a.hold(a.log.applied())(true)
-	} else if err := a.tell(ctx, a.log.applied()); err != nil {
+	} else if err := a.announce(ctx, a.log.applied()); err != nil {
 		return err
 	}
-	m, err := call(ctx, a.out, a.config.FullTimeout, a.full)
+	m, err := call(ctx, a.calls, a.config.FullTimeout, a.full)
 	if err != nil {
 		return fmt.Errorf("full backup: %w", err)
 	}

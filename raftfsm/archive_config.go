@@ -9,36 +9,35 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// ArchiveConfig says where and how often the log is archived while this member leads. All members should have the same.
-// Zero fields take the defaults of their comments.
+// ArchiveConfig configures where and how often the log is archived while this member leads. All members should use the same configuration.
+// Fields with a zero value take their documented defaults.
 type ArchiveConfig struct {
-	// Bucket is where the archives go. Required.
+	// Bucket is the destination of the archives. Required.
 	Bucket bucket.Bucket
-	// Options says how they are encrypted and signed. Where they are signed, those that are there already must be signed by the
-	// same key.
+	// Options configures encryption and signing. If archives are signed, the existing archives must be signed with the same key.
 	Options archive.Options
-	// Every is how often what is new is archived: about as much is lost when all members are. Default 5 s, at least 100 ms.
+	// Every is how often new entries are archived. It approximates the data loss if all members are lost. Default 5 s, at least 100 ms.
 	Every time.Duration
-	// Bytes of new entries are archived early. Default 4 MiB.
+	// Bytes is the size of the new entries that triggers archiving before Every has elapsed. Default 4 MiB.
 	Bytes uint64
-	// NoteEvery is how often the members are told how far the archive is, and how often its time moves on while nothing
-	// happens. Default 1 min.
+	// NoteEvery is how often the archive's position is replicated to the members. In an idle cluster, this also advances the time that the
+	// archive covers. Default 1 min.
 	NoteEvery time.Duration
-	// RecheckEvery is how often it is made sure that what was archived is still at the destination. Default 1 h.
+	// RecheckEvery is how often the leader verifies that the archives are still at the destination. Default 1 h.
 	RecheckEvery time.Duration
-	// Timeout is how long the destination may take for one object. Default 1 min.
+	// Timeout limits the transfer of one object. Default 1 min.
 	Timeout time.Duration
-	// FullTimeout is how long a full backup may take, which is made where there is none to begin with, and where entries are
-	// missing behind the last one. Default 6 h.
+	// FullTimeout limits the duration of a full backup. The archiver makes one if the destination has none, or if entries are missing after
+	// the last archive. Default 6 h.
 	FullTimeout time.Duration
-	// Version is the program's, for the manifests.
+	// Version is the program version that is recorded in manifests.
 	Version string
 }
 
-// withDefaults returns a copy with the zero fields filled, checked.
+// withDefaults returns a validated copy of c with the defaults filled in.
 func (c *ArchiveConfig) withDefaults() (*ArchiveConfig, error) {
 	if c == nil {
-		return nil, nil // without a config nothing is archived
+		return nil, nil // archiving is disabled
 	}
 	d := *c
 	set(&d.Every, 5*time.Second)

@@ -12,30 +12,29 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// ErrOtherHistory says that a destination has entries that this cluster never executed.
+// ErrOtherHistory means that a destination has archives of entries that this cluster never applied.
 var ErrOtherHistory = errors.New("the destination has archives of a different history with this cluster's ID")
 
-// whatHistory says what to do about it.
-const whatHistory = "nothing is written or removed there. If this cluster runs on a copy of another cluster's data, " +
-	"stop it and assign a new ID ('rowlock cluster new-id'); otherwise use an empty destination"
+// otherHistoryRemedy tells the operator what to do about ErrOtherHistory.
+const otherHistoryRemedy = "nothing is written or removed there. If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); otherwise use an empty destination"
 
-// lineage tells archives of this cluster's history from those of another with the same cluster ID, such as of a copy of a data directory
-// that was started: indexes and terms may be the same in both.
+// lineage distinguishes this cluster's archives from those of another cluster with the same ID, such as one started from a copy of a data
+// directory. Indexes and terms are not sufficient, because both histories can use the same ones.
 //
-// Invariant: an archive that is of another history is never taken for one of ours while the log has its entries, or its epoch is known.
+// An archive of another history is always detected if its entries are still in the log or its epoch is known.
 type lineage struct {
 	log *appliedLog
 	at  func() store.Position
 }
 
-func (k *lineage) all(ctx context.Context, b bucket.Bucket, lines []logarchive.Line, keys archive.Keys) error {
+func (k *lineage) verifyAll(ctx context.Context, b bucket.Bucket, lines []logarchive.Line, keys archive.Keys) error {
 	for i := range lines {
 		newest, err := lines[i].Newest(ctx, b, keys)
 		if err != nil {
 			return err
 		}
 		for _, m := range newest {
-			if err := k.judge(ctx, m); err != nil {
+			if err := k.verify(ctx, m); err != nil {
 				return err
 			}
 		}
@@ -43,10 +42,10 @@ func (k *lineage) all(ctx context.Context, b bucket.Bucket, lines []logarchive.L
 	return nil
 }
 
-// judge holds an archive against this cluster's history. ErrOtherHistory: it is of another.
-func (k *lineage) judge(ctx context.Context, m archive.Manifest) error {
+// verify returns ErrOtherHistory if the archive with manifest m does not belong to this cluster's history.
+func (k *lineage) verify(ctx context.Context, m archive.Manifest) error {
 	other := func(format string, a ...any) error {
-		return fmt.Errorf("%w: %s: %s", ErrOtherHistory, fmt.Sprintf(format, a...), whatHistory)
+		return fmt.Errorf("%w: %s: %s", ErrOtherHistory, fmt.Sprintf(format, a...), otherHistoryRemedy)
 	}
 	applied := k.log.applied()
 	if m.Index > applied {
@@ -68,7 +67,7 @@ func (k *lineage) judge(ctx context.Context, m archive.Manifest) error {
 	if m.Kind != archive.Log {
 		return nil
 	}
-	same, err := logarchive.Log(k.log.behind).Has(ctx, m)
+	same, err := logarchive.Log(k.log.readAfter).Has(ctx, m)
 	switch {
 	case errors.Is(err, ErrLogGap), errors.Is(err, logarchive.ErrGap):
 		return nil
@@ -78,7 +77,7 @@ func (k *lineage) judge(ctx context.Context, m archive.Manifest) error {
 	return err
 }
 
-// epochIn is the epoch that a manifest names; the zero value: none.
+// epochIn returns the epoch recorded in a manifest, or the zero value if there is no valid one.
 func epochIn(m archive.Manifest) (e store.Epoch) {
 	if m.Epoch == nil {
 		return e
@@ -92,7 +91,7 @@ func epochIn(m archive.Manifest) (e store.Epoch) {
 	return e
 }
 
-// epochOf is the epoch of an entry, for a manifest; nil: it isn't known.
+// epochOf returns the epoch of the entry at index in manifest form, or nil if it is unknown.
 func epochOf(p store.Position, index uint64) *archive.Epoch {
 	e, ok := p.Epochs.Of(index)
 	if !ok {

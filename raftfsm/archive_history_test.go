@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// snapshot copies a stopped member's data directory, as a disk's snapshot does.
-func snapshot(t *testing.T, dir string) string {
+// copyDataDir copies a stopped member's data directory, as a disk snapshot would.
+func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
@@ -23,10 +23,10 @@ func snapshot(t *testing.T, dir string) string {
 	return to
 }
 
-// settledArchive waits until a member has archived all that it has executed.
-func settledArchive(t *testing.T, m *member) (index, hash uint64) {
+// awaitArchived waits until a member has archived all applied entries.
+func awaitArchived(t *testing.T, m *member) (index, hash uint64) {
 	t.Helper()
-	eventually(t, "all is archived", func() bool {
+	eventually(t, "all entries are archived", func() bool {
 		index, hash = stateOf(m.Node)
 		a, _ := m.Archive()
 		return a.Active && a.Problem == "" && a.Index >= index
@@ -34,11 +34,11 @@ func settledArchive(t *testing.T, m *member) (index, hash uint64) {
 	return index, hash
 }
 
-// closeArchiving stops a member, and returns when what it had begun at the destination has ended, too.
+// closeArchiving stops a member and waits for its pending request to the archive destination.
 func closeArchiving(t *testing.T, m *member) {
 	t.Helper()
 	m.close(t)
-	eventually(t, "nothing is under way to the destination", func() bool { return len(m.leadership.archiver.out.busy) == 0 })
+	eventually(t, "no archive request is pending", func() bool { return len(m.leadership.archiver.calls.busy) == 0 })
 }
 
 func refusesHistory(m *member) func() bool {
@@ -48,8 +48,8 @@ func refusesHistory(m *member) func() bool {
 	}
 }
 
-// objects are the names and sizes of all that lies at the shelf.
-func (s *shelf) objects(t *testing.T, prefix string) (list []string) {
+// objects returns the name and modification time of each object with the prefix.
+func (s *testBucket) objects(t *testing.T, prefix string) (list []string) {
 	t.Helper()
 	all, err := s.List(t.Context(), prefix)
 	if err != nil {
@@ -61,42 +61,42 @@ func (s *shelf) objects(t *testing.T, prefix string) (list []string) {
 	return list
 }
 
-// TestTwoHistories: a copy of a data directory that goes on by itself, past the end of its original's archive, is refused for good, though
-// indexes and terms are the same in both. With a cluster ID of its own it has an archive of its own beside it.
-func TestTwoHistories(t *testing.T) {
-	s, c := newShelf(t), testConfig(t, t.TempDir())
+// TestArchiveRejectsDivergedCopy checks that a cluster started from a copied data directory cannot write to the original's archive, even
+// after its log has passed the archive's end with the same indexes and terms. With a new cluster ID, the copy gets a separate archive.
+func TestArchiveRejectsDivergedCopy(t *testing.T) {
+	s, c := newTestBucket(t), testConfig(t, t.TempDir())
 	s.config(&c)
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("base", 3))
-	settledArchive(t, m)
+	awaitArchived(t, m)
 	closeArchiving(t, m)
 	copied := c
-	copied.DataDir = snapshot(t, c.DataDir)
+	copied.DataDir = copyDataDir(t, c.DataDir)
 	m = startReady(t, c)
 	for range 5 {
 		propose(t, m.Node, enqueue("old", 1))
 	}
-	index, hash := settledArchive(t, m)
+	index, hash := awaitArchived(t, m)
 	closeArchiving(t, m)
 
 	m = startReady(t, copied)
-	before := s.objects(t, "") // it isn't there yet where the original has come
+	before := s.objects(t, "") // the copy has not reached the original's last index yet
 	eventually(t, "the copy passes its original's end", func() bool {
 		propose(t, m.Node, enqueue("new", 1))
 		return m.Applied() > index+5
 	})
-	eventually(t, "it is refused", refusesHistory(m))
+	eventually(t, "the archive is rejected", refusesHistory(m))
 	if err := m.SameHistory(t.Context(), s, archive.Keys{}); !errors.Is(err, ErrOtherHistory) {
-		t.Errorf("scheduled backups: %v", err)
+		t.Errorf("scheduled backups: got %v, want ErrOtherHistory", err)
 	}
 	line := s.line(t)
 	newest, err := line.Newest(t.Context(), s, archive.Keys{})
 	if err != nil || len(newest) != 2 {
 		t.Fatalf("%+v, %v", newest, err)
 	}
-	for _, before := range newest { // as the versions write it that know no epochs: the entries tell
+	for _, before := range newest { // older versions write no epoch, so the entries must be compared
 		before.Epoch = nil
-		err := m.leadership.archiver.lineage.judge(t.Context(), before)
+		err := m.leadership.archiver.lineage.verify(t.Context(), before)
 		if want := before.Kind == archive.Log; errors.Is(err, ErrOtherHistory) != want {
 			t.Errorf("%s without its epoch: %v", before.Name(), err)
 		}
@@ -114,11 +114,11 @@ func TestTwoHistories(t *testing.T) {
 	if err != nil || r.ClusterID == r.OldClusterID {
 		t.Fatalf("%+v: %v", r, err)
 	}
-	if again, err := offline.ChangeClusterID(copied.DataDir, r.ClusterID, copied.Logger, func(offline.Renaming) error { return errors.New("asked in vain") }); err != nil || again.ClusterID != r.ClusterID {
+	if again, err := offline.ChangeClusterID(copied.DataDir, r.ClusterID, copied.Logger, func(offline.Renaming) error { return errors.New("unexpected call of confirm") }); err != nil || again.ClusterID != r.ClusterID {
 		t.Errorf("called once more: %+v, %v", again, err)
 	}
 	m = startReady(t, copied)
-	settledArchive(t, m)
+	awaitArchived(t, m)
 	closeArchiving(t, m)
 	plan, err := logarchive.MakePlan(t.Context(), s, logarchive.Request{ClusterID: r.ClusterID}, archive.Keys{})
 	if err != nil || plan.Manifest.Hash == "" {
@@ -128,23 +128,23 @@ func TestTwoHistories(t *testing.T) {
 		t.Errorf("the renamed copy has changed the original's archive: %v, before %v", after, before)
 	}
 	m = startReady(t, c)
-	settledArchive(t, m) // the original goes on
+	awaitArchived(t, m) // the original can still archive
 	closeArchiving(t, m)
 }
 
-// TestCopyBesideItsOriginal: while the archive still ends within what both have, a copy and its original can't tell it from their own. Who
-// sees the other's history takes back what it wrote, and the archive is the other's alone.
-func TestCopyBesideItsOriginal(t *testing.T) {
-	s, c := newShelf(t), testConfig(t, t.TempDir())
+// TestConcurrentCopyWithdrawsItsArchives runs a copy and its original against an archive that ends within their shared history. The cluster
+// that detects the other's history must remove its own archives, leaving only the other's.
+func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
+	s, c := newTestBucket(t), testConfig(t, t.TempDir())
 	s.config(&c)
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("base", 3))
-	settledArchive(t, m)
+	awaitArchived(t, m)
 	closeArchiving(t, m)
 	copied := c
-	copied.DataDir = snapshot(t, c.DataDir)
+	copied.DataDir = copyDataDir(t, c.DataDir)
 	refused, other := startReady(t, c), startReady(t, copied)
-	eventually(t, "one is refused", func() bool {
+	eventually(t, "one cluster detects the other history", func() bool {
 		propose(t, refused.Node, enqueue("old", 1))
 		propose(t, other.Node, enqueue("new", 1))
 		if refusesHistory(other)() {
@@ -155,30 +155,30 @@ func TestCopyBesideItsOriginal(t *testing.T) {
 	closeArchiving(t, refused)
 	propose(t, other.Node, enqueue("q", 1))
 	index, hash := stateOf(other.Node)
-	eventually(t, "the archive is the other's", func() bool { // it may have taken back its own, too
+	eventually(t, "the archive is the other's", func() bool { // it may have withdrawn its own archives too
 		r, err := s.replay(t, logarchive.Target{Index: index})
 		return err == nil && r.Hash == hash
 	})
 	for _, segment := range s.line(t).Segments {
 		before, err := logarchive.ReadManifest(t.Context(), s, segment.Name, archive.Keys{})
 		if err == nil {
-			err = other.leadership.archiver.lineage.judge(t.Context(), before)
+			err = other.leadership.archiver.lineage.verify(t.Context(), before)
 		}
-		if err != nil && !errors.Is(err, bucket.ErrNotFound) { // written again with what follows
+		if err != nil && !errors.Is(err, bucket.ErrNotFound) { // a missing archive was merged into a later one
 			t.Errorf("%s: %v", segment.Name, err)
 		}
 	}
 	closeArchiving(t, other)
 }
 
-// TestEpochOutlivesTheLog: an archive of another history is known when the log hasn't its entries any more, also of a full backup and in
-// another timeline.
-func TestEpochOutlivesTheLog(t *testing.T) {
+// TestEpochIdentifiesOtherHistory checks that the epoch alone identifies an archive of another history, even a full backup in another
+// timeline.
+func TestEpochIdentifiesOtherHistory(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("q", 1))
 	m.close(t)
-	m = startReady(t, c) // the epochs are on the disk
+	m = startReady(t, c) // the epochs must survive a restart
 	propose(t, m.Node, enqueue("q", 1))
 	b, err := m.Backup(t.Context())
 	if err != nil {
@@ -188,19 +188,19 @@ func TestEpochOutlivesTheLog(t *testing.T) {
 	if err := b.Close(); err != nil || ours.Epoch == nil {
 		t.Fatalf("%+v: %v", ours, err)
 	}
-	none := &lineage{&appliedLog{log: m.log, applied: m.executed.applied}, m.replica.at}
+	none := &lineage{&appliedLog{log: m.log, applied: m.appliedLog.applied}, m.replica.at}
 	other := ours
 	other.Epoch = &archive.Epoch{Term: ours.Epoch.Term, FirstIndex: ours.Epoch.FirstIndex, SHA256: strings.Repeat("0", len(ours.Epoch.SHA256))}
 	other.Timeline = "0000000000000007"
-	if err := none.judge(t.Context(), ours); err != nil {
-		t.Errorf("ours: %v", err)
+	if err := none.verify(t.Context(), ours); err != nil {
+		t.Errorf("own archive: %v", err)
 	}
-	if err := none.judge(t.Context(), other); !errors.Is(err, ErrOtherHistory) {
-		t.Errorf("another's: %v", err)
+	if err := none.verify(t.Context(), other); !errors.Is(err, ErrOtherHistory) {
+		t.Errorf("archive of another history: got %v, want ErrOtherHistory", err)
 	}
 	p := m.replica.at()
 	if e := epochIn(ours); p.Epochs.Judge(ours.Index, e, ours.Index) != store.Ours || len(p.Epochs) != 2 || p.Epochs[0].First == 0 {
-		t.Errorf("%+v isn't of %+v", e, p.Epochs)
+		t.Errorf("epoch %+v is not in %+v", e, p.Epochs)
 	}
 
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// archiveCondition is how the archive does, for status and metrics.
+// archiveCondition is the archiver's state, as reported in the status and in metrics.
 type archiveCondition struct {
-	mu      sync.Mutex // guards the rest
-	active  bool       // this member archives
-	since   time.Time  // when it began to
+	mu      sync.Mutex // guards the fields below
+	active  bool       // whether the archiver is running
+	since   time.Time  // when archiving began
 	end     logarchive.Link
-	success time.Time // when all that there was had been archived
-	problem string    // of the last try; empty: it went well
-	foreign bool      // the last try found another history at the destination
+	success time.Time // when the archive was last complete
+	problem string    // error of the last attempt, or empty
+	foreign bool      // the last attempt found another history at the destination
 }
 
 func (c *archiveCondition) begin() {
@@ -46,7 +46,7 @@ func (c *archiveCondition) succeed() {
 	c.success, c.problem, c.foreign = time.Now(), "", false
 }
 
-// wait says that there is nothing to be done yet.
+// wait records that archiving is on hold, which is not a failure.
 func (c *archiveCondition) wait() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,32 +59,32 @@ func (c *archiveCondition) fail(err error) {
 	c.problem, c.foreign = err.Error(), errors.Is(err, ErrOtherHistory)
 }
 
-// ArchiveStatus is how the archive of the log does, as a member knows.
+// ArchiveStatus is one member's view of the log archive.
 type ArchiveStatus struct {
 	// To is the destination that this member is configured with.
 	To string
-	// Active says that this member archives: it leads. The others know Index and At only, as they were last told, and while a
-	// full backup begins the archive anew, what that will have.
+	// Active reports that this member is archiving, which only the leader does. Other members know only the last replicated values of Index
+	// and At. While a full backup is restarting the archive, those values anticipate the backup.
 	Active bool
-	// Index is the last entry that is known to be archived, and At the state's time there; 0: none is.
+	// Index is the last entry that is known to be archived, or 0 if there is none. At is the state time at that entry.
 	Index uint64
 	At    task.Time
-	// Lag is for how long what has been executed has been waiting to be archived, at most: what would be lost with all members.
+	// Lag is an upper bound on the age of the oldest change that is not archived. It approximates the data loss if all members are lost.
 	Lag time.Duration
-	// Success is when all that there was had been archived last, by this member.
+	// Success is when this member last had all applied entries archived.
 	Success time.Time
-	// Problem is why the last try failed; empty: it didn't.
+	// Problem is the error of the last attempt, or empty if it succeeded.
 	Problem string
-	// OtherHistory says that it failed because the destination has the archives of another history: nothing is written there.
+	// OtherHistory reports that the last attempt failed because the destination has archives of another history. Nothing is written to it.
 	OtherHistory bool
 }
 
-// archiveMetrics count what the archiver does.
+// archiveMetrics holds the archiver's counters.
 type archiveMetrics struct {
 	objects, bytes, failures, gaps prometheus.Counter
 }
 
-// archive makes the metrics of the archive of the log, which stay zero where none is configured.
+// archive creates the archiver's counters. They stay zero if archiving is not configured.
 func (m *metrics) archive() *archiveMetrics {
 	return &archiveMetrics{
 		objects:  m.counter("rowlock_archive_objects_total", "Log archives written by this member."),

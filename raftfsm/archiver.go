@@ -13,66 +13,65 @@ import (
 )
 
 const (
-	// archivePoll is how often the archiver looks whether there is enough to archive.
+	// archivePoll is how often the archiver checks whether an archive is due.
 	archivePoll = 100 * time.Millisecond
-	// smallBytes and smallSpan bound the archives that are written again together with what follows: so that there are few
-	// objects where little happens.
+	// An archive that is smaller than smallBytes and younger than smallSpan is rewritten together with the next entries, so that a quiet
+	// cluster creates few objects.
 	smallBytes = 1 << 20
 	smallSpan  = time.Hour
-	// noteBytes of log are archived before the members are told early, so that they needn't keep it.
-	noteBytes = 64 << 20
-	// minBackoff and maxBackoff bound the wait after a failure, which doubles.
+	// announceBytes is how much of the log may be archived before the position is replicated early, so that members can compact their logs.
+	announceBytes = 64 << 20
+	// minBackoff and maxBackoff bound the delay after a failure, which doubles each time.
 	minBackoff = time.Second
 	maxBackoff = 30 * time.Second
 )
 
-// archiver ships what has been executed to the bucket while this member leads.
+// archiver copies applied log entries to the bucket while this member leads.
 //
 // Invariants:
-//   - Entries are shipped only once they have been executed, from the log of a member that has them: two members that both
-//     believe to lead ship the same.
-//   - An archive is removed only after one that has all of its entries has been written.
-//   - Nothing waits for the destination but the archiver itself.
+//   - Only applied entries are archived, so two members that both believe they lead write the same entries.
+//   - An archive is removed only after another archive with all of its entries has been written. The exception is withdraw.
+//   - A slow or failing destination blocks only the archiver.
 type archiver struct {
-	config    *ArchiveConfig
-	cluster   string
-	nodeID    string
-	log       *appliedLog
-	lineage   *lineage
-	shipper   logarchive.Shipper
-	current   func(ctx context.Context) error // returns once this member, which leads, has executed all that was acknowledged
-	read      func(fn func(m *task.Machine))
-	submit    func(cs []task.Command, urgent bool, done func([]task.Result, error))
-	clock     *clock.Clock
-	full      func(ctx context.Context) (archive.Manifest, error)
-	hold      func(index uint64) (release func(linger bool)) // keeps this member's log from an entry on
-	logger    *slog.Logger
-	metrics   *archiveMetrics
-	out       *outcall
-	condition archiveCondition
-	hurry     chan chan struct{} // asks for all that there is to be archived now; closed when that was tried
+	config         *ArchiveConfig
+	cluster        string
+	nodeID         string
+	log            *appliedLog
+	lineage        *lineage
+	shipper        logarchive.Shipper
+	awaitReadIndex func(ctx context.Context) error // see Node.awaitReadIndex
+	read           func(fn func(m *task.Machine))
+	submit         func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	clock          *clock.Clock
+	full           func(ctx context.Context) (archive.Manifest, error)
+	hold           func(index uint64) (release func(linger bool)) // see compactor.hold
+	logger         *slog.Logger
+	metrics        *archiveMetrics
+	calls          *boundedCall
+	condition      archiveCondition
+	flushes        chan chan struct{} // requests an immediate attempt, after which the sent channel is closed
 
-	// run's own:
-	timeline string
-	end      *logarchive.Link // of the chain; nil: it has to be found first
-	tail     archive.Manifest // the archive that ends there, if this leader wrote it
-	began    time.Time        // when its first entries were archived
-	shipped  time.Time        // when all that there was had been shipped
-	noted    time.Time
-	located  time.Time // when the chain was last found at the destination
-	fresh    bool      // that was the first time, and nobody else has been seen to write there since
-	behind   uint64    // the end of the chain as it was found then
-	wrote    []string  // since then, while fresh
+	// The fields below are used only by run.
+	timeline  string
+	end       *logarchive.Link // end of the chain, or nil if it must be located first
+	tail      archive.Manifest // last archive of the chain, if this leader wrote it
+	began     time.Time        // when the first entries of tail were archived
+	shipped   time.Time        // when the archive was last complete
+	announced time.Time
+	located   time.Time // when the chain was last verified at the destination
+	fresh     bool      // the first recheck, which looks for another writer, is still to come
+	resumedAt uint64    // end of the chain when this leader resumed it
+	wrote     []string  // names of the archives written while fresh is set
 
-	gapBehind uint64 // the end of the chain behind which the last gap was found
+	lastGap uint64 // end of the chain at the last reported gap
 
 	backoff time.Duration
 	holdoff logarchive.Holdoff
 }
 
-// run archives until ctx is done. What it has begun at the destination then may still end there, and does no harm.
+// run archives the log until ctx is done. A request that is in progress may still complete afterward, which is harmless.
 func (a *archiver) run(ctx context.Context) {
-	a.end, a.tail, a.shipped, a.noted, a.backoff = nil, archive.Manifest{}, time.Time{}, time.Time{}, 0
+	a.end, a.tail, a.shipped, a.announced, a.backoff = nil, archive.Manifest{}, time.Time{}, time.Time{}, 0
 	a.condition.begin()
 	defer a.condition.stop()
 	timer := time.NewTimer(0)
@@ -83,7 +82,7 @@ func (a *archiver) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case tried = <-a.hurry:
+		case tried = <-a.flushes:
 			a.shipped = time.Time{}
 		}
 		timer.Reset(a.attempt(ctx))
@@ -93,7 +92,7 @@ func (a *archiver) run(ctx context.Context) {
 	}
 }
 
-// attempt takes a step, and returns when to take the next one.
+// attempt runs step, and returns the delay until the next attempt.
 func (a *archiver) attempt(ctx context.Context) (wait time.Duration) {
 	err := a.step(ctx)
 	if err == nil || ctx.Err() != nil {
@@ -103,25 +102,25 @@ func (a *archiver) attempt(ctx context.Context) (wait time.Duration) {
 	a.backoff = min(max(2*a.backoff, minBackoff), maxBackoff)
 	a.condition.fail(err)
 	a.metrics.failures.Inc()
-	a.logger.Error("cannot archive the log; retaining it for a retry, "+
-		"up to the size limit", "to", a.config.Bucket.String(), "error", err, "again_in", a.backoff)
+	a.logger.Error("cannot archive the log; retaining it for a retry, up to the size limit",
+		"to", a.config.Bucket.String(), "error", err, "again_in", a.backoff)
 	return a.backoff
 }
 
-// settleTimeout is how long a restore waits for what it is about to replace to be archived.
-const settleTimeout = 10 * time.Second
+// flushTimeout is how long a restore waits for the log to be archived.
+const flushTimeout = 10 * time.Second
 
-// settle has all that has been executed archived now, before the state is replaced, so that a restore that was a mistake can be
-// undone. It doesn't wait for a destination that fails.
-func (a *archiver) settle(ctx context.Context) {
+// flush archives all applied entries now. A restore calls it before replacing the state, so that a mistaken restore can be undone. It makes
+// one attempt and waits at most flushTimeout. It does nothing if a is nil.
+func (a *archiver) flush(ctx context.Context) {
 	if a == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	tried := make(chan struct{})
 	select {
-	case a.hurry <- tried:
+	case a.flushes <- tried:
 	case <-ctx.Done():
 		return
 	}
@@ -131,14 +130,14 @@ func (a *archiver) settle(ctx context.Context) {
 	}
 }
 
-// step does what is due. A suspended cluster's log isn't archived: whoever restored it looks first whether it is the right
-// state.
+// step performs the work that is due. The log of a suspended cluster is not archived, because the operator has yet to confirm that the
+// right state was restored.
 func (a *archiver) step(ctx context.Context) error {
 	if a.suspended() || a.heldOff(ctx) {
 		a.condition.wait()
 		return nil
 	}
-	if now := a.timelineNow(); now != a.timeline || a.end == nil {
+	if now := a.currentTimeline(); now != a.timeline || a.end == nil {
 		a.timeline, a.end, a.tail = now, nil, archive.Manifest{}
 		if err := a.locate(ctx); err != nil {
 			return err
@@ -162,16 +161,16 @@ func (a *archiver) step(ctx context.Context) error {
 		if !more {
 			break
 		}
-		if err := a.note(ctx); err != nil {
+		if err := a.maybeAnnounce(ctx); err != nil {
 			return err
 		}
 	}
 	a.shipped = time.Now()
 	a.condition.succeed()
-	return a.note(ctx)
+	return a.maybeAnnounce(ctx)
 }
 
-// due reports whether there is enough, or it is time.
+// due reports whether the interval has elapsed or enough entries have accumulated.
 func (a *archiver) due() bool {
 	if time.Since(a.shipped) >= a.config.Every {
 		return true
@@ -179,30 +178,30 @@ func (a *archiver) due() bool {
 	return a.log.log.BytesBehind(a.end.Index) >= a.config.Bytes
 }
 
-// note tells the members how far the archive is: now and then, as the log grows by it.
-func (a *archiver) note(ctx context.Context) error {
+// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have been archived since the last time.
+func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	var known task.Archived
 	var level uint32
 	a.read(func(m *task.Machine) { known, level = m.Archived(), m.FeatureLevel() })
 	switch {
 	case level < task.LevelFeatures || known.Index > a.end.Index:
 		return nil
-	case time.Since(a.noted) >= a.config.NoteEvery:
-	case a.log.log.BytesBehind(known.Index)-min(a.log.log.BytesBehind(known.Index), a.log.log.BytesBehind(a.end.Index)) >= noteBytes:
+	case time.Since(a.announced) >= a.config.NoteEvery:
+	case a.log.log.BytesBehind(known.Index)-min(a.log.log.BytesBehind(known.Index), a.log.log.BytesBehind(a.end.Index)) >= announceBytes:
 	default:
 		return nil
 	}
-	return a.tell(ctx, a.end.Index)
+	return a.announce(ctx, a.end.Index)
 }
 
-// tell proposes that the members need not keep the log up to an entry.
-func (a *archiver) tell(ctx context.Context, index uint64) error {
+// announce replicates that members no longer need to keep the entries up to index for the archive.
+func (a *archiver) announce(ctx context.Context, index uint64) error {
 	done := make(chan error, 1)
 	a.submit([]task.Command{&task.NoteArchived{Index: index}}, true, func(_ []task.Result, err error) { done <- err })
 	select {
 	case err := <-done:
 		if err == nil {
-			a.noted = time.Now()
+			a.announced = time.Now()
 		}
 		return err
 	case <-ctx.Done():
@@ -223,7 +222,7 @@ func (a *archiver) heldOff(ctx context.Context) bool {
 	}
 	// The request can outlive the timeout, so it works on a copy.
 	holdoff := a.holdoff
-	active, err := call(ctx, a.out, a.config.Timeout, func(ctx context.Context) (bool, error) {
+	active, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (bool, error) {
 		return holdoff.Active(ctx, a.config.Bucket, a.cluster, true, a.logger), nil
 	})
 	if err == nil {
@@ -237,40 +236,39 @@ func Unused(m *task.Machine) bool {
 	return m.Counters().NextID <= 1 && m.ScheduleCount() == 0 && m.Timeline().ID == 0
 }
 
-// timelineNow is the state's timeline.
-func (a *archiver) timelineNow() (name string) {
+// currentTimeline returns the name of the state's timeline.
+func (a *archiver) currentTimeline() (name string) {
 	a.read(func(m *task.Machine) { name = TimelineName(m) })
 	return name
 }
 
-// ship writes the next archive, together with the last one if that is small. more: there may be more to ship.
-//
-// ErrLogGap: the log doesn't have what comes next.
+// ship writes the next archive, merged with the previous one if that is small, and reports whether more entries may be waiting. It returns
+// ErrLogGap if the next entry is not in the log.
 func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if a.log.applied() <= a.end.Index {
 		return false, nil
 	}
-	base, again := *a.end, a.small()
-	if again {
+	base, merge := *a.end, a.tailIsSmall()
+	if merge {
 		base = logarchive.Link{Index: a.tail.PrevIndex, Term: a.tail.PrevTerm, SHA256: a.tail.PrevSHA256, StateTime: a.tail.FirstStateTime.UnixMicro()}
 	}
 	b, err := a.shipper.Collect(ctx, base)
-	if again && errors.Is(err, ErrLogGap) {
-		again = false
+	if merge && errors.Is(err, ErrLogGap) {
+		merge = false
 		b, err = a.shipper.Collect(ctx, *a.end)
 	}
 	if err != nil || b.Last() <= a.end.Index {
 		return false, err
 	}
-	if a.timelineNow() != a.timeline { // a restore came between: what was read may be of the new one
+	if a.currentTimeline() != a.timeline { // a restore intervened, so the entries may belong to the new timeline
 		return false, nil
 	}
 	more = b.Last() < a.log.applied()
-	about, old := a.about(b.Last()), a.tail.Name().String()
-	wrote, err := call(ctx, a.out, a.config.Timeout, func(ctx context.Context) (logarchive.Object, error) {
-		o, err := a.shipper.Put(ctx, b, about)
-		if err == nil && again {
-			// What can't be removed stays, and is in nobody's way.
+	manifest, old := a.baseManifest(b.Last()), a.tail.Name().String()
+	wrote, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (logarchive.Object, error) {
+		o, err := a.shipper.Put(ctx, b, manifest)
+		if err == nil && merge {
+			// The merged archive is redundant, so failing to remove it is harmless.
 			if err := a.config.Bucket.Remove(ctx, old); err != nil {
 				a.logger.Debug("cannot remove a redundant archive", "name", old, "error", err)
 			}
@@ -280,7 +278,7 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if !again {
+	if !merge {
 		a.began = time.Now()
 	}
 	if a.fresh {
@@ -293,13 +291,13 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	return more, nil
 }
 
-// small reports whether the last archive is to be written again.
-func (a *archiver) small() bool {
+// tailIsSmall reports whether the last archive should be merged with the next entries.
+func (a *archiver) tailIsSmall() bool {
 	return a.tail.Index != 0 && a.tail.Body.PlainSize < smallBytes && time.Since(a.began) < smallSpan
 }
 
-// about is what a manifest says besides of what is in the archive, which ends with an entry.
-func (a *archiver) about(last uint64) (m archive.Manifest) {
+// baseManifest returns the metadata for an archive that ends at index last. The shipper adds the fields that describe the contents.
+func (a *archiver) baseManifest(last uint64) (m archive.Manifest) {
 	m.Epoch = epochOf(a.lineage.at(), last)
 	m.ClusterID, m.NodeID, m.Version, m.Timeline, m.Created = a.cluster, a.nodeID, a.config.Version, a.timeline, time.Now().UTC()
 	a.read(func(x *task.Machine) { m.FeatureLevel = x.FeatureLevel() })

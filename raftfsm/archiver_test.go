@@ -19,38 +19,38 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// shelf is a bucket in a directory, with faults.
-type shelf struct {
+// testBucket is a directory bucket with fault injection.
+type testBucket struct {
 	bucket.Bucket
-	mu     sync.Mutex // guards the rest
-	refuse error      // what Put returns
+	mu     sync.Mutex // guards the fields below
+	refuse error      // error for Put to return
 	hang   chan struct{}
 }
 
-func newShelf(t testing.TB) *shelf {
+func newTestBucket(t testing.TB) *testBucket {
 	t.Helper()
 	b, err := bucket.Open(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &shelf{Bucket: b}
+	return &testBucket{Bucket: b}
 }
 
-// fail has Put fail from now on; nil: it works.
-func (s *shelf) fail(err error) {
+// fail makes Put return err. A nil error restores normal behavior.
+func (s *testBucket) fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refuse = err
 }
 
-// stall has Put hang, whatever its context says, until the channel is closed.
-func (s *shelf) stall(until chan struct{}) {
+// stall makes Put ignore its context and block until the channel is closed.
+func (s *testBucket) stall(until chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hang = until
 }
 
-func (s *shelf) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
+func (s *testBucket) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	s.mu.Lock()
 	refuse, hang := s.refuse, s.hang
 	s.mu.Unlock()
@@ -63,26 +63,26 @@ func (s *shelf) Put(ctx context.Context, name string, r io.Reader) (int64, error
 	return s.Bucket.Put(ctx, name, r)
 }
 
-// config archives to the shelf, often.
-func (s *shelf) config(c *Config) {
+// config configures frequent archiving to the bucket.
+func (s *testBucket) config(c *Config) {
 	c.Archive = &ArchiveConfig{
 		Bucket: s, Every: 100 * time.Millisecond, NoteEvery: 200 * time.Millisecond, Timeout: 20 * time.Second,
 	}
 	c.ChecksumInterval = 200 * time.Millisecond
 }
 
-// archived waits until all that has been executed now is archived.
-func (s *shelf) archived(g *group) {
+// archived waits until the entries applied so far are archived.
+func (s *testBucket) archived(g *testCluster) {
 	g.t.Helper()
 	at, _ := stateOf(g.leader().Node)
-	eventually(g.t, "all is archived", func() bool {
+	eventually(g.t, "all entries are archived", func() bool {
 		a, ok := g.leader().Archive()
 		return ok && a.Active && a.Index >= at
 	})
 }
 
-// line is the only timeline at the shelf.
-func (s *shelf) line(t testing.TB) logarchive.Line {
+// line returns the only timeline in the bucket.
+func (s *testBucket) line(t testing.TB) logarchive.Line {
 	t.Helper()
 	lines, err := logarchive.List(t.Context(), s.Bucket, "")
 	if err != nil || len(lines) != 1 {
@@ -91,8 +91,8 @@ func (s *shelf) line(t testing.TB) logarchive.Line {
 	return lines[0]
 }
 
-// entries reads all that the shelf has of the log.
-func (s *shelf) entries(t testing.TB) (entries []logarchive.Entry) {
+// entries returns all archived log entries.
+func (s *testBucket) entries(t testing.TB) (entries []logarchive.Entry) {
 	t.Helper()
 	l := s.line(t)
 	chain := logarchive.NewChain(s.Bucket, l.Segments, logarchive.Link{Index: l.Fulls[0].Index}, archive.Keys{})
@@ -108,8 +108,8 @@ func (s *shelf) entries(t testing.TB) (entries []logarchive.Entry) {
 	}
 }
 
-// replay makes the state at a target.
-func (s *shelf) replay(t testing.TB, target logarchive.Target) (Replayed, error) {
+// replay replays the archives up to target.
+func (s *testBucket) replay(t testing.TB, target logarchive.Target) (Replayed, error) {
 	t.Helper()
 	plan, err := logarchive.MakePlan(t.Context(), s.Bucket, logarchive.Request{Target: target}, archive.Keys{})
 	if err != nil {
@@ -118,15 +118,16 @@ func (s *shelf) replay(t testing.TB, target logarchive.Target) (Replayed, error)
 	return Replay(t.Context(), ReplayConfig{Plan: plan, Bucket: s.Bucket, Dir: filepath.Join(t.TempDir(), "replay"), Logger: testLogger(t), Bytes: 64 << 10})
 }
 
-// TestArchiveFollows: what is executed is archived shortly after; the members are told, and what is archived isn't kept.
-func TestArchiveFollows(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 3, func(c *Config) { steadfast(c); archiving(c); s.config(c) })
+// TestArchiveFollowsLog checks that applied entries are archived promptly, that all members learn the archive's position, and that small
+// archives are merged.
+func TestArchiveFollowsLog(t *testing.T) {
+	s := newTestBucket(t)
+	g := newCluster(t, 3, func(c *Config) { stableLeader(c); compactEagerly(c); s.config(c) })
 	for range 20 {
-		g.insist(enqueue("q", 10))
+		g.mustApply(enqueue("q", 10))
 	}
 	s.archived(g)
-	eventually(t, "all members know", func() bool {
+	eventually(t, "all members know the archive's position", func() bool {
 		for _, m := range g.running() {
 			if a, ok := m.Archive(); !ok || a.Index < 20 {
 				return false
@@ -143,12 +144,12 @@ func TestArchiveFollows(t *testing.T) {
 	}
 }
 
-// TestArchiveGoesOn: while the destination fails, or hangs, tasks go on; nothing is lost, and a change of the leader
-// doesn't wait.
-func TestArchiveGoesOn(t *testing.T) {
+// TestArchiveSurvivesDestinationOutage checks that a failing or hanging destination blocks neither enqueues nor a leadership transfer, and
+// that the archive has no gap afterward.
+func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
-	g := newGroup(t, 3, func(c *Config) { steadfast(c); archiving(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
+	s := newTestBucket(t)
+	g := newCluster(t, 3, func(c *Config) { stableLeader(c); compactEagerly(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
 	s.archived(g)
 	failing := func() bool {
 		a, _ := g.leader().Archive()
@@ -156,20 +157,20 @@ func TestArchiveGoesOn(t *testing.T) {
 	}
 	s.fail(errors.New("the bucket is on fire"))
 	for range 300 {
-		g.insist(enqueue("q", 2))
+		g.mustApply(enqueue("q", 2))
 	}
-	eventually(t, "the failure shows", failing)
+	eventually(t, "the status reports the failure", failing)
 	s.fail(nil)
 	s.archived(g)
 	hang := make(chan struct{})
 	release := sync.OnceFunc(func() { close(hang) })
 	defer release()
 	s.stall(hang)
-	g.insist(enqueue("q", 1))
-	eventually(t, "the hanging shows", failing)
+	g.mustApply(enqueue("q", 1))
+	eventually(t, "the status reports the timeout", failing)
 	g.handOver()
 	for range 300 {
-		g.insist(enqueue("q", 2))
+		g.mustApply(enqueue("q", 2))
 	}
 	s.stall(nil)
 	release()
@@ -185,49 +186,54 @@ func TestArchiveGoesOn(t *testing.T) {
 	}
 }
 
-// TestArchiveGap: beyond the bound the log isn't kept; a full backup begins the archive anew, and the gap is told.
-func TestArchiveGap(t *testing.T) {
+// TestArchiveRestartsAfterGap checks that the log is compacted once it exceeds ArchiveBytes. The archive must then report the gap and
+// restart with a full backup.
+func TestArchiveRestartsAfterGap(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
-	g := newGroup(t, 1, func(c *Config) { archiving(c); s.config(c); c.Raft.ArchiveBytes, c.Raft.linger = 64<<10, time.Second })
-	g.insist(enqueue("q", 1))
+	s := newTestBucket(t)
+	g := newCluster(t, 1, func(c *Config) {
+		compactEagerly(c)
+		s.config(c)
+		c.Raft.ArchiveBytes, c.Raft.linger = 64<<10, time.Second
+	})
+	g.mustApply(enqueue("q", 1))
 	s.archived(g)
 	n := g.leader().Node
 	end, _ := n.Archive()
 	s.fail(errors.New("the bucket is on fire"))
-	eventually(t, "the log moves on", func() bool {
+	eventually(t, "the log is compacted", func() bool {
 		fill(t, n, 50)
 		return firstIndex(t, n) > end.Index+1
 	})
 	s.fail(nil)
 	fill(t, n, 10)
 	s.archived(g)
-	if l := s.line(t); len(l.Fulls) != 2 || counted(n.leadership.archiver.metrics.gaps) != 1 {
-		t.Errorf("%d full backups, %v gaps", len(l.Fulls), counted(n.leadership.archiver.metrics.gaps))
+	if l := s.line(t); len(l.Fulls) != 2 || counterValue(n.leadership.archiver.metrics.gaps) != 1 {
+		t.Errorf("%d full backups, %v gaps", len(l.Fulls), counterValue(n.leadership.archiver.metrics.gaps))
 	}
 	spans, err := logarchive.Spans(t.Context(), s.Bucket, "", archive.Keys{})
 	if err != nil || len(spans) != 2 || spans[1].Missing == 0 {
 		t.Fatalf("%+v: %v", spans, err)
 	}
 	if _, err := s.replay(t, logarchive.Target{Index: spans[0].To.Index + 1}); !errors.Is(err, logarchive.ErrNotCovered) {
-		t.Errorf("a target in the gap: %v", err)
+		t.Errorf("a target in the gap: got %v, want logarchive.ErrNotCovered", err)
 	}
 	if _, err := s.replay(t, logarchive.Target{}); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestArchiveOfAnother: a destination that has another history under the same ID isn't written to.
-func TestArchiveOfAnother(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 1, s.config)
+// TestArchiveRejectsOtherHistory checks that nothing is written to a destination that has another history with the same cluster ID.
+func TestArchiveRejectsOtherHistory(t *testing.T) {
+	s := newTestBucket(t)
+	g := newCluster(t, 1, s.config)
 	for range 50 {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 	}
 	s.archived(g)
 	before := s.line(t)
-	h := newGroup(t, 1, s.config) // of the same ID, as a copy of a data directory would be
-	eventually(t, "it is refused", func() bool {
+	h := newCluster(t, 1, s.config) // same cluster ID, like a copied data directory
+	eventually(t, "the archive is rejected", func() bool {
 		a, _ := h.leader().Archive()
 		return a.Problem != ""
 	})
@@ -236,8 +242,8 @@ func TestArchiveOfAnother(t *testing.T) {
 	}
 }
 
-// someLoad works on a group until stop is closed: it enqueues, leases, finishes, cancels and changes queues.
-func someLoad(g *group, seed uint64, stop <-chan struct{}) {
+// runLoad enqueues, leases, finishes and cancels tasks and changes queue modes until stop is closed.
+func runLoad(g *testCluster, seed uint64, stop <-chan struct{}) {
 	r := rand.New(rand.NewPCG(seed, seed))
 	for {
 		select {
@@ -255,7 +261,7 @@ func someLoad(g *group, seed uint64, stop <-chan struct{}) {
 	}
 }
 
-// workOnce takes a worker's whole life. What fails is left.
+// workOnce runs one worker session from open to close. It ignores errors.
 func workOnce(ctx context.Context, n *Node, r *rand.Rand) {
 	queue := fmt.Sprintf("q%d", r.IntN(3))
 	opened, err := n.Propose(ctx, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}})
@@ -287,23 +293,24 @@ func workOnce(ctx context.Context, n *Node, r *rand.Rand) {
 	_, _ = n.Propose(ctx, &task.CloseSession{Session: session})
 }
 
-// TestArchiveBehindDamage: where the last archive is damaged or can't be read, what it had is archived once more: no moment is lost.
-func TestArchiveBehindDamage(t *testing.T) {
+// TestArchiveReplacesDamagedSegment checks that the entries of a damaged or unreadable last archive are archived again, so that there is no
+// gap.
+func TestArchiveReplacesDamagedSegment(t *testing.T) {
 	for name, spoil := range map[string]func(b bucket.Bucket, object string) error{
 		"damaged": func(b bucket.Bucket, object string) error {
 			_, err := b.Put(t.Context(), object, strings.NewReader("rowlock archive 1\nno more"))
 			return err
 		},
-		"unreadable": func(b bucket.Bucket, object string) error { // a link to itself is, for root too
+		"unreadable": func(b bucket.Bucket, object string) error { // a symlink loop is unreadable even for root
 			path := filepath.Join(b.String(), filepath.FromSlash(object))
 			return errors.Join(os.Remove(path), os.Symlink(filepath.Base(path), path))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShelf(t)
-			g := newGroup(t, 1, s.config)
-			s.archived(g) // the first full backup lies there: what follows goes into an archive of the log
-			g.insist(enqueue("q", 1))
+			s := newTestBucket(t)
+			g := newCluster(t, 1, s.config)
+			s.archived(g) // after the first full backup, entries go into log archives
+			g.mustApply(enqueue("q", 1))
 			s.archived(g)
 			g.leader().close(t)
 			l := s.line(t)
@@ -311,7 +318,7 @@ func TestArchiveBehindDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 			g.restart(0)
-			g.insist(enqueue("q", 1))
+			g.mustApply(enqueue("q", 1))
 			s.archived(g)
 			if l := s.line(t); len(l.Fulls) != 1 {
 				t.Errorf("%d full backups: there is a gap", len(l.Fulls))
@@ -323,16 +330,15 @@ func TestArchiveBehindDamage(t *testing.T) {
 	}
 }
 
-// TestArchiveWithoutItsBeginning: logs are of no use once the full backup that they begin with has been removed; the archive begins
-// anew by itself, and that is counted.
-func TestArchiveWithoutItsBeginning(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 1, func(c *Config) {
-		archiving(c)
+// TestArchiveRestartsAfterFullBackupIsRemoved checks that the archiver notices a missing full backup, writes a new one and counts the gap.
+func TestArchiveRestartsAfterFullBackupIsRemoved(t *testing.T) {
+	s := newTestBucket(t)
+	g := newCluster(t, 1, func(c *Config) {
+		compactEagerly(c)
 		s.config(c)
 		c.Archive.RecheckEvery = 100 * time.Millisecond
 	})
-	g.insist(enqueue("q", 10))
+	g.mustApply(enqueue("q", 10))
 	s.archived(g)
 	if _, err := s.replay(t, logarchive.Target{}); err != nil {
 		t.Fatal(err)
@@ -342,38 +348,37 @@ func TestArchiveWithoutItsBeginning(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	g.insist(enqueue("q", 10))
+	g.mustApply(enqueue("q", 10))
 	eventually(t, "there is a full backup again", func() bool {
 		lines, err := logarchive.List(t.Context(), s.Bucket, "")
 		return err == nil && len(lines) == 1 && len(lines[0].Fulls) > 0
 	})
-	g.insist(enqueue("q", 10))
+	g.mustApply(enqueue("q", 10))
 	s.archived(g)
 	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 30 {
 		t.Errorf("%d tasks: %v", r.LiveTasks, err)
 	}
-	if n := counted(g.leader().leadership.archiver.metrics.gaps); n < 1 {
+	if n := counterValue(g.leader().leadership.archiver.metrics.gaps); n < 1 {
 		t.Errorf("%v gaps are counted", n)
 	}
 }
 
-// TestStaleLeaderTakesNothingBack: a leader whose time is over doesn't know what the next one has archived, and mustn't take it for another
-// history's.
-func TestStaleLeaderTakesNothingBack(t *testing.T) {
+// TestDeposedLeaderKeepsSuccessorsArchives checks that a deposed leader does not mistake its successor's archives for another history.
+func TestDeposedLeaderKeepsSuccessorsArchives(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	ahead := archive.Manifest{Kind: archive.Log, Index: m.Applied() + 1000, Term: 2}
-	a := &archiver{lineage: &lineage{m.executed, m.replica.at}, current: m.catchUp}
-	if err := a.judge(t.Context(), ahead); !errors.Is(err, ErrOtherHistory) {
-		t.Errorf("the leader: %v", err)
+	a := &archiver{lineage: &lineage{m.appliedLog, m.replica.at}, awaitReadIndex: m.awaitReadIndex}
+	if err := a.verifyAsLeader(t.Context(), ahead); !errors.Is(err, ErrOtherHistory) {
+		t.Errorf("the leader: got %v, want ErrOtherHistory", err)
 	}
-	a.current = func(context.Context) error { return &NotLeaderError{} }
-	if err := a.judge(t.Context(), ahead); err == nil || errors.Is(err, ErrOtherHistory) {
-		t.Errorf("who doesn't lead any more: %v", err)
+	a.awaitReadIndex = func(context.Context) error { return &NotLeaderError{} }
+	if err := a.verifyAsLeader(t.Context(), ahead); err == nil || errors.Is(err, ErrOtherHistory) {
+		t.Errorf("deposed leader: got %v, want a leadership error", err)
 	}
 }
 
-// replayLine makes the newest state of a timeline.
-func (s *shelf) replayLine(t *testing.T, timeline string) Replayed {
+// replayLine replays a timeline to its end.
+func (s *testBucket) replayLine(t *testing.T, timeline string) Replayed {
 	t.Helper()
 	plan, err := logarchive.MakePlan(t.Context(), s.Bucket, logarchive.Request{Timeline: timeline}, archive.Keys{})
 	if err != nil {
@@ -386,46 +391,46 @@ func (s *shelf) replayLine(t *testing.T, timeline string) Replayed {
 	return r
 }
 
-// TestArchiveAcrossRestore: what a restore replaces is archived up to the last entry before, the suspended group archives
-// nothing, and a resumed one begins its timeline anew.
+// TestArchiveAcrossRestore checks that a restore first archives the state that it replaces, that a suspended cluster archives nothing, and
+// that a resumed cluster starts the new timeline with a full backup.
 func TestArchiveAcrossRestore(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 3, func(c *Config) {
+	s := newTestBucket(t)
+	g := newCluster(t, 3, func(c *Config) {
 		s.config(c)
-		c.Archive.Every, c.Archive.NoteEvery = time.Hour, time.Hour // nothing is archived by itself
+		c.Archive.Every, c.Archive.NoteEvery = time.Hour, time.Hour // disable periodic archiving
 	})
 	eventually(t, "a full backup", func() bool {
 		a, _ := g.leader().Archive()
 		return a.Active && a.Index > 0
 	})
-	g.insist(enqueue("q", 50))
+	g.mustApply(enqueue("q", 50))
 	b := save(t, g.leader())
-	g.insist(enqueue("q", 30))
+	g.mustApply(enqueue("q", 30))
 	g.restore(b, OnlineRestore{Hash: &b.hash, Why: "a test"})
 	g.awaitTimeline(1)
 	for range 3 {
-		g.insist(enqueue("q", 10))
+		g.mustApply(enqueue("q", 10))
 	}
 	if r := s.replayLine(t, archive.Timeline0); r.LiveTasks != 80 {
-		t.Errorf("of the timeline before %d tasks are archived", r.LiveTasks)
+		t.Errorf("got %d archived tasks in the old timeline, want 80", r.LiveTasks)
 	}
 	if l := s.line(t); l.Timeline != archive.Timeline0 {
-		t.Errorf("the suspended group archives timeline %s", l.Timeline)
+		t.Errorf("the suspended cluster archives timeline %s", l.Timeline)
 	}
-	g.insist(&task.ResumeCluster{})
+	g.mustApply(&task.ResumeCluster{})
 	eventually(t, "the new timeline begins", func() bool {
 		lines, err := logarchive.List(t.Context(), s.Bucket, "")
 		return err == nil && len(lines) == 2 && len(lines[1].Fulls) == 1
 	})
 	if r := s.replayLine(t, logarchive.TimelineName(1)); r.LiveTasks != 80 {
-		t.Errorf("of the new timeline %d tasks are archived", r.LiveTasks)
+		t.Errorf("got %d archived tasks in the new timeline, want 80", r.LiveTasks)
 	}
 }
 
-// crashArchive names the directory to which the child process archives its log.
+// crashArchive is the environment variable that names the child process's archive directory.
 const crashArchive = "ROWLOCK_TEST_CRASH_ARCHIVE"
 
-// archiveUntilKilled has the child process archive its log, if it is to.
+// archiveUntilKilled configures archiving in the child process if crashArchive is set.
 func archiveUntilKilled(c *Config) error {
 	to := os.Getenv(crashArchive)
 	if to == "" {
@@ -435,20 +440,19 @@ func archiveUntilKilled(c *Config) error {
 	if err != nil {
 		return err
 	}
-	(&shelf{Bucket: b}).config(c)
+	(&testBucket{Bucket: b}).config(c)
 	return nil
 }
 
-// TestArchiverKilled kills a process that archives at random moments: the chain stays whole, and its end is always the state
-// that the group has.
-func TestArchiverKilled(t *testing.T) {
+// TestArchiveSurvivesKill kills an archiving process at random times. The chain must have no gap, and must replay to the cluster's state.
+func TestArchiveSurvivesKill(t *testing.T) {
 	dir, to := t.TempDir(), t.TempDir()
 	t.Setenv(crashArchive, to)
 	b, err := bucket.Open(t.Context(), to)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &shelf{Bucket: b}
+	s := &testBucket{Bucket: b}
 	acked := map[task.ID]bool{}
 	rounds := 12
 	if testing.Short() {
@@ -466,13 +470,13 @@ func TestArchiverKilled(t *testing.T) {
 				return a.Active && a.Index >= index
 			}
 		}
-		eventually(t, "there is a full backup", archived(1)) // one that was killed early has left none
+		eventually(t, "there is a full backup", archived(1)) // a process that was killed early has written none
 		index, hash := stateOf(m.Node)
-		eventually(t, "all is archived", archived(index))
+		eventually(t, "all entries are archived", archived(index))
 		m.close(t)
 		r, err := s.replay(t, logarchive.Target{Index: index})
 		if err != nil || r.Hash != hash {
-			t.Fatalf("round %d: after entry %d the replayed state is %016x, the group's %016x: %v", round, index, r.Hash, hash, err)
+			t.Fatalf("round %d: after entry %d the replayed state is %016x, the cluster's %016x: %v", round, index, r.Hash, hash, err)
 		}
 	}
 	line := s.line(t)

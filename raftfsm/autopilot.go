@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// stableFor is how long a standby must have been well before it becomes a voter.
+	// stableFor is how long a standby must be healthy before it is promoted to voter.
 	stableFor = 2 * time.Second
-	// maxTrailing is how many entries it may lag meanwhile.
+	// maxTrailing is the number of entries by which a healthy member may lag.
 	maxTrailing = 1024
-	// pilotEvery is how often autopilot looks.
+	// pilotEvery is how often autopilot updates its state and promotes standbys.
 	pilotEvery = 500 * time.Millisecond
 )
 
-// pilot promotes standbys while this member leads, by raft-autopilot. It removes nobody: a member that is down is
-// expected back. One that isn't is removed by an operator, or once another has taken its place: see deadVoterReaper.
+// pilot uses raft-autopilot to promote standbys while this member leads. It never removes members, because a member that is down is
+// expected to return. Dead members are removed by an operator, or by deadVoterReaper once they have been replaced.
 //
-// Invariant: who is known comes from the cluster's configuration, never from DNS, which may forget a member for a while.
+// The set of known servers always comes from the Raft configuration, never from DNS, which can temporarily omit a member.
 type pilot struct {
 	node *Node
 }
@@ -43,10 +43,10 @@ func (p pilot) run(ctx context.Context) {
 	<-a.Stop()
 }
 
-// raft is that of the node, for what autopilot changes.
-func (p pilot) raft() autopilot.Raft { return promotions{p.node.raft, &p.node.changing} }
+// raft returns the interface through which autopilot changes the configuration.
+func (p pilot) raft() autopilot.Raft { return promotions{p.node.raft, &p.node.membershipMu} }
 
-// AutopilotConfig is how healthy a server must be.
+// AutopilotConfig returns the thresholds for a healthy server.
 func (p pilot) AutopilotConfig() *autopilot.Config {
 	return &autopilot.Config{
 		LastContactThreshold: 2 * p.node.config.Raft.HeartbeatTimeout, MaxTrailingLogs: maxTrailing, MinQuorum: 3,
@@ -54,15 +54,15 @@ func (p pilot) AutopilotConfig() *autopilot.Config {
 	}
 }
 
-// NotifyState is autopilot's view, of which nothing is kept.
+// NotifyState ignores autopilot's state updates.
 func (p pilot) NotifyState(*autopilot.State) {}
 
-// FetchServerStats returns what the members last said.
+// FetchServerStats returns the last reported status of each server.
 func (p pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
 	out := map[raft.ServerID]*autopilot.ServerStats{}
 	self := identity.ServerID(p.node.identity)
 	for id := range servers {
-		d := p.node.peerMonitor.of(id).Description
+		d := p.node.peerMonitor.status(id).Description
 		if id == self {
 			d = p.node.Describe()
 		}
@@ -71,13 +71,13 @@ func (p pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*au
 	return out
 }
 
-// KnownServers are those of the configuration.
+// KnownServers returns the servers in the Raft configuration.
 func (p pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	out := map[raft.ServerID]*autopilot.Server{}
 	self := identity.ServerID(p.node.identity)
 	for _, s := range p.node.servers() {
 		status := autopilot.NodeAlive
-		if s.ID != self && p.node.peerMonitor.of(s.ID).err != nil {
+		if s.ID != self && p.node.peerMonitor.status(s.ID).err != nil {
 			status = autopilot.NodeUnknown
 		}
 		out[s.ID] = &autopilot.Server{
@@ -88,14 +88,14 @@ func (p pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	return out
 }
 
-// RemoveFailedServer is never asked for, as dead servers aren't cleaned up.
+// RemoveFailedServer does nothing. It is never called, because autopilot's cleanup of dead servers is disabled.
 func (p pilot) RemoveFailedServer(*autopilot.Server) {}
 
 func (p pilot) held(id raft.ServerID) bool {
-	return p.node.peerMonitor.of(id).Held || !p.node.stays(id)
+	return p.node.peerMonitor.status(id).Held || !p.node.mayPromote(id)
 }
 
-// promoter chooses which standbys become voters: the first by name among the stable, while there are fewer than max.
+// promoter promotes stable standbys in order of server ID, until there are max voters.
 type promoter struct {
 	autopilot.StablePromoter
 
@@ -103,7 +103,7 @@ type promoter struct {
 	held func(raft.ServerID) bool
 }
 
-// CalculatePromotionsAndDemotions never demotes.
+// CalculatePromotionsAndDemotions returns the standbys to promote. It never demotes a voter.
 func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	changes := p.StablePromoter.CalculatePromotionsAndDemotions(c, s)
 	voters := 0
@@ -118,42 +118,42 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 	return changes
 }
 
-// promotions is raft as autopilot gets it. Autopilot decides on a view of the cluster that it made a moment ago, and changes the cluster
-// whatever has become of it.
-//
-// Invariant: a member that has been removed since, or has another address, isn't taken in again; only a standby becomes a voter.
+// promotions wraps raft for autopilot, which acts on a view of the cluster that may be out of date. raft's AddVoter would add back a member
+// that has just been removed, or revert a change of address. The wrapper promotes a server only if it is still a standby at the same
+// address.
 type promotions struct {
 	*raft.Raft
-	changing *sync.Mutex // Node.changing
+	membershipMu *sync.Mutex // Node.membershipMu
 }
 
-// AddVoter makes a standby of the cluster, as it is now, a voter. The index of autopilot is none.
+// AddVoter promotes a standby of the current configuration. It ignores the configuration index that autopilot passes, which is not a real
+// index.
 func (p promotions) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
-	p.changing.Lock()
-	defer p.changing.Unlock()
+	p.membershipMu.Lock()
+	defer p.membershipMu.Unlock()
 	f := p.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return &decided{err: err}
+		return &resolvedFuture{err: err}
 	}
 	for _, s := range f.Configuration().Servers {
 		if s.ID != id || s.Address != address {
 			continue
 		}
 		if s.Suffrage == raft.Voter {
-			return &decided{}
+			return &resolvedFuture{}
 		}
 		added := p.Raft.AddVoter(id, address, 0, timeout)
-		_ = added.Error() // whoever asked is told: here it only says that the change is over
+		_ = added.Error() // wait for the change while holding the lock; the caller gets the error from the future
 		return added
 	}
-	return &decided{err: fmt.Errorf("%w: %s at %s has left the cluster", ErrNoMember, id, address)}
+	return &resolvedFuture{err: fmt.Errorf("%w: %s at %s has left the cluster", ErrNoMember, id, address)}
 }
 
-// decided is the future of what raft isn't asked for.
-type decided struct{ err error }
+// resolvedFuture is the result of a request that was decided without calling raft.
+type resolvedFuture struct{ err error }
 
-// Error returns why it wasn't done; nil: it was.
-func (d *decided) Error() error { return d.err }
+// Error returns the result of the request.
+func (d *resolvedFuture) Error() error { return d.err }
 
-// Index is none: nothing was written.
-func (d *decided) Index() uint64 { return 0 }
+// Index returns 0, because no entry was written.
+func (d *resolvedFuture) Index() uint64 { return 0 }

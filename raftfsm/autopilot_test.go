@@ -9,24 +9,24 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// TestPromotionOfWhatHasLeft: autopilot, whose view of the group is a little old, takes nobody in again whom an operator has removed, and
-// makes standbys voters.
-func TestPromotionOfWhatHasLeft(t *testing.T) {
-	g := newGroup(t, 1, func(c *Config) { c.MaxVoters = 1 }) // autopilot itself promotes nobody
+// TestAutopilotDoesNotReaddRemovedMember checks that a promotion makes a standby a voter, but fails if the member has been removed since
+// autopilot chose it.
+func TestAutopilotDoesNotReaddRemovedMember(t *testing.T) {
+	g := newCluster(t, 1, func(c *Config) { c.MaxVoters = 1 }) // disable automatic promotion
 	m := g.add(false, nil)
 	g.join(1, false)
 	wait(t, m.Ready())
 	id, address := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String())
 	promote := func() error {
-		return g.again("autopilot has changed the group", func(l *member) error {
-			return l.changed(pilot{l.Node}.raft().AddVoter(id, address, 0, 0))
+		return g.onLeader("the promotion completes", func(l *member) error {
+			return l.awaitChange(pilot{l.Node}.raft().AddVoter(id, address, 0, 0))
 		})
 	}
 	suffrage := func() (s raft.ServerSuffrage, is bool) {
-		err := g.again("its suffrage", func(l *member) error {
-			c, err := l.members()
+		err := g.onLeader("the configuration is read", func(l *member) error {
+			c, err := l.leaderConfiguration()
 			if err == nil {
-				found, missing := find(c, string(id))
+				found, missing := findMember(c, string(id))
 				s, is = found.Suffrage, missing == nil
 			}
 			return err
@@ -41,16 +41,16 @@ func TestPromotionOfWhatHasLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, is := suffrage(); !is || s != raft.Voter {
-			t.Fatalf("it is %v, a member: %v", s, is)
+			t.Fatalf("got suffrage %v and membership %v, want a voter", s, is)
 		}
 	}
-	if err := g.again("it is removed", func(l *member) error { return l.Remove(t.Context(), string(id)) }); err != nil && !errors.Is(err, ErrNoMember) {
+	if err := g.onLeader("the member is removed", func(l *member) error { return l.Remove(t.Context(), string(id)) }); err != nil && !errors.Is(err, ErrNoMember) {
 		t.Fatal(err)
 	}
 	if err := promote(); !errors.Is(err, ErrNoMember) {
-		t.Errorf("promoted after its removal: %v", err)
+		t.Errorf("promoted after its removal: got %v, want ErrNoMember", err)
 	}
 	if _, is := suffrage(); is {
-		t.Error("it is a member again")
+		t.Error("the removed member was added again")
 	}
 }

@@ -14,29 +14,29 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Backup is a copy of this member's state as it was right after one entry of the log, and what was true of it there.
-// Close it: the copy takes as much space on this member's disk as the state file.
+// Backup is a copy of this member's state immediately after one log entry, with metadata about that state. The caller must close it,
+// because the copy occupies as much disk space as the state file.
 //
-// It is read as fast as this member's work allows; see disk.Pacer.
+// Reads are throttled while the member is busy. See disk.Pacer.
 type Backup struct {
 	*store.Image
-	paced             io.Reader // the image
+	paced             io.Reader // throttled reader of Image
 	ClusterID, NodeID string
-	Index, Term       uint64 // of the entry
-	// Hash is the machine's, taken under the same hold of the lock that froze what the image holds.
+	Index, Term       uint64 // last entry included
+	// Hash is the state hash. It is computed under the same lock that froze the state for the image, so the two always match.
 	Hash         uint64
 	Timeline     uint64
 	FeatureLevel uint32
 	StateTime    task.Time
 	LiveTasks    uint64
 	Queues       int
-	Epoch        *archive.Epoch // of the entry; nil: it isn't known
+	Epoch        *archive.Epoch // epoch of that entry, or nil if unknown
 }
 
-// Read reads on, until the context that Backup was called with is done.
+// Read reads the copy. It fails once the context passed to Node.Backup is done.
 func (b *Backup) Read(to []byte) (int, error) { return b.paced.Read(to) }
 
-// Manifest describes the backup, but for what comes with its archive: when it was created, the verdict, the body.
+// Manifest returns the backup's manifest. The creation time, verdict and body are filled in when the archive is written.
 func (b *Backup) Manifest(version string) archive.Manifest {
 	return archive.Manifest{
 		Kind: archive.Full, ClusterID: b.ClusterID, NodeID: b.NodeID, Version: version, Timeline: logarchive.TimelineName(b.Timeline),
@@ -45,19 +45,19 @@ func (b *Backup) Manifest(version string) archive.Manifest {
 	}
 }
 
-// errNothingYet means that there is no state to copy.
-var errNothingYet = errors.New("this member has not applied any entries yet")
+// errNoState means that there is no state to copy yet.
+var errNoState = errors.New("this member has not applied any entries yet")
 
-// currentTimeout is how long a member may take to execute what had been acknowledged when a backup was asked for.
-const currentTimeout = 10 * time.Second
+// catchUpTimeout is how long a backup waits for this member to catch up with the leader.
+const catchUpTimeout = 10 * time.Second
 
-// current waits until this member has all that was acknowledged before the call. Where no leader answers it goes on with what
-// this member has: then no verdict of the members confirms the backup either.
-func (n *Node) current(ctx context.Context) error {
-	if n.leadership.serving() { // it executes before it acknowledges
+// catchUpWithLeader waits until this member has applied every write that was acknowledged before the call. If no leader responds, it
+// returns nil and the backup uses the local state. Without a leader, such a backup gets no verdict either.
+func (n *Node) catchUpWithLeader(ctx context.Context) error {
+	if n.leadership.serving() { // the leader applies each write before acknowledging it
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, currentTimeout)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	address, _ := n.raft.LeaderWithID()
 	if address == "" {
@@ -74,24 +74,25 @@ func (n *Node) current(ctx context.Context) error {
 	return nil
 }
 
-// Backup makes the state durable and copies it. Writes go on meanwhile. Any member can do it, also without a leader; what was
-// acknowledged before the call is in it, if there is a leader. ctx is that of reading it too.
+// Backup writes a checkpoint and copies the state file, without blocking writes. Any member can make a backup, even without a leader. If a
+// leader is reachable, the backup includes every write that was acknowledged before the call. ctx also governs reads from the returned
+// Backup.
 //
-// store.ErrNoSpace: the disk hasn't room for the copy. ErrStopped: the member is stopping, or can't go on.
+// It returns store.ErrNoSpace if the disk has no space for the copy, and ErrStopped if the member is stopping or has failed.
 func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 	if n.stopping.Load() || n.fatal.get() != nil {
 		return nil, ErrStopped
 	}
-	// A backup mustn't bring the member to a stop.
-	if err := n.room.Fits(n.store.Bytes(), "a backup can be taken"); err != nil {
+	// The copy must not use up the space that the member needs to keep running.
+	if err := n.space.Fits(n.store.Bytes(), "a backup can be taken"); err != nil {
 		return nil, err
 	}
-	if err := n.current(ctx); err != nil {
+	if err := n.catchUpWithLeader(ctx); err != nil {
 		return nil, err
 	}
 	b := &Backup{ClusterID: n.identity.ClusterID, NodeID: n.identity.NodeID}
 	var view *store.View
-	err := n.checkpoints.at(b.note, func() (err error) {
+	err := n.checkpoints.takeAndRun(b.describe, func() (err error) {
 		view, err = n.store.View()
 		return err
 	})
@@ -105,27 +106,27 @@ func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 	p := view.Position()
 	switch {
 	case p.Index == 0 || len(p.Configuration) == 0:
-		return nil, errNothingYet
+		return nil, errNoState
 	case p.Index != b.Index:
 		return nil, fmt.Errorf("back up: the state file is at entry %d, but the recorded state is at %d", p.Index, b.Index)
 	}
-	if b.Image, err = n.store.ImageOf(ctx, view, n.pace); err != nil {
+	if b.Image, err = n.store.ImageOf(ctx, view, n.pacer); err != nil {
 		return nil, fmt.Errorf("back up: %w", err)
 	}
-	b.paced = disk.Paced(ctx, b.Image, n.pace)
+	b.paced = disk.Paced(ctx, b.Image, n.pacer)
 	return b, nil
 }
 
-// BackupPacer bounds how fast the state is copied for backups, so that this member can go on with its work.
-func (n *Node) BackupPacer() *disk.Pacer { return n.pace }
+// BackupPacer returns the pacer that throttles state copies, so that backups do not slow down this member's other work.
+func (n *Node) BackupPacer() *disk.Pacer { return n.pacer }
 
-// note takes down what the machine is like at a position. Under the machine's lock.
-func (b *Backup) note(m *task.Machine, p store.Position) {
+// describe records the metadata of the machine at position p. The caller must hold the machine's lock.
+func (b *Backup) describe(m *task.Machine, p store.Position) {
 	b.Index, b.Term, b.Epoch = p.Index, p.Term, epochOf(p, p.Index)
 	b.Hash, b.Timeline = m.Hash(), m.Timeline().ID
 	b.FeatureLevel, b.StateTime = m.FeatureLevel(), m.Now()
 	b.LiveTasks, b.Queues = m.LiveTasks(), m.QueueCount()
 }
 
-// TimelineName is the timeline that a state is on, as archives name it.
+// TimelineName returns the name that archives use for the timeline of m.
 func TimelineName(m *task.Machine) string { return logarchive.TimelineName(m.Timeline().ID) }

@@ -16,8 +16,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// restored is the machine of a backup's image, whose every checksum has been verified.
-func restored(t *testing.T, b *Backup) (*task.Machine, store.Position) {
+// loadBackup verifies the checksums of a backup's image and loads its state.
+func loadBackup(t *testing.T, b *Backup) (*task.Machine, store.Position) {
 	t.Helper()
 	dir := t.TempDir()
 	f, err := os.Create(store.Dir(dir).State())
@@ -45,11 +45,11 @@ func restored(t *testing.T, b *Backup) (*task.Machine, store.Position) {
 	return m, at
 }
 
-// TestBackup takes backups at all members while tasks are enqueued: each has the state as it was at its entry, with the hash
-// that was taken there, and the members agree.
-func TestBackup(t *testing.T) {
+// TestBackupUnderLoad takes backups on all members while tasks are enqueued. Each backup must match its recorded index and hash, and get a
+// verdict.
+func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, func(c *Config) { c.Checkpoints.Interval = 3 * time.Millisecond })
+	g := newCluster(t, 3, func(c *Config) { c.Checkpoints.Interval = 3 * time.Millisecond })
 	ctx, stop := context.WithCancel(t.Context())
 	var load sync.WaitGroup
 	load.Go(func() {
@@ -66,14 +66,14 @@ func TestBackup(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			machine, at := restored(t, b)
+			machine, at := loadBackup(t, b)
 			if at.Index != b.Index || at.Term != b.Term || machine.Hash() != b.Hash {
 				t.Errorf("%s: the image is at %d with hash %x, the backup at %d with %x", b.NodeID, at.Index, machine.Hash(), b.Index, b.Hash)
 			}
 			if machine.LiveTasks() != b.LiveTasks || machine.QueueCount() != b.Queues || machine.Now() != b.StateTime || b.ClusterID == "" {
 				t.Errorf("%s: %+v", b.NodeID, b)
 			}
-			wait, cancel := context.WithTimeout(t.Context(), patience)
+			wait, cancel := context.WithTimeout(t.Context(), testTimeout)
 			verdict, err := m.AwaitVerdict(wait, b)
 			cancel()
 			if err != nil || verdict.Index < b.Index {
@@ -85,12 +85,12 @@ func TestBackup(t *testing.T) {
 			}
 		}
 		before = g.leader().Applied() - 1
-		g.insist(enqueue("mail", 1))
+		g.mustApply(enqueue("mail", 1))
 	}
 }
 
-// TestBackupOfOne: the only voter agrees with itself, also of a state that is durable already.
-func TestBackupOfOne(t *testing.T) {
+// TestBackupOfSingleMember checks that the only voter confirms its own backup, even if the state is already checkpointed.
+func TestBackupOfSingleMember(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	propose(t, m.Node, enqueue("mail", 10))
 	for range 2 {
@@ -98,7 +98,7 @@ func TestBackupOfOne(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		machine, _ := restored(t, b)
+		machine, _ := loadBackup(t, b)
 		if machine.Hash() != b.Hash || machine.LiveTasks() != 10 {
 			t.Errorf("%d tasks, hash %x, not %x", machine.LiveTasks(), machine.Hash(), b.Hash)
 		}
@@ -110,15 +110,15 @@ func TestBackupOfOne(t *testing.T) {
 	}
 	m.close(t)
 	if _, err := m.Backup(t.Context()); !errors.Is(err, ErrStopped) {
-		t.Errorf("of a stopped member: %v", err)
+		t.Errorf("of a stopped member: got %v, want ErrStopped", err)
 	}
 }
 
-// TestBackupWithoutMajority: a member that is alone can be backed up, but nobody agrees.
+// TestBackupWithoutMajority checks that a member without a quorum can make a backup, but gets no verdict.
 func TestBackupWithoutMajority(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("mail", 1))
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("mail", 1))
 	g.converge()
 	last := g.running()[0]
 	for _, m := range g.running()[1:] {
@@ -129,7 +129,7 @@ func TestBackupWithoutMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if m, _ := restored(t, b); m.LiveTasks() != 1 {
+	if m, _ := loadBackup(t, b); m.LiveTasks() != 1 {
 		t.Errorf("%d tasks", m.LiveTasks())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -139,22 +139,22 @@ func TestBackupWithoutMajority(t *testing.T) {
 	}
 }
 
-// TestBackupNeedsRoom: a disk without room for the copy is told before anything is written.
-func TestBackupNeedsRoom(t *testing.T) {
+// TestBackupRequiresSpace checks that a backup fails before writing anything if the disk has no space for the copy.
+func TestBackupRequiresSpace(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("mail", 1))
-	m.room = disk.NewRoom(c.DataDir, 1<<62, time.Now)
+	m.space = disk.NewRoom(c.DataDir, 1<<62, time.Now)
 	if _, err := m.Backup(t.Context()); !errors.Is(err, store.ErrNoSpace) {
-		t.Errorf("backup: %v", err)
+		t.Errorf("backup: got %v, want store.ErrNoSpace", err)
 	}
 	if left, err := os.ReadDir(store.Dir(c.DataDir).Incoming()); err != nil || len(left) != 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("leftover files: %v, %v", left, err)
 	}
 }
 
-// TestJudgeHurries: who asks for a verdict needn't wait for the interval, and all are told it at once.
-func TestJudgeHurries(t *testing.T) {
+// TestTriggeredHashCheckIsImmediate checks that a requested check does not wait for the interval, and publishes its verdict immediately.
+func TestTriggeredHashCheckIsImmediate(t *testing.T) {
 	t.Parallel()
 	for _, voters := range []int{1, 3} {
 		x := newCheckerTest(t, voters)
@@ -162,12 +162,12 @@ func TestJudgeHurries(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var runs sync.WaitGroup
 		runs.Go(func() { x.run(ctx) })
-		x.hurry()
+		x.trigger()
 		verdict, err := x.own.awaitAgreed(t.Context(), 2)
 		if err != nil || verdict != (Checksum{Index: 2, Hash: 102}) {
 			t.Errorf("%d voters: %+v, %v", voters, verdict, err)
 		}
-		eventually(t, "the verdict is told", func() bool { return x.own.last() == 3 })
+		eventually(t, "the verdict is published", func() bool { return x.own.last() == 3 })
 		cancel()
 		runs.Wait()
 		if len(x.verdicts) != 2 || x.verdicts[1] != (task.Checksum{Agreed: 2, Hash: 102}) {
@@ -176,13 +176,13 @@ func TestJudgeHurries(t *testing.T) {
 	}
 }
 
-// TestBackupHasAllThatWasAcknowledged: a backup of any member has the tasks that were acknowledged before it was asked for, also
-// where that member hasn't heard of them yet.
-func TestBackupHasAllThatWasAcknowledged(t *testing.T) {
-	g := newGroup(t, 3, steadfast)
+// TestBackupIncludesAcknowledgedWrites checks that a follower's backup includes every task that was acknowledged before the call, even if
+// the follower had not applied it yet.
+func TestBackupIncludesAcknowledgedWrites(t *testing.T) {
+	g := newCluster(t, 3, stableLeader)
 	_, follower := g.follower()
 	for n := range uint64(10) {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 		b, err := follower.Backup(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -196,15 +196,15 @@ func TestBackupHasAllThatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// TestBackupOfAnIdleGroup: a follower has all that the leader has though raft's own entries, which it doesn't see, came last.
-func TestBackupOfAnIdleGroup(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.ChecksumInterval = time.Hour })
-	g.insist(enqueue("q", 1))
-	eventually(t, "nobody proposes any more", func() bool { return g.leader().replica.level() == task.SupportedLevel })
+// TestBackupOfIdleCluster checks that a follower counts as caught up if the last entries are internal Raft entries, which it never applies.
+func TestBackupOfIdleCluster(t *testing.T) {
+	g := newCluster(t, 3, func(c *Config) { c.ChecksumInterval = time.Hour })
+	g.mustApply(enqueue("q", 1))
+	eventually(t, "the feature level is raised", func() bool { return g.leader().replica.level() == task.SupportedLevel })
 	g.converge()
-	err := g.again("the leader's state is at an entry of raft's own", func(l *member) error {
-		if err := l.raft.Barrier(patience).Error(); err != nil {
-			return l.changed(&decided{err: err})
+	err := g.onLeader("the leader's position is an internal entry", func(l *member) error {
+		if err := l.raft.Barrier(testTimeout).Error(); err != nil {
+			return l.awaitChange(&resolvedFuture{err: err})
 		}
 		if err := l.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			return err
@@ -215,7 +215,7 @@ func TestBackupOfAnIdleGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range g.running() {
-		if err := m.current(t.Context()); err != nil {
+		if err := m.catchUpWithLeader(t.Context()); err != nil {
 			t.Errorf("%s: %v", m.identity.NodeID, err)
 		}
 	}

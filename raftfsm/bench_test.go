@@ -16,8 +16,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// drive calls fn b.N times from a number of callers and reports the rate of what each call carries, and the median and
-// the 99th percentile of the calls' times.
+// drive calls fn b.N times from concurrent callers. It reports the throughput, where each call counts as carries items, and the median and
+// 99th percentile latency.
 func drive(b *testing.B, callers, carries int, fn func() error) {
 	var left atomic.Int64
 	left.Store(int64(b.N))
@@ -53,7 +53,7 @@ func drive(b *testing.B, callers, carries int, fn func() error) {
 	b.ReportMetric(times[len(times)*99/100].Seconds()*1000, "p99_ms")
 }
 
-// BenchmarkPropose measures proposals of one enqueue of n tasks of 200 bytes by a number of callers, on a real disk.
+// BenchmarkPropose measures concurrent enqueues of 200-byte tasks on a real disk.
 func BenchmarkPropose(b *testing.B) {
 	for _, x := range []struct{ callers, tasks int }{{1, 1}, {8, 1}, {64, 1}, {256, 1}, {1, 100}, {8, 100}, {8, 1000}} {
 		b.Run(fmt.Sprintf("callers=%d/tasks=%d", x.callers, x.tasks), func(b *testing.B) {
@@ -71,7 +71,7 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// BenchmarkSmall measures commands that change next to nothing: what the way through the log costs.
+// BenchmarkSmall measures the overhead of the log, with commands that change almost nothing.
 func BenchmarkSmall(b *testing.B) {
 	for _, x := range []struct{ callers, commands int }{{1, 1}, {64, 1}, {1024, 1}, {64, 100}} {
 		b.Run(fmt.Sprintf("callers=%d/commands=%d", x.callers, x.commands), func(b *testing.B) {
@@ -81,9 +81,9 @@ func BenchmarkSmall(b *testing.B) {
 				cs[i] = &task.Lease{Session: 1, Max: 1}
 			}
 			drive(b, x.callers, x.commands, func() error {
-				answer := make(chan error, 1)
-				m.Submit(cs, true, func(_ []task.Result, err error) { answer <- err })
-				return <-answer
+				done := make(chan error, 1)
+				m.Submit(cs, true, func(_ []task.Result, err error) { done <- err })
+				return <-done
 			})
 		})
 	}
@@ -105,19 +105,19 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// BenchmarkGroupRead measures the same in a group of three, idle and while it is written to.
+// BenchmarkGroupRead measures linearizable reads in a cluster of three, with and without concurrent writes.
 func BenchmarkGroupRead(b *testing.B) {
 	for _, x := range []struct{ callers, writers int }{{1, 0}, {64, 0}, {64, 8}} {
 		b.Run(fmt.Sprintf("callers=%d/writers=%d", x.callers, x.writers), func(b *testing.B) {
-			g := newGroup(b, 3, nil)
-			g.insist(enqueue("q", 1))
+			g := newCluster(b, 3, nil)
+			g.mustApply(enqueue("q", 1))
 			l := g.leader()
 			ctx, cancel := context.WithCancel(b.Context())
 			var writing sync.WaitGroup
 			for range x.writers {
 				writing.Go(func() {
 					for ctx.Err() == nil {
-						_, _ = l.Propose(ctx, enqueue("w", 10)) // its only purpose is the load
+						_, _ = l.Propose(ctx, enqueue("w", 10)) // only generates load
 					}
 				})
 			}
@@ -129,18 +129,18 @@ func BenchmarkGroupRead(b *testing.B) {
 	}
 }
 
-// nothing is an FSM that does nothing: what BenchmarkRaw measures is raft and the disk.
-type nothing struct{}
+// noopFSM is an FSM that does nothing, so that BenchmarkRaw measures only raft and the disk.
+type noopFSM struct{}
 
-func (nothing) ApplyBatch(l []*raft.Log) []any { return make([]any, len(l)) }
+func (noopFSM) ApplyBatch(l []*raft.Log) []any { return make([]any, len(l)) }
 
-func (nothing) Apply(*raft.Log) any { return nil }
+func (noopFSM) Apply(*raft.Log) any { return nil }
 
-func (nothing) Snapshot() (raft.FSMSnapshot, error) { return nil, io.EOF }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, io.EOF }
 
-func (nothing) Restore(s io.ReadCloser) error { return s.Close() }
+func (noopFSM) Restore(s io.ReadCloser) error { return s.Close() }
 
-// BenchmarkRaw is the bound of BenchmarkPropose: entries of 300 bytes through raft and the log store alone.
+// BenchmarkRaw is the upper bound for BenchmarkPropose. It passes 300-byte entries through only raft and the log store.
 func BenchmarkRaw(b *testing.B) {
 	for _, callers := range []int{1, 2, 64} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
@@ -162,7 +162,7 @@ func BenchmarkRaw(b *testing.B) {
 			if err := raft.BootstrapCluster(rc, log, log, snaps, trans, raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}); err != nil {
 				b.Fatal(err)
 			}
-			r, err := raft.NewRaft(rc, nothing{}, log, log, snaps, trans)
+			r, err := raft.NewRaft(rc, noopFSM{}, log, log, snaps, trans)
 			if err != nil {
 				b.Fatal(err)
 			}

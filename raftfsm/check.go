@@ -12,23 +12,23 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Finding is the store's.
+// Finding is a problem that a check has found.
 type Finding = store.Finding
 
-// CheckResult is what a check of a member at work found.
+// CheckResult is the result of checking a running member.
 type CheckResult struct {
 	store.CheckReport
 
 	NodeID string
-	// Hashes are the last ones that were taken of the state: at the same index all members must have the same.
+	// Hashes are the most recent state hashes. All members must have the same hash at the same index.
 	Hashes []Checksum
 }
 
-// Check copies the state file and verifies all of the copy, in its own time and memory: every page, checksum, index and invariant.
-// It holds the state that the copy loads to against the hash of the one in memory, and reads each entry of the log. The member
-// goes on working meanwhile.
+// Check verifies this member's data while the member keeps running. It copies the state file and checks every page, checksum, index and
+// invariant of the copy, which it loads into separate memory. It then compares the copy's hash with that of the live state, and reads every
+// log entry.
 //
-// ErrNoSpace: there is no room for the copy. A finding isn't an error.
+// Problems are reported as findings, not as errors. Check returns ErrNoSpace if the disk has no space for the copy.
 func (n *Node) Check(ctx context.Context, progress func(phase string)) (*CheckResult, error) {
 	progress("copy")
 	path, hash, err := n.copyState(ctx)
@@ -54,31 +54,31 @@ func (r *CheckResult) add(f Finding) {
 	r.Findings = append(r.Findings, f)
 }
 
-// copyState makes a copy of the state file as of now, with the hash that the state in memory had at the copy's position.
+// copyState copies the current state to a file. It returns the path, and the hash of the in-memory state at the copy's position.
 func (n *Node) copyState(ctx context.Context) (path string, hash uint64, err error) {
-	view, hash, err := n.checkpoints.exact()
+	view, hash, err := n.checkpoints.viewWithHash()
 	if err != nil {
 		return "", 0, err
 	}
 	defer view.Close()
-	if !roomFor(n.config.DataDir, view.Size()/4) {
+	if !hasSpaceFor(n.config.DataDir, view.Size()/4) {
 		return "", 0, fmt.Errorf("%w: an additional %d MiB is required for a copy of the state", ErrNoSpace, view.Size()>>20)
 	}
-	path, err = n.store.ImageFile(ctx, view, n.pace)
+	path, err = n.store.ImageFile(ctx, view, n.pacer)
 	return path, hash, err
 }
 
-// exact takes a checkpoint, and returns a view of it with the hash of the state in memory at its position.
-func (c *checkpointer) exact() (view *store.View, hash uint64, err error) {
-	note := func(m *task.Machine, _ store.Position) { hash = m.Hash() }
-	err = c.at(note, func() (err error) {
+// viewWithHash writes a checkpoint, and returns a view of it and the hash of the in-memory state at the same position.
+func (c *checkpointer) viewWithHash() (view *store.View, hash uint64, err error) {
+	inspect := func(m *task.Machine, _ store.Position) { hash = m.Hash() }
+	err = c.takeAndRun(inspect, func() (err error) {
 		view, err = c.store.View()
 		return err
 	})
 	return view, hash, err
 }
 
-// checkLog reads every entry of the log. Those that are deleted or written meanwhile don't matter.
+// checkLog reads every log entry. It ignores entries that are deleted or appended during the check.
 func (n *Node) checkLog(ctx context.Context, r *CheckResult) error {
 	first, err := n.log.FirstIndex()
 	if err != nil {

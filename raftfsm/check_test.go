@@ -9,9 +9,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestCheckAtWork checks a member while tasks are enqueued, then one whose state file lost a task, and one whose memory isn't what
-// it wrote.
-func TestCheckAtWork(t *testing.T) {
+// TestCheckRunningMember checks that Check finds no problems while tasks are enqueued, detects a difference between memory and the state
+// file, and stops when it is cancelled.
+func TestCheckRunningMember(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	ctx, stop := context.WithCancel(t.Context())
@@ -36,7 +36,7 @@ func TestCheckAtWork(t *testing.T) {
 	<-ended
 	left, err := os.ReadDir(store.Dir(c.DataDir).Incoming())
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("leftover files: %v, %v", left, err)
 	}
 	if r, err := m.Check(t.Context(), func(string) {}); err != nil || !r.Sound() {
 		t.Fatalf("%+v, %v", r, err)
@@ -48,11 +48,11 @@ func TestCheckAtWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := m.Check(t.Context(), func(string) {}); err != nil || r.Total != 1 || r.Findings[0].File != "memory" {
-		t.Errorf("a state that changed behind the log: %+v, %v", r, err)
+		t.Errorf("state changed without a log entry: got %+v, %v; want one finding in memory", r, err)
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := m.Check(gone, func(string) {}); err == nil {
-		t.Error("a check whose caller has gone goes on")
+		t.Error("a cancelled check succeeded")
 	}
 }

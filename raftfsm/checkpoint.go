@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// captureStep is how many tasks are captured under one hold of the write lock: about 0.1 ms.
+	// captureStep is the number of tasks that are captured per acquisition of the write lock, which takes about 0.1 ms.
 	captureStep = 512
-	// prepareStep is how many other records are encoded under one: about 2 ms.
+	// prepareStep is the number of other records that are encoded per acquisition, which takes about 2 ms.
 	prepareStep = 2048
 )
 
-// checkpointer keeps the state file close behind the log.
+// checkpointer periodically writes the state machine's changes to the state file.
 type checkpointer struct {
 	config  CheckpointConfig
 	replica *replica
@@ -35,20 +35,20 @@ type checkpointer struct {
 	metrics *metrics
 	early   chan struct{}
 
-	cycle   sync.Mutex      // one checkpoint at a time; guards the next three
-	pending *store.Position // of a frozen checkpoint that isn't committed yet
-	retry   retry           // after a lack of space
+	cycle   sync.Mutex      // serializes checkpoints; guards pending and retry
+	pending *store.Position // position of a frozen checkpoint that is not committed yet
+	retry   retry           // backoff after the disk was full
 
 	dirty     atomic.Int64 // bytes that the next checkpoint writes
-	unwritten atomic.Int64 // bytes of the frozen one, until it is committed
-	current   atomic.Int64 // when the file last held all that had been executed, in Unix nanoseconds
+	unwritten atomic.Int64 // size of the frozen checkpoint, until it is committed
+	current   atomic.Int64 // when the file was last up to date, in Unix nanoseconds
 	problem   atomic.Pointer[string]
-	free      func() (bytes uint64, ok bool) // space on the disk
+	free      func() (bytes uint64, ok bool) // returns the free disk space
 
-	mu      sync.Mutex // guards the next two
+	mu      sync.Mutex // guards runs and writing
 	runs    bool
 	writing bool
-	done    *sync.Cond // told when a checkpoint begins or ends, and when run ends
+	done    *sync.Cond // broadcast when a checkpoint begins or ends, and when run returns
 }
 
 func newCheckpointer(c CheckpointConfig, r *replica, s *store.Store) *checkpointer {
@@ -59,11 +59,11 @@ func newCheckpointer(c CheckpointConfig, r *replica, s *store.Store) *checkpoint
 	return p
 }
 
-// A checkpoint shares the disk with the log, whose writes callers wait for. While less than 1/smallPart of what begins one early has
-// changed, it comes only at every smallEvery-th interval: so little is soon executed again after a crash.
-const smallPart, smallEvery = 32, 10
+// Checkpoints compete for the disk with log writes, on which callers wait. While the changes are below 1/smallDivisor of the threshold for
+// an early checkpoint, only one in smallEvery intervals has a checkpoint. So few changes are quick to replay after a crash.
+const smallDivisor, smallEvery = 32, 10
 
-// run takes a checkpoint at every interval, or more rarely while little changes, and early when much has, until ctx is done.
+// run writes checkpoints until ctx is done. It writes one per interval, fewer while little changes, and an early one when much has changed.
 func (c *checkpointer) run(ctx context.Context) {
 	c.change(func() { c.runs = true })
 	defer c.change(func() { c.runs = false })
@@ -76,22 +76,24 @@ func (c *checkpointer) run(ctx context.Context) {
 		case <-tick.C:
 		case <-c.early:
 		}
-		if c.rests(passed) || !c.due() {
+		if c.deferSmall(passed) || !c.due() {
 			continue
 		}
 		passed = 0
-		// A lack of space has been noted and is tried again; anything else ends the node.
+		// A full disk has been logged and will be retried. Any other error stops the node.
 		_ = c.take(nil)
 	}
 }
 
-// rests reports whether so little has changed that this interval, the last of so many without a checkpoint, passes as well.
-func (c *checkpointer) rests(passed int) bool {
+// deferSmall reports whether the changes are small enough to skip this interval. passed is the number of intervals since the last
+// checkpoint.
+func (c *checkpointer) deferSmall(passed int) bool {
 	early, _ := c.bounds()
-	return passed < smallEvery && c.dirty.Load() < early/smallPart
+	return passed < smallEvery && c.dirty.Load() < early/smallDivisor
 }
 
-// due reports whether it is worth trying: each try on a full disk writes all that there is room for, and has bbolt look through its whole file.
+// due reports whether the backoff after a full disk has ended. Failed attempts are expensive, because each fills the remaining space and
+// makes bbolt scan its whole file.
 func (c *checkpointer) due() bool {
 	c.cycle.Lock()
 	defer c.cycle.Unlock()
@@ -99,54 +101,55 @@ func (c *checkpointer) due() bool {
 	return c.retry.due(time.Now(), free, known)
 }
 
-// retryLimit bounds the pause between two tries on a disk that stays full.
+// retryLimit is the longest delay between two attempts on a full disk.
 const retryLimit = 15 * time.Second
 
-// retry says when to try again after a lack of space: after a pause that doubles, or as soon as there is more room.
+// retry is the backoff for checkpoints on a full disk. The delay doubles after each failure, and ends early when space is freed.
 type retry struct {
-	pause time.Duration // 0: the last try went well
+	pause time.Duration // 0 if the last attempt succeeded
 	at    time.Time
-	free  uint64 // when it failed
+	free  uint64 // free space at the last failure
 }
 
-// failed takes note of a try that failed.
+// failed records a failed attempt. first is the initial delay.
 func (r *retry) failed(now time.Time, free uint64, first time.Duration) {
 	r.pause = min(max(2*r.pause, first), retryLimit)
 	r.at, r.free = now.Add(r.pause), free
 }
 
-// due reports whether it is time. A little more room is what the failed try gave back.
+// due reports whether the delay has elapsed or the free space has grown significantly. A small increase does not count, because it may be
+// the space that the failed attempt released.
 func (r *retry) due(now time.Time, free uint64, known bool) bool {
 	const more = 1 << 20
 	return r.pause == 0 || !now.Before(r.at) || known && free > r.free+r.free/8+more
 }
 
-// take makes the state durable as it is now, or does nothing if it is already. With a floor it also makes the file's
-// position at least the floor's, which raft has asked for: the entries between the last one applied and the floor are
-// raft's own, and change nothing.
+// take writes a checkpoint of the current state, unless the state file is already up to date. If floor is not nil, take also advances the
+// file's position to at least floor, as raft requires for a snapshot. The entries between the last applied entry and floor are raft's
+// internal entries, which do not change the state.
 //
-// ErrNoSpace: the frozen checkpoint is kept, and the next call goes on with it. Any other error has ended the node.
+// After ErrNoSpace, the frozen checkpoint is kept and the next call retries it. Any other write error stops the node.
 func (c *checkpointer) take(floor *store.Position) error {
 	c.cycle.Lock()
 	defer c.cycle.Unlock()
 	return c.checkpoint(floor, nil)
 }
 
-// at makes the state durable as it is now. note sees the machine at that position, under its lock, and then runs while the
-// file is still at it.
-func (c *checkpointer) at(note func(*task.Machine, store.Position), then func() error) error {
+// takeAndRun writes a checkpoint of the current state. It calls inspect under the machine's lock at the checkpoint's position, and calls
+// then while the state file is still at that position.
+func (c *checkpointer) takeAndRun(inspect func(*task.Machine, store.Position), then func() error) error {
 	c.cycle.Lock()
 	defer c.cycle.Unlock()
-	if err := c.checkpoint(nil, note); err != nil {
+	if err := c.checkpoint(nil, inspect); err != nil {
 		return err
 	}
 	return then()
 }
 
-// checkpoint is one cycle. Needs cycle.
-func (c *checkpointer) checkpoint(floor *store.Position, note func(*task.Machine, store.Position)) error {
+// checkpoint writes one checkpoint. The caller must hold c.cycle.
+func (c *checkpointer) checkpoint(floor *store.Position, inspect func(*task.Machine, store.Position)) error {
 	start := time.Now()
-	if c.pending != nil { // an earlier one that failed: the state has moved on since
+	if c.pending != nil { // first finish a checkpoint that failed earlier
 		if err := c.commit(); err != nil {
 			return err
 		}
@@ -154,7 +157,7 @@ func (c *checkpointer) checkpoint(floor *store.Position, note func(*task.Machine
 	for !c.prepare() {
 	}
 	frozen := time.Now()
-	if changed, err := c.freeze(floor, note); err != nil {
+	if changed, err := c.freeze(floor, inspect); err != nil {
 		return err
 	} else if !changed {
 		c.current.Store(frozen.UnixNano())
@@ -170,32 +173,35 @@ func (c *checkpointer) checkpoint(floor *store.Position, note func(*task.Machine
 	return err
 }
 
-// prepare leaves little to freeze, which others wait for.
+// prepare encodes some of the changed records in advance, to shorten the time for which freeze holds the lock. It reports whether it is
+// done.
 func (c *checkpointer) prepare() bool {
 	c.replica.mu.Lock()
 	defer c.replica.mu.Unlock()
 	return c.replica.machine.Prepare(prepareStep)
 }
 
-// errLeaving refuses a checkpoint of a state that has executed a part of an entry only: the restored one behind it isn't there yet.
-var errLeaving = fmt.Errorf("%w: the state is being replaced by a restore: try again", ErrRefused)
+// errRestoring rejects a checkpoint while a restore entry is half applied: the machine has processed the entry, but the restored state is
+// not installed yet.
+var errRestoring = fmt.Errorf("%w: the state is being replaced by a restore: try again", ErrRefused)
 
-// freeze begins a checkpoint; false: the file has it all. note, if there is one, sees what is frozen.
-func (c *checkpointer) freeze(floor *store.Position, note func(*task.Machine, store.Position)) (bool, error) {
+// freeze starts a checkpoint. It returns false if the state file is already up to date. If inspect is not nil, it is called with the state
+// that is being frozen.
+func (c *checkpointer) freeze(floor *store.Position, inspect func(*task.Machine, store.Position)) (bool, error) {
 	r := c.replica
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.leaving {
-		return false, errLeaving
+	if r.restoring {
+		return false, errRestoring
 	}
 	if floor != nil && r.position.Index < floor.Index {
-		epochs := r.position.Epochs // raft's own entries begin none
+		epochs := r.position.Epochs // internal entries do not start an epoch
 		r.position = *floor
 		r.position.Epochs = epochs
 		r.applied.advance(floor.Index)
 	}
-	if note != nil {
-		note(r.machine, r.position)
+	if inspect != nil {
+		inspect(r.machine, r.position)
 	}
 	if r.position.Index <= c.store.Position().Index {
 		// The last entry's changes may have been noted after the checkpoint that wrote them began. Apply must not wait for them.
@@ -215,14 +221,14 @@ func (c *checkpointer) capture() bool {
 	return c.replica.machine.Capture(captureStep)
 }
 
-// shed lets payloads of the written checkpoint leave memory.
+// shed evicts some checkpointed payloads from memory, and reports whether it is done.
 func (c *checkpointer) shed() bool {
 	c.replica.mu.Lock()
 	defer c.replica.mu.Unlock()
 	return c.replica.machine.Shed(c.config.PayloadBudget, captureStep)
 }
 
-// commit writes the frozen checkpoint. Needs cycle.
+// commit writes the frozen checkpoint. The caller must hold c.cycle.
 func (c *checkpointer) commit() error {
 	c.change(func() { c.writing = true })
 	defer c.change(func() { c.writing = false })
@@ -255,7 +261,7 @@ func (c *checkpointer) commit() error {
 	return nil
 }
 
-// change changes what throttle looks at, and has it look again.
+// change runs fn under c.mu, and wakes throttle to check its condition again.
 func (c *checkpointer) change(fn func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -263,8 +269,8 @@ func (c *checkpointer) change(fn func()) {
 	c.done.Broadcast()
 }
 
-// note takes the bytes that the next checkpoint writes, after each entry.
-func (c *checkpointer) note(dirty int) {
+// setDirty records the size of the next checkpoint after each entry, and triggers an early checkpoint if it is large.
+func (c *checkpointer) setDirty(dirty int) {
 	c.dirty.Store(int64(dirty))
 	if early, _ := c.bounds(); int64(dirty) < early {
 		return
@@ -275,11 +281,11 @@ func (c *checkpointer) note(dirty int) {
 	}
 }
 
-// throttle makes applying wait when too much has changed since the last checkpoint, until one begins or, if one is being
-// written, ends.
+// throttle blocks the application of entries while the changes since the last checkpoint exceed the hard limit. It returns when the next
+// checkpoint has frozen them, or when waiting cannot help.
 //
-// Invariant: a checkpoint fits on the disk. It needs new pages for what changed, and sets as many free for the next; so
-// what changes between two is kept small against the free space.
+// This keeps each checkpoint small enough to fit on the disk. A checkpoint writes its changes to new pages and frees the old pages only
+// afterward, so the changes must stay small relative to the free space.
 func (c *checkpointer) throttle() {
 	if _, hard := c.bounds(); c.dirty.Load() < hard {
 		return
@@ -287,7 +293,7 @@ func (c *checkpointer) throttle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	waited := false
-	for c.holdsUp() {
+	for c.mustWait() {
 		waited = true
 		c.done.Wait()
 	}
@@ -296,9 +302,9 @@ func (c *checkpointer) throttle() {
 	}
 }
 
-// holdsUp reports whether applying must wait. It doesn't where waiting is in vain: no checkpoint comes, or it can't be
-// written. Needs mu.
-func (c *checkpointer) holdsUp() bool {
+// mustWait reports whether applying entries must wait for a checkpoint. It returns false if the checkpointer is not running or cannot
+// write, because the wait would never end. The caller must hold c.mu.
+func (c *checkpointer) mustWait() bool {
 	_, hard := c.bounds()
 	switch {
 	case c.dirty.Load() < hard || c.fatal.get() != nil:
@@ -310,13 +316,13 @@ func (c *checkpointer) holdsUp() bool {
 	}
 }
 
-// diskShare is the part of the free space that the changes between two checkpoints may take.
+// diskShare limits the changes between two checkpoints to 1/diskShare of the free space.
 const diskShare = 4
 
-// minBytes is the least that begins a checkpoint early, however little space there is.
+// minBytes is the lowest threshold for an early checkpoint, however little space is free.
 const minBytes = 256 << 10
 
-// bounds returns how many bytes of changes begin a checkpoint, and how many make applying wait for one.
+// bounds returns the sizes of changes at which an early checkpoint starts, and at which applying entries waits for a checkpoint.
 func (c *checkpointer) bounds() (early, hard int64) {
 	early, hard = int64(c.config.Bytes), int64(c.config.HardBytes)
 	if free, ok := c.free(); ok {
@@ -326,18 +332,18 @@ func (c *checkpointer) bounds() (early, hard int64) {
 	return early, hard
 }
 
-// owed is about how many bytes the state file will grow by what was applied already.
-func (c *checkpointer) owed() uint64 {
+// pendingGrowth estimates by how many bytes the state file will grow for the entries that are already applied.
+func (c *checkpointer) pendingGrowth() uint64 {
 	bytes := uint64(c.dirty.Load() + c.unwritten.Load())
-	return bytes + bytes/2 // bolt's pages are never full, and those on the way to the root are written too
+	return bytes + bytes/2 // bbolt leaves pages partly empty, and also rewrites their ancestors
 }
 
-// flooded reports that the state file can't be written and too much waits for it: no more tasks may come.
-func (c *checkpointer) flooded() bool {
+// backlogged reports whether the state file cannot be written and the changes have reached HardBytes. New tasks must then be rejected.
+func (c *checkpointer) backlogged() bool {
 	return c.problem.Load() != nil && c.dirty.Load() >= int64(c.config.HardBytes)
 }
 
-// degraded is why the state file can't be written; empty: it can.
+// degraded returns why the state file cannot be written, or "" if it can.
 func (c *checkpointer) degraded() string {
 	if p := c.problem.Load(); p != nil {
 		return *p
@@ -345,7 +351,7 @@ func (c *checkpointer) degraded() string {
 	return ""
 }
 
-// abandon forgets the frozen checkpoint of a state that has been replaced, and runs fn before any other is taken.
+// abandon runs fn, which replaces the state, while no checkpoint can run. If fn succeeds, it discards the old state's frozen checkpoint.
 func (c *checkpointer) abandon(fn func() error) error {
 	c.cycle.Lock()
 	defer c.cycle.Unlock()

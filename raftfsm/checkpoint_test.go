@@ -13,15 +13,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fullStore is a state file whose disk is full.
+// fullStore is a state file on a full disk.
 type fullStore struct {
-	room  bool
-	tries int
+	hasSpace bool
+	tries    int
 }
 
 func (s *fullStore) Commit(*task.Checkpoint, store.Position) error {
 	s.tries++
-	if s.room {
+	if s.hasSpace {
 		return nil
 	}
 	return store.ErrNoSpace
@@ -30,9 +30,9 @@ func (s *fullStore) Commit(*task.Checkpoint, store.Position) error {
 func (s *fullStore) Position() store.Position   { return store.Position{} }
 func (s *fullStore) View() (*store.View, error) { return nil, store.ErrClosed }
 
-// TestCheckpointsOfAFullDisk: much that changes is no reason to try again and again where nothing can be written; and more room is one to do
-// it at once.
-func TestCheckpointsOfAFullDisk(t *testing.T) {
+// TestCheckpointBacksOffOnFullDisk checks that checkpoints back off on a full disk however much changes, and resume as soon as space is
+// freed.
+func TestCheckpointBacksOffOnFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &fullStore{}
 		free := uint64(0)
@@ -50,7 +50,7 @@ func TestCheckpointsOfAFullDisk(t *testing.T) {
 			for range d / (10 * time.Millisecond) {
 				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
-				c.note(1 << 20)
+				c.setDirty(1 << 20)
 			}
 			synctest.Wait()
 		}
@@ -58,36 +58,36 @@ func TestCheckpointsOfAFullDisk(t *testing.T) {
 		if disk.tries < 2 || disk.tries > 10 {
 			t.Errorf("%d tries in a minute", disk.tries)
 		}
-		disk.room, free, disk.tries = true, 1<<30, 0
+		disk.hasSpace, free, disk.tries = true, 1<<30, 0
 		note(20 * time.Millisecond)
 		if disk.tries == 0 || c.degraded() != "" {
-			t.Errorf("with room: %d tries, %q", disk.tries, c.degraded())
+			t.Errorf("with free space: %d attempts, %q", disk.tries, c.degraded())
 		}
 		cancel()
 		<-done
 	})
 }
 
-// TestSmallCheckpointsRest: little that has changed waits for the tenth interval, lest the log's writes wait for the state file's.
-func TestSmallCheckpointsRest(t *testing.T) {
-	c := newCheckpointer(CheckpointConfig{Interval: time.Second, Bytes: 32 * smallPart, HardBytes: 64 * smallPart}, nil, nil)
+// TestSmallCheckpointIsDeferred checks that small changes are written only every tenth interval.
+func TestSmallCheckpointIsDeferred(t *testing.T) {
+	c := newCheckpointer(CheckpointConfig{Interval: time.Second, Bytes: 32 * smallDivisor, HardBytes: 64 * smallDivisor}, nil, nil)
 	for _, x := range []struct {
-		dirty  int64
-		passed int
-		rests  bool
+		dirty    int64
+		passed   int
+		deferred bool
 	}{{0, 1, true}, {31, 9, true}, {31, 10, false}, {32, 1, false}} {
 		c.dirty.Store(x.dirty)
-		if c.rests(x.passed) != x.rests {
-			t.Errorf("with %d bytes after %d intervals it rests: %t", x.dirty, x.passed, !x.rests)
+		if c.deferSmall(x.passed) != x.deferred {
+			t.Errorf("deferSmall with %d bytes after %d intervals = %t, want the opposite", x.dirty, x.passed, !x.deferred)
 		}
 	}
 }
 
-// TestCheckpointFreezesLittle: nothing is executed while a checkpoint is frozen, so that what changed is encoded in steps before.
-func TestCheckpointFreezesLittle(t *testing.T) {
+// TestCheckpointPreparesBeforeFreezing checks that changes are encoded in steps before the freeze, which blocks the application of entries.
+func TestCheckpointPreparesBeforeFreezing(t *testing.T) {
 	r := newReplica(task.NewMachine(), store.Position{}, &checksums{}, 0)
 	c := newCheckpointer(CheckpointConfig{}, r, nil)
-	c.store, c.metrics, c.logger, c.fatal = &fullStore{room: true}, newMetrics(nil), testLogger(t), newFatal()
+	c.store, c.metrics, c.logger, c.fatal = &fullStore{hasSpace: true}, newMetrics(nil), testLogger(t), newFatal()
 	c.compact = func(store.Position) {}
 	enqueue := &task.Enqueue{Tasks: make([]task.NewTask, 3*prepareStep)}
 	for i := range enqueue.Tasks {
@@ -98,7 +98,7 @@ func TestCheckpointFreezesLittle(t *testing.T) {
 		t.Fatal(err)
 	}
 	little := false
-	if err := c.at(func(m *task.Machine, _ store.Position) { little = m.Prepare(prepareStep) }, func() error { return nil }); err != nil {
+	if err := c.takeAndRun(func(m *task.Machine, _ store.Position) { little = m.Prepare(prepareStep) }, func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if !little {
@@ -106,21 +106,21 @@ func TestCheckpointFreezesLittle(t *testing.T) {
 	}
 }
 
-// TestLateNoteDoesNotBlockApply covers a checkpoint that begins between an entry and the note of its changes. The note then counts
-// bytes that are already written, and the next entry waits for a checkpoint that has nothing to write.
-func TestLateNoteDoesNotBlockApply(t *testing.T) {
-	g := newGroup(t, 1, func(*Config) {})
+// TestLateDirtySizeDoesNotBlockApply covers a checkpoint that begins between an entry and its call of setDirty. The size then includes
+// bytes that are already written, and the next entry would wait for a checkpoint that has nothing to write.
+func TestLateDirtySizeDoesNotBlockApply(t *testing.T) {
+	g := newCluster(t, 1, func(*Config) {})
 	g.awaitSupportedLevel()
 	c := g.leader().checkpoints
 	if err := c.take(nil); err != nil {
 		t.Fatal(err)
 	}
-	c.note(c.config.HardBytes)
+	c.setDirty(c.config.HardBytes)
 	if err := c.take(nil); err != nil {
 		t.Fatal(err)
 	}
 	if dirty := c.dirty.Load(); dirty >= int64(c.config.HardBytes) {
 		t.Fatalf("%d bytes count as unwritten after a checkpoint", dirty)
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 }

@@ -10,34 +10,34 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Checksum is the hash of a member's state as it was right after an entry of the log.
+// Checksum is the hash of a member's state immediately after a log entry.
 type Checksum struct {
 	Index uint64
 	Hash  uint64
 }
 
-// checksumsKept is how many hashes a member remembers: those of the last minutes, so that a member that lags, and the
-// verdict, which comes an entry later, still find theirs.
+// checksumsKept is the number of hashes that a member keeps. They cover a few minutes, so that they can still be compared with those of a
+// lagging member, and with a verdict, which arrives in a later entry.
 const checksumsKept = 16
 
-// checksums are the last hashes that were taken of this member's state.
+// checksums holds this member's most recent state hashes.
 //
-// Invariant: each was taken between the entry of its index, which has a Checksum command, and the next, so that members
-// whose state is the same have the same.
+// Each hash is computed after an entry with a Checksum command and before the next entry, so members with the same state have the same hash
+// at that index.
 type checksums struct {
-	dir     string // of the data, which is marked when the state turns out to have diverged
+	dir     string // data directory, which is marked if the state has diverged
 	metrics *metrics
 
-	mu     sync.Mutex    // guards the rest
-	kept   []Checksum    // by ascending index
-	agreed Checksum      // the last verdict that was on a hash of these, and the same
-	news   chan struct{} // closed when agreed changes; nil: nobody waits
+	mu      sync.Mutex    // guards the fields below
+	kept    []Checksum    // by ascending index
+	agreed  Checksum      // latest verdict that matched one of the kept hashes
+	changed chan struct{} // closed when agreed changes; created on demand by awaitAgreed
 }
 
 // Checksums returns the last hashes of this member's state, by ascending index, for the leader to compare.
 func (n *Node) Checksums() []Checksum { return n.replica.checksums.list() }
 
-func (c *checksums) note(x Checksum) {
+func (c *checksums) add(x Checksum) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.kept) == checksumsKept {
@@ -52,14 +52,14 @@ func (c *checksums) list() []Checksum {
 	return append([]Checksum(nil), c.kept...)
 }
 
-// clear forgets the hashes of a state that was replaced: a verdict on it doesn't concern the new one.
+// clear discards the hashes after the state has been replaced, because verdicts on the old state do not apply to the new one.
 func (c *checksums) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.kept, c.agreed = nil, Checksum{}
 }
 
-// last is the index of the newest; 0: there is none.
+// last returns the index of the newest hash, or 0 if there is none.
 func (c *checksums) last() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +69,8 @@ func (c *checksums) last() uint64 {
 	return 0
 }
 
-// check holds this member's state against what the majority has. If it differs the data directory is marked, and the
-// node must end with the error.
+// check compares this member's hash with the majority's, if it has a hash at that index. On a mismatch, it marks the data directory and
+// returns ErrDiverged, and the caller must stop the node.
 func (c *checksums) check(agreed Checksum) error {
 	own, known := hashAt(c.list(), agreed.Index)
 	if !known {
@@ -85,7 +85,7 @@ func (c *checksums) check(agreed Checksum) error {
 	return errors.Join(fmt.Errorf("%w: %s", ErrDiverged, where), store.MarkDiverged(c.dir, where))
 }
 
-// hashAt finds the hash that was taken after an entry.
+// hashAt returns the hash at index from list.
 func hashAt(list []Checksum, index uint64) (hash uint64, ok bool) {
 	for _, c := range list {
 		if c.Index == index {
@@ -95,7 +95,7 @@ func hashAt(list []Checksum, index uint64) (hash uint64, ok bool) {
 	return 0, false
 }
 
-// refuseDiverged refuses a data directory whose state has been found to differ from the cluster's.
+// refuseDiverged returns an error if the data directory is marked as diverged from the cluster.
 func refuseDiverged(dir string) error {
 	where, marked, err := store.Divergence(dir)
 	if !marked {
@@ -104,11 +104,11 @@ func refuseDiverged(dir string) error {
 	if strings.Contains(where, ": repeat 'rowlock ") { // an offline command was interrupted, and this may be the last copy of the data
 		return fmt.Errorf("cannot serve from data directory %s: %s", dir, where)
 	}
-	return errors.Join(fmt.Errorf("%w: %s. Empty %s and restart: the server rejoins as a new member and copies the "+
-		"state from the others", ErrDiverged, where, dir), err)
+	return errors.Join(fmt.Errorf("%w: %s. Empty %s and restart: the server rejoins as a new member and copies the state from the others",
+		ErrDiverged, where, dir), err)
 }
 
-// agree notes a verdict that this member's state was found to agree with.
+// agree records a verdict that matches this member's state.
 func (c *checksums) agree(x Checksum) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,27 +116,27 @@ func (c *checksums) agree(x Checksum) {
 		return
 	}
 	c.agreed = x
-	if c.news != nil {
-		close(c.news)
-		c.news = nil
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
 	}
 }
 
-// awaitAgreed returns a verdict at or after an entry.
+// awaitAgreed waits for a matching verdict at or after index, and returns it.
 func (c *checksums) awaitAgreed(ctx context.Context, index uint64) (Checksum, error) {
 	for {
 		c.mu.Lock()
 		agreed := c.agreed
-		if c.news == nil {
-			c.news = make(chan struct{})
+		if c.changed == nil {
+			c.changed = make(chan struct{})
 		}
-		news := c.news
+		changed := c.changed
 		c.mu.Unlock()
 		if agreed.Index >= index {
 			return agreed, nil
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return Checksum{}, ctx.Err()
 		}

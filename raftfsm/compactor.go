@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	// minTrailing entries stay behind the state, whatever their bytes, for members that are almost up to date.
+	// minTrailing is the number of checkpointed entries that are always kept, regardless of their size, for members that lag slightly.
 	minTrailing = 64
-	// compactStep is how many entries one transaction deletes: few, as the log can't be written meanwhile.
+	// compactStep is the number of entries deleted per transaction. It is small because appends wait for the deletion.
 	compactStep = 256
-	// compactWorth is how many entries must be there to delete.
-	compactWorth = 64
+	// minCompaction is the smallest number of entries that is worth deleting.
+	minCompaction = 64
 	// pinLinger is the default of RaftConfig.linger.
 	pinLinger = time.Minute
-	// pinBytes is how large the log may get because of pins.
+	// pinBytes is the log size at which pins are ignored.
 	pinBytes = 1 << 30
 )
 
-// compactor deletes the log's oldest entries, little and often: a deletion is a write like any other.
+// compactor deletes the oldest log entries. It does so often and in small steps, because a deletion blocks appends like any other write.
 //
-// Invariant: the entry at the state file's position and those behind it are never deleted.
+// It never deletes the entry at the state file's position or any later entry.
 type compactor struct {
 	log    *raftLog
 	config RaftConfig
@@ -38,13 +38,13 @@ type compactor struct {
 	pins map[*pin]struct{}
 }
 
-// pin keeps the entries from an index on.
+// pin protects the entries from index onward from compaction.
 type pin struct {
 	index   uint64
-	expires time.Time // zero: while the snapshot is being sent
+	expires time.Time // zero until the pin is released
 }
 
-// hold pins the entries from index on, until the returned function is called: with linger a while longer.
+// hold pins the entries from index onward until release is called. If linger is true, the pin lasts for another RaftConfig.linger.
 func (c *compactor) hold(index uint64) (release func(linger bool)) {
 	p := &pin{index: index}
 	c.mu.Lock()
@@ -60,7 +60,7 @@ func (c *compactor) hold(index uint64) (release func(linger bool)) {
 	}
 }
 
-// pinned is the lowest index that is pinned; false: none.
+// pinned returns the lowest pinned index, if there is one. It also removes expired pins.
 func (c *compactor) pinned() (lowest uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,7 +77,7 @@ func (c *compactor) pinned() (lowest uint64, ok bool) {
 	return lowest, ok
 }
 
-// compact deletes what nobody needs once the state file is at durable.
+// compact deletes the entries that are no longer needed now that the state file is at durable.
 func (c *compactor) compact(durable store.Position) {
 	first, err := c.log.FirstIndex()
 	if err != nil || first == 0 {
@@ -88,7 +88,7 @@ func (c *compactor) compact(durable store.Position) {
 		return
 	}
 	end := c.end(durable.Index, last) // exclusive
-	if end < first+compactWorth {
+	if end < first+minCompaction {
 		return
 	}
 	for first < end {
@@ -101,7 +101,7 @@ func (c *compactor) compact(durable store.Position) {
 	}
 }
 
-// end is the first index to keep.
+// end returns the first index to keep.
 func (c *compactor) end(durable, last uint64) uint64 {
 	if durable <= minTrailing || last <= minTrailing {
 		return 0
@@ -114,22 +114,22 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	return min(end, c.archive.from(end))
 }
 
-// archiveWait is how long after the last archive a member that doesn't archive by itself keeps the log for the next one: a
-// day, for those who archive by a command, and an hour.
+// archiveWait is how long after the last archive a member without an archive configuration keeps unarchived entries. It allows for a daily
+// archive command that runs up to an hour late.
 const archiveWait = task.Duration(25 * time.Hour / time.Microsecond)
 
-// archivePin keeps the entries that wait to be archived, on every member, as any may lead next.
+// archivePin keeps the entries that are not archived yet. Every member keeps them, because any member may become the leader.
 //
-// Invariant: what it keeps is bounded in bytes, and by half of the disk's room. Beyond that nothing is kept: the archive
-// has a gap then, whatever is kept.
+// The log may grow to RaftConfig.ArchiveBytes, and to half of the disk space that is available to it. Beyond that, no entries are kept for
+// the archive, because it will have a gap in any case.
 type archivePin struct {
 	replica *replica
 	log     *raftLog
-	room    *disk.Room
+	space   *disk.Room
 	config  Config
 }
 
-// from is the lowest index to keep, where those from end on are kept in any case.
+// from returns the first index to keep, given that the entries from end onward are kept anyway.
 func (p *archivePin) from(end uint64) uint64 {
 	var archived task.Archived
 	var now task.Time
@@ -142,11 +142,11 @@ func (p *archivePin) from(end uint64) uint64 {
 		return end // there is a gap already
 	}
 	bytes := p.log.Bytes()
-	most := p.config.Raft.ArchiveBytes
-	if free, ok := p.room.Free(); ok {
-		most = min(most, (bytes+free)/2)
+	limit := p.config.Raft.ArchiveBytes
+	if free, ok := p.space.Free(); ok {
+		limit = min(limit, (bytes+free)/2)
 	}
-	if bytes > most {
+	if bytes > limit {
 		return end
 	}
 	return next - min(next, minTrailing)

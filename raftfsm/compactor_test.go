@@ -10,22 +10,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// archiving is a config whose log is compacted at once where nothing keeps it.
-func archiving(c *Config) {
+// compactEagerly configures a member to compact its log as early as possible.
+func compactEagerly(c *Config) {
 	c.Raft.TrailingLogs, c.Raft.TrailingBytes = minTrailing, 1
 	c.Checkpoints.Interval = 5 * time.Millisecond
 }
 
-// fill proposes entries, one after the other.
+// fill proposes the given number of entries sequentially.
 func fill(t *testing.T, n *Node, entries int) {
 	t.Helper()
 	for range entries {
 		propose(t, n, enqueue("q", 4))
 	}
-	eventually(t, "all that was answered counts as executed", func() bool { return n.Applied() >= n.replica.at().Index })
+	eventually(t, "the applied index catches up", func() bool { return n.Applied() >= n.replica.at().Index })
 }
 
-// firstIndex is the oldest entry of a member's log.
+// firstIndex returns the index of the oldest entry in a member's log.
 func firstIndex(t *testing.T, n *Node) uint64 {
 	t.Helper()
 	first, err := n.log.FirstIndex()
@@ -35,19 +35,19 @@ func firstIndex(t *testing.T, n *Node) uint64 {
 	return first
 }
 
-// TestLogWaitsForArchive: entries stay until they are archived, and go then.
-func TestLogWaitsForArchive(t *testing.T) {
-	g := newGroup(t, 1, archiving)
+// TestCompactionWaitsForArchive checks that entries are kept until they are archived, and are compacted afterward.
+func TestCompactionWaitsForArchive(t *testing.T) {
+	g := newCluster(t, 1, compactEagerly)
 	n := g.leader().Node
-	g.insist(&task.NoteArchived{Index: n.Applied()})
+	g.mustApply(&task.NoteArchived{Index: n.Applied()})
 	archived := n.Applied()
 	fill(t, n, 600)
-	eventually(t, "a checkpoint of them all", func() bool { return n.store.Position().Index >= n.Applied()-1 })
+	eventually(t, "all entries are checkpointed", func() bool { return n.store.Position().Index >= n.Applied()-1 })
 	var seen uint64
 	end := n.Applied()
 	last, err := n.ReadLog(archived, 1<<30, func(e LogEntry) error {
 		if e.Index != archived+seen+1 {
-			t.Fatalf("entry %d comes behind %d others", e.Index, seen)
+			t.Fatalf("got entry %d after %d entries", e.Index, seen)
 		}
 		seen++
 		return nil
@@ -55,31 +55,31 @@ func TestLogWaitsForArchive(t *testing.T) {
 	if err != nil || last < end || seen < 600 {
 		t.Fatalf("read up to %d: %v", last, err)
 	}
-	g.insist(&task.NoteArchived{Index: last})
-	eventually(t, "what is archived is compacted", func() bool {
+	g.mustApply(&task.NoteArchived{Index: last})
+	eventually(t, "the archived entries are compacted", func() bool {
 		fill(t, n, 1)
 		return firstIndex(t, n) > archived+1
 	})
 	if _, err := n.ReadLog(archived, 1<<30, func(LogEntry) error { return nil }); !errors.Is(err, ErrLogGap) {
-		t.Errorf("a gap isn't told: %v", err)
+		t.Errorf("reading compacted entries: got %v, want ErrLogGap", err)
 	}
-	if _, err := n.executed.term(archived); !errors.Is(err, ErrLogGap) {
-		t.Errorf("the term of an entry that isn't there: %v", err)
+	if _, err := n.appliedLog.term(archived); !errors.Is(err, ErrLogGap) {
+		t.Errorf("term of a compacted entry: got %v, want ErrLogGap", err)
 	}
 }
 
-// TestLogWaitsWithinBounds: an archive that nobody makes doesn't fill the disk.
-func TestLogWaitsWithinBounds(t *testing.T) {
-	g := newGroup(t, 1, func(c *Config) {
-		archiving(c)
+// TestUnarchivedLogIsBounded checks that the log does not grow without limit if archiving stops.
+func TestUnarchivedLogIsBounded(t *testing.T) {
+	g := newCluster(t, 1, func(c *Config) {
+		compactEagerly(c)
 		c.Raft.ArchiveBytes = 64 << 10
 	})
 	n := g.leader().Node
 	archived := n.Applied()
-	g.insist(&task.NoteArchived{Index: archived})
+	g.mustApply(&task.NoteArchived{Index: archived})
 	fill(t, n, 100)
 	if first := firstIndex(t, n); first > archived+1 {
-		t.Fatalf("the log begins at %d, though little waits behind %d", first, archived)
+		t.Fatalf("the log begins at %d, want all entries after %d", first, archived)
 	}
 	eventually(t, "the bound is kept", func() bool {
 		fill(t, n, 50)
@@ -91,33 +91,34 @@ func TestLogWaitsWithinBounds(t *testing.T) {
 	})
 }
 
-// TestInstalledStateIsNoLog: a member that got its state from the leader doesn't take the noop in its log, which stands for
-// what it doesn't have, for an entry.
-func TestInstalledStateIsNoLog(t *testing.T) {
-	g := newGroup(t, 1, archiving)
+// TestReadLogRejectsPlaceholder checks that the placeholder written for an installed snapshot is reported as a gap, not returned as an
+// entry.
+func TestReadLogRejectsPlaceholder(t *testing.T) {
+	g := newCluster(t, 1, compactEagerly)
 	n := g.leader().Node
 	fill(t, n, 10)
 	at := n.replica.at()
 	p := at
 	p.Index--
-	p.Term++ // as if what the log holds had never been committed
-	if err := n.log.follow(p); err != nil {
+	p.Term++ // as if the log's entry had never been committed
+	if err := n.log.reconcileSnapshot(p); err != nil {
 		t.Fatal(err)
 	}
 	_, err := n.ReadLog(p.Index-1, 1<<20, func(e LogEntry) error {
-		t.Errorf("entry %d is taken for one that was executed", e.Index)
+		t.Errorf("the placeholder at %d was returned as an applied entry", e.Index)
 		return nil
 	})
 	if !errors.Is(err, ErrLogGap) {
-		t.Errorf("it reads across: %v", err)
+		t.Errorf("reading the placeholder: got %v, want ErrLogGap", err)
 	}
 }
 
-// TestFollowersLogsAreWhole: what a leader appended, its noops too, is known for it in the logs of those that may lead next.
-func TestFollowersLogsAreWhole(t *testing.T) {
-	g := newGroup(t, 3, nil)
+// TestReadLogOnFollowersIncludesNoops checks that every member can read the whole log, and does not mistake a leader's no-ops for
+// placeholders.
+func TestReadLogOnFollowersIncludesNoops(t *testing.T) {
+	g := newCluster(t, 3, nil)
 	for range 2 {
-		g.insist(enqueue("q", 3))
+		g.mustApply(enqueue("q", 3))
 		g.handOver()
 	}
 	g.converge()

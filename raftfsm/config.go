@@ -16,134 +16,134 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Config is all that a Node needs to know. Zero fields take the defaults of their comments.
+// Config configures a Node. Fields with a zero value take their documented defaults.
 type Config struct {
-	// DataDir holds everything durable. Required.
+	// DataDir is the directory for all durable data. Required.
 	DataDir string
-	// NodeID is the member's name: letters, digits, dots, dashes and underscores. Required. Together with a random
-	// incarnation from the data directory it makes the Raft server ID, so that a wiped member is a new one.
+	// NodeID is the member's name, made of letters, digits, dots, dashes and underscores. Required. The Raft server ID combines it with the
+	// random incarnation in the data directory, so a wiped server becomes a new member.
 	NodeID string
-	// ClusterID is checked on every connection between members. Empty: the data directory's; a bootstrapping node makes
-	// one up.
+	// ClusterID is checked on every connection between members. If it is empty, the ID in the data directory is used, or a bootstrapping
+	// node generates one.
 	ClusterID string
-	// RaftAddr is host:port to listen on for other members; port 0 picks one. Default 127.0.0.1:0.
+	// RaftAddr is the host:port to listen on for other members. Port 0 selects a free port. Default 127.0.0.1:0.
 	RaftAddr string
-	// AdvertiseHost is the name under which other members reach this one, resolved anew at every dial. Default: the host
-	// that it listens on, which then must not be unspecified (0.0.0.0).
+	// AdvertiseHost is the host name that other members dial. They resolve it on every dial. The default is the listening host, which must
+	// then not be an unspecified address such as 0.0.0.0.
 	AdvertiseHost string
-	// Security is how members know each other; nil: whoever reaches RaftAddr and knows the cluster's ID is taken for a member.
+	// Security configures TLS and authentication between members. If it is nil, any client that can reach RaftAddr and knows the cluster ID
+	// is accepted as a member.
 	Security *cert.Security
-	// Bootstrap makes a data directory without state a cluster of this member and the founders, all voters. It does nothing
-	// where there is state. Founders must have agreed: no other cluster may have any of them.
+	// Bootstrap forms a new cluster whose voters are this member and Founders. It has no effect if the data directory has state. Each
+	// founder must have agreed not to join any other cluster.
 	Bootstrap bool
 	Founders  []Founder
-	// Form finds or founds a cluster for a data directory without state, before raft starts; nil: none is looked for.
+	// Form finds or bootstraps a cluster before Raft starts. It is called only if the data directory has no state, and may be nil.
 	Form func(Forming) (Founding, error)
-	// SupportedLevel is the highest feature level that this member supports. Default task.SupportedLevel, and only tests
-	// have another.
+	// SupportedLevel is the highest feature level that this member supports. Default task.SupportedLevel. Only tests change it.
 	SupportedLevel uint32
-	// MaxVoters is up to how many members become voters by themselves; the others stay standbys. Default 5.
+	// MaxVoters is the number of voters up to which standbys are promoted automatically. Default 5.
 	MaxVoters int
 	// SessionTTL is how long a silent worker keeps its leases. Default 30 s, at least 1 s.
 	SessionTTL time.Duration
 	// HoldTimers stops this member, while it leads, from firing timers and schedules, advancing bulk operations and expiring worker
 	// sessions. It lets an operator remove the cause when one of those commands panics.
 	HoldTimers bool
-	// MinFree is the free space in bytes below which new tasks are refused. 0: disk.DefaultMinFree.
+	// MinFree is the free space in bytes below which new tasks are refused. Default disk.DefaultMinFree.
 	MinFree uint64
 	// Memory bounds the backlog and the buffers.
 	Memory MemoryConfig
 
-	// Checkpoints tunes how the state file follows the log.
+	// Checkpoints configures how changes are written to the state file.
 	Checkpoints CheckpointConfig
-	// Proposals bounds what waits to be replicated.
+	// Proposals limits the commands that are waiting to be replicated.
 	Proposals ProposalConfig
-	// LogKind is where the log has its entries; one that has them elsewhere is converted. Empty: where they are, and store.DefaultLogKind for
-	// a new one.
+	// LogKind selects the storage for log entries. An existing log of another kind is converted. If it is empty, an existing log keeps its
+	// kind and a new log uses store.DefaultLogKind.
 	LogKind store.LogKind
-	// Vacuum says when the files are compacted without being asked.
+	// Vacuum configures automatic vacuums.
 	Vacuum VacuumConfig
-	// BackupRate is what those who copy the state for backups get together while this member's log is written without a pause, in
-	// bytes a second; the less it is written, the more they get. Default disk.DefaultBackupRate (4 MiB), at least
-	// disk.MinBackupRate; negative: they aren't held up.
+	// BackupRate limits the combined rate of all state copies for backups, in bytes per second, while this member writes its log
+	// continuously. The limit rises when the log is less busy. Default disk.DefaultBackupRate (4 MiB), at least disk.MinBackupRate. A
+	// negative value disables the limit.
 	BackupRate int64
-	// Raft has the protocol's times and the log's bounds.
+	// Raft configures Raft's timeouts and the retention of the log.
 	Raft RaftConfig
 
-	// ChecksumInterval is how often the leader has the members' states compared. Default 10 s.
+	// ChecksumInterval is how often the leader compares the members' state hashes. Default 10 s.
 	ChecksumInterval time.Duration
 
-	// Archive keeps an archive of the log; nil: none is kept.
+	// Archive configures the log archive. If it is nil, this member does not archive the log.
 	Archive *ArchiveConfig
 
-	// Output bounds what is kept of what attempts wrote.
+	// Output limits the task output that this member stores.
 	Output OutputConfig
 
-	// Events is how many of the newest transitions of tasks are kept in memory for those who watch, 48 bytes each; it is rounded
-	// up to a power of two. Default 262,144; negative: none.
+	// Events is the number of recent task transitions that are kept in memory for watchers, at 48 bytes each. It is rounded up to a power
+	// of two. Default 262,144. A negative value disables events.
 	Events int
 
 	// Logger is required.
 	Logger *slog.Logger
-	// Registerer takes the metrics until Run returns; nil: none.
+	// Registerer holds the node's metrics until Run returns. It may be nil.
 	Registerer prometheus.Registerer
 	// Now is the wall clock. Default time.Now.
 	Now func() time.Time
 }
 
-// CheckpointConfig tunes how the state file follows the log.
+// CheckpointConfig configures how changes are written to the state file.
 type CheckpointConfig struct {
-	// Interval between checkpoints, of which those with little to write come at every tenth only. Default 1 s.
+	// Interval is the time between checkpoints. If little has changed, only every tenth interval has one. Default 1 s.
 	Interval time.Duration
-	// Bytes of changes begin one early. Default 32 MiB.
+	// Bytes is the size of the changes that triggers an early checkpoint. Default 32 MiB.
 	Bytes int
-	// HardBytes of changes make Apply wait for a running one. Default 256 MiB.
+	// HardBytes is the size of the changes at which applying entries waits for a checkpoint. Default 256 MiB.
 	HardBytes int
-	// PayloadBudget is how many bytes of payloads that are on disk stay in memory, less what the results of parents take. Default 64 MiB.
+	// PayloadBudget is how many bytes of checkpointed payloads stay in memory. Retained parent results count against it. Default 64 MiB.
 	PayloadBudget int
 }
 
-// ProposalConfig bounds what waits to be replicated.
+// ProposalConfig limits the commands that are waiting to be replicated.
 type ProposalConfig struct {
-	// EntryBytes is the size at which an entry is full. Default 256 KiB, at most 504 KiB. A larger command travels alone.
+	// EntryBytes is the size at which an entry is full. Default 256 KiB, at most 504 KiB. A larger proposal gets an entry of its own.
 	EntryBytes int
 	// InFlight is the number of entries that are being replicated at a time, 1 to 8. Default 2. The leader raises it, up to 8,
 	// while the round trip to a quorum is long.
 	InFlight int
-	// PendingBytes and PendingCommands bound what is queued and in flight. Urgent commands may use an eighth more.
+	// PendingBytes and PendingCommands limit the commands that are queued or in flight. Urgent commands may exceed them by an eighth.
 	// Defaults 64 MiB and 262,144.
 	PendingBytes, PendingCommands int
 }
 
-// RaftConfig has the protocol's times and the log's bounds.
+// RaftConfig configures Raft's timeouts and the retention of the log.
 type RaftConfig struct {
-	// HeartbeatTimeout and ElectionTimeout: default 0.75 s each. A leader that hangs or is cut off is replaced when the timers of a
-	// majority have run out, each after one to two of it. LeaderLeaseTimeout: default 0.5 s. CommitTimeout: default 50 ms.
+	// HeartbeatTimeout and ElectionTimeout default to 0.75 s, LeaderLeaseTimeout to 0.5 s and CommitTimeout to 50 ms. A frozen or
+	// partitioned leader is replaced once a majority has timed out, which takes each voter one to two heartbeat timeouts.
 	HeartbeatTimeout, ElectionTimeout, LeaderLeaseTimeout, CommitTimeout time.Duration
-	// TrailingLogs and TrailingBytes bound the entries that are kept behind the state file for members that lag.
-	// Defaults 2048 and 64 MiB.
+	// TrailingLogs and TrailingBytes limit the checkpointed entries that are kept for lagging members. Defaults 2048 and 64 MiB.
 	TrailingLogs, TrailingBytes uint64
-	// ArchiveBytes bounds the log while entries of it wait to be archived. Beyond it they are deleted all the same, and the
-	// archive has a gap, behind which it begins with a full backup. Default 1 GiB.
+	// ArchiveBytes limits the size of the log while entries are waiting to be archived. Above it, they are deleted anyway. The archive then
+	// has a gap and restarts with a full backup. Default 1 GiB.
 	ArchiveBytes uint64
-	// HungDisk is how long a write may take before the process gives up. Default disk.DefaultHungAfter (8 s).
+	// HungDisk is how long a write may take before the node stops, unless it is the only voter. Default disk.DefaultHungAfter (8 s).
 	HungDisk time.Duration
 
-	// stall is for how long a leader goes on though nothing that it writes is committed, and settle for how long a new one isn't judged by
-	// its speed, so that the leadership doesn't wander among members that are all slow. Only tests have others.
+	// Only tests set the fields below.
+	//
+	// stall is how long a leader may go without committing a pending entry before it steps down. settle is how long a new leader is exempt
+	// from transfers for slowness, so that leadership does not circulate among members that are all slow.
 	stall, settle time.Duration
-	// dead is for how long a voter must have been silent before it may be taken out for one that has taken its place. Only tests have another.
+	// dead is how long a voter must be unresponsive before it may be removed in favor of a replacement.
 	dead time.Duration
-	// full is for how long a member of several keeps the others waiting for its full disk, before it refuses what it can't write. Only tests
-	// have another.
+	// full is how long a member waits for free space before it fails an append. See raftLog.spaceTimeout for exceptions.
 	full time.Duration
-	// hang is for how long a leader goes on sending heartbeats while a write hangs. Only tests have another.
+	// hang is how long a leader continues to send heartbeats while a write is stalled.
 	hang time.Duration
-	// linger is for how long the entries behind a snapshot are kept after it was sent, for the member that loads it. Only tests have another.
+	// linger is how long the entries after a snapshot are kept once it has been sent, to give its recipient time to load it.
 	linger time.Duration
 }
 
-// MaxEntryBytes bounds an entry of the log: raft counts entries, not bytes, when it sends them to other members.
+// MaxEntryBytes limits the size of a log entry. The limit is needed because raft batches entries by count, not by size.
 const MaxEntryBytes = 512<<10 - 1
 
 // From LevelLargeEntries, a proposal that carries a large payload, result or step value gets an entry of up to MaxLargeEntryBytes.
@@ -155,10 +155,10 @@ const (
 // defaultLeaderLease is the default of RaftConfig.LeaderLeaseTimeout.
 const defaultLeaderLease = 500 * time.Millisecond
 
-// maxEvents bounds the memory for events: 800 MB.
+// maxEvents limits the event buffer to about 800 MB.
 const maxEvents = 1 << 24
 
-// withDefaults fills the zero fields and checks the rest.
+// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	set(&c.RaftAddr, "127.0.0.1:0")
 	set(&c.SessionTTL, 30*time.Second)
@@ -182,7 +182,7 @@ func (c Config) withDefaults() (Config, error) {
 	set(&c.Raft.LeaderLeaseTimeout, defaultLeaderLease)
 	set(&c.Raft.CommitTimeout, 50*time.Millisecond)
 	set(&c.Raft.stall, stallTimeout)
-	set(&c.Raft.settle, settle)
+	set(&c.Raft.settle, settleTime)
 	set(&c.Raft.dead, deadAfter)
 	set(&c.Raft.full, fullTimeout)
 	set(&c.Raft.hang, hangTimeout)
@@ -258,7 +258,7 @@ func (c RaftConfig) validate() error {
 	return nil
 }
 
-// set gives a zero field its default.
+// set assigns value to a field that has the zero value.
 func set[T comparable](field *T, value T) {
 	var zero T
 	if *field == zero {

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-func TestConfig(t *testing.T) {
+func TestConfigDefaultsAndValidation(t *testing.T) {
 	good := Config{DataDir: "d", NodeID: "node-1.example", Logger: testLogger(t)}
 	c, err := good.withDefaults()
 	if err != nil {
@@ -41,8 +41,9 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestIdentity: a directory stays its member's, and a wiped one is a new member.
-func TestIdentity(t *testing.T) {
+// TestDataDirectoryKeepsIdentity checks that a data directory keeps its identity and rejects another, and that an empty directory gets a
+// new one.
+func TestDataDirectoryKeepsIdentity(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	first := m.Status()
@@ -50,7 +51,7 @@ func TestIdentity(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	if _, err := Open(c); !errors.Is(err, store.ErrLocked) {
-		t.Fatalf("a second process: %v", err)
+		t.Fatalf("a second process: got %v, want store.ErrLocked", err)
 	}
 	m.close(t)
 	m = startReady(t, c)
@@ -62,7 +63,7 @@ func TestIdentity(t *testing.T) {
 		c := c
 		change(&c)
 		if _, err := Open(c); !errors.Is(err, identity.ErrOtherNode) {
-			t.Fatalf("%v", err)
+			t.Fatalf("got %v, want identity.ErrOtherNode", err)
 		}
 	}
 	c.DataDir = t.TempDir()

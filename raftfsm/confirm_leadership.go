@@ -6,25 +6,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Whether this member still leads only the voters can say, and only by what they answer to a question that was sent afterwards. raft's own
-// VerifyLeader also counts standbys, and answers to what was sent before (dissertation, 6.4, step 3).
+// A deposed leader may not know that it has been replaced, and would serve stale reads. It must therefore have a quorum of voters
+// acknowledge a request that it sent after the read began (Raft dissertation, section 6.4, step 3). raft's VerifyLeader is not sufficient,
+// because it also counts standbys, and responses to requests that were sent earlier.
 
-// question is a heartbeat that asks a voter whether it obeys the leader of a term.
-type question struct {
+// leadershipProbe is a heartbeat that checks whether a server accepts this member as the leader of a term.
+type leadershipProbe struct {
 	to   raft.Server
 	term uint64
 }
 
-// leading is what confirmLeadership asks of raft.
-type leading interface {
+// raftState is the part of raft.Raft that confirmLeadership uses.
+type raftState interface {
 	State() raft.RaftState
 	CurrentTerm() uint64
 	GetConfiguration() raft.ConfigurationFuture
 }
 
-// confirmLeadership returns nil once a majority of the voters has obeyed this member, as the leader of its term, to a request that was sent
-// after the call: then no other had been elected by the time of the call. One call runs at a time.
-func (t *transport) confirmLeadership(node leading) error {
+// confirmLeadership returns nil once a quorum of voters has accepted a request of the current term that was sent after the call began. This
+// proves that no later leader had been elected when the call began. Calls must not overlap.
+func (t *transport) confirmLeadership(node raftState) error {
 	start, term := time.Now(), node.CurrentTerm()
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -32,18 +33,18 @@ func (t *transport) confirmLeadership(node leading) error {
 		if node.State() != raft.Leader || node.CurrentTerm() != term {
 			return raft.ErrLeadershipLost
 		}
-		voters := votersOf(node.GetConfiguration().Configuration().Servers) // which may change meanwhile
+		voters := votersOf(node.GetConfiguration().Configuration().Servers) // may change between rounds
 		for _, v := range voters {
 			if v.ID != t.receiver.self {
-				t.ask(question{v, term})
+				t.probe(leadershipProbe{v, term})
 			}
 		}
 		for again := false; !again; {
-			if t.majority(voters, term, start) {
+			if t.quorumAcked(voters, term, start) {
 				return nil
 			}
 			select {
-			case <-t.news:
+			case <-t.acks:
 			case <-poll.C:
 				again = true
 			case <-t.closed:
@@ -53,23 +54,24 @@ func (t *transport) confirmLeadership(node leading) error {
 	}
 }
 
-// majority reports whether a majority of the voters has obeyed, in a term, to what was sent from a time on.
-func (t *transport) majority(voters []raft.Server, term uint64, from time.Time) bool {
+// quorumAcked reports whether a majority of voters has accepted a request of the given term that was sent at or after from. This member
+// counts as having accepted.
+func (t *transport) quorumAcked(voters []raft.Server, term uint64, from time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	votes := 0
 	for _, v := range voters {
 		p := t.peers[v.ID]
-		if v.ID == t.receiver.self || p != nil && p.term == term && !p.asked.Before(from) {
+		if v.ID == t.receiver.self || p != nil && p.term == term && !p.ackedSentAt.Before(from) {
 			votes++
 		}
 	}
 	return votes > len(voters)/2
 }
 
-// ask sends a question. While the one before isn't answered it waits, and a later one takes its place: a server that hangs
-// holds up one goroutine.
-func (t *transport) ask(q question) {
+// probe sends q in the background. Each server has at most one outstanding probe and one waiting probe, which a newer one replaces. An
+// unresponsive server therefore blocks only one goroutine.
+func (t *transport) probe(q leadershipProbe) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	select {
@@ -78,26 +80,26 @@ func (t *transport) ask(q question) {
 	default:
 	}
 	p := t.peer(q.to.ID)
-	p.question = &q
-	if !p.asking {
-		p.asking = true
-		t.wg.Go(func() { t.put(p) })
+	p.nextProbe = &q
+	if !p.probing {
+		p.probing = true
+		t.wg.Go(func() { t.sendProbes(p) })
 	}
 }
 
-// put sends a server's questions while there are some.
-func (t *transport) put(p *peer) {
+// sendProbes sends probes to a peer until none is waiting.
+func (t *transport) sendProbes(p *peer) {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.receiver.self), Addr: []byte(t.LocalAddr())}
 	for {
 		t.mu.Lock()
-		q := p.question
-		p.question = nil
-		p.asking = q != nil
+		q := p.nextProbe
+		p.nextProbe = nil
+		p.probing = q != nil
 		t.mu.Unlock()
 		if q == nil {
 			return
 		}
-		// Who doesn't answer is asked again by the next question, and by raft's heartbeats.
+		// Errors are ignored, because the next probe and raft's heartbeats try the server again.
 		_ = t.AppendEntries(q.to.ID, q.to.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: q.term}, &raft.AppendEntriesResponse{})
 	}
 }

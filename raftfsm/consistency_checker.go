@@ -15,83 +15,82 @@ import (
 )
 
 const (
-	// askTimeout is how long a voter may take to report its hashes.
-	askTimeout = 2 * time.Second
-	// settlePart of the interval, but at most maxSettle, is what voters get to execute the entry after which the hashes
-	// are compared.
-	settlePart = 4
-	maxSettle  = time.Second
+	// collectTimeout is how long a voter may take to report its hashes.
+	collectTimeout = 2 * time.Second
+	// Voters get 1/settleDivisor of the interval, but at most maxSettle, to apply a Checksum entry before their hashes are collected.
+	settleDivisor = 4
+	maxSettle     = time.Second
 )
 
-// consistencyChecker compares the voters' states while this member leads. At each interval it has all members take the hash of their
-// state after the same entry, a moment later asks the voters for theirs, and passes the verdict in the next entry.
+// consistencyChecker compares the voters' states while this member leads. At each interval, it proposes an entry after which every member
+// hashes its state. It then collects the voters' hashes, and publishes the majority's hash, called the verdict, in the next such entry.
 //
 // Invariants:
-//   - What a strict majority of all voters has is right. Members that have something else end, this one before it passes
-//     a verdict.
-//   - Without such a majority nobody ends: it is logged and counted.
+//   - The hash of a strict majority of all voters is authoritative. A member with a different hash stops. If that member is the leader, it
+//     stops before publishing the verdict.
+//   - Without such a majority, no member stops. The mismatch is logged and counted.
 type consistencyChecker struct {
-	level    func() uint32 // the cluster's feature level
-	interval time.Duration
-	ask      func(ctx context.Context, address string) ([]Checksum, error)
-	self     raft.ServerID
-	servers  func() []raft.Server
-	position func() uint64 // index of the last entry that was executed here
-	submit   func(cs []task.Command, urgent bool, done func([]task.Result, error))
-	own      *checksums
-	fatal    *fatal
-	logger   *slog.Logger
-	metrics  *metrics
-	asked    chan struct{} // one place: somebody waits for a verdict
+	level     func() uint32 // the cluster's feature level
+	interval  time.Duration
+	fetch     func(ctx context.Context, address string) ([]Checksum, error)
+	self      raft.ServerID
+	servers   func() []raft.Server
+	position  func() uint64 // returns the index of the last applied entry
+	submit    func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	own       *checksums
+	fatal     *fatal
+	logger    *slog.Logger
+	metrics   *metrics
+	triggered chan struct{} // holds a pending request for an immediate check
 }
 
-// hurry asks for a verdict on the state as it is now. What is asked while one is being found is answered by another.
-func (j *consistencyChecker) hurry() {
+// trigger requests an immediate check of the current state. A request made during a check causes another check.
+func (j *consistencyChecker) trigger() {
 	select {
-	case j.asked <- struct{}{}:
+	case j.triggered <- struct{}{}:
 	default:
 	}
 }
 
-// run judges until ctx is done. A cluster that does nothing is left alone once it knows the last verdict.
+// run performs checks until ctx is done. In an idle cluster, it stops proposing entries once the last verdict is published.
 func (j *consistencyChecker) run(ctx context.Context) {
 	tick := time.NewTicker(j.interval)
 	defer tick.Stop()
 	var verdict task.Checksum
-	untold := false // something that the members haven't been told of has been compared
+	unpublished := false // the latest verdict has not been published yet
 	for {
-		hurried := false
+		triggered := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-j.asked:
-			hurried = true
+		case <-j.triggered:
+			triggered = true
 		}
-		changed := hurried || j.position() > j.own.last()
-		if !changed && !untold || !hurried && len(j.voters()) < 2 || j.level() < task.LevelChecksum {
+		changed := triggered || j.position() > j.own.last()
+		if !changed && !unpublished || !triggered && len(j.voters()) < 2 || j.level() < task.LevelChecksum {
 			continue
 		}
 		if !j.propose(ctx, verdict) {
 			continue
 		}
-		untold = changed
+		unpublished = changed
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(min(j.interval/settlePart, maxSettle)):
+		case <-time.After(min(j.interval/settleDivisor, maxSettle)):
 		}
 		if verdict = j.compare(ctx); j.fatal.get() != nil {
 			return
 		}
-		if hurried && verdict.Agreed != 0 && j.propose(ctx, verdict) {
-			untold = false
+		if triggered && verdict.Agreed != 0 && j.propose(ctx, verdict) {
+			unpublished = false
 		}
 	}
 }
 
-// propose has the members take their hashes, and tells them the last verdict; false: this member doesn't lead any more,
-// or too much is waiting.
+// propose publishes the last verdict in an entry that also makes the members hash their states. It returns false if the proposal fails, for
+// example because of overload or lost leadership.
 func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum) bool {
 	done := make(chan error, 1)
 	j.submit([]task.Command{&verdict}, true, func(_ []task.Result, err error) { done <- err })
@@ -103,18 +102,19 @@ func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum)
 	}
 }
 
-// compare asks the voters and returns the verdict; zero: there is none, or this member isn't one to pass it.
+// compare collects the voters' hashes and returns the verdict. It returns the zero value if no majority agrees, or if this member has
+// itself diverged.
 func (j *consistencyChecker) compare(ctx context.Context) (verdict task.Checksum) {
 	voters := j.voters()
 	reports := j.collect(ctx, voters)
-	r := rule(reports)
+	r := tallyHashes(reports)
 	if r.index == 0 {
 		return verdict
 	}
 	if !r.agreed {
 		j.metrics.mismatches.Inc()
-		j.logger.Error("the members' states differ and there is no majority; "+
-			"all members keep running", "index", r.index, "states", r.states)
+		j.logger.Error("the members' states differ and there is no majority; all members keep running",
+			"index", r.index, "states", r.states)
 		return verdict
 	}
 	if err := j.own.check(Checksum{Index: r.index, Hash: r.hash}); err != nil {
@@ -134,9 +134,9 @@ func (j *consistencyChecker) compare(ctx context.Context) (verdict task.Checksum
 
 func (j *consistencyChecker) voters() []raft.Server { return votersOf(j.servers()) }
 
-// collect asks all voters at once. The report of one that doesn't answer is empty.
+// collect fetches the hashes of all voters concurrently. The report of an unresponsive voter is empty.
 func (j *consistencyChecker) collect(ctx context.Context, voters []raft.Server) [][]Checksum {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
 	reports := make([][]Checksum, len(voters))
 	var wg sync.WaitGroup
@@ -146,7 +146,7 @@ func (j *consistencyChecker) collect(ctx context.Context, voters []raft.Server) 
 			continue
 		}
 		wg.Go(func() {
-			report, err := j.ask(ctx, string(v.Address))
+			report, err := j.fetch(ctx, string(v.Address))
 			if err != nil {
 				j.logger.Debug("a voter does not report its hashes", "member", v.ID, "error", err)
 				return
@@ -158,16 +158,16 @@ func (j *consistencyChecker) collect(ctx context.Context, voters []raft.Server) 
 	return reports
 }
 
-// ruling is what the reports of the voters come to.
-type ruling struct {
-	index  uint64 // the newest entry that a strict majority of the voters reports; 0: there is none
-	states int    // how many different hashes they have after it
-	agreed bool   // a strict majority of all voters has the same,
-	hash   uint64 // which is this
+// hashVerdict is the result of comparing the voters' hashes.
+type hashVerdict struct {
+	index  uint64 // newest index that a strict majority of voters reports, or 0
+	states int    // number of distinct hashes at that index
+	agreed bool   // whether a strict majority of all voters has the same hash
+	hash   uint64 // the majority's hash, if agreed
 }
 
-// rule judges the reports, one for each voter.
-func rule(reports [][]Checksum) ruling {
+// tallyHashes computes the verdict from reports, which has one element per voter.
+func tallyHashes(reports [][]Checksum) hashVerdict {
 	majority := len(reports)/2 + 1
 	for _, index := range indexes(reports) {
 		votes, reporters := map[uint64]int{}, 0
@@ -180,7 +180,7 @@ func rule(reports [][]Checksum) ruling {
 		if reporters < majority {
 			continue
 		}
-		r := ruling{index: index, states: len(votes)}
+		r := hashVerdict{index: index, states: len(votes)}
 		for hash, n := range votes {
 			if n >= majority {
 				r.agreed, r.hash = true, hash
@@ -188,10 +188,10 @@ func rule(reports [][]Checksum) ruling {
 		}
 		return r
 	}
-	return ruling{}
+	return hashVerdict{}
 }
 
-// indexes are those of which there are reports, the newest first.
+// indexes returns the distinct indexes in the reports, newest first.
 func indexes(reports [][]Checksum) []uint64 {
 	var out []uint64
 	for _, report := range reports {
@@ -204,26 +204,24 @@ func indexes(reports [][]Checksum) []uint64 {
 	return slices.Compact(out)
 }
 
-// verdictRetry is how long a verdict that was asked for may take before it is asked for again: the leader, or the members
-// that it asks, may have changed.
+// verdictRetry is how long AwaitVerdict waits before it requests another check, in case the leader or the voters have changed.
 const verdictRetry = 4 * time.Second
 
-// Judge has the leader, which this member must be, compare the members' states as soon as may be, and tell them.
-//
-// *NotLeaderError: this member doesn't lead.
+// Judge makes the leader compare the members' state hashes as soon as possible and publish the verdict. It does not wait for the result. It
+// returns a *NotLeaderError if this member is not the leader.
 func (n *Node) Judge() error {
 	if !n.leadership.serving() {
-		return n.refusal()
+		return n.leaderError()
 	}
-	n.leadership.consistencyChecker.hurry()
+	n.leadership.consistencyChecker.trigger()
 	return nil
 }
 
-// AwaitVerdict returns the first verdict on the members' states at or after the backup's entry that this member learns of,
-// and that its own state agrees with: the majority's states went on from the same as the backup's. It has the leader judge
-// for that, again and again until ctx is done. The only voter of a cluster agrees with itself.
+// AwaitVerdict waits for a verdict at or after the backup's entry that matches this member's state, and returns it. Such a verdict confirms
+// that the backup leads to the same state as the majority has. AwaitVerdict repeatedly asks the leader for a check. If this member is the
+// only voter, it returns the backup's own hash.
 //
-// The context's error: there was no such verdict in time, as without a majority of voters that answer.
+// It returns the context's error if no verdict arrives in time, for example because no majority of voters responds.
 func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
 	if voters := votersOf(n.servers()); len(voters) == 1 && voters[0].ID == identity.ServerID(n.identity) {
 		return Checksum{Index: b.Index, Hash: b.Hash}, nil
@@ -246,7 +244,7 @@ func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
 	}
 }
 
-// requestConsistencyCheck has the leader judge, whoever it is.
+// requestConsistencyCheck calls Judge on the leader, which may be this member.
 func (n *Node) requestConsistencyCheck(ctx context.Context) error {
 	if n.leadership.serving() {
 		return n.Judge()
@@ -255,5 +253,5 @@ func (n *Node) requestConsistencyCheck(ctx context.Context) error {
 	if address == "" {
 		return &NotLeaderError{}
 	}
-	return n.peerMonitor.judge(ctx, string(address))
+	return n.peerMonitor.requestHashCheck(ctx, string(address))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// crashDir names the data directory of a child process that works until it is killed.
+// crashDir is the environment variable that makes the test binary run workUntilKilled in the given data directory.
 const crashDir = "ROWLOCK_TEST_CRASH_DIR"
 
 func TestMain(m *testing.M) {
@@ -23,12 +23,12 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	resolveByNames()
+	installResolver()
 	os.Exit(m.Run())
 }
 
-// workUntilKilled enqueues, leases and completes tasks, and prints what was acknowledged: "+ID" of a task that was
-// enqueued, "=ID" of one that was completed.
+// workUntilKilled enqueues, leases and completes tasks. It prints "+ID" for each acknowledged enqueue and "=ID" for each acknowledged
+// completion.
 func workUntilKilled(dir string) error {
 	c := Config{
 		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: slog.New(slog.DiscardHandler), MinFree: 1,
@@ -98,12 +98,12 @@ func completeForever(ctx context.Context, n *Node, session uint64) error {
 	}
 }
 
-// TestKilled kills a process at random moments. Nothing that it acknowledged is lost, nothing that was completed is live
-// again, and the state is the same however often it is loaded.
-func TestKilled(t *testing.T) {
+// TestAcknowledgedWritesSurviveKill kills a process at random times. No acknowledged task may be lost, no completed task may become live
+// again, and each restart must load the same state.
+func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	acked := map[task.ID]bool{} // whether it was completed
+	acked := map[task.ID]bool{} // true if the task was completed
 	for round := range 6 {
 		killRound(t, dir, time.Duration(50+rand.IntN(400))*time.Millisecond, acked)
 		c := testConfig(t, dir)
@@ -137,13 +137,13 @@ func killRound(t *testing.T, dir string, after time.Duration, acked map[task.ID]
 	lines := bufio.NewScanner(out)
 	var kill *time.Timer
 	for lines.Scan() {
-		if kill == nil { // it is at work
+		if kill == nil { // the child has started working
 			kill = time.AfterFunc(after, func() { _ = child.Process.Kill() })
 		}
 		line := lines.Text()
 		id, err := task.ParseID(line[1:])
 		if err != nil {
-			break // cut off by the kill
+			break // the kill truncated the line
 		}
 		acked[id] = acked[id] || line[0] == '='
 	}

@@ -9,79 +9,83 @@ import (
 )
 
 const (
-	// deadAfter is the default of RaftConfig.dead: longer than a machine takes to start anew.
+	// deadAfter is the default of RaftConfig.dead. It is longer than a machine takes to reboot.
 	deadAfter = 10 * time.Minute
-	// leastVoters is how many must be left when a dead one is taken out.
-	leastVoters = 3
+	// minVoters is the number of voters that must remain after a dead voter is removed.
+	minVoters = 3
 )
 
-// deadVoterReaper takes a dead voter out of the group once another member has taken its place: it would count in each majority for ever. It has the
-// members that came while this one led, and when.
+// deadVoterReaper removes a dead voter once a new member has replaced it. Otherwise the dead voter would count toward the size of the
+// quorum forever. The map holds the time at which each member joined, which is zero if it joined before this member's leadership or has
+// already replaced a voter.
 //
-// Invariant: each newcomer makes up for one voter that was silent when it came, all other voters are well, and three at least are left. So a
-// cluster never shrinks by this, and members that are only away, or cut off with others, stay.
+// Each new member replaces at most one voter, which must have been unresponsive when the new member joined. All other voters must be
+// healthy, and at least minVoters must remain. The cluster therefore never shrinks, and members are not removed merely because they are
+// down or partitioned together with others.
 type deadVoterReaper map[raft.ServerID]time.Time
 
-// look takes note of newcomers, takes out a dead voter if it is time, and returns what is known then. Only a leader may call it; nil: it begins to lead.
-func (t deadVoterReaper) look(n *Node, now time.Time) deadVoterReaper {
-	began := t == nil
+// update records new members, removes a dead voter if the conditions are met, and returns the updated map. Only the leader may call it. The
+// receiver is nil on the first call of a leadership.
+func (t deadVoterReaper) update(n *Node, now time.Time) deadVoterReaper {
+	first := t == nil
 	next := deadVoterReaper{}
 	servers := n.servers()
 	for _, s := range servers {
-		switch came, known := t[s.ID]; {
+		switch joined, known := t[s.ID]; {
 		case known:
-			next[s.ID] = came
-		case began:
+			next[s.ID] = joined
+		case first:
 			next[s.ID] = time.Time{}
 		default:
 			next[s.ID] = now
 		}
 	}
 	for _, s := range votersOf(servers) {
-		silent := n.peerMonitor.of(s.ID)
+		silent := n.peerMonitor.status(s.ID)
 		if s.ID == identity.ServerID(n.identity) || silent.silent() < n.config.Raft.dead {
 			continue
 		}
-		if by, ok := next.successor(n, servers, s, silent.since); ok {
+		if by, ok := next.replacement(n, servers, s, silent.since); ok {
 			next.retire(n, s, by)
-			break // one at a time: the next look is at the cluster without it
+			break // the next update sees the new configuration
 		}
 	}
 	return next
 }
 
-// successor is the member that has come in the place of a voter which has been silent since then, if the cluster can do without that one.
-func (t deadVoterReaper) successor(n *Node, servers []raft.Server, dead raft.Server, since time.Time) (by raft.ServerID, ok bool) {
+// replacement returns a healthy member that joined after since, when the dead voter stopped responding. ok is false if there is none, or if
+// the cluster cannot safely lose the dead voter.
+func (t deadVoterReaper) replacement(n *Node, servers []raft.Server, dead raft.Server, since time.Time) (by raft.ServerID, ok bool) {
 	last, left := n.raft.LastIndex(), 0
 	for _, s := range servers {
 		if s.ID == dead.ID {
 			continue
 		}
-		seen := n.peerMonitor.of(s.ID)
-		well := s.ID == identity.ServerID(n.identity) || seen.well(n.config.Raft.HeartbeatTimeout, last)
-		came := well && !seen.Held && t[s.ID].After(since)
-		if came {
+		status := n.peerMonitor.status(s.ID)
+		healthy := s.ID == identity.ServerID(n.identity) || status.healthy(n.config.Raft.HeartbeatTimeout, last)
+		joined := healthy && !status.Held && t[s.ID].After(since)
+		if joined {
 			by, ok = s.ID, true
 		}
 		switch {
-		case s.Suffrage != raft.Voter && !came:
-		case !well:
+		case s.Suffrage != raft.Voter && !joined:
+		case !healthy:
 			return "", false
 		default:
 			left++
 		}
 	}
-	return by, ok && left >= leastVoters
+	return by, ok && left >= minVoters
 }
 
-// retire takes a dead voter out.
+// retire removes a dead voter that the member by has replaced.
 func (t deadVoterReaper) retire(n *Node, dead raft.Server, by raft.ServerID) {
-	if !n.changing.TryLock() { // another change is under way: the next look is at what comes of it
+	if !n.membershipMu.TryLock() { // another membership change is in progress; the next update reevaluates
 		return
 	}
-	defer n.changing.Unlock()
+	defer n.membershipMu.Unlock()
 	f := n.raft.GetConfiguration()
-	if f.Error() != nil || n.survives(f.Configuration(), dead.ID) != nil {
+	if f.Error() != nil || n.checkQuorumWithout(f.Configuration(), dead.ID) != nil {
 		return
 	}
 	log := n.config.Logger.With("server", dead.ID, "address", dead.Address, "in_its_place", by)
@@ -89,6 +93,6 @@ func (t deadVoterReaper) retire(n *Node, dead raft.Server, by raft.ServerID) {
 		log.Warn("cannot remove a dead member from the cluster; retrying", "error", err)
 		return
 	}
-	t[by] = time.Time{} // it makes up for no other
+	t[by] = time.Time{} // a new member replaces only one voter
 	log.Warn("a dead member was replaced and removed from the cluster")
 }

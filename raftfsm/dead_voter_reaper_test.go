@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// suffrage is the part that a member has in the group, as the leader knows it; -1: none.
-func (g *group) suffrage(id raft.ServerID) raft.ServerSuffrage {
+// suffrage returns a member's suffrage in the leader's configuration, or -1 if it is not a member.
+func (g *testCluster) suffrage(id raft.ServerID) raft.ServerSuffrage {
 	for _, s := range g.leader().servers() {
 		if s.ID == id {
 			return s.Suffrage
@@ -19,12 +19,12 @@ func (g *group) suffrage(id raft.ServerID) raft.ServerSuffrage {
 	return -1
 }
 
-// TestReplacedVoterIsRetired: a voter that is dead stays in the group until another has taken its place, and goes then.
-func TestReplacedVoterIsRetired(t *testing.T) {
-	t.Parallel()                 // it mostly waits
-	const long = 8 * time.Second // than any of the living is silent on a busy machine
+// TestReplacedVoterIsRemoved checks that a dead voter is removed only after a new member has replaced it.
+func TestReplacedVoterIsRemoved(t *testing.T) {
+	t.Parallel()                 // the test mostly waits
+	const long = 8 * time.Second // longer than a live member is unresponsive on a busy machine
 	short := func(c *Config) { c.Raft.dead = long }
-	g := newGroup(t, 3, short)
+	g := newCluster(t, 3, short)
 	l := g.leader()
 	away := 1
 	if g.members[away] == l {
@@ -32,42 +32,42 @@ func TestReplacedVoterIsRetired(t *testing.T) {
 	}
 	dead := identity.ServerID(g.members[away].identity)
 	g.members[away].close(t)
-	eventually(t, "it counts as dead, and the leader has looked since", func() bool {
-		seen := g.leader().peerMonitor.of(dead)
+	eventually(t, "the leader considers the voter dead", func() bool {
+		seen := g.leader().peerMonitor.status(dead)
 		return seen.silent() > long+3*leaderHealthInterval
 	})
 	if g.suffrage(dead) != raft.Voter {
-		t.Fatal("a dead voter was taken out that nobody has replaced")
+		t.Fatal("a dead voter was removed without a replacement")
 	}
 	g.add(false, short)
 	g.join(3, false)
 	next := identity.ServerID(g.members[3].identity)
-	eventually(t, "the new one votes, and the dead one is out", func() bool { return g.suffrage(next) == raft.Voter && g.suffrage(dead) == -1 })
-	g.insist(enqueue("q", 1))
+	eventually(t, "the new member replaces the dead voter", func() bool { return g.suffrage(next) == raft.Voter && g.suffrage(dead) == -1 })
+	g.mustApply(enqueue("q", 1))
 }
 
-// TestIdleStandby: a new member of an idle group, which gets the state and no entry behind it, becomes a voter.
-func TestIdleStandby(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestStandbyOfIdleClusterIsPromoted checks that a standby becomes a voter even if it receives a snapshot and no entries after it.
+func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	short := func(c *Config) { c.Raft.TrailingLogs = minTrailing }
-	g := newGroup(t, 1, short)
-	for range 4 * compactWorth {
-		g.insist(enqueue("q", 1))
+	g := newCluster(t, 1, short)
+	for range 4 * minCompaction {
+		g.mustApply(enqueue("q", 1))
 	}
 	l := g.leader()
-	eventually(t, "the log is compacted", func() bool { first, _ := l.log.FirstIndex(); return first > compactWorth })
+	eventually(t, "the log is compacted", func() bool { first, _ := l.log.FirstIndex(); return first > minCompaction })
 	m := g.add(false, short)
 	id, address := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String())
-	m.close(t) // it can't be reached when it is taken in, and the group falls silent
+	m.close(t) // it is unreachable when it is added, and the cluster becomes idle
 	if err := g.leader().raft.AddNonvoter(id, address, 0, 10*time.Second).Error(); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.checkpoints.take(nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.raft.Snapshot().Error(); err != nil { // the state that it gets is of the last entry
+	if err := l.raft.Snapshot().Error(); err != nil { // the snapshot includes the last entry
 		t.Fatal(err)
 	}
 	g.restart(1)
-	eventually(t, "it becomes a voter", func() bool { return g.suffrage(id) == raft.Voter })
+	eventually(t, "the standby becomes a voter", func() bool { return g.suffrage(id) == raft.Voter })
 }

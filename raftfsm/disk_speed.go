@@ -7,40 +7,40 @@ import (
 )
 
 const (
-	// slowWrite is what a write to the log takes on a disk that is too slow for a leader: a healthy one takes under 10 ms.
+	// slowWrite is the log write latency at which a disk is too slow for a leader. A healthy disk takes less than 10 ms.
 	slowWrite = 500 * time.Millisecond
-	// slowWrites is how many in a row must take that long. A single pause is no reason.
+	// slowWrites is the number of consecutive slow writes that mark a disk as slow, so that a single pause does not.
 	slowWrites = 5
-	// slowFor is how long that counts while nothing more is written.
+	// slowFor is how long the measurements remain valid after the last write.
 	slowFor = time.Minute
 	// hangTimeout is the default of RaftConfig.hang.
 	hangTimeout = 3 * time.Second
-	// stalledWrite is how long a single write must take to be logged, and stallWarningEvery how often that happens at most.
+	// A write that takes stalledWrite or longer is logged, at most once per stallWarningEvery.
 	stalledWrite, stallWarningEvery = time.Second, 10 * time.Second
 )
 
-// diskSpeed knows how long the last writes to the log took, and whether one hangs.
+// diskSpeed tracks the latency of recent log writes, and detects a stalled write.
 type diskSpeed struct {
-	patience time.Duration // with a write, before it hangs
-	logger   *slog.Logger  // nil: stalls are not logged
+	hangTimeout time.Duration // duration after which a write in progress counts as stalled
+	logger      *slog.Logger  // may be nil
 
-	mu   sync.Mutex // guards the rest
+	mu   sync.Mutex // guards the fields below
 	took [slowWrites]time.Duration
 	next int
 	at   time.Time
 
-	began  time.Time // the write that runs; zero: none does
+	began  time.Time // start of the write in progress, or zero
 	warned time.Time // when a stall was last logged
 }
 
-// time runs a write and takes how long it took, if it went well.
+// time runs write and records its latency if it succeeds.
 func (s *diskSpeed) time(write func() error) error {
 	start := time.Now()
 	s.begin(start)
 	err := write()
 	s.begin(time.Time{})
 	if err == nil {
-		s.note(time.Since(start), time.Now())
+		s.observe(time.Since(start), time.Now())
 	}
 	return err
 }
@@ -51,15 +51,15 @@ func (s *diskSpeed) begin(at time.Time) {
 	s.began = at
 }
 
-// hangs reports whether a write has run for so long that another member should lead.
+// hangs reports whether the write in progress has been stalled for so long that another member should lead.
 func (s *diskSpeed) hangs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.began.IsZero() && time.Since(s.began) > s.patience
+	return !s.began.IsZero() && time.Since(s.began) > s.hangTimeout
 }
 
-// note takes how long a write took.
-func (s *diskSpeed) note(took time.Duration, now time.Time) {
+// observe records the latency of a write.
+func (s *diskSpeed) observe(took time.Duration, now time.Time) {
 	s.mu.Lock()
 	s.took[s.next%slowWrites] = took
 	s.next++
@@ -74,16 +74,16 @@ func (s *diskSpeed) note(took time.Duration, now time.Time) {
 	}
 }
 
-// slow returns the shortest of the last writes, and whether it was too long all the same.
-func (s *diskSpeed) slow(now time.Time) (least time.Duration, slow bool) {
+// slow returns the lowest latency of the last slowWrites writes, and reports whether even that latency is too high.
+func (s *diskSpeed) slow(now time.Time) (lowest time.Duration, slow bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Sub(s.at) > slowFor {
 		return 0, false
 	}
-	least = s.took[0]
+	lowest = s.took[0]
 	for _, t := range s.took[1:] {
-		least = min(least, t)
+		lowest = min(lowest, t)
 	}
-	return least, least >= slowWrite
+	return lowest, lowest >= slowWrite
 }

@@ -12,10 +12,10 @@ import (
 func TestStalledWritesAreLogged(t *testing.T) {
 	var out strings.Builder
 	s, now := diskSpeed{logger: slog.New(slog.NewTextHandler(&out, nil))}, time.Now()
-	s.note(stalledWrite-1, now)
-	s.note(5*time.Second, now)
-	s.note(6*time.Second, now.Add(stallWarningEvery-1))
-	s.note(7*time.Second, now.Add(stallWarningEvery))
+	s.observe(stalledWrite-1, now)
+	s.observe(5*time.Second, now)
+	s.observe(6*time.Second, now.Add(stallWarningEvery-1))
+	s.observe(7*time.Second, now.Add(stallWarningEvery))
 	if got := regexp.MustCompile(`took=\S+`).FindAllString(out.String(), -1); !slices.Equal(got, []string{"took=5s", "took=7s"}) {
 		t.Errorf("the log is\n%s", &out)
 	}

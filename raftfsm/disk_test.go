@@ -19,9 +19,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestIdleSnapshot: raft's own snapshot of a group in which nothing happens but its own entries. Its index is that of a
-// barrier, which the machine doesn't see, and must be what the state file says (FACTS 2.4).
-func TestIdleSnapshot(t *testing.T) {
+// TestSnapshotAtBarrier takes a Raft snapshot whose index is that of a barrier. The state file must record that index, although the state
+// machine never sees the entry.
+func TestSnapshotAtBarrier(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("q", 3))
@@ -38,7 +38,7 @@ func TestIdleSnapshot(t *testing.T) {
 		t.Fatalf("position %+v, want index %d", p, last)
 	}
 	first, _ := m.log.FirstIndex()
-	if err := m.log.DeleteRange(first, last); err != nil { // as if all of it had been compacted
+	if err := m.log.DeleteRange(first, last); err != nil { // simulate compaction of the whole log
 		t.Fatal(err)
 	}
 	hash := hashOf(m.Node)
@@ -46,7 +46,7 @@ func TestIdleSnapshot(t *testing.T) {
 	m.close(t)
 	m = startReady(t, c)
 	if again := hashOf(m.Node); again != hash && m.liveTasks() != 3 {
-		t.Fatal("another state")
+		t.Fatal("the state changed across the restart")
 	}
 	propose(t, m.Node, enqueue("q", 3))
 }
@@ -115,8 +115,8 @@ func TestHistoryAcrossMemoryAndDisk(t *testing.T) {
 	}
 }
 
-// TestPayloadsFromDisk leases tasks whose payloads have left memory.
-func TestPayloadsFromDisk(t *testing.T) {
+// TestLeaseReadsEvictedPayloads checks that leases include payloads that were evicted from memory.
+func TestLeaseReadsEvictedPayloads(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.Checkpoints.PayloadBudget = 1
 	m := startReady(t, c)
@@ -141,9 +141,9 @@ func TestPayloadsFromDisk(t *testing.T) {
 	}
 }
 
-// TestDamagedPayload: a payload that fails its checksum isn't delivered, and its lease is given back without burning an
-// attempt.
-func TestDamagedPayload(t *testing.T) {
+// TestCorruptPayloadIsNotDelivered checks that a payload with a bad checksum is not delivered, and that its lease is released without
+// counting an attempt.
+func TestCorruptPayloadIsNotDelivered(t *testing.T) {
 	dir := t.TempDir()
 	c := testConfig(t, dir)
 	m := startReady(t, c)
@@ -174,8 +174,8 @@ func TestDamagedPayload(t *testing.T) {
 	})
 }
 
-// TestDamagedLog: an entry that fails its checksum stops the start with an error that says so.
-func TestDamagedLog(t *testing.T) {
+// TestOpenRejectsCorruptLog checks that a log entry with a bad checksum makes Open return store.ErrCorrupt.
+func TestOpenRejectsCorruptLog(t *testing.T) {
 	for kind, file := range map[store.LogKind]string{store.LogBolt: "raft.db", store.LogWAL: "raft-log/0000000000000001.wal"} {
 		t.Run(string(kind), func(t *testing.T) {
 			dir := t.TempDir()
@@ -201,14 +201,14 @@ func TestDamagedLog(t *testing.T) {
 			}
 			c.DataDir = copied
 			if _, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
-				t.Fatalf("%v", err)
+				t.Fatalf("got %v, want store.ErrCorrupt", err)
 			}
 		})
 	}
 }
 
-// TestLostState: a log that begins after the state file's position lacks what lies between.
-func TestLostState(t *testing.T) {
+// TestOpenRejectsMissingStateFile checks that Open fails if there is a gap between the state file's position and the start of the log.
+func TestOpenRejectsMissingStateFile(t *testing.T) {
 	dir := t.TempDir()
 	c := testConfig(t, dir)
 	c.Raft.TrailingLogs = minTrailing
@@ -224,11 +224,11 @@ func TestLostState(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
-		t.Fatalf("%v", err)
+		t.Fatalf("got %v, want store.ErrCorrupt", err)
 	}
 }
 
-// fillDisk leaves so many bytes of a disk free.
+// fillDisk fills the file system of dir until only leave bytes are free.
 func fillDisk(t *testing.T, dir string, leave uint64) (remove func()) {
 	t.Helper()
 	var fs syscall.Statfs_t
@@ -237,15 +237,15 @@ func fillDisk(t *testing.T, dir string, leave uint64) (remove func()) {
 	}
 	path := filepath.Join(dir, "ballast")
 	err := os.WriteFile(path, make([]byte, fs.Bavail*uint64(fs.Bsize)-leave), 0o600)
-	if err != nil && !errors.Is(err, syscall.ENOSPC) { // others write as well
+	if err != nil && !errors.Is(err, syscall.ENOSPC) { // other writers may take some of the space
 		t.Fatal(err)
 	}
 	return func() { _ = os.Remove(path) }
 }
 
-// TestFullDisk fills the disk under a running node: new tasks are refused while completions go on; when nothing can be
-// written at all the node waits, and it goes on by itself when there is room again.
-func TestFullDisk(t *testing.T) {
+// TestRecoversFromFullDisk fills the disk of a running node. On a nearly full disk, new tasks are refused but completions succeed. On a
+// full disk, the node waits, and it resumes when space is freed.
+func TestRecoversFromFullDisk(t *testing.T) {
 	dir, _ := disktest.Small(t, 96<<20)
 	c := testConfig(t, filepath.Join(dir, "data"))
 	c.MinFree = 24 << 20
@@ -275,13 +275,13 @@ func TestFullDisk(t *testing.T) {
 	})
 
 	remove = fillDisk(t, dir, 0)
-	// Each takes a little of the disk, until one can't be written and waits.
+	// Each command uses a little space, until a write blocks.
 	var sent, executed atomic.Int32
 	eventually(t, "the node says that it is degraded", func() bool {
 		sent.Add(1)
 		m.Submit([]task.Command{&task.OpenProducer{Name: strings.Repeat("n", 200)}}, true, func(_ []task.Result, err error) {
 			if err != nil {
-				t.Errorf("a command that waits for room: %v", err)
+				t.Errorf("command that waited for space: %v", err)
 			}
 			executed.Add(1)
 		})
@@ -291,8 +291,8 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("read on a full disk: %v", err)
 	}
 	remove()
-	eventually(t, "what waited is executed", func() bool { return executed.Load() == sent.Load() })
-	eventually(t, "it recovers", func() bool { return m.Status().Degraded == "" })
+	eventually(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
+	eventually(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
 	complete(100)
 	hash := hashOf(m.Node)
 	m.close(t)
@@ -302,14 +302,14 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFailedWriteEndsTheNode: after a failed write the state of the disk is unknown, and the node ends.
-func TestFailedWriteEndsTheNode(t *testing.T) {
+// TestFailedWriteStopsNode checks that the node stops after a failed write, because the state of the disk is then unknown.
+func TestFailedWriteStopsNode(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	if err := m.log.LogStore.Close(); err != nil { // the next write fails
 		t.Fatal(err)
 	}
 	_, err := m.Propose(t.Context(), enqueue("q", 1))
-	if !moved(err) && !errors.Is(err, ErrStopped) { // another write may have failed before: then it leads no more, or has ended
+	if !leaderChanged(err) && !errors.Is(err, ErrStopped) { // an earlier write may have failed and already stopped the node
 		t.Errorf("propose: %v", err)
 	}
 	wait(t, m.done)
@@ -318,9 +318,8 @@ func TestFailedWriteEndsTheNode(t *testing.T) {
 	}
 }
 
-// TestUnreadableEntry: an entry that this version can't read ends the node; it isn't skipped, nor is what follows
-// executed.
-func TestUnreadableEntry(t *testing.T) {
+// TestUnreadableEntryStopsNode checks that an entry that this version cannot decode stops the node, and that no later entry is applied.
+func TestUnreadableEntryStopsNode(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	propose(t, m.Node, enqueue("q", 1))
 	hash := hashOf(m.Node)

@@ -14,25 +14,25 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// comparing is a group whose members compare their states all the time.
-type comparing struct {
-	*group
+// hashingCluster is a cluster whose members compare their state hashes frequently.
+type hashingCluster struct {
+	*testCluster
 }
 
-func newComparing(t *testing.T, n int, change func(c *Config)) *comparing {
+func newHashingCluster(t *testing.T, n int, change func(c *Config)) *hashingCluster {
 	t.Helper()
-	x := &comparing{}
-	x.group = newGroup(t, n, func(c *Config) {
+	x := &hashingCluster{}
+	x.testCluster = newCluster(t, n, func(c *Config) {
 		c.ChecksumInterval = 20 * time.Millisecond
 		if change != nil {
 			change(c)
 		}
 	})
-	x.insist(enqueue("q", 10))
+	x.mustApply(enqueue("q", 10))
 	return x
 }
 
-// corrupt changes a member's state behind the log's back.
+// corrupt changes a member's state without a log entry.
 func corrupt(t *testing.T, m *member, attempts uint16) {
 	t.Helper()
 	c := &task.SetQueue{Queue: "q", Fields: task.FieldMaxAttempts, Settings: task.QueueSettings{MaxAttempts: attempts}}
@@ -44,8 +44,8 @@ func corrupt(t *testing.T, m *member, attempts uint16) {
 	}
 }
 
-// follower returns a member that doesn't lead, and its number.
-func (g *group) follower() (int, *member) {
+// follower returns the index of a member that is not the leader, and that member.
+func (g *testCluster) follower() (int, *member) {
 	g.t.Helper()
 	l := g.leader()
 	for i, m := range g.members {
@@ -57,21 +57,21 @@ func (g *group) follower() (int, *member) {
 	return 0, nil
 }
 
-// alarms is how often the running members found a difference.
-func (g *group) alarms() (n float64) {
+// mismatches returns the total number of hash mismatches that the running members have counted.
+func (g *testCluster) mismatches() (n float64) {
 	for _, m := range g.running() {
-		n += counted(m.metrics.mismatches)
+		n += counterValue(m.metrics.mismatches)
 	}
 	return n
 }
 
-// passes waits until all running members have taken n more hashes. Something must change meanwhile, or nothing is compared.
-func (g *group) passes(n int) {
+// awaitHashes waits until all running members have computed n more hashes. It enqueues tasks, because an idle state is not hashed.
+func (g *testCluster) awaitHashes(n int) {
 	g.t.Helper()
 	for range n {
 		before := g.leader().replica.checksums.last()
-		g.insist(enqueue("q", 1))
-		eventually(g.t, "another hash everywhere", func() bool {
+		g.mustApply(enqueue("q", 1))
+		eventually(g.t, "all members have a new hash", func() bool {
 			for _, m := range g.running() {
 				if m.replica.checksums.last() <= before {
 					return false
@@ -82,17 +82,17 @@ func (g *group) passes(n int) {
 	}
 }
 
-// ends waits until a member has ended over its state, and shows that its directory is refused from then on.
-func (g *group) ends(m *member) {
+// expectDiverged waits until a member stops with ErrDiverged, and checks that Open then rejects its data directory.
+func (g *testCluster) expectDiverged(m *member) {
 	g.t.Helper()
 	wait(g.t, m.done)
 	if !errors.Is(m.err, ErrDiverged) {
 		g.t.Fatalf("run: %v", m.err)
 	}
-	if n := counted(m.metrics.mismatches); n < 1 {
-		g.t.Errorf("it counted %v differences", n)
+	if n := counterValue(m.metrics.mismatches); n < 1 {
+		g.t.Errorf("got %v mismatches, want at least 1", n)
 	}
-	m.gone(g.t)
+	m.awaitUnlocked(g.t)
 	for i := range g.members {
 		if g.members[i] != m {
 			continue
@@ -102,15 +102,15 @@ func (g *group) ends(m *member) {
 				n.fatal.fail("end the test", err)
 				_ = n.Run(g.t.Context())
 			}
-			g.t.Fatalf("opening it again: %v", err)
+			g.t.Fatalf("reopening the directory: %v", err)
 		}
 	}
 }
 
-// TestEqualStatesNeverAlarm: under load, with a member that restarts and replays the log, all take the same hashes.
-func TestEqualStatesNeverAlarm(t *testing.T) {
-	x := newComparing(t, 3, func(c *Config) { c.Checkpoints.Interval = 100 * time.Millisecond })
-	session := uint64(x.insist(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+// TestEqualStatesNeverMismatch checks that all members compute the same hashes under load, including one that restarts and replays the log.
+func TestEqualStatesNeverMismatch(t *testing.T) {
+	x := newHashingCluster(t, 3, func(c *Config) { c.Checkpoints.Interval = 100 * time.Millisecond })
+	session := uint64(x.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
 	stop := make(chan struct{})
 	var load sync.WaitGroup
 	for range 2 {
@@ -121,9 +121,9 @@ func TestEqualStatesNeverAlarm(t *testing.T) {
 					return
 				default:
 				}
-				x.insist(enqueue("q", 3))
-				for _, l := range x.insist(&task.Lease{Session: session, Max: 2}).Leased {
-					x.insist(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
+				x.mustApply(enqueue("q", 3))
+				for _, l := range x.mustApply(&task.Lease{Session: session, Max: 2}).Leased {
+					x.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
 				}
 			}
 		})
@@ -144,35 +144,35 @@ func TestEqualStatesNeverAlarm(t *testing.T) {
 			}
 		}
 	}
-	x.passes(5)
+	x.awaitHashes(5)
 	compare()
 	i, m := x.follower()
 	m.close(t)
-	x.passes(5)
+	x.awaitHashes(5)
 	compare()
 	wait(t, x.restart(i).Ready())
-	x.passes(5)
+	x.awaitHashes(5)
 	close(stop)
 	load.Wait()
 	x.converge()
 	compare()
-	if common < 10 || x.alarms() != 0 {
-		t.Errorf("%d equal hashes, %v alarms", common, x.alarms())
+	if common < 10 || x.mismatches() != 0 {
+		t.Errorf("got %d equal hashes and %v mismatches, want at least 10 and 0", common, x.mismatches())
 	}
 }
 
-// TestDivergedFollowerEnds: it ends and isn't started again, the others go on; with its directory emptied it comes back
-// as a new member and has their state.
-func TestDivergedFollowerEnds(t *testing.T) {
-	x := newComparing(t, 3, nil)
+// TestDivergedFollowerStops checks that a diverged follower stops and cannot restart, while the others continue. With an empty data
+// directory, it rejoins as a new member.
+func TestDivergedFollowerStops(t *testing.T) {
+	x := newHashingCluster(t, 3, nil)
 	i, m := x.follower()
 	corrupt(t, m, 7)
-	eventually(t, "it ends", func() bool {
-		x.insist(enqueue("q", 1)) // what is idle isn't compared
+	eventually(t, "the diverged member stops", func() bool {
+		x.mustApply(enqueue("q", 1)) // an idle state is not compared
 		return len(x.running()) == 2
 	})
-	x.ends(m)
-	x.passes(3)
+	x.expectDiverged(m)
+	x.awaitHashes(3)
 	x.converge()
 
 	files, err := filepath.Glob(filepath.Join(x.configs[i].DataDir, "*"))
@@ -184,39 +184,39 @@ func TestDivergedFollowerEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := x.again("it is removed", func(l *member) error {
+	if err := x.onLeader("the member is removed", func(l *member) error {
 		return l.raft.RemoveServer(identity.ServerID(m.identity), 0, 10*time.Second).Error()
 	}); err != nil {
 		t.Fatal(err)
 	}
 	x.restart(i)
 	x.join(i, true)
-	x.passes(3)
+	x.awaitHashes(3)
 	x.converge()
 	if n := len(x.running()); n != 3 {
-		t.Errorf("%d members run", n)
+		t.Errorf("got %d members run, want 3", n)
 	}
 }
 
-// TestDivergedStandbyEnds: a member without a vote is judged as well.
-func TestDivergedStandbyEnds(t *testing.T) {
-	x := newComparing(t, 2, nil)
+// TestDivergedStandbyStops checks that a standby also stops if it diverges.
+func TestDivergedStandbyStops(t *testing.T) {
+	x := newHashingCluster(t, 2, nil)
 	c := x.configs[0]
 	c.DataDir, c.NodeID, c.RaftAddr = t.TempDir(), "standby", ""
 	m := start(t, c)
 	address := raft.ServerAddress(m.network.Addr().String())
-	if err := x.again("it joins", func(l *member) error {
+	if err := x.onLeader("the member joins", func(l *member) error {
 		return l.raft.AddNonvoter(identity.ServerID(m.identity), address, 0, 10*time.Second).Error()
 	}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it has hashes", func() bool {
-		x.insist(enqueue("q", 1))
+	eventually(t, "the standby has hashes", func() bool {
+		x.mustApply(enqueue("q", 1))
 		return len(m.Checksums()) > 0
 	})
 	corrupt(t, m, 7)
-	eventually(t, "it ends", func() bool {
-		x.insist(enqueue("q", 1))
+	eventually(t, "the diverged member stops", func() bool {
+		x.mustApply(enqueue("q", 1))
 		select {
 		case <-m.done:
 			return true
@@ -229,42 +229,42 @@ func TestDivergedStandbyEnds(t *testing.T) {
 	}
 }
 
-// TestDivergedLeaderEnds: it doesn't tell the others its verdict, but ends, and another leads.
-func TestDivergedLeaderEnds(t *testing.T) {
-	x := newComparing(t, 3, nil)
+// TestDivergedLeaderStops checks that a diverged leader stops, and that the other members continue under a new leader.
+func TestDivergedLeaderStops(t *testing.T) {
+	x := newHashingCluster(t, 3, nil)
 	m := x.leader()
 	corrupt(t, m, 7)
-	eventually(t, "it ends", func() bool {
-		x.insist(enqueue("q", 1))
+	eventually(t, "the diverged member stops", func() bool {
+		x.mustApply(enqueue("q", 1))
 		return len(x.running()) < 3
 	})
-	x.ends(m)
-	x.passes(3)
+	x.expectDiverged(m)
+	x.awaitHashes(3)
 	x.converge()
 	if n := len(x.running()); n != 2 {
-		t.Errorf("%d members run", n)
+		t.Errorf("got %d members run, want 2", n)
 	}
 }
 
-// TestNoMajorityOnlyAlarms: where everybody has another state nobody knows who is right.
-func TestNoMajorityOnlyAlarms(t *testing.T) {
+// TestMismatchWithoutMajorityStopsNoMember checks that mismatches are only counted if every member has a different state.
+func TestMismatchWithoutMajorityStopsNoMember(t *testing.T) {
 	t.Parallel()
-	x := newComparing(t, 3, nil)
-	x.hushed.Store(true)
-	x.passes(2) // no report from before is on its way
+	x := newHashingCluster(t, 3, nil)
+	x.unreachable.Store(true)
+	x.awaitHashes(2) // let the reports in flight arrive
 	for i, m := range x.members {
 		corrupt(t, m, uint16(7+i))
 	}
-	x.passes(2)
-	x.hushed.Store(false)
-	eventually(t, "several alarms", func() bool {
-		x.insist(enqueue("q", 1))
-		return x.alarms() > 2
+	x.awaitHashes(2)
+	x.unreachable.Store(false)
+	eventually(t, "several mismatches are counted", func() bool {
+		x.mustApply(enqueue("q", 1))
+		return x.mismatches() > 2
 	})
-	x.passes(3)
+	x.awaitHashes(3)
 	for _, m := range x.members {
 		if err := m.fatal.get(); err != nil {
-			t.Errorf("%s ended: %v", m.identity.NodeID, err)
+			t.Errorf("%s stopped: %v", m.identity.NodeID, err)
 		}
 	}
 }

@@ -5,6 +5,9 @@
 // that need none of those locks are separate packages that take functions and values, never the Node: identity, stream, offline, and the
 // leader's clock, calendar and session. Package store defines the file formats.
 //
+// In comments, Raft is the algorithm, and raft in lower case is the library github.com/hashicorp/raft. A reference such as raft#503 names
+// one of that library's issues.
+//
 // # Write path
 //
 // Submit encodes commands on the caller's goroutine and queues them. The flusher goroutine seals the queue into an entry as soon as an

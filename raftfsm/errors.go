@@ -9,12 +9,12 @@ import (
 )
 
 var (
-	// ErrUnknownOutcome means that leadership or the node was lost while the command was in the log: it may have been,
-	// or may yet be, executed. Repeat it only if it is idempotent.
+	// ErrUnknownOutcome means that the member lost leadership or stopped while the command was in the log. The command may have been
+	// applied, or may be applied later. Retry it only if it is idempotent.
 	ErrUnknownOutcome = errors.New("the outcome is unknown: leadership was lost while the command was being replicated")
-	// ErrOverloaded means that too much is waiting to be replicated. Nothing was proposed; try again soon.
+	// ErrOverloaded means that too many commands are waiting to be replicated. Nothing was proposed, and the caller should retry soon.
 	ErrOverloaded = errors.New("too many commands are waiting to be replicated")
-	// ErrTooLarge refuses commands that don't fit into one entry of the log.
+	// ErrTooLarge means that the commands do not fit in one log entry.
 	ErrTooLarge = errors.New("too large for one log entry")
 	// ErrNoSpace refuses new tasks while the disk is nearly full. Nothing was proposed.
 	ErrNoSpace = store.ErrNoSpace
@@ -26,30 +26,30 @@ var (
 	ErrTooManyWeights = errors.New("too many fair weights in all queues")
 	// ErrStopped means that the node is stopping or has stopped. Nothing was proposed.
 	ErrStopped = errors.New("this member is stopping")
-	// ErrTooOld refuses a member whose version doesn't support the cluster's feature level. A member that meets a state or an
-	// entry that it doesn't support ends with task.ErrNewerLevel.
+	// ErrTooOld refuses a joining member whose version does not support the cluster's feature level. A running member that encounters an
+	// unsupported state or entry stops with task.ErrNewerLevel instead.
 	ErrTooOld = errors.New("this version is too old for the cluster")
-	// ErrLevel refuses what some member of the cluster may not support yet. Nothing was proposed; it is possible once all run a
-	// version that does.
+	// ErrLevel refuses a command that requires a higher feature level than the cluster has. Nothing was proposed. The command is accepted
+	// once all members run a version that supports it.
 	ErrLevel = errors.New("a member runs, or may run, a version that does not support this yet: see 'rowlock cluster members'")
-	// ErrDiverged ends Run, and refuses the data directory from then on: the state differs from the one that a strict
-	// majority of the voters has. The directory's contents must go; the member then comes back as a new one.
+	// ErrDiverged means that this member's state differs from that of a strict majority of the voters. Run returns it, and Open rejects the
+	// data directory from then on. After the directory is emptied, the server rejoins as a new member.
 	ErrDiverged = errors.New("this member's state differs from the majority's")
-	// ErrBadBackup refuses a backup that is damaged, or isn't the one that its manifest promises. Nothing was changed.
+	// ErrBadBackup means that a backup is damaged or does not match its manifest. Nothing was changed.
 	ErrBadBackup = errors.New("the backup cannot be restored")
-	// ErrNoImage ends Run: the log says that a restored state takes the place of this one, and this member doesn't have it. The
-	// data directory's contents must go; the member then comes back as a new one.
+	// ErrNoImage is returned by Run if a log entry restores a state file that this member does not have. After the data directory is
+	// emptied, the server rejoins as a new member.
 	ErrNoImage = errors.New("this member doesn't have the restored state that the log asks for")
-	// ErrRestored means that a restore has taken the place of the state that a command was proposed for: it was not and will not be
-	// executed. What the command names may be something else by now.
+	// ErrRestored means that a restore replaced the state on which a command was based. The command was not applied and never will be. The
+	// IDs in it may now identify different objects.
 	ErrRestored = task.ErrRestored
-	// ErrRestart ends Run: the state is sound, but raft's memory of the log can only be put right by a restart.
+	// ErrRestart is returned by Run if the state is intact, but Raft's in-memory view of the log is wrong and only a restart corrects it.
 	ErrRestart = errors.New("the process must be restarted")
 )
 
-// NotLeaderError means that this member can't answer because it doesn't lead, or not yet. Nothing was proposed.
+// NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader. Nothing was proposed.
 type NotLeaderError struct {
-	// Leader is the leader's Raft address, LeaderID its server ID; both empty where nobody is known to lead.
+	// Leader is the leader's Raft address and LeaderID is its server ID. Both are empty if no leader is known.
 	Leader, LeaderID string
 }
 
@@ -61,7 +61,7 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("this member is not the leader; the leader is %s at %s", e.LeaderID, e.Leader)
 }
 
-// fatalError is what ends Run.
+// fatalError is an unrecoverable error that Run returns.
 type fatalError struct {
 	what string
 	err  error

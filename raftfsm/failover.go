@@ -20,8 +20,8 @@ const (
 	reconnectGrace = 75 * time.Millisecond
 	// pollInterval is the pause between two polls of a voter.
 	pollInterval = 15 * time.Millisecond
-	// pollPatience is how long a member that has a quorum waits for the remaining voters, one of which may be a better candidate.
-	pollPatience = 200 * time.Millisecond
+	// pollTimeout is how long a member that has a quorum waits for the remaining voters, one of which may be a better candidate.
+	pollTimeout = 200 * time.Millisecond
 	// pollPrefix marks a pre-vote request as a poll. It replaces the sender's address and is followed by the suspected leader's ID.
 	pollPrefix = "without "
 )
@@ -38,7 +38,7 @@ const (
 // the usual rules, reads are confirmed by a quorum, and the new leader allows for the old leader's lease. See ADR 20.
 type failover struct {
 	node      *Node
-	suspicion atomic.Pointer[suspicion] // nil: the leader is not suspected
+	suspicion atomic.Pointer[suspicion] // nil unless the leader is suspected
 }
 
 // suspicion is one voter's belief that the leader of a term has ended.
@@ -46,7 +46,7 @@ type suspicion struct {
 	leader  raft.Server
 	term    uint64
 	since   time.Time   // when a connection closed
-	yielded atomic.Bool // this member has endorsed another
+	yielded atomic.Bool // this member has endorsed another candidate
 }
 
 // rank orders candidates as Raft does, with the server ID as the tie-breaker.
@@ -82,7 +82,7 @@ func (f *failover) run(ctx context.Context) {
 			continue
 		}
 		f.suspicion.Store(s)
-		if f.canvass(ctx, s) {
+		if f.pollVoters(ctx, s) {
 			f.campaign(ctx, s)
 		}
 		f.suspicion.Store(nil)
@@ -117,18 +117,18 @@ func (f *failover) holds(s *suspicion) bool {
 	return r.State() == raft.Follower && leader == s.leader.ID && r.CurrentTerm() == s.term && r.LastContact().Before(s.since)
 }
 
-// verdict is a voter's latest response to a poll.
-type verdict struct {
+// pollResult is a voter's latest response to a poll.
+type pollResult struct {
 	voter               raft.ServerID
 	reachable, endorses bool
 }
 
-// canvass polls the other voters while the suspicion holds, and reports whether this member should campaign.
-func (f *failover) canvass(ctx context.Context, s *suspicion) bool {
+// pollVoters polls the other voters while the suspicion holds, and reports whether this member should campaign.
+func (f *failover) pollVoters(ctx context.Context, s *suspicion) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	voters := votersOf(f.node.servers())
-	verdicts := make(chan verdict)
+	verdicts := make(chan pollResult)
 	awaited := map[raft.ServerID]bool{} // voters that may be better candidates
 	for _, v := range voters {
 		if v.ID != f.self() && v.ID != s.leader.ID {
@@ -140,7 +140,7 @@ func (f *failover) canvass(ctx context.Context, s *suspicion) bool {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for start := time.Now(); f.holds(s); {
-		unopposed := count(awaited) == 0 || time.Since(start) > pollPatience
+		unopposed := count(awaited) == 0 || time.Since(start) > pollTimeout
 		if count(endorsed) > len(voters)/2 && unopposed && !s.yielded.Load() {
 			return true
 		}
@@ -165,7 +165,7 @@ func count(set map[raft.ServerID]bool) (n int) {
 }
 
 // poll asks one voter repeatedly until ctx is done.
-func (f *failover) poll(ctx context.Context, s *suspicion, voter raft.Server, verdicts chan<- verdict) {
+func (f *failover) poll(ctx context.Context, s *suspicion, voter raft.Server, verdicts chan<- pollResult) {
 	own := f.rank()
 	request := raft.RequestPreVoteRequest{RPCHeader: f.header(), Term: s.term + 1, LastLogTerm: own.term, LastLogIndex: own.index}
 	request.Addr = []byte(pollPrefix + string(s.leader.ID))
@@ -173,7 +173,7 @@ func (f *failover) poll(ctx context.Context, s *suspicion, voter raft.Server, ve
 		var response raft.RequestPreVoteResponse
 		err := f.node.transport.RequestPreVote(voter.ID, voter.Address, &request, &response)
 		select {
-		case verdicts <- verdict{voter: voter.ID, reachable: err == nil, endorses: err == nil && response.Granted}:
+		case verdicts <- pollResult{voter: voter.ID, reachable: err == nil, endorses: err == nil && response.Granted}:
 		case <-ctx.Done():
 		}
 	}
@@ -200,7 +200,7 @@ func (f *failover) respond(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteRe
 // campaign makes raft start an election. TimeoutNow is the only way to do that early, and voters that still have a leader accept its votes.
 func (f *failover) campaign(ctx context.Context, s *suspicion) {
 	t := f.node.transport
-	ctx, cancel := context.WithTimeout(ctx, pollPatience)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	t.heartbeats.Lock() // a concurrent heartbeat could write the old term over the new one
 	started := f.holds(s) && t.deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: f.header()})

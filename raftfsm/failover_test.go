@@ -14,16 +14,16 @@ import (
 
 // untimed disables raft's timers, so that any election is an early one.
 func untimed(c *Config) {
-	steadfast(c)
+	stableLeader(c)
 	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = time.Hour, time.Hour, time.Hour/2
 	c.ChecksumInterval = time.Hour
 }
 
-// untimedGroup starts voters behind relays. The first one leads, and all have applied the feature level.
-func untimedGroup(t *testing.T, n int, level uint32) (*group, []*relay) {
+// untimedCluster starts voters behind relays. The first one leads, and all have applied the feature level.
+func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*relay) {
 	t.Helper()
 	var relays []*relay
-	g := &group{t: t}
+	g := &testCluster{t: t}
 	for i := range n {
 		g.add(i == 0, func(c *Config) {
 			untimed(c)
@@ -50,7 +50,7 @@ func untimedGroup(t *testing.T, n int, level uint32) (*group, []*relay) {
 func (m *member) mute() { m.log.speed.begin(time.Now().Add(-time.Hour)) }
 
 // successor waits until a member other than the first serves.
-func (g *group) successor() (next *member) {
+func (g *testCluster) successor() (next *member) {
 	g.t.Helper()
 	eventually(g.t, "a new leader", func() bool {
 		next = g.leader()
@@ -60,9 +60,9 @@ func (g *group) successor() (next *member) {
 }
 
 // expectNoElection checks that the term stays the same for longer than an early election takes.
-func (g *group) expectNoElection(term uint64) {
+func (g *testCluster) expectNoElection(term uint64) {
 	g.t.Helper()
-	time.Sleep(reconnectGrace + 2*pollPatience) // fixed wait: nothing may happen in this time
+	time.Sleep(reconnectGrace + 2*pollTimeout) // fixed wait: nothing may happen in this time
 	for _, m := range g.running() {
 		if got := m.raft.CurrentTerm(); got != term {
 			g.t.Errorf("%s is in term %d, want %d", m.identity.NodeID, got, term)
@@ -72,7 +72,7 @@ func (g *group) expectNoElection(term uint64) {
 
 func TestEarlyElection(t *testing.T) {
 	t.Parallel()
-	g, _ := untimedGroup(t, 5, task.SupportedLevel)
+	g, _ := untimedCluster(t, 5, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	g.members[0].network.Close()
 	if got := g.successor().raft.CurrentTerm(); got <= term {
@@ -83,12 +83,12 @@ func TestEarlyElection(t *testing.T) {
 // The survivor with the longer log is elected in one term, although the other would win the tie-break.
 func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 	t.Parallel()
-	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	relays[0].block(true)
 	relays[1].block(true)
 	eventually(t, "the isolated follower suspects the leader", func() bool { return g.members[1].failover.suspicion.Load() != nil })
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	g.members[0].network.Close()
 	relays[1].block(false)
 	next := g.successor()
@@ -101,7 +101,7 @@ func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 // A follower that has lost the leader is not endorsed by one that still hears from it, even if it is the better candidate.
 func TestNoEarlyElectionByOneFollower(t *testing.T) {
 	t.Parallel()
-	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	relays[0].block(true)
 	relays[1].block(true)
@@ -115,7 +115,7 @@ func TestNoEarlyElectionByOneFollower(t *testing.T) {
 // Both followers lose their connections and hear nothing, but the leader's address still accepts connections.
 func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
 	t.Parallel()
-	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	g.members[0].mute()
 	relays[1].block(false)
@@ -126,7 +126,7 @@ func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
 // A released version does not allow for its predecessor's lease, so a cluster that may contain one waits for the timers.
 func TestNoEarlyElectionInAMixedCluster(t *testing.T) {
 	t.Parallel()
-	g, _ := untimedGroup(t, 3, levelEarlyElection-1)
+	g, _ := untimedCluster(t, 3, levelEarlyElection-1)
 	term := g.members[0].raft.CurrentTerm()
 	g.members[0].network.Close()
 	g.expectNoElection(term)
@@ -135,7 +135,7 @@ func TestNoEarlyElectionInAMixedCluster(t *testing.T) {
 // A leader that stops gracefully has transferred leadership, and its closed connections cause no second election.
 func TestNoEarlyElectionAfterAGracefulStop(t *testing.T) {
 	t.Parallel()
-	g, _ := untimedGroup(t, 3, task.SupportedLevel)
+	g, _ := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	g.members[0].close(t)
 	g.successor()
@@ -145,7 +145,7 @@ func TestNoEarlyElectionAfterAGracefulStop(t *testing.T) {
 // The leader is replaced while it runs and its lease holds. It must not serve a read, which would miss the new leader's write.
 func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 	t.Parallel()
-	g, relays := untimedGroup(t, 3, task.SupportedLevel)
+	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	old := g.members[0]
 	if err := old.leadership.lease.confirm(t.Context()); err != nil {
 		t.Fatal(err)

@@ -13,34 +13,34 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// levelEvery is how often the leader looks whether the feature level can rise.
+// levelEvery is how often the leader checks whether the feature level can be raised.
 const levelEvery = 500 * time.Millisecond
 
-// leveler raises the cluster's feature level while this member leads: to the highest that all members support, standbys too,
-// once all have said so lately. A member that is down might come back as what it was, so nothing rises without it.
+// leveler raises the cluster's feature level while this member leads. It chooses the highest level that all members, including standbys,
+// have recently reported. A member that is down prevents any raise, because it may return with its old version.
 //
-// Invariant: no member is in the cluster, or is taken in, that doesn't support the cluster's level.
+// It maintains the invariant that every member, including one that is joining, supports the cluster's level.
 type leveler struct {
 	self        raft.ServerID
-	supported   uint32 // by this member
+	supported   uint32 // highest level that this member supports
 	level       func() uint32
 	servers     func() []raft.Server
 	peerMonitor *peerMonitor
 	submit      func(cs []task.Command, urgent bool, done func([]task.Result, error))
 	logger      *slog.Logger
 
-	// deciding is held while a level is proposed, and while a member is taken in: neither sees half of the other.
+	// deciding is held while a level is proposed and while a member is added, so that the two never interleave.
 	deciding sync.Mutex
-	proposed atomic.Uint32 // what is on its way through the log; 0: nothing
+	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
 
-// run looks until ctx is done, or the level is the highest that this version knows.
+// run raises the level when possible, until ctx is done or the level is the highest that this version supports.
 func (l *leveler) run(ctx context.Context) {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
 	for l.level() < l.supported {
 		if l.common() > l.highest() {
-			l.peerMonitor.now(ctx, l.servers()) // what decides shouldn't be seconds old
+			l.peerMonitor.refresh(ctx, l.servers()) // do not decide on a status that is seconds old
 			l.raise()
 		}
 		select {
@@ -53,7 +53,7 @@ func (l *leveler) run(ctx context.Context) {
 
 // raise proposes the level that all members support, if it is higher than the cluster's.
 func (l *leveler) raise() {
-	if !l.deciding.TryLock() { // a member is being taken in, and will be asked
+	if !l.deciding.TryLock() { // a member is being added, and the next attempt will include it
 		return
 	}
 	defer l.deciding.Unlock()
@@ -70,33 +70,33 @@ func (l *leveler) raise() {
 	})
 }
 
-// common is the highest level that all members support; 0: not all have answered lately.
+// common returns the highest level that all members support, or 0 if any member has not responded recently.
 func (l *leveler) common() uint32 {
 	level := l.supported
 	for _, s := range l.servers() {
 		if s.ID == l.self {
 			continue
 		}
-		seen := l.peerMonitor.of(s.ID)
-		if seen.err != nil {
+		status := l.peerMonitor.status(s.ID)
+		if status.err != nil {
 			return 0
 		}
-		level = min(level, seen.FeatureLevel)
+		level = min(level, status.FeatureLevel)
 	}
 	return level
 }
 
-// highest is the level that a member must support: the cluster's, or the one that is being proposed.
+// highest returns the level that a new member must support, which is the cluster's level or a higher one that is being proposed.
 func (l *leveler) highest() uint32 { return max(l.level(), l.proposed.Load()) }
 
-// exclude runs fn while nobody is taken in, and no level rises.
+// exclude runs fn while no member can join and no level can be proposed.
 func (l *leveler) exclude(fn func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()
 	return fn()
 }
 
-// admit runs take, which takes a server into the cluster, unless that doesn't support the cluster's level.
+// admit calls take to add a server to the cluster. It returns ErrTooOld instead if the server does not support the cluster's level.
 func (l *leveler) admit(id string, supported uint32, take func() error) error {
 	l.deciding.Lock()
 	defer l.deciding.Unlock()

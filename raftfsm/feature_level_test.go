@@ -10,13 +10,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// supporting changes a config to that of a version that supports a level.
+// supporting returns a config change that simulates a version that supports the given feature level.
 func supporting(level uint32) func(*Config) {
 	return func(c *Config) { c.SupportedLevel = level }
 }
 
-// TestLevelOfOne: a group of one is at the level of its version from its first entry on.
-func TestLevelOfOne(t *testing.T) {
+// TestSingleMemberStartsAtSupportedLevel checks that a single-member cluster has its highest feature level from the first command.
+func TestSingleMemberStartsAtSupportedLevel(t *testing.T) {
 	for _, supported := range []uint32{1, 2} {
 		c := testConfig(t, t.TempDir())
 		c.SupportedLevel = supported
@@ -29,31 +29,31 @@ func TestLevelOfOne(t *testing.T) {
 	}
 }
 
-// TestLevelRises: the level is the lowest that the members support, standbys too, and rises when the last of them does and
-// says so.
-func TestLevelRises(t *testing.T) {
+// TestLevelRisesWhenAllMembersSupportIt checks that the feature level rises only after every member, including standbys, has reported
+// support for it.
+func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 2, supporting(1))
+	g := newCluster(t, 2, supporting(1))
 	g.add(false, supporting(1))
-	g.join(2, false) // a standby that nobody promotes
+	g.join(2, false) // a standby
 	rest := func(why string) {
 		t.Helper()
 		l := g.leader()
 		for range 3 {
 			l.leadership.leveler.raise()
-			g.insist(&task.Tick{})
+			g.mustApply(&task.Tick{})
 		}
 		if level := l.replica.level(); level != 1 {
 			t.Fatalf("the level is %d, but %s", level, why)
 		}
 	}
 	for i := range g.members {
-		rest("not all members support another")
+		rest("not all members support a higher level")
 		g.members[i].close(t)
 		g.configs[i].SupportedLevel = 2
 		if i == 2 {
 			l := g.leader()
-			eventually(t, "it is known to be down", func() bool { return l.peerMonitor.of(identity.ServerID(g.members[2].identity)).err != nil })
+			eventually(t, "the leader sees that the member is down", func() bool { return l.peerMonitor.status(identity.ServerID(g.members[2].identity)).err != nil })
 			rest("one of the members is down")
 		}
 		g.restart(i)
@@ -70,43 +70,43 @@ func TestLevelRises(t *testing.T) {
 	}
 }
 
-// TestOldMemberIsRefused: who doesn't support the group's level doesn't join, doesn't open its state, and executes nothing
-// of it.
+// TestOldMemberIsRefused checks that a version that does not support the cluster's feature level cannot join, apply entries or open the
+// state.
 func TestOldMemberIsRefused(t *testing.T) {
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 1))
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 1))
 	old := g.add(false, supporting(1))
 	id, address := string(identity.ServerID(old.identity)), old.network.Addr().String()
 	if err := g.leader().Join(t.Context(), id, address, 1); !errors.Is(err, ErrTooOld) {
-		t.Errorf("it joins: %v", err)
+		t.Errorf("Join: got %v, want ErrTooOld", err)
 	}
-	// What if it got in nevertheless?
+	// Add the member anyway, bypassing the check in Join.
 	if err := g.leader().raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
 	wait(t, old.done)
 	if !errors.Is(old.err, task.ErrNewerLevel) {
-		t.Errorf("it ended with %v", old.err)
+		t.Errorf("Run: %v", old.err)
 	}
 	if n := old.liveTasks(); n != 0 {
-		t.Errorf("it executed what came behind, and has %d tasks", n)
+		t.Errorf("got %d tasks from entries above the supported level, want 0", n)
 	}
 	g.members[0].close(t)
 	c := g.configs[0]
 	c.SupportedLevel = 1
 	if _, err := Open(c); !errors.Is(err, task.ErrNewerLevel) {
-		t.Errorf("it opens the state of a newer version: %v", err)
+		t.Errorf("opening the state of a newer version: got %v, want task.ErrNewerLevel", err)
 	}
 }
 
-// TestNewerCommandIsRefused: nobody proposes what some member may not know.
+// TestNewerCommandIsRefused checks that a command above the cluster's feature level is not proposed.
 func TestNewerCommandIsRefused(t *testing.T) {
-	g := newGroup(t, 1, supporting(1))
-	g.insist(enqueue("q", 1))
+	g := newCluster(t, 1, supporting(1))
+	g.mustApply(enqueue("q", 1))
 	nested := &task.Request{ID: "x", Command: &task.MarkSilent{}}
 	for _, c := range []task.Command{&task.MarkSilent{}, nested} {
 		if _, err := g.leader().Propose(t.Context(), c); !errors.Is(err, ErrLevel) {
-			t.Errorf("%T: %v", c, err)
+			t.Errorf("%T: got %v, want ErrLevel", c, err)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// newProposer returns one that refuses everything until it is opened.
+// newProposer returns a proposer that rejects all proposals until open is called.
 func newProposer(c ProposalConfig, clk *clock.Clock, m *metrics) (*proposer, error) {
 	var seed [32]byte
 	if _, err := cryptorand.Read(seed[:]); err != nil {
@@ -32,9 +32,10 @@ func newProposer(c ProposalConfig, clk *clock.Clock, m *metrics) (*proposer, err
 	}, nil
 }
 
-// Go runs the flusher as soon as the first proposer blocks, ahead of requests that have already arrived. When recent entries had this
-// many proposals, the flusher lets those requests join the entry. For a single caller, yielding would only wake another thread.
-const crowded = 3
+// yieldThreshold is the number of proposals per recent entry at which the flusher yields before sealing. Go runs the flusher as soon as the
+// first caller blocks, ahead of requests that have already arrived, and yielding lets those requests join the entry. For a single caller,
+// it would only wake another thread.
+const yieldThreshold = 3
 
 // flush seals entries until ctx is done.
 func (p *proposer) flush(ctx context.Context) {
@@ -45,20 +46,20 @@ func (p *proposer) flush(ctx context.Context) {
 			p.ended = true
 			p.mu.Unlock()
 			p.close(ErrStopped)
-			p.turnAway()
+			p.failRefused()
 			return
 		case <-p.wake:
 		}
-		if p.crowd >= crowded {
+		if p.recentProposals >= yieldThreshold {
 			p.yield()
 		}
-		for p.turnAway() || p.sealNext() {
+		for p.failRefused() || p.sealNext() {
 		}
 	}
 }
 
-// turnAway answers what was refused.
-func (p *proposer) turnAway() bool {
+// failRefused calls the callbacks of the refused proposals, and reports whether there were any.
+func (p *proposer) failRefused() bool {
 	p.mu.Lock()
 	refused := p.refused
 	p.refused = nil
@@ -69,10 +70,11 @@ func (p *proposer) turnAway() bool {
 	return len(refused) > 0
 }
 
-// sealNext makes an entry of the oldest batch, if there is a place in flight.
+// sealNext encodes the oldest batch as an entry and submits it to raft. It returns false if there is no batch or no free slot, or the
+// proposer is paused.
 func (p *proposer) sealNext() bool {
 	p.mu.Lock()
-	if len(p.queue) == 0 || p.slots >= p.config.InFlight || p.held > 0 {
+	if len(p.queue) == 0 || p.slots >= p.config.InFlight || p.pauses > 0 {
 		p.mu.Unlock()
 		return false
 	}
@@ -80,17 +82,17 @@ func (p *proposer) sealNext() bool {
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
 	p.slots++
-	p.crowd = max(len(b.proposals), p.crowd*3/4)
+	p.recentProposals = max(len(b.proposals), p.recentProposals*3/4)
 	p.seq++
 	b.seq = p.seq
 	p.mu.Unlock()
 
 	var companions []Companion
-	if d := p.helper(); d != nil {
+	if d := p.dispatcher(); d != nil {
 		companions = d.Companions(b.commands)
 	}
 	entry := p.encode(b, companions)
-	b.sealed = time.Now() // before it can be taken
+	b.sealed = time.Now() // set before other goroutines can take the batch
 	p.mu.Lock()
 	p.inFlight[b.seq] = b
 	p.mu.Unlock()
@@ -113,7 +115,7 @@ func (p *proposer) encode(b *batch, companions []Companion) []byte {
 		recycle(pr.encoded)
 		pr.encoded = nil
 	}
-	if prefix != nil { // nobody waits for its result
+	if prefix != nil { // the prefix has no caller, so its result is discarded
 		b.proposals = slices.Insert(b.proposals, 0, proposal{n: 1, done: func([]task.Result, error) {}})
 	}
 	limit := MaxEntryBytes
@@ -138,29 +140,30 @@ func (p *proposer) encode(b *batch, companions []Companion) []byte {
 	return entry
 }
 
-// watch learns from raft which entries failed, until the channel is closed. Those that were applied have been claimed.
+// watch fails the batches whose entries raft reports as failed, until p.watched is closed. The fsm has already taken the batches that were
+// applied.
 func (p *proposer) watch() {
 	for w := range p.watched {
 		err := w.future.Error()
-		if p.answers != nil {
-			p.answers(err)
+		if p.onResponse != nil {
+			p.onResponse(err)
 		}
 		if err == nil {
 			continue
 		}
 		if b := p.take(w.seq); b != nil {
-			b.fail(outcome(err))
+			b.fail(proposalError(err))
 			p.release(b)
 		}
 	}
 }
 
-// outcome is what raft's answer to an entry means to its callers.
-func outcome(err error) error {
+// proposalError converts raft's error for an entry into the error for its callers.
+func proposalError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return &NotLeaderError{}
-	default: // the entry may be in the log, here or elsewhere
+	default: // the entry may be in the log of this or another member
 		return fmt.Errorf("%w (%w)", ErrUnknownOutcome, err)
 	}
 }

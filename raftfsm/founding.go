@@ -9,31 +9,31 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Founder is one of the first members of a cluster.
+// Founder is one of the initial members of a cluster.
 type Founder struct{ ServerID, Address string }
 
-// Forming is a member without state that looks for its cluster.
+// Forming describes a server without state that is looking for its cluster. It is the argument of Config.Form.
 type Forming struct {
 	NodeID string
 	Self   Founder
-	// SupportedLevel is the highest feature level that it supports.
+	// SupportedLevel is the highest feature level that the server supports.
 	SupportedLevel uint32
-	// ClusterID is what it has promised before; empty: nothing.
+	// ClusterID is the cluster to which the server has already committed itself, or empty.
 	ClusterID string
-	// Promise makes durable that this member belongs to a cluster. It never belongs to another again: that no two clusters
-	// form from the same servers rests on it.
+	// Promise durably commits the server to a cluster. The server can never join another cluster afterward, which prevents two clusters
+	// from being bootstrapped from the same servers.
 	Promise func(clusterID string) error
 }
 
-// Founding is what came of it: the cluster, and whether this member is the one that founds it, with the others.
+// Founding is the result of Config.Form. It names the cluster, and says whether this server bootstraps it together with Founders.
 type Founding struct {
 	ClusterID string
 	Bootstrap bool
 	Founders  []Founder
 }
 
-// form has a member without state find its cluster.
-func (n *Node) form(p store.Position) error {
+// findCluster calls Config.Form if the data directory has no state, and commits this member to the resulting cluster.
+func (n *Node) findCluster(p store.Position) error {
 	last, err := n.log.LastIndex()
 	if err != nil {
 		return err
@@ -43,25 +43,25 @@ func (n *Node) form(p store.Position) error {
 	}
 	f, err := n.config.Form(Forming{
 		NodeID: n.identity.NodeID, ClusterID: n.identity.ClusterID, SupportedLevel: n.config.SupportedLevel,
-		Promise: func(clusterID string) error { // to found it with others: who joins one promises nothing before
-			n.founds = true
-			return n.promise(clusterID)
+		Promise: func(clusterID string) error { // called only when bootstrapping, not when joining
+			n.founder = true
+			return n.reserveCluster(clusterID)
 		},
 		Self: Founder{ServerID: string(identity.ServerID(n.identity)), Address: n.network.Addr().String()},
 	})
 	if err != nil {
 		return err
 	}
-	if err := n.promise(f.ClusterID); err != nil {
+	if err := n.reserveCluster(f.ClusterID); err != nil {
 		return err
 	}
 	n.config.Bootstrap, n.config.Founders = f.Bootstrap, f.Founders
 	return nil
 }
 
-func (n *Node) promise(clusterID string) error {
-	n.holding.Lock()
-	defer n.holding.Unlock()
+func (n *Node) reserveCluster(clusterID string) error {
+	n.identityMu.Lock()
+	defer n.identityMu.Unlock()
 	switch {
 	case clusterID == "" || len(clusterID) > stream.MaxClusterID:
 		return fmt.Errorf("cluster ID %q must have 1 to %d bytes", clusterID, stream.MaxClusterID)

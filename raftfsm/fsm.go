@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fsm applies the log to the machine. raft calls it from one goroutine.
+// fsm applies the log to the state machine. raft calls it from a single goroutine.
 type fsm struct {
 	replica     *replica
 	proposer    *proposer
@@ -28,20 +28,21 @@ type fsm struct {
 	logger      *slog.Logger
 	metrics     *metrics
 
-	broken  bool // an entry couldn't be executed: nothing behind it may be
-	answers []any
+	broken    bool // an entry could not be applied, so no later entry may be applied
+	responses []any
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
-// Apply executes one entry. raft uses ApplyBatch.
+// Apply implements raft.FSM. raft calls ApplyBatch instead.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch executes entries. Their results go to the callers of Submit, not through raft.
+// ApplyBatch applies committed entries once they are on this member's disk (see logTail). Results go directly to the callers of Submit, not
+// through raft.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	agreed := time.Now()
-	if !f.broken && f.log.tail.settle(logs[len(logs)-1].Index, true) != nil {
-		f.broken = true // the process ends
+	if !f.broken && f.log.tail.waitWritten(logs[len(logs)-1].Index, true) != nil {
+		f.broken = true // the node is stopping
 	}
 	committed := time.Now()
 	for _, l := range logs {
@@ -53,19 +54,20 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.apply(l, agreed, committed)
 		case raft.LogConfiguration:
 			f.replica.configure(l)
-		default: // raft sends no others
+		default: // raft passes no other types
 		}
 		if !f.broken {
 			f.replica.applied.advance(l.Index)
 		}
 	}
-	for len(f.answers) < len(logs) {
-		f.answers = append(f.answers, nil)
+	for len(f.responses) < len(logs) {
+		f.responses = append(f.responses, nil)
 	}
-	return f.answers[:len(logs)]
+	return f.responses[:len(logs)]
 }
 
-// apply executes an entry. Raft said that a majority has it, and then this member had written it too.
+// apply applies a command entry. For metrics, agreed is when raft reported the entry as committed, and committed is when it was also on
+// this member's disk.
 func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	var ours *batch
 	if h, err := task.ReadHeader(l.Data); err == nil && h.Node == f.proposer.node {
@@ -79,16 +81,16 @@ func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	out, err := f.replica.apply(l, ours != nil)
 	f.metrics.applySeconds.Observe(time.Since(start).Seconds())
 	if errors.Is(err, task.ErrRestored) {
-		f.passOver(l, ours, err)
+		f.skipStale(l, ours, err)
 		return
 	}
 	if err != nil {
-		f.refuse(l, ours, err)
+		f.stopAt(l, ours, err)
 		return
 	}
-	f.checkpoints.note(out.dirty)
+	f.checkpoints.setDirty(out.dirty)
 	if err := f.enforceChecksum(out.effects.Checksums); err != nil {
-		f.refuse(l, ours, err)
+		f.stopAt(l, ours, err)
 		return
 	}
 	leads := f.leadership.applied(ours, &out)
@@ -97,7 +99,7 @@ func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	}
 	if out.effects.Image.Timeline != 0 {
 		if err := f.installImage(l, out.effects.Image); err != nil {
-			f.refuse(l, ours, err)
+			f.stopAt(l, ours, err)
 			return
 		}
 	}
@@ -112,7 +114,7 @@ func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	}
 }
 
-// enforceChecksum holds the state against what the entry says that the majority has.
+// enforceChecksum compares this member's state hashes with the majority's hashes, which an entry has announced.
 func (f *fsm) enforceChecksum(verdicts []task.Checksum) error {
 	for _, v := range verdicts {
 		if err := f.replica.checksums.check(Checksum{Index: v.Agreed, Hash: v.Hash}); err != nil {
@@ -122,9 +124,9 @@ func (f *fsm) enforceChecksum(verdicts []task.Checksum) error {
 	return nil
 }
 
-// refuse ends the node over an entry that it can't read, damaged or by a newer version: to skip it would make this
-// member's state another than the others'. Or over one that says that it is another already.
-func (f *fsm) refuse(l *raft.Log, ours *batch, err error) {
+// stopAt stops the node at an entry that is corrupt or requires a newer version, because skipping the entry would make this member diverge
+// from the others. It is also called if the entry shows that this member has already diverged.
+func (f *fsm) stopAt(l *raft.Log, ours *batch, err error) {
 	f.broken = true
 	f.fatal.fail(fmt.Sprintf("apply entry %d of term %d", l.Index, l.Term), err)
 	if ours != nil {
@@ -133,7 +135,8 @@ func (f *fsm) refuse(l *raft.Log, ours *batch, err error) {
 	}
 }
 
-// Snapshot captures nothing: Persist takes a checkpoint, which is of this moment or later, and knows which.
+// Snapshot implements raft.FSM. It captures no state. Persist later writes a checkpoint, which is at least as recent as this call and
+// records its own position.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken {
 		return nil, errors.New("the state is behind the log")
@@ -141,17 +144,18 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return localSnapshot{f.checkpoints}, nil
 }
 
-// Restore puts a received state in the place of this member's. Up to the swap of the file nothing has changed, and the
-// leader tries again; an error from there on ends the node, which starts again from the file that is there.
+// Restore replaces this member's state with a snapshot from the leader. If it fails before the state file is swapped, nothing has changed
+// and the leader retries. A later failure stops the node, which restarts from the state file that is then on disk.
 func (f *fsm) Restore(stream io.ReadCloser) error {
 	defer stream.Close()
 	received := f.snapshots.take()
 	if received == nil {
 		return errors.New("restore: no state has been received")
 	}
-	if at := f.replica.at().Index; received.position.Index < at { // raft goes on behind what it has handed over for execution
-		return errors.Join(fmt.Errorf("restore: the state is at entry %d, "+
-			"but this member has applied %d", received.position.Index, at), os.Remove(received.path))
+	// raft never passes an entry to the FSM twice, so an older state would permanently lack the entries in between.
+	if at := f.replica.at().Index; received.position.Index < at {
+		return errors.Join(fmt.Errorf("restore: the state is at entry %d, but this member has applied %d",
+			received.position.Index, at), os.Remove(received.path))
 	}
 	err := f.checkpoints.abandon(func() error { return f.install(received) })
 	if err != nil {
@@ -160,7 +164,7 @@ func (f *fsm) Restore(stream io.ReadCloser) error {
 	f.metrics.installs.Inc()
 	f.metrics.installSeconds.Observe(time.Since(received.began).Seconds())
 	f.logger.Info("installed the leader's state", "index", received.position.Index, "term", received.position.Term)
-	f.leadership.replaced()
+	f.leadership.stateReplaced()
 	return nil
 }
 
@@ -178,8 +182,8 @@ func (f *fsm) install(received *image) error {
 		f.broken = true
 		return err
 	}
-	f.proposer.enter(m.Timeline().ID)
-	if err := f.log.follow(p); err != nil {
+	f.proposer.enterTimeline(m.Timeline().ID)
+	if err := f.log.reconcileSnapshot(p); err != nil {
 		f.fatal.fail("reconcile the raft log with the leader's state", err)
 		f.broken = true
 		return err
@@ -188,8 +192,8 @@ func (f *fsm) install(received *image) error {
 	return nil
 }
 
-// passOver goes on behind an entry that was proposed before a restore.
-func (f *fsm) passOver(l *raft.Log, ours *batch, err error) {
+// skipStale skips an entry that was proposed before a restore, and fails its proposals.
+func (f *fsm) skipStale(l *raft.Log, ours *batch, err error) {
 	f.logger.Warn("skipping an entry proposed before the restore", "index", l.Index, "term", l.Term)
 	f.metrics.passedOver.Inc()
 	if ours != nil {
@@ -198,21 +202,21 @@ func (f *fsm) passOver(l *raft.Log, ours *batch, err error) {
 	}
 }
 
-// unreadableDelay is how long a task whose payload can't be read waits before it is leased again: at once would be in
-// a loop, as a cluster of one has nobody else to lead.
+// unreadableDelay is how long a task with an unreadable payload waits before it is leased again. Without a delay, a single-member cluster,
+// which cannot change its leader, would lease the task in a tight loop.
 const unreadableDelay = task.Duration(60_000_000)
 
-// hydrator reads the payloads of leased tasks that are on disk only.
+// hydrator reads the payloads of leased tasks that have been evicted from memory.
 type hydrator struct {
 	store   *store.Store
 	replica *replica
 	submit  func(cs []task.Command, urgent bool, done func([]task.Result, error))
-	damaged func(err error) // a payload can't be trusted: this member shouldn't lead
+	damaged func(err error) // called after reading corrupt data, to give up leadership
 	logger  *slog.Logger
 }
 
-// hydrate completes the leases among the results. A payload that can't be read is never delivered: its lease is given
-// back without burning an attempt, and this member steps down if another can lead.
+// hydrate fills in the on-disk data of the leased tasks in results. A task whose data cannot be read is never delivered, and its lease is
+// released without counting an attempt. If the data is corrupt, this member also transfers leadership if it can.
 func (h *hydrator) hydrate(results []task.Result) {
 	disk := leaseReader{store: h.store}
 	defer disk.close()
@@ -221,7 +225,7 @@ func (h *hydrator) hydrate(results []task.Result) {
 		kept := leased[:0]
 		for _, l := range leased {
 			if err := disk.complete(&l); err != nil {
-				h.giveBack(l, err)
+				h.releaseLease(l, err)
 				continue
 			}
 			kept = append(kept, l)
@@ -230,21 +234,21 @@ func (h *hydrator) hydrate(results []task.Result) {
 	}
 }
 
-func (h *hydrator) giveBack(l task.Leased, err error) {
+func (h *hydrator) releaseLease(l task.Leased, err error) {
 	held := false
 	h.replica.read(func(m *task.Machine) {
 		_, token, ok := m.LeaseOf(l.ID)
 		held = ok && token == l.Token
 	})
 	if !held {
-		return // it ended within the same entry
+		return // the lease ended in the same entry
 	}
 	h.logger.Error("cannot read a task's payload; releasing its lease", "task", l.ID, "error", err)
 	back := &task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeSnooze, Delay: unreadableDelay}}}
 	h.submit([]task.Command{back}, true, func(_ []task.Result, err error) {
 		if err != nil {
-			h.logger.Error("cannot release the lease of a task with an unreadable payload; "+
-				"it expires with its session", "task", l.ID, "error", err)
+			h.logger.Error("cannot release the lease of a task with an unreadable payload; it expires with its session",
+				"task", l.ID, "error", err)
 		}
 	})
 	if errors.Is(err, store.ErrCorrupt) {

@@ -17,15 +17,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestFollowerWithAFullDisk: a member whose log had no room follows again when there is some, and the group bears the loss of another.
-func TestFollowerWithAFullDisk(t *testing.T) {
+// TestFollowerRecoversFromFullDisk checks that a follower resumes replication when space is freed, so that the cluster again tolerates the
+// loss of another member.
+func TestFollowerRecoversFromFullDisk(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<20)
-	refused := &lines{text: "failed to append to logs"}
-	g := newGroup(t, 3, func(c *Config) {
-		steadfast(c)
+	refused := &logCounter{text: "failed to append to logs"}
+	g := newCluster(t, 3, func(c *Config) {
+		stableLeader(c)
 		if c.NodeID == "n3" {
 			c.Raft.full = 20 * time.Millisecond
-			c.LogKind = store.LogBolt // the other kind has room for many entries when the disk is full
+			c.LogKind = store.LogBolt // the WAL has spare space for many entries even on a full disk
 			c.DataDir, c.Logger = filepath.Join(dir, "data"), refused.logger()
 		}
 	})
@@ -36,20 +37,20 @@ func TestFollowerWithAFullDisk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var load sync.WaitGroup
-	for range 4 { // its requests follow each other closely
+	for range 4 { // keep several requests in flight
 		load.Go(func() {
 			for ctx.Err() == nil {
 				_, _ = g.leader().Propose(ctx, &task.Tick{}) // only the load matters
 			}
 		})
 	}
-	for range 8 { // what hangs does so by chance
+	for range 8 { // repeat, because a hang depends on timing
 		before := refused.n.Load()
 		remove := fillDisk(t, dir, 0)
-		eventually(t, "it refuses entries", func() bool { return refused.n.Load() > before })
+		eventually(t, "the follower rejects entries", func() bool { return refused.n.Load() > before })
 		remove()
 		now := g.leader().raft.LastIndex()
-		eventually(t, "it follows again", func() bool { return full.raft.LastIndex() >= now })
+		eventually(t, "the follower catches up", func() bool { return full.raft.LastIndex() >= now })
 	}
 	cancel()
 	load.Wait()
@@ -59,52 +60,52 @@ func TestFollowerWithAFullDisk(t *testing.T) {
 		b = 3 - a - b
 	}
 	g.members[b].close(t)
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 }
 
-// TestUnwrittenConfiguration: a leader that has no room for a change of the group ends, as raft counts votes by that change; and comes back
-// with the configuration that the group has.
-func TestUnwrittenConfiguration(t *testing.T) {
+// TestUnwrittenConfigurationStopsLeader checks that a leader stops if it has no space for a configuration entry, because raft would count
+// votes by that configuration. After a restart, it must have the cluster's configuration.
+func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<20)
-	g := newGroup(t, 3, func(c *Config) {
+	g := newCluster(t, 3, func(c *Config) {
 		if c.NodeID == "n1" {
 			c.Raft.full = 20 * time.Millisecond
-			c.DataDir, c.Logger = filepath.Join(dir, "data"), slog.New(slog.DiscardHandler) // it would write the large address again and again
+			c.DataDir, c.Logger = filepath.Join(dir, "data"), slog.New(slog.DiscardHandler) // logs would repeat the large address
 		}
 	})
 	full := g.members[0]
 	g.transfer(full)
 	remove := fillDisk(t, dir, 4<<20)
-	large := raft.ServerAddress(strings.Repeat("x", 8<<20)) // while there is room for what is small, so that it goes on leading
-	eventually(t, "it is asked while it leads", func() bool {
+	large := raft.ServerAddress(strings.Repeat("x", 8<<20)) // small entries still fit, so it remains the leader
+	eventually(t, "the leader attempts the change", func() bool {
 		g.transfer(full)
 		err := full.raft.AddNonvoter("large", large, 0, 10*time.Second).Error()
 		if err == nil {
-			t.Fatal("there is room")
+			t.Fatal("the configuration entry fit on the disk")
 		}
 		return !errors.Is(err, raft.ErrNotLeader)
 	})
 	select {
 	case <-full.done:
-	case <-time.After(patience):
-		t.Fatalf("it goes on, with %d members", len(full.servers()))
+	case <-time.After(testTimeout):
+		t.Fatalf("the leader is still running, with %d members", len(full.servers()))
 	}
 	if !errors.Is(full.err, ErrRestart) {
 		t.Fatalf("run: %v", full.err)
 	}
 	remove()
-	full.gone(t)
+	full.awaitUnlocked(t)
 	wait(t, g.restart(0).Ready())
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	g.converge()
 	if n := len(g.members[0].servers()); n != 3 {
-		t.Errorf("it has a group of %d", n)
+		t.Errorf("got %d members, want 3", n)
 	}
 }
 
-// TestReplacedEntriesWait: once the log's end is deleted, for another leader's entries, there is no way back for raft: those wait for room as
-// long as it takes.
-func TestReplacedEntriesWait(t *testing.T) {
+// TestAppendAfterTruncationWaitsForSpace checks that an append has no timeout after the end of the log was deleted, because raft cannot
+// undo the deletion.
+func TestAppendAfterTruncationWaitsForSpace(t *testing.T) {
 	entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 1, Type: raft.LogNoop} }
 	editLog(t, t.TempDir(), func(log *store.LogStore) {
 		l := newRaftLog(log, newFatal(), func() bool { return false }, time.Second)
@@ -117,15 +118,15 @@ func TestReplacedEntriesWait(t *testing.T) {
 			always bool
 		}{
 			{"new entries", func() error { return nil }, false},
-			{"entries behind deleted old ones", func() error { return l.DeleteRange(1, 1) }, false},
-			{"entries in the place of others", func() error { return l.DeleteRange(3, 4) }, true},
-			{"entries behind those", func() error { return l.StoreLog(entry(3)) }, false},
+			{"entries after a compaction", func() error { return l.DeleteRange(1, 1) }, false},
+			{"entries after a truncation", func() error { return l.DeleteRange(3, 4) }, true},
+			{"later entries", func() error { return l.StoreLog(entry(3)) }, false},
 		} {
 			if err := step.do(); err != nil {
 				t.Fatal(err)
 			}
-			if got := l.patience() == 0; got != step.always {
-				t.Errorf("%s wait without end: %t", step.what, got)
+			if got := l.spaceTimeout() == 0; got != step.always {
+				t.Errorf("%s wait indefinitely: got %t, want the opposite", step.what, got)
 			}
 		}
 	})

@@ -21,61 +21,61 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// group is several members in this process, over loopback.
-type group struct {
+// testCluster is a cluster whose members run in this process and connect over loopback.
+type testCluster struct {
 	t       testing.TB
 	configs []Config
 
 	mu      sync.Mutex // guards members
 	members []*member
 
-	hushed atomic.Bool      // no member answers another's questions
-	sent   func(to *member) // called when a member has got an image; nil: nothing
+	unreachable atomic.Bool      // if set, Discoverer requests other than SetStandby fail
+	onImage     func(to *member) // called after a member has received an image; may be nil
 }
 
-// Describe asks a member of the group, as over the network. It implements Discoverer.
-func (g *group) Describe(_ context.Context, address string) (Description, error) {
-	if m := g.at(address); m != nil && !g.hushed.Load() {
+// Describe implements Discoverer by calling the member directly.
+func (g *testCluster) Describe(_ context.Context, address string) (Description, error) {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
 		return m.Describe(), nil
 	}
-	return Description{}, errors.New("it does not respond")
+	return Description{}, errors.New("the member does not respond")
 }
 
-func (g *group) SetStandby(_ context.Context, address string, standby bool) error {
+func (g *testCluster) SetStandby(_ context.Context, address string, standby bool) error {
 	if m := g.at(address); m != nil {
 		return m.Node.SetStandby(standby)
 	}
-	return errors.New("it does not respond")
+	return errors.New("the member does not respond")
 }
 
-func (g *group) SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error {
-	if m := g.at(address); m != nil && !g.hushed.Load() {
+func (g *testCluster) SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
 		if err := m.TakeImage(ctx, a, image); err != nil {
 			return err
 		}
-		if g.sent != nil {
-			g.sent(m)
+		if g.onImage != nil {
+			g.onImage(m)
 		}
 		return nil
 	}
-	return errors.New("it does not respond")
+	return errors.New("the member does not respond")
 }
 
-func (g *group) ReadIndex(ctx context.Context, address string) (uint64, error) {
-	if m := g.at(address); m != nil && !g.hushed.Load() {
+func (g *testCluster) ReadIndex(ctx context.Context, address string) (uint64, error) {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
 		return m.Node.ReadIndex(ctx)
 	}
-	return 0, errors.New("it does not respond")
+	return 0, errors.New("the member does not respond")
 }
 
-func (g *group) Judge(_ context.Context, address string) error {
-	if m := g.at(address); m != nil && !g.hushed.Load() {
+func (g *testCluster) Judge(_ context.Context, address string) error {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
 		return m.Node.Judge()
 	}
-	return errors.New("it does not respond")
+	return errors.New("the member does not respond")
 }
 
-func (g *group) at(address string) *member {
+func (g *testCluster) at(address string) *member {
 	for _, m := range g.running() {
 		if m.network.Addr().String() == address {
 			return m
@@ -84,8 +84,8 @@ func (g *group) at(address string) *member {
 	return nil
 }
 
-// running returns the members that run.
-func (g *group) running() []*member {
+// running returns the members that have not stopped.
+func (g *testCluster) running() []*member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var out []*member
@@ -99,10 +99,10 @@ func (g *group) running() []*member {
 	return out
 }
 
-// newGroup starts a group of n voters. change, if given, changes each member's config.
-func newGroup(t testing.TB, n int, change func(c *Config)) *group {
+// newCluster starts a cluster of n voters. If change is not nil, it modifies each member's config.
+func newCluster(t testing.TB, n int, change func(c *Config)) *testCluster {
 	t.Helper()
-	g := &group{t: t}
+	g := &testCluster{t: t}
 	for i := range n {
 		g.add(i == 0, change)
 	}
@@ -115,15 +115,15 @@ func newGroup(t testing.TB, n int, change func(c *Config)) *group {
 	return g
 }
 
-// add starts one more member, which isn't in the group's configuration yet.
-func (g *group) add(bootstrap bool, change func(c *Config)) *member {
+// add starts another member, without adding it to the Raft configuration.
+func (g *testCluster) add(bootstrap bool, change func(c *Config)) *member {
 	g.t.Helper()
 	c := testConfig(g.t, g.t.TempDir())
 	c.NodeID = fmt.Sprintf("n%d", len(g.members)+1)
 	c.ClusterID = "test"
 	c.Bootstrap = bootstrap
 	c.RaftAddr = freeAddr(g.t)
-	steadily(&c.Raft)
+	relaxedTimeouts(&c.Raft)
 	if change != nil {
 		change(&c)
 	}
@@ -137,10 +137,10 @@ func (g *group) add(bootstrap bool, change func(c *Config)) *member {
 	return m
 }
 
-func (g *group) join(i int, voter bool) {
+func (g *testCluster) join(i int, voter bool) {
 	g.t.Helper()
 	m := g.members[i]
-	err := g.again("it joins", func(l *member) error {
+	err := g.onLeader("the member joins", func(l *member) error {
 		add := l.raft.AddNonvoter
 		if voter {
 			add = l.raft.AddVoter
@@ -152,19 +152,19 @@ func (g *group) join(i int, voter bool) {
 	}
 }
 
-// leader waits until one of the running members serves as leader. One that has been replaced may not know yet: the latest counts.
-func (g *group) leader() *member {
+// leader waits until a running member serves as leader. A deposed leader may still appear to serve, so it chooses the highest term.
+func (g *testCluster) leader() *member {
 	g.t.Helper()
 	var l *member
-	looks := 0
+	polls := 0
 	eventually(g.t, "a leader", func() bool {
 		for _, m := range g.running() {
 			if m.leadership.serving() && (l == nil || m.raft.CurrentTerm() > l.raft.CurrentTerm()) {
 				l = m
 			}
 		}
-		if looks++; l == nil && looks > 50 {
-			g.urge()
+		if polls++; l == nil && polls > 50 {
+			g.triggerElection()
 		}
 		return l != nil
 	})
@@ -172,9 +172,9 @@ func (g *group) leader() *member {
 }
 
 // restart starts a stopped member again.
-func (g *group) restart(i int) *member {
+func (g *testCluster) restart(i int) *member {
 	g.t.Helper()
-	g.members[i].gone(g.t)
+	g.members[i].awaitUnlocked(g.t)
 	m := start(g.t, g.configs[i])
 	m.SetDiscoverer(g)
 	g.mu.Lock()
@@ -183,32 +183,32 @@ func (g *group) restart(i int) *member {
 	return m
 }
 
-// converge waits until all running members have executed the same entries, and compares their states.
-func (g *group) converge() {
+// converge waits until all running members have applied the same entries, and compares their state hashes.
+func (g *testCluster) converge() {
 	g.t.Helper()
-	eventually(g.t, "all have executed the same", func() bool {
-		g.insist(&task.Tick{})
+	eventually(g.t, "all members have applied the same entries", func() bool {
+		g.mustApply(&task.Tick{})
 		index, want := stateOf(g.leader().Node)
 		for _, m := range g.running() {
-			eventually(g.t, "all entries everywhere", func() bool { return m.replica.at().Index >= index })
+			eventually(g.t, "the member has applied all entries", func() bool { return m.replica.at().Index >= index })
 			at, hash := stateOf(m.Node)
 			if at != index {
 				return false
 			}
 			if hash != want {
-				g.t.Errorf("member %s has another state than the leader", m.identity.NodeID)
+				g.t.Errorf("the state of member %s differs from the leader's", m.identity.NodeID)
 			}
 		}
 		return true
 	})
 }
 
-// insist proposes to whoever leads until it is executed, once.
-func (g *group) insist(c task.Command) task.Result {
+// mustApply proposes a command to the current leader until it succeeds. The command is applied only once.
+func (g *testCluster) mustApply(c task.Command) task.Result {
 	g.t.Helper()
 	c = once(c)
 	var r task.Result
-	eventually(g.t, "executed", func() bool {
+	eventually(g.t, "the command is applied", func() bool {
 		ctx, cancel := context.WithTimeout(g.t.Context(), 2*time.Second)
 		defer cancel()
 		var err error
@@ -218,9 +218,9 @@ func (g *group) insist(c task.Command) task.Result {
 	return r
 }
 
-func TestGroupReplicates(t *testing.T) {
-	g := newGroup(t, 3, steadfast)
-	ids := g.insist(enqueue("q", 500)).Items
+func TestClusterReplicates(t *testing.T) {
+	g := newCluster(t, 3, stableLeader)
+	ids := g.mustApply(enqueue("q", 500)).Items
 	g.converge()
 	l := g.leader()
 	for _, m := range g.members {
@@ -249,12 +249,12 @@ func TestGroupReplicates(t *testing.T) {
 	}
 }
 
-// TestFailover stops the leader in order and then kills one: nothing acknowledged is lost, and a call that was repeated
-// because its outcome was unknown made no second task.
-func TestFailover(t *testing.T) {
+// TestFailoverLosesAndDuplicatesNothing stops one leader gracefully and disconnects the next. No acknowledged task may be lost, and a retry
+// after an unknown outcome must not create a duplicate.
+func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
-	producer := uint64(g.insist(&task.OpenProducer{Name: "p"}).Items[0].ID)
+	g := newCluster(t, 3, nil)
+	producer := uint64(g.mustApply(&task.OpenProducer{Name: "p"}).Items[0].ID)
 	var sequence, acked atomic.Uint64
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -271,7 +271,7 @@ func TestFailover(t *testing.T) {
 				s := sequence.Add(1)
 				e := enqueue("q", 2)
 				e.Producer, e.Sequence = producer, s
-				r := g.insist(e)
+				r := g.mustApply(e)
 				mu.Lock()
 				for _, item := range r.Items {
 					if item.Code != task.OK {
@@ -292,7 +292,7 @@ func TestFailover(t *testing.T) {
 		eventually(t, "some progress", func() bool { return acked.Load() > before+50 })
 		old := g.leader()
 		if kill {
-			old.network.Close() // nobody hears of it any more
+			old.network.Close() // disconnect the leader
 			eventually(t, "a leader without a majority steps down", func() bool { return old.raft.State() != raft.Leader })
 		} else {
 			old.close(t)
@@ -315,39 +315,38 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// TestUnknownOutcome cuts the leader off with a proposal in flight.
-func TestUnknownOutcome(t *testing.T) {
+// TestDisconnectedLeaderReportsUnknownOutcome disconnects the leader while it has a proposal in flight.
+func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
+	g := newCluster(t, 3, nil)
 	var l *member
 	var notLeader *NotLeaderError
-	eventually(t, "a proposal to a leader that doesn't know yet that it is cut off", func() bool {
+	eventually(t, "a proposal reaches the disconnected leader", func() bool {
 		l = g.leader()
 		l.network.Close()
 		_, err := l.Propose(t.Context(), enqueue("q", 1))
-		if errors.As(err, &notLeader) { // it knew: the machine stood still meanwhile
+		if errors.As(err, &notLeader) { // it stepped down first because the test was delayed
 			l.close(t)
 			g.restart(slices.Index(g.members, l))
 			return false
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
-			t.Fatalf("%v", err)
+			t.Fatalf("got %v, want ErrUnknownOutcome", err)
 		}
 		return true
 	})
-	eventually(t, "it refuses for certain once it has stepped down", func() bool {
+	eventually(t, "the old leader returns a NotLeaderError", func() bool {
 		_, err := l.Propose(t.Context(), enqueue("q", 1))
 		return errors.As(err, &notLeader)
 	})
 }
 
-// TestSessionsSurviveLeaders: sessions that are open stay so while the leadership changes, and only those whose workers
-// stay silent expire.
-func TestSessionsSurviveLeaders(t *testing.T) {
-	t.Parallel()                                                             // it mostly waits
-	g := newGroup(t, 3, func(c *Config) { c.SessionTTL = 15 * time.Second }) // a busy machine may hold up the renewals
+// TestSessionsSurviveLeaderChanges checks that a renewed session stays open across leadership transfers, and that a silent one expires.
+func TestSessionsSurviveLeaderChanges(t *testing.T) {
+	t.Parallel()                                                               // the test mostly waits
+	g := newCluster(t, 3, func(c *Config) { c.SessionTTL = 15 * time.Second }) // a busy machine may delay renewals
 	open := func() uint64 {
-		return uint64(g.insist(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+		return uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
 	}
 	alive, silent := open(), open()
 	renewing := make(chan struct{})
@@ -383,9 +382,9 @@ func TestSessionsSurviveLeaders(t *testing.T) {
 	wg.Wait()
 }
 
-// TestInstallSnapshot brings up a member that the log no longer reaches: it gets the state file, then the log.
+// TestInstallSnapshot adds a member after the log has been compacted. It must receive the state file and then the remaining entries.
 func TestInstallSnapshot(t *testing.T) {
-	g := newGroup(t, 1, func(c *Config) {
+	g := newCluster(t, 1, func(c *Config) {
 		c.Raft.TrailingLogs = minTrailing
 		c.Checkpoints.Interval = 20 * time.Millisecond
 	})
@@ -393,7 +392,7 @@ func TestInstallSnapshot(t *testing.T) {
 	var last task.ID
 	fill := func(n int) {
 		for range n {
-			last = g.insist(enqueue("q", 3)).Items[2].ID
+			last = g.mustApply(enqueue("q", 3)).Items[2].ID
 		}
 	}
 	fill(400)
@@ -433,8 +432,8 @@ func TestInstallSnapshot(t *testing.T) {
 	checkEvents(t, g)
 }
 
-// checkEvents holds the members' events against each other: each knows those behind its own beginning, and all tell the same.
-func checkEvents(t *testing.T, g *group) {
+// checkEvents checks that all members report the same events, and that each reports earlier positions than it retains as lost.
+func checkEvents(t *testing.T, g *testCluster) {
 	t.Helper()
 	events := func(m *member, after task.Position) (out []task.Event) {
 		m.Machine(func(x *task.Machine) {
@@ -456,7 +455,7 @@ func checkEvents(t *testing.T, g *group) {
 			before.Index--
 			m.Machine(func(x *task.Machine) {
 				if _, _, err := x.Events(&task.EventFilter{}, before, 1, 1); !errors.Is(err, task.ErrPositionLost) {
-					t.Errorf("member %s: events after %v: %v", m.identity.NodeID, before, err)
+					t.Errorf("member %s: events after %v: got %v, want task.ErrPositionLost", m.identity.NodeID, before, err)
 				}
 			})
 		}
@@ -464,16 +463,16 @@ func checkEvents(t *testing.T, g *group) {
 	want := events(g.leader(), since)
 	for _, m := range g.running() {
 		if got := events(m, since); fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("member %s tells %d events after %v, the leader %d", m.identity.NodeID, len(got), since, len(want))
+			t.Errorf("member %s has %d events after %v, want the leader's %d", m.identity.NodeID, len(got), since, len(want))
 		}
 	}
 }
 
-// TestConflictingLogBeforeState: a member whose log conflicts with its state where they meet would ask for the state for
-// ever (raft#697). At the start such a log goes.
-func TestConflictingLogBeforeState(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 100))
+// TestConflictingLogIsDroppedAtStartup checks that a log that conflicts with the state file is dropped at startup. The member would
+// otherwise be sent snapshots forever (raft#697).
+func TestConflictingLogIsDroppedAtStartup(t *testing.T) {
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 100))
 	g.converge()
 	l := g.leader()
 	i := 0
@@ -482,7 +481,7 @@ func TestConflictingLogBeforeState(t *testing.T) {
 	}
 	m := g.members[i]
 	m.close(t)
-	// Its log ends with entries of a term that came to nothing, at and behind the state's position.
+	// Replace the entries from the state's position onward with uncommitted entries of another term.
 	p := m.store.Position()
 	editLog(t, g.configs[i].DataDir, func(log *store.LogStore) {
 		last, _ := log.LastIndex()
@@ -501,7 +500,7 @@ func TestConflictingLogBeforeState(t *testing.T) {
 		t.Errorf("the log still begins at %d", first)
 	}
 	for range 20 {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 	}
 	g.converge()
 }
@@ -524,17 +523,16 @@ func editLog(t *testing.T, dir string, fn func(log *store.LogStore)) {
 	}
 }
 
-// behind prepares a group in which one member is stopped, its log ends with entries of an old term, and the others have
-// gone on so far that it needs their state, whose index is in the range of those entries. beyond is how many of them
-// are behind that index.
-func behind(t *testing.T, beyond int) (g *group, stopped int) {
+// clusterWithStaleMember returns a cluster with one stopped member that needs a snapshot. That member's log has uncommitted entries of an
+// old term, up to beyond entries past the snapshot's index.
+func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped int) {
 	t.Helper()
-	g = newGroup(t, 3, func(c *Config) {
+	g = newCluster(t, 3, func(c *Config) {
 		c.Raft.TrailingLogs = minTrailing
 		c.Checkpoints.Interval = 10 * time.Millisecond
-		c.ChecksumInterval = time.Hour // nothing is proposed but by the test
+		c.ChecksumInterval = time.Hour // only the test proposes entries
 	})
-	g.insist(enqueue("q", 10))
+	g.mustApply(enqueue("q", 10))
 	g.converge()
 	for g.members[stopped] == g.leader() {
 		stopped++
@@ -551,16 +549,16 @@ func behind(t *testing.T, beyond int) (g *group, stopped int) {
 	eventually(t, "a leader of another term", func() bool {
 		l := g.leader()
 		if l.raft.CurrentTerm() == old {
-			_ = l.raft.LeadershipTransfer().Error() // it is tried again
+			_ = l.raft.LeadershipTransfer().Error() // retried on failure
 		}
 		return l.leadership.serving() && l.raft.CurrentTerm() > old
 	})
 	for range 300 {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 	}
 	l := g.leader()
 	var junkFrom uint64
-	eventually(t, "a compacted log and a state file that has it all", func() bool {
+	eventually(t, "the log is compacted and the state file is up to date", func() bool {
 		first, _ := l.log.FirstIndex()
 		return first > 100 && l.store.Position().Index == l.replica.at().Index
 	})
@@ -580,8 +578,8 @@ func behind(t *testing.T, beyond int) (g *group, stopped int) {
 	return g, stopped
 }
 
-// counted is a counter's value.
-func counted(c prometheus.Counter) float64 {
+// counterValue returns the value of a counter.
+func counterValue(c prometheus.Counter) float64 {
 	var x dto.Metric
 	if err := c.Write(&x); err != nil {
 		return -1
@@ -589,43 +587,43 @@ func counted(c prometheus.Counter) float64 {
 	return x.GetCounter().GetValue()
 }
 
-// TestConflictAtInstall: the member's log has an entry of another term at the installed state's index, and more behind
-// it. Without a guard the leader would send its state for ever (raft#697).
-func TestConflictAtInstall(t *testing.T) {
+// TestSnapshotOverConflictingLog installs a snapshot on a member whose log has an entry of another term at the snapshot's index, and more
+// entries after it. The leader must not send snapshots forever (raft#697).
+func TestSnapshotOverConflictingLog(t *testing.T) {
 	t.Parallel()
-	g, i := behind(t, 50)
+	g, i := clusterWithStaleMember(t, 50)
 	m := g.restart(i)
 	wait(t, m.Ready())
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	g.converge()
-	if n := counted(m.metrics.installs); n < 1 || n > 5 { // a few if the leader changes meanwhile, else thousands
+	if n := counterValue(m.metrics.installs); n < 1 || n > 5 { // leader changes can cause a few installs; the bug causes thousands
 		t.Errorf("the state was installed %v times", n)
 	}
 }
 
-// TestConflictAtTheLogsEnd: as before, but the conflicting entry is the log's last, whose term raft has in memory. The
-// member ends, and is mended by its next start.
-func TestConflictAtTheLogsEnd(t *testing.T) {
+// TestSnapshotOverConflictingLastEntry is like TestSnapshotOverConflictingLog, but the conflicting entry is the last one, whose term raft
+// caches. The member must stop, and recover after a restart.
+func TestSnapshotOverConflictingLastEntry(t *testing.T) {
 	t.Parallel()
 	for range 5 {
-		g, i := behind(t, 0)
+		g, i := clusterWithStaleMember(t, 0)
 		m := g.restart(i)
 		select {
-		case <-m.Ready(): // the leader's state was further on when it was sent: nothing was in conflict
+		case <-m.Ready(): // the snapshot was newer than expected, so there was no conflict
 			for _, m := range g.running() {
 				m.close(t)
 			}
 			continue
 		case <-m.done:
-		case <-time.After(patience):
-			t.Fatal("it neither ends nor follows")
+		case <-time.After(testTimeout):
+			t.Fatal("the member neither stopped nor caught up")
 		}
 		if !errors.Is(m.err, ErrRestart) {
 			t.Fatalf("run: %v", m.err)
 		}
 		m = g.restart(i)
 		wait(t, m.Ready())
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 		g.converge()
 		return
 	}

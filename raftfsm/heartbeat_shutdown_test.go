@@ -11,8 +11,8 @@ import (
 // A heartbeat that is being handled when its member stops can still write the term, so the log must stay open until it has finished.
 func TestShutdownWaitsForHeartbeats(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 1))
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 1))
 	g.converge()
 	_, follower, _ := g.roles()
 	m := g.members[follower]
@@ -32,7 +32,7 @@ func TestShutdownWaitsForHeartbeats(t *testing.T) {
 	})
 	select {
 	case <-entered:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no heartbeat arrived")
 	}
 	m.close(t)

@@ -12,9 +12,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestHeartbeatsOfANewerTerm wait for their turn: handled beside raft's own goroutine, one would give its term to entries that the leader
-// of before is just writing.
-func TestHeartbeatsOfANewerTerm(t *testing.T) {
+// TestNewerTermHeartbeatIsQueued checks that a heartbeat of a newer term goes through raft's main goroutine. If it were handled
+// concurrently, entries that the old leader is appending could get the new term.
+func TestNewerTermHeartbeatIsQueued(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	var node atomic.Pointer[raft.Raft]
 	node.Store(m.raft)
@@ -23,7 +23,7 @@ func TestHeartbeatsOfANewerTerm(t *testing.T) {
 	t.Cleanup(func() { _ = to.Close() })
 	handled := make(chan string, 2)
 	to.SetHeartbeatHandler(func(rpc raft.RPC) {
-		handled <- "beside raft"
+		handled <- "concurrently"
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
 	})
 	done := make(chan struct{})
@@ -32,7 +32,7 @@ func TestHeartbeatsOfANewerTerm(t *testing.T) {
 		for {
 			select {
 			case rpc := <-to.Consumer():
-				handled <- "in its turn"
+				handled <- "through the queue"
 				rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
 			case <-done:
 				return
@@ -46,16 +46,17 @@ func TestHeartbeatsOfANewerTerm(t *testing.T) {
 	}
 	select {
 	case how := <-handled:
-		if how != "in its turn" {
+		if how != "through the queue" {
 			t.Errorf("a leader handles the heartbeat of a newer term %s", how)
 		}
-	case <-time.After(patience):
-		t.Fatal("it isn't handled")
+	case <-time.After(testTimeout):
+		t.Fatal("the heartbeat was not handled")
 	}
 }
 
-// TestHeartbeatsWhileTheStateIsHeld: those of released versions are judged too while a long read, or a large entry, holds the state.
-func TestHeartbeatsWhileTheStateIsHeld(t *testing.T) {
+// TestHeartbeatDoesNotWaitForStateLock checks that the target check of an older version's heartbeat does not need the state lock, which a
+// long read or a large entry may hold.
+func TestHeartbeatDoesNotWaitForStateLock(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	eventually(t, "the latest level", func() bool { return m.replica.level() == task.SupportedLevel })
 	m.replica.mu.Lock()
@@ -63,13 +64,13 @@ func TestHeartbeatsWhileTheStateIsHeld(t *testing.T) {
 	judged := make(chan struct{})
 	go func() {
 		defer close(judged)
-		if err := m.transport.receiver.mine(&raft.AppendEntriesRequest{}); !errors.Is(err, errUnnamed) {
-			t.Errorf("at the latest level: %v", err)
+		if err := m.transport.receiver.checkTarget(&raft.AppendEntriesRequest{}); !errors.Is(err, errNoTarget) {
+			t.Errorf("at the latest level: got %v, want errNoTarget", err)
 		}
 	}()
 	select {
 	case <-judged:
-	case <-time.After(patience / 9):
+	case <-time.After(testTimeout / 9):
 		t.Error("a heartbeat waits for the state")
 	}
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestHungDisk: a leader whose disk hangs goes on sending heartbeats, and the group stands still for as long as it does
-// (raft#503). It ends instead.
-func TestHungDisk(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestHungDiskStopsMember checks that a member stops if its disk hangs. raft would otherwise keep sending the leader's heartbeats and block
+// the cluster (raft#503).
+func TestHungDiskStopsMember(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	disk := disktest.New(t, 128<<20)
-	g := newGroup(t, 3, func(c *Config) {
+	g := newCluster(t, 3, func(c *Config) {
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
-			c.Raft.HungDisk = 10 * time.Second // a busy disk may take its time before it is frozen
+			c.Raft.HungDisk = 10 * time.Second // a busy disk can be slow even before it is frozen
 		}
 	})
 	hung := g.members[0]
@@ -35,13 +35,14 @@ func TestHungDisk(t *testing.T) {
 	}
 }
 
-// TestHungDiskOfTheOnlyServer: ending would help nobody. It goes on when the disk does, and what it accepted meanwhile is there.
-func TestHungDiskOfTheOnlyServer(t *testing.T) {
+// TestOnlyMemberSurvivesHungDisk checks that a single member waits for a hung disk instead of stopping, and then completes the pending
+// write.
+func TestOnlyMemberSurvivesHungDisk(t *testing.T) {
 	t.Parallel()
 	disk := disktest.New(t, 128<<20)
 	c := testConfig(t, filepath.Join(disk.Dir, "data"))
 	c.Raft.HungDisk = time.Second
-	log := lines{text: "the disk is stalled"}
+	log := logCounter{text: "the disk is stalled"}
 	c.Logger = log.logger()
 	m := startReady(t, c)
 	thaw := disk.Freeze(t)
@@ -50,31 +51,32 @@ func TestHungDiskOfTheOnlyServer(t *testing.T) {
 		_, err := m.Propose(t.Context(), enqueue("q", 1))
 		accepted <- err
 	}()
-	eventually(t, "a word about the disk", func() bool { return log.n.Load() > 0 })
+	eventually(t, "the stall is logged", func() bool { return log.n.Load() > 0 })
 	thaw()
 	if err := take(t, accepted); err != nil || m.enqueued("q") != 1 {
-		t.Errorf("once the disk goes on: %v, %d tasks", err, m.enqueued("q"))
+		t.Errorf("after the disk recovered: got %v and %d tasks, want no error and 1", err, m.enqueued("q"))
 	}
 }
 
-// TestHungLeader: while the leader's disk hangs another leads, long before the process gives up; and when it works again the old one follows.
-func TestHungLeader(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestLeaderWithHungDiskIsReplaced checks that another member is elected long before the stalled leader's process stops, and that the old
+// leader follows once its disk recovers.
+func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	disk := disktest.New(t, 128<<20)
-	g := newGroup(t, 3, func(c *Config) {
+	g := newCluster(t, 3, func(c *Config) {
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
-			c.Raft.HungDisk = 2 * patience
+			c.Raft.HungDisk = 2 * testTimeout
 		}
 	})
 	hung := g.members[0]
-	eventually(t, "the one with the disk leads", func() bool {
+	eventually(t, "the member on the test disk leads", func() bool {
 		l := g.leader()
 		return l == hung || l.raft.LeadershipTransferToServer(identity.ServerID(hung.identity), raft.ServerAddress(hung.network.Addr().String())).Error() == nil && g.leader() == hung
 	})
 	thaw := disk.Freeze(t)
 	go func() { _, _ = hung.Propose(t.Context(), enqueue("q", 1)) }()
-	eventually(t, "another leads", func() bool {
+	eventually(t, "another member leads", func() bool {
 		for _, m := range g.members[1:] {
 			if m.leadership.serving() {
 				return true
@@ -84,16 +86,16 @@ func TestHungLeader(t *testing.T) {
 	})
 	select {
 	case <-hung.done:
-		t.Error("the process had to end first")
+		t.Error("the old leader stopped before the election")
 	default:
 	}
 	// A stalled leader also steps down, but much later: this election must come from the missing heartbeats.
 	other := g.members[1]
 	err := hung.transport.AppendEntries(identity.ServerID(other.identity), raft.ServerAddress(other.network.Addr().String()),
 		&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
-	if !errors.Is(err, errHangs) {
-		t.Errorf("a heartbeat while the disk hangs: %v", err)
+	if !errors.Is(err, errDiskStalled) {
+		t.Errorf("a heartbeat while the disk hangs: got %v, want errDiskStalled", err)
 	}
 	thaw()
-	eventually(t, "the old one follows", func() bool { return hung.raft.State() == raft.Follower && hung.Status().Follows })
+	eventually(t, "the old leader follows", func() bool { return hung.raft.State() == raft.Follower && hung.Status().Follows })
 }

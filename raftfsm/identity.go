@@ -9,22 +9,20 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// identify reads who the data directory's member is, or makes it a new one: also where the files are gone in which it kept its promises to
-// the cluster, its votes and what it acknowledged.
+// identify loads the member's identity from the data directory, or creates one. If the Raft log has been lost, it assigns a new
+// incarnation. The server no longer knows how it voted or which entries it acknowledged, so it must not act as the same member.
 func identify(c Config, p store.Position) (store.Identity, error) {
 	id, ok, err := store.LoadIdentity(c.DataDir)
 	if err != nil {
 		return id, err
 	}
-	forgets, err := forgetful(c.DataDir, p)
+	blank, err := lacksRaftState(c.DataDir, p)
 	if err != nil {
 		return id, err
 	}
-	if !ok && !forgets {
-		return id, fmt.Errorf("%w: %s, which identifies this member, is missing: restore it, "+
-			"or run 'rowlock cluster rebuild --node-id %s', "+
-			"or 'rowlock check --repair --node-id %s' if "+
-			"this is the last copy", store.ErrCorrupt, store.Dir(c.DataDir).Identity(), c.NodeID, c.NodeID)
+	if !ok && !blank {
+		return id, fmt.Errorf("%w: %s, which identifies this member, is missing: restore it, or run 'rowlock cluster rebuild --node-id %s', or 'rowlock check --repair --node-id %s' if this is the last copy",
+			store.ErrCorrupt, store.Dir(c.DataDir).Identity(), c.NodeID, c.NodeID)
 	}
 	if ok && id.NodeID != c.NodeID {
 		return id, fmt.Errorf("%w: it belongs to %q, not %q", identity.ErrOtherNode, id.NodeID, c.NodeID)
@@ -34,7 +32,7 @@ func identify(c Config, p store.Position) (store.Identity, error) {
 	}
 	old := id
 	id.NodeID = c.NodeID
-	if id.Incarnation == "" || forgets {
+	if id.Incarnation == "" || blank {
 		if id.Incarnation, err = identity.NewIncarnation(); err != nil {
 			return id, err
 		}
@@ -54,23 +52,23 @@ func identify(c Config, p store.Position) (store.Identity, error) {
 	return id, err
 }
 
-// forgetful reports whether a data directory, whose state is at a position, has no log. One that was just restored has none yet.
-//
-// ErrCorrupt: it has a state and belongs to a cluster, in which others count on what the log had.
-func forgetful(dir string, p store.Position) (bool, error) {
-	there, err := store.HasLog(dir)
+// lacksRaftState reports whether a data directory, whose state file is at position p, has neither a Raft log nor a state. A state without a
+// log is accepted if it was just restored or its cluster has a single voter. Otherwise lacksRaftState returns store.ErrCorrupt, because
+// other members rely on the entries that this member acknowledged.
+func lacksRaftState(dir string, p store.Position) (bool, error) {
+	exists, err := store.HasLog(dir)
 	switch {
 	case err != nil:
 		return false, fmt.Errorf("look for the raft log: %w", err)
-	case there:
+	case exists:
 		return false, nil
 	case p.Index == 0:
 		return true, nil
-	case p.Term == 1 && p.ConfigurationIndex == p.Index: // foundingPosition
+	case p.Term == 1 && p.ConfigurationIndex == p.Index: // just restored; see foundingPosition in package offline
 		return false, nil
 	case len(p.Configuration) == 0 || len(votersOf(raft.DecodeConfiguration(p.Configuration).Servers)) < 2:
-		return false, nil // it has all that there is
+		return false, nil // no other voter relies on this log
 	}
-	return false, fmt.Errorf("%w: the raft log is missing, so entries that this member acknowledged are lost: "+
-		"run 'rowlock cluster rebuild'", store.ErrCorrupt)
+	return false, fmt.Errorf("%w: the raft log is missing, so entries that this member acknowledged are lost: run 'rowlock cluster rebuild'",
+		store.ErrCorrupt)
 }

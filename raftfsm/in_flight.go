@@ -12,7 +12,7 @@ const (
 // roundTrip estimates the network round trip to a quorum as the shortest recent sample, which excludes time spent waiting for a CPU.
 type roundTrip struct {
 	current, previous time.Duration // the minimum of each period
-	began             time.Time     // of the current period
+	began             time.Time     // start of the current period
 }
 
 // observe adds a sample and returns the estimate.
@@ -30,11 +30,12 @@ func (r *roundTrip) observe(sample time.Duration, now time.Time) time.Duration {
 
 // entriesInFlight is how many entries to replicate at a time: as many as a follower can write during a round trip. With fewer, a proposal
 // waits for an earlier entry's round trip. With more, entries queue at the follower's disk instead of being batched.
-func entriesInFlight(least int, roundTrip, write time.Duration) int {
-	return min(max(least, 1+int(roundTrip/max(write, entrySpacing))), maxInFlight)
+func entriesInFlight(minimum int, roundTrip, write time.Duration) int {
+	return min(max(minimum, 1+int(roundTrip/max(write, entrySpacing))), maxInFlight)
 }
 
-// confirmQuorum is the leader lease's round. Its heartbeats involve no disk, so it also measures the network. One call runs at a time.
+// confirmQuorum runs one round of the leader lease. Its heartbeats involve no disk, so it also measures the network round trip and adjusts
+// the number of entries in flight. Calls must not overlap.
 func (n *Node) confirmQuorum() error {
 	start := time.Now()
 	if err := n.transport.confirmLeadership(n.raft); err != nil {

@@ -16,71 +16,71 @@ import (
 )
 
 const (
-	// leaderHealthInterval is how often a member looks whether it can do a leader's job.
+	// leaderHealthInterval is how often a member checks whether it is fit to lead.
 	leaderHealthInterval = 250 * time.Millisecond
-	// stallTimeout is the default of RaftConfig.stall. It doubles, up to stallLimit, while stepping down helps nothing: the majority may be
-	// away, or load the state.
+	// stallTimeout is the default of RaftConfig.stall. The timeout doubles, up to stallLimit, each time that stepping down does not help,
+	// for example because a majority is down or loading a snapshot.
 	stallTimeout, stallLimit = 5 * time.Second, time.Minute
-	// lagTimeout is for how long a leader may take to execute what is committed.
+	// lagTimeout is how long a leader may take to apply a committed entry.
 	lagTimeout = 5 * time.Second
-	// settle is the default of RaftConfig.settle.
-	settle = 30 * time.Second
-	// handOverPause is how long a leader waits after a handover that failed. It doubles, up to stallLimit.
+	// settleTime is the default of RaftConfig.settle.
+	settleTime = 30 * time.Second
+	// handOverPause is the delay after a failed leadership transfer. It doubles up to stallLimit.
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth has a leader that can't do its job hand over to a member that can: one without room for new tasks, with a slow disk, or whose state
-// lags behind the log. One that reaches no majority for its entries, though its heartbeats pass, steps down.
+// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a slow disk, or applies entries late. It also
+// makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
 //
-// Invariant: the leadership goes only to a member that says it is fit, or at least has the room that this one lacks. Where none is, the leader
-// stays, and goes on with what needs no room.
+// Leadership is transferred only to a member that reports itself as fit, or that at least has the free space that this member lacks. If
+// there is no such member, the leader stays and continues to serve the requests that need no space.
 type leaderHealth struct {
 	node    *Node
-	room    *disk.Room
-	sending atomic.Int32  // members that are being sent the state, and take no entries meanwhile
-	look    chan struct{} // a task was refused for lack of room: look now
+	space   *disk.Room
+	sending atomic.Int32  // number of members that are receiving a snapshot and so accept no entries
+	wake    chan struct{} // requests an immediate check after a task was rejected for lack of space
 
-	unfit   atomic.Pointer[string] // why another member should lead; nil: nothing speaks against this one
-	crowded atomic.Pointer[string] // why new tasks are refused though this member has room; nil: they aren't
-	leaving atomic.Bool            // another member is about to lead, which has room
+	unfit        atomic.Pointer[string] // why another member should lead, or nil
+	quorumFull   atomic.Pointer[string] // set to the reason while too few voters have space for new tasks
+	transferring atomic.Bool            // leadership is being transferred to a member with free space
 
 	handovers *prometheus.CounterVec
 
-	// The rest is run's.
-	led             time.Time     // since when this member has led; zero: it doesn't
-	tryAgain        time.Time     // when the next handover may be tried
-	pause           time.Duration // after the next that fails
-	committed       uint64        // the last that was seen, and since when it has been the last
+	// The fields below are used only by run.
+	leaderSince     time.Time     // start of this member's leadership, or zero
+	tryAgain        time.Time     // earliest time of the next transfer
+	pause           time.Duration // delay after the next failed transfer
+	committed       uint64        // last commit index seen; since is when the stall timer was last reset
 	since           time.Time
-	looked          time.Time     // when stalls did
-	patience        time.Duration // for a stall
-	away            roll
+	lastStallCheck  time.Time     // time of the last call of stalled
+	stallTimeout    time.Duration // current stall timeout
+	outages         peerOutages
 	deadVoterReaper deadVoterReaper
 }
 
 func newLeaderHealth(n *Node) *leaderHealth {
 	d := &leaderHealth{
-		node: n, look: make(chan struct{}, 1), pause: handOverPause, patience: n.config.Raft.stall,
+		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: n.config.Raft.stall,
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_leadership_handovers_total",
 			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`.",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{reasonRoom, reasonDisk, reasonApply, reasonStall} {
-		d.handovers.WithLabelValues(reason) // 0 is shown, so that the first is seen to come
+	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall} {
+		d.handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
 	}
 	return d
 }
 
-// The reasons of rowlock_leadership_handovers_total.
+// Values of the reason label of rowlock_leadership_handovers_total.
 const (
-	reasonRoom  = "room"
+	reasonSpace = "room"
 	reasonDisk  = "slow_disk"
 	reasonApply = "apply_lag"
 	reasonStall = "no_majority"
 )
 
-// run looks until ctx is done.
+// run checks this member's health periodically until ctx is done.
 func (d *leaderHealth) run(ctx context.Context) {
 	tick := time.NewTicker(leaderHealthInterval)
 	defer tick.Stop()
@@ -89,123 +89,123 @@ func (d *leaderHealth) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-d.look:
+		case <-d.wake:
 		}
 		d.check(time.Now())
 	}
 }
 
-// check is one look.
+// check evaluates this member's health once and, on the leader, acts on the result.
 func (d *leaderHealth) check(now time.Time) {
-	reason, why := d.judge(now)
-	d.unfit.Store(textOf(why))
+	reason, why := d.diagnose(now)
+	d.unfit.Store(nilIfEmpty(why))
 	if d.node.raft.State() != raft.Leader {
-		d.led, d.since, d.away, d.deadVoterReaper = time.Time{}, time.Time{}, nil, nil
-		d.node.log.abdicate.Store(false)
-		d.crowded.Store(nil)
-		d.leaving.Store(false)
+		d.leaderSince, d.since, d.outages, d.deadVoterReaper = time.Time{}, time.Time{}, nil, nil
+		d.node.log.forceStepDown.Store(false)
+		d.quorumFull.Store(nil)
+		d.transferring.Store(false)
 		return
 	}
-	if d.led.IsZero() {
-		d.led = now
+	if d.leaderSince.IsZero() {
+		d.leaderSince = now
 	}
-	d.away = d.away.call(d.node, now)
-	if d.stalls(now, d.node.raft.CommitIndex(), d.node.raft.LastIndex()) {
+	d.outages = d.outages.update(d.node, now)
+	if d.stalled(now, d.node.raft.CommitIndex(), d.node.raft.LastIndex()) {
 		d.stepDown()
 		return
 	}
 	if !d.node.leadership.serving() {
 		return
 	}
-	d.deadVoterReaper = d.deadVoterReaper.look(d.node, now)
+	d.deadVoterReaper = d.deadVoterReaper.update(d.node, now)
 	voters := votersOf(d.node.servers())
-	crowded := d.crowd(voters)
-	d.crowded.Store(textOf(crowded))
+	quorumFull := d.checkQuorumSpace(voters)
+	d.quorumFull.Store(nilIfEmpty(quorumFull))
 	to := d.successor(voters, reason)
-	able := reason != "" && to != nil && crowded == "" && !now.Before(d.tryAgain)
-	if reason != reasonRoom && now.Sub(d.led) < d.node.config.Raft.settle {
-		able = false
+	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
+	if reason != reasonSpace && now.Sub(d.leaderSince) < d.node.config.Raft.settle {
+		transfer = false
 	}
-	d.leaving.Store(able && reason == reasonRoom)
-	if able {
+	d.transferring.Store(transfer && reason == reasonSpace)
+	if transfer {
 		d.handOver(*to, reason, why)
 	}
 }
 
-// judge says why this member shouldn't lead; empty: it may.
-func (d *leaderHealth) judge(now time.Time) (reason, why string) {
+// diagnose returns why this member should not lead, as a metric label and as a message. Both are empty if it is fit.
+func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	n := d.node
 	switch {
 	case n.checkpoints.degraded() != "":
-		return reasonRoom, n.checkpoints.degraded()
+		return reasonSpace, n.checkpoints.degraded()
 	case n.log.full.Load():
-		return reasonRoom, "cannot write the raft log: the disk is full"
+		return reasonSpace, "cannot write the raft log: the disk is full"
 	}
-	if err := d.room.Low(); err != nil {
-		return reasonRoom, err.Error()
+	if err := d.space.Low(); err != nil {
+		return reasonSpace, err.Error()
 	}
 	if took, slow := n.log.speed.slow(now); slow {
 		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took.Round(time.Millisecond))
 	}
-	if behind, _ := n.peerMonitor.course(n.progress(), now); behind > lagTimeout && n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
+	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > lagTimeout && n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
 		return reasonApply, fmt.Sprintf("it applies entries %.0f s late", behind.Seconds())
 	}
 	return "", ""
 }
 
-// crowd says that fewer than a majority of the voters have room for new tasks, and which haven't; empty: a majority has. What is written then
-// would take the room that outcomes need, and they could be committed no more.
-func (d *leaderHealth) crowd(voters []raft.Server) string {
+// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space for new tasks, and "" otherwise. New
+// tasks must then be rejected. They would use up the followers' remaining space, and outcomes could no longer be committed.
+func (d *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 	var full []string
-	roomy := 0
+	withSpace := 0
 	for _, v := range voters {
-		c, silent := d.of(v.ID)
+		c, silent := d.conditionOf(v.ID)
 		switch {
 		case c != nil && c.Full:
 			full = append(full, identity.NodeOf(v.ID))
 		case silent <= freshFor:
-			roomy++
+			withSpace++
 		}
 	}
-	if len(full) == 0 || roomy > len(voters)/2 {
+	if len(full) == 0 || withSpace > len(voters)/2 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d voters have space for new tasks, which is not a majority; %s: "+
-		"the disk is nearly full", roomy, len(voters), strings.Join(full, ", "))
+	return fmt.Sprintf("%d of %d voters have space for new tasks, which is not a majority; %s: the disk is nearly full",
+		withSpace, len(voters), strings.Join(full, ", "))
 }
 
-// of is what a voter said last of how it does, and for how long it has said nothing.
-func (d *leaderHealth) of(id raft.ServerID) (*Condition, time.Duration) {
+// conditionOf returns a voter's last reported condition, and how long the voter has been unresponsive.
+func (d *leaderHealth) conditionOf(id raft.ServerID) (*Condition, time.Duration) {
 	if id == identity.ServerID(d.node.identity) {
-		return &Condition{Full: d.node.checkpoints.flooded() || d.room.Short() != nil}, 0
+		return &Condition{Full: d.node.checkpoints.backlogged() || d.space.Short() != nil}, 0
 	}
-	seen := d.node.peerMonitor.of(id)
-	return seen.Condition, seen.silent()
+	status := d.node.peerMonitor.status(id)
+	return status.Condition, status.silent()
 }
 
-// successor is the voter that can do what this member can't, with the longest log; nil: there is none.
+// successor returns the voter with the longest log among those that are fit to take over, or nil if there is none.
 func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Server {
 	var best *raft.Server
 	var length uint64
 	last := d.node.raft.LastIndex()
-	short := reason == reasonRoom && d.room.Short() != nil
+	short := reason == reasonSpace && d.space.Short() != nil
 	for _, v := range voters {
-		seen := d.node.peerMonitor.of(v.ID)
-		if v.ID == identity.ServerID(d.node.identity) || !seen.well(d.node.config.Raft.HeartbeatTimeout, last) {
+		status := d.node.peerMonitor.status(v.ID)
+		if v.ID == identity.ServerID(d.node.identity) || !status.healthy(d.node.config.Raft.HeartbeatTimeout, last) {
 			continue
 		}
-		// Whoever has no room for new tasks is worse than whoever is slow.
-		if c := seen.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || c.Unfit != "" && !short) {
+		// A leader that is out of space also accepts an unfit successor that has space, because a slow leader is better than a full one.
+		if c := status.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || c.Unfit != "" && !short) {
 			continue
 		}
-		if best == nil || seen.LastIndex > length {
-			best, length = &v, seen.LastIndex
+		if best == nil || status.LastIndex > length {
+			best, length = &v, status.LastIndex
 		}
 	}
 	return best
 }
 
-// handOver has another member lead.
+// handOver transfers leadership to the given voter, and backs off if the transfer fails.
 func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 	log := d.node.config.Logger
 	start := time.Now()
@@ -218,60 +218,63 @@ func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrRaftShutdown):
 	default:
 		log.Warn("leadership transfer failed; retrying", "to", to.ID, "because", why, "in", d.pause, "error", err)
-		d.leaving.Store(false)
+		d.transferring.Store(false)
 		d.tryAgain = time.Now().Add(d.pause)
 		d.pause = min(2*d.pause, stallLimit)
 	}
 }
 
-// stalls reports whether nothing has been committed for too long though entries wait for it. Whoever loads the state takes none, which may
-// last: an election wouldn't help, and workers would be without a leader. Time in which this process stood still doesn't count.
-func (d *leaderHealth) stalls(now time.Time, commit, last uint64) bool {
-	if gap := now.Sub(d.looked); gap > 4*leaderHealthInterval && !d.since.IsZero() {
+// stalled reports whether entries have been waiting too long without any being committed.
+//
+// The timer is reset while a snapshot is being sent. Its recipient accepts no entries, possibly for a long time, and an election would only
+// leave workers without a leader. Time during which this process was paused does not count either.
+func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
+	if gap := now.Sub(d.lastStallCheck); gap > 4*leaderHealthInterval && !d.since.IsZero() {
 		d.since = d.since.Add(gap)
 	}
-	d.looked = now
+	d.lastStallCheck = now
 	if commit != d.committed || d.since.IsZero() || commit >= last || d.sending.Load() > 0 {
 		if commit > d.committed && !d.since.IsZero() {
-			d.patience = d.node.config.Raft.stall
+			d.stallTimeout = d.node.config.Raft.stall
 		}
 		d.committed, d.since = commit, now
 		return false
 	}
-	return now.Sub(d.since) > d.patience
+	return now.Sub(d.since) > d.stallTimeout
 }
 
-// stepDown ends the leadership for good where no other member can take it over: an election makes new connections to all members, and
-// whoever has the longest log wins it. raft has no call for that. It steps down when it can't write its log, and so it is told.
+// stepDown gives up leadership without a successor, to force an election. The election opens new connections to all members and favors the
+// longest log. raft has no method for this, but it steps down when an append fails, so stepDown makes the next append fail.
 func (d *leaderHealth) stepDown() {
 	d.node.config.Logger.Error("stepping down: a quorum acknowledges heartbeats but does not accept entries",
-		"committed", d.committed, "last", d.node.raft.LastIndex(), "for", d.patience)
+		"committed", d.committed, "last", d.node.raft.LastIndex(), "for", d.stallTimeout)
 	d.handovers.WithLabelValues(reasonStall).Inc()
 	d.since = time.Time{}
-	d.patience = min(2*d.patience, stallLimit)
-	d.node.log.abdicate.Store(true)
-	d.node.raft.Barrier(time.Second) // its entry is the one that isn't written
+	d.stallTimeout = min(2*d.stallTimeout, stallLimit)
+	d.node.log.forceStepDown.Store(true)
+	d.node.raft.Barrier(time.Second) // triggers the append that fails
 }
 
-// refuse is the error with which new tasks are refused: err, for lack of room here, or one for lack of room at the others; nil: they aren't.
-func (d *leaderHealth) refuse(err error) error {
+// admissionError returns the error with which to reject new tasks, or nil to accept them. err is the result of this member's own space
+// check. If it is nil, tasks are still rejected while too few voters have space.
+func (d *leaderHealth) admissionError(err error) error {
 	switch {
 	case err != nil:
 		select {
-		case d.look <- struct{}{}:
+		case d.wake <- struct{}{}:
 		default:
 		}
-		if d.leaving.Load() { // whoever is refused tries again, and meets the next leader
+		if d.transferring.Load() { // the client will retry on the next leader
 			return &NotLeaderError{}
 		}
 		return err
-	case d.crowded.Load() != nil:
-		return fmt.Errorf("%w: %s", ErrNoSpace, *d.crowded.Load())
+	case d.quorumFull.Load() != nil:
+		return fmt.Errorf("%w: %s", ErrNoSpace, *d.quorumFull.Load())
 	}
 	return nil
 }
 
-func textOf(s string) *string {
+func nilIfEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}

@@ -8,25 +8,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaderLease bounds how long a replaced leader can keep renewing worker sessions: it holds for its length from the start of a
-// round that a quorum acknowledged, so it ends at most that long after a successor's election. It does not rule out a successor, which
-// an early election or a leadership transfer can produce at any time. Reads therefore use confirm, never valid.
+// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The lease lasts for length from the start of the last
+// round that a quorum acknowledged, so it expires at most that long after a successor is elected.
 //
-// Asking the majority is coalesced: all who ask while one round is on its way share the next.
+// A valid lease does not rule out a successor, which an early election or a leadership transfer can produce at any time. Reads must
+// therefore use confirm, never valid.
+//
+// Confirmations are batched: all callers that arrive during one round share the next round.
 type leaderLease struct {
-	verify func() error // asks the majority
-	alone  func() bool  // whether this member is the only voter: nobody else can lead
-	leads  func() bool  // whether raft believes that it leads
+	verify func() error // confirms leadership with a quorum
+	alone  func() bool  // reports whether this member is the only voter
+	leads  func() bool  // reports whether raft is in the leader state
 	length time.Duration
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	next    *round
 	running bool
 	until   time.Time
 	wg      sync.WaitGroup
 }
 
-// round is one question to the majority.
+// round is one confirmation of leadership by a quorum.
 type round struct {
 	done chan struct{}
 	err  error
@@ -42,7 +44,7 @@ func (l *leaderLease) valid() bool {
 	return time.Now().Before(l.until)
 }
 
-// confirm returns when a majority has confirmed, after the call, that this member leads.
+// confirm blocks until a quorum has confirmed this member's leadership in a round that started after the call.
 func (l *leaderLease) confirm(ctx context.Context) error {
 	if l.alone() {
 		if !l.leads() {
@@ -57,7 +59,7 @@ func (l *leaderLease) confirm(ctx context.Context) error {
 		l.next = r
 		if !l.running {
 			l.running = true
-			l.wg.Go(l.ask)
+			l.wg.Go(l.runRounds)
 		}
 	}
 	l.mu.Unlock()
@@ -69,8 +71,8 @@ func (l *leaderLease) confirm(ctx context.Context) error {
 	}
 }
 
-// ask runs rounds while somebody waits for one.
-func (l *leaderLease) ask() {
+// runRounds runs rounds until no caller is waiting.
+func (l *leaderLease) runRounds() {
 	for {
 		l.mu.Lock()
 		r := l.next
@@ -91,12 +93,12 @@ func (l *leaderLease) ask() {
 	}
 }
 
-// keep renews the lease often enough for it to hold while the majority answers, until ctx is done.
+// keep renews the lease four times per lease period, until ctx is done.
 func (l *leaderLease) keep(ctx context.Context) {
 	tick := time.NewTicker(l.length / 4)
 	defer tick.Stop()
 	for {
-		_ = l.confirm(ctx) // without an answer the lease runs out
+		_ = l.confirm(ctx) // the lease expires if renewals keep failing
 		select {
 		case <-ctx.Done():
 			return
@@ -105,12 +107,12 @@ func (l *leaderLease) keep(ctx context.Context) {
 	}
 }
 
-// drop ends the lease with the leadership.
+// drop invalidates the lease when leadership ends.
 func (l *leaderLease) drop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.until = time.Time{}
 }
 
-// wait returns when no question is on its way.
+// wait blocks until no round is running.
 func (l *leaderLease) wait() { l.wg.Wait() }

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestLeaseCoalesces: however many ask, one question is on its way and one waits.
-func TestLeaseCoalesces(t *testing.T) {
+// TestLeaseBatchesConfirmations checks that all callers that arrive during a round share the next round.
+func TestLeaseBatchesConfirmations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
 		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
@@ -28,18 +28,18 @@ func TestLeaseCoalesces(t *testing.T) {
 		go ask()
 		time.Sleep(time.Millisecond)
 		for range 100 {
-			go ask() // they come after the first question has been sent: its answer is none to them
+			go ask() // these arrive after the first round began, so they need another
 		}
 		time.Sleep(15 * time.Millisecond)
 		if n := asked.Load(); n != 2 {
-			t.Fatalf("asked %d times", n)
+			t.Fatalf("got %d rounds, want 2", n)
 		}
 		l.wait()
 	})
 }
 
-// TestLeaseRunsOut: the lease counts from the question, not from the answer.
-func TestLeaseRunsOut(t *testing.T) {
+// TestLeaseExpiresFromStartOfRound checks that the lease is measured from the start of a round, not from its end.
+func TestLeaseExpiresFromStartOfRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail error
 		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
@@ -47,7 +47,7 @@ func TestLeaseRunsOut(t *testing.T) {
 			return fail
 		}}
 		if l.valid() {
-			t.Fatal("valid before anybody was asked")
+			t.Fatal("the lease is valid before the first round")
 		}
 		if err := l.confirm(t.Context()); err != nil || !l.valid() {
 			t.Fatal(err, l.valid())
@@ -76,7 +76,7 @@ func TestLeaseRunsOut(t *testing.T) {
 	})
 }
 
-func TestLeaseAlone(t *testing.T) {
+func TestLeaseOfOnlyVoter(t *testing.T) {
 	leads := true
 	l := &leaderLease{alone: func() bool { return true }, leads: func() bool { return leads }}
 	if err := l.confirm(t.Context()); err != nil || !l.valid() {
@@ -88,27 +88,27 @@ func TestLeaseAlone(t *testing.T) {
 	}
 }
 
-// TestStuckTransfer: a leader that answers nothing but that it hands over its leadership ends (raft#696).
-func TestStuckTransfer(t *testing.T) {
+// TestStuckTransferStopsLeader checks that a leader stops if raft keeps reporting a leadership transfer in progress (raft#696).
+func TestStuckTransferStopsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := raft.ErrLeadershipTransferInProgress
 		state := error(nil)
 		g := &transferGuard{fatal: newFatal(), probe: func() error { return state }}
-		g.answer(stuck)
+		g.observe(stuck)
 		time.Sleep(3 * time.Second)
-		g.answer(nil) // it was over in time
+		g.observe(nil) // the transfer ended in time
 		time.Sleep(time.Minute)
-		g.answer(stuck)
+		g.observe(stuck)
 		time.Sleep(stuckTransfer + time.Second)
 		synctest.Wait()
 		if err := g.fatal.get(); err != nil {
-			t.Fatalf("ended though the probe went well: %v", err)
+			t.Fatalf("stopped although the probe succeeded: %v", err)
 		}
 		state = stuck
-		g.answer(stuck)
-		g.step() // late, as behind a stop of the whole process
+		g.observe(stuck)
+		g.step() // one late step, as after a pause of the process
 		if err := g.fatal.get(); err != nil {
-			t.Fatalf("ended though no time has passed in which it could go on: %v", err)
+			t.Fatalf("stopped after a single timer step: %v", err)
 		}
 		time.Sleep(stuckTransfer + time.Second)
 		synctest.Wait()

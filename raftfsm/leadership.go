@@ -17,58 +17,58 @@ import (
 )
 
 const (
-	// notifyBuffer is how many changes of leadership raft can tell before it would block; they are taken at once.
+	// notifyBuffer is the number of leadership notifications that raft can send without blocking. drain reads them immediately.
 	notifyBuffer = 64
-	// barrierTimeout is how long a new leader may take to execute what came before it.
+	// barrierTimeout is how long a new leader may take to apply the entries of earlier terms.
 	barrierTimeout = time.Minute
 )
 
-// leadership runs what only the leader has: it begins when everything from before this term has been executed, and ends
-// as soon as raft says so.
+// leadership runs the components that exist only on the leader. They start once all entries of earlier terms are applied, and stop as soon
+// as raft reports the loss of leadership.
 type leadership struct {
 	raft               *raft.Raft
 	replica            *replica
 	proposer           *proposer
 	clock              *clock.Clock
 	ticker             *clock.Ticker
-	firing             *clock.Ticker // of schedules
+	scheduleTicker     *clock.Ticker // fires schedules
 	sessions           *session.Keeper
 	consistencyChecker *consistencyChecker
 	leveler            *leveler
 	operations         *query.Runner
-	archiver           *archiver // nil: the log isn't archived
+	archiver           *archiver // nil if the log is not archived
 	lease              *leaderLease
 	fatal              *fatal
 	logger             *slog.Logger
-	stepDown           func() // hands leadership to another member
+	stepDown           func() // transfers leadership to another member
 	pilot              func(ctx context.Context)
 	holdTimers         bool // Config.HoldTimers
 
-	notify chan bool // raft's; drained always
+	notify chan bool // raft's leadership notifications; see drain
 	first  chan struct{}
-	once   sync.Once // closes first when this member has begun to lead
+	once   sync.Once // closes first when this member first becomes the leader
 
 	serves     atomic.Bool
 	dispatcher atomic.Pointer[Dispatcher]
 
-	mu     sync.Mutex // guards the rest, and the order of calls of Dispatcher.Leadership
+	mu     sync.Mutex // guards the fields below and orders the calls of Dispatcher.Leadership
 	active bool
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-// serving reports whether this member leads and has executed everything from before its term.
+// serving reports whether this member is the leader and has applied all entries of earlier terms.
 func (l *leadership) serving() bool { return l.serves.Load() }
 
-// helper is the dispatcher while this member leads.
-func (l *leadership) helper() Dispatcher {
+// activeDispatcher returns the dispatcher while this member is serving as leader, and nil otherwise.
+func (l *leadership) activeDispatcher() Dispatcher {
 	if d := l.dispatcher.Load(); d != nil && l.serves.Load() {
 		return *d
 	}
 	return nil
 }
 
-// attach sets the dispatcher, and tells it if this member leads already.
+// attach sets the dispatcher, and notifies it if this member is already the leader.
 func (l *leadership) attach(d Dispatcher) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,23 +78,24 @@ func (l *leadership) attach(d Dispatcher) {
 	}
 }
 
-// applied takes note of an entry while this member leads, and returns the dispatcher, which is told after the callers.
-func (l *leadership) applied(b *batch, out *applied) Dispatcher {
+// applied informs the leader's components of an applied entry. It returns the dispatcher, which the caller notifies after delivering the
+// results. If this member is not serving as leader, it does nothing and returns nil.
+func (l *leadership) applied(b *batch, out *applyResult) Dispatcher {
 	if !l.serves.Load() {
 		return nil
 	}
 	l.ticker.Due(out.next, out.timer)
-	l.firing.Due(out.nextSchedule, out.schedule)
+	l.scheduleTicker.Due(out.nextSchedule, out.schedule)
 	l.operations.Note(out.newest)
 	var own []task.Command
 	if b != nil {
 		own = b.commands
 	}
 	l.sessions.Applied(own, out.results, out.effects.Closed)
-	return l.helper()
+	return l.activeDispatcher()
 }
 
-// run follows what raft says, until ctx is done.
+// run starts and stops the leader's components as leadership changes, until ctx is done.
 func (l *leadership) run(ctx context.Context) {
 	changes := make(chan bool, 1)
 	var wg sync.WaitGroup
@@ -109,16 +110,16 @@ func (l *leadership) run(ctx context.Context) {
 	wg.Wait()
 }
 
-// drain takes raft's news at once, as raft stands still while nobody does, and passes them on in order. Those of a
-// leadership that has ended already are of no use, and are left out.
+// drain reads leadership notifications immediately, because raft blocks until they are read, and forwards them to changes in order. A loss
+// of leadership discards the earlier notifications that are still queued, which are obsolete.
 func (l *leadership) drain(ctx context.Context, changes chan<- bool) {
 	defer close(changes)
-	var news []bool
+	var pending []bool
 	for {
 		var out chan<- bool
 		var next bool
-		if len(news) > 0 {
-			out, next = changes, news[0]
+		if len(pending) > 0 {
+			out, next = changes, pending[0]
 		}
 		select {
 		case <-ctx.Done():
@@ -127,20 +128,20 @@ func (l *leadership) drain(ctx context.Context, changes chan<- bool) {
 		case leads := <-l.notify:
 			if !leads {
 				l.serves.Store(false)
-				news = news[:0]
+				pending = pending[:0]
 			}
-			news = append(news, leads)
+			pending = append(pending, leads)
 		case out <- next:
-			news = news[1:]
+			pending = pending[1:]
 		}
 	}
 }
 
-// begin executes what came before this term, rebuilds what a leader has, and begins to serve.
+// begin waits until the entries of earlier terms are applied, rebuilds the leader-only state, and starts serving.
 func (l *leadership) begin(ctx context.Context) {
 	start := time.Now()
 	if err := l.barrier(ctx); err != nil {
-		if lost(err) || ctx.Err() != nil {
+		if lostLeadership(err) || ctx.Err() != nil {
 			return
 		}
 		l.logger.Error("cannot assume leadership", "error", err)
@@ -160,7 +161,7 @@ func (l *leadership) begin(ctx context.Context) {
 	l.replica.read(func(m *task.Machine) {
 		l.clock.Start(m.Now())
 		l.ticker.Due(m.NextTimer())
-		l.firing.Due(m.NextSchedule())
+		l.scheduleTicker.Due(m.NextSchedule())
 	})
 	l.sessions.Lead(term)
 	l.active = true
@@ -169,7 +170,7 @@ func (l *leadership) begin(ctx context.Context) {
 	}
 	l.serves.Store(true)
 	l.proposer.open()
-	l.leveler.raise() // nobody else's consent is needed in a cluster of one
+	l.leveler.raise() // a single-member cluster can raise its level immediately
 	l.wg.Go(func() { l.lease.keep(ctx) })
 	l.startTimers(ctx)
 	l.wg.Go(func() { l.pilot(ctx) })
@@ -189,12 +190,12 @@ func (l *leadership) startTimers(ctx context.Context) {
 		return
 	}
 	l.wg.Go(func() { l.ticker.Run(ctx) })
-	l.wg.Go(func() { l.firing.Run(ctx) })
+	l.wg.Go(func() { l.scheduleTicker.Run(ctx) })
 	l.wg.Go(func() { l.sessions.Run(ctx) })
 	l.wg.Go(func() { l.operations.Run(ctx) })
 }
 
-// end stops what only the leader has.
+// end stops the leader's components.
 func (l *leadership) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -214,22 +215,22 @@ func (l *leadership) end() {
 	l.logger.Info("no longer leading")
 }
 
-// replaced tells that the state was replaced by an installed one.
-func (l *leadership) replaced() {
+// stateReplaced resets the timers after the state has been replaced.
+func (l *leadership) stateReplaced() {
 	l.replica.read(func(m *task.Machine) {
 		l.ticker.Due(m.NextTimer())
-		l.firing.Due(m.NextSchedule())
+		l.scheduleTicker.Due(m.NextSchedule())
 	})
 }
 
-// barrier returns when all entries up to now have been executed, and notes raft's own among them, which the machine
-// doesn't see.
+// barrier blocks until all entries appended so far are applied. It also advances the applied index past raft's internal entries, which the
+// state machine never sees.
 func (l *leadership) barrier(ctx context.Context) error {
 	f := l.raft.Barrier(barrierTimeout)
-	answered := make(chan error, 1)
-	go func() { answered <- f.Error() }() // raft answers, unless it is being shut down
+	done := make(chan error, 1)
+	go func() { done <- f.Error() }() // the future may never resolve if raft is shutting down
 	select {
-	case err := <-answered:
+	case err := <-done:
 		if err != nil {
 			return err
 		}
@@ -244,16 +245,16 @@ func (l *leadership) barrier(ctx context.Context) error {
 	return nil
 }
 
-// lost reports whether raft's error means that leadership is over.
-func lost(err error) bool {
+// lostLeadership reports whether an error from raft means that this member is not the leader, or is about to stop leading.
+func lostLeadership(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
 		errors.Is(err, raft.ErrRaftShutdown) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
-// remindEvery is how often the leader's log says that the cluster is suspended: nothing else may tell a person.
+// remindEvery is how often the leader logs that the cluster is suspended. The log may be an operator's only sign of it.
 const remindEvery = time.Minute
 
-// remind warns while the cluster is suspended, until ctx is done.
+// remind logs periodic warnings while the cluster is suspended or timers are on hold, until ctx is done.
 func (l *leadership) remind(ctx context.Context) {
 	tick := time.NewTicker(remindEvery)
 	defer tick.Stop()
@@ -280,25 +281,25 @@ func (l *leadership) remind(ctx context.Context) {
 	}
 }
 
-// stuckTransfer is how long a leader may answer nothing but that it is handing over its leadership.
+// stuckTransfer is how long raft may continuously report a leadership transfer in progress before the leader is considered stuck.
 const stuckTransfer = 5 * time.Second
 
-// transferGuard ends a leader that is stuck in a failed transfer of leadership (raft#696): it keeps its followers by
-// heartbeats and answers nothing.
+// transferGuard stops a leader that is stuck in a failed leadership transfer (raft#696). Such a leader rejects every proposal, but its
+// heartbeats keep the followers from electing another.
 type transferGuard struct {
-	probe func() error // proposes something harmless
+	probe func() error // proposes an entry that has no effect
 	fatal *fatal
 
-	mu    sync.Mutex // guards the rest
+	mu    sync.Mutex // guards the fields below
 	timer *time.Timer
-	steps int // that have passed
+	steps int // timer steps elapsed
 }
 
-// transferSteps is how many timer steps make up stuckTransfer. A process that was stopped for a while sees one step pass, not all of them.
+// transferSteps is the number of timer steps that make up stuckTransfer. A pause of the process, however long, counts as only one step.
 const transferSteps = 5
 
-// answer takes note of raft's answer to a proposal.
-func (g *transferGuard) answer(err error) {
+// observe records raft's response to a proposal, and starts or stops the timer.
+func (g *transferGuard) observe(err error) {
 	stuck := errors.Is(err, raft.ErrLeadershipTransferInProgress)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -319,12 +320,12 @@ func (g *transferGuard) step() {
 		return
 	}
 	g.steps++
-	over := g.steps == transferSteps
-	if !over {
+	expired := g.steps == transferSteps
+	if !expired {
 		g.timer.Reset(stuckTransfer / transferSteps)
 	}
 	g.mu.Unlock()
-	if over {
+	if expired {
 		g.check()
 	}
 }
@@ -335,7 +336,7 @@ func (g *transferGuard) check() {
 		g.fatal.fail("transfer leadership", err)
 		return
 	}
-	g.answer(err)
+	g.observe(err)
 }
 
-func (g *transferGuard) stop() { g.answer(nil) }
+func (g *transferGuard) stop() { g.observe(nil) }

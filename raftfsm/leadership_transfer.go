@@ -6,43 +6,44 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// landTimeout is how long a handover waits for entries in flight.
-const landTimeout = time.Second
+// inFlightTimeout is how long a leadership transfer waits for the entries in flight.
+const inFlightTimeout = time.Second
 
-// handOver has another member lead, so that no caller notices: entries in flight are answered before, and what comes meanwhile waits. If this
-// member leads on it is proposed then, else it is turned away unseen by any log, and can be sent to the next leader.
+// handOver runs a leadership transfer so that callers do not get ErrUnknownOutcome. It first waits for the entries in flight, and queues
+// new proposals meanwhile. If the transfer fails, the queued proposals are replicated. If it succeeds, they are rejected without having
+// reached any log, so callers can safely retry them on the new leader.
 func (n *Node) handOver(transfer func() raft.Future) error {
-	n.proposer.hold(landTimeout)
+	n.proposer.pause(inFlightTimeout)
 	defer n.proposer.resume()
-	answer := make(chan error, 1)
-	go func() { answer <- transfer().Error() }()
+	done := make(chan error, 1)
+	go func() { done <- transfer().Error() }()
 	select {
-	case err := <-answer:
+	case err := <-done:
 		return err
-	case <-n.log.stop: // raft doesn't answer what it hasn't begun when it shuts down
+	case <-n.log.stop: // at shutdown, raft never resolves a transfer that it has not started
 		return raft.ErrRaftShutdown
 	}
 }
 
-// hold seals no more entries until resume, and returns when none is in flight or the time is over.
-func (p *proposer) hold(patience time.Duration) {
+// pause stops sealing entries until resume is called. It returns when no entry is in flight or the timeout expires.
+func (p *proposer) pause(timeout time.Duration) {
 	p.mu.Lock()
-	p.held++
+	p.pauses++
 	p.mu.Unlock()
-	over := time.After(patience)
-	look := time.NewTicker(time.Millisecond)
-	defer look.Stop()
-	for !p.landed() {
+	deadline := time.After(timeout)
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for !p.drained() {
 		select {
-		case <-look.C:
-		case <-over:
+		case <-poll.C:
+		case <-deadline:
 			return
 		}
 	}
 }
 
-// landed reports whether nothing is in flight.
-func (p *proposer) landed() bool {
+// drained reports whether no entry is in flight.
+func (p *proposer) drained() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.slots == 0
@@ -50,7 +51,7 @@ func (p *proposer) landed() bool {
 
 func (p *proposer) resume() {
 	p.mu.Lock()
-	p.held--
+	p.pauses--
 	p.mu.Unlock()
 	p.signal()
 }

@@ -8,27 +8,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// unanswered is a future that raft forgot when it shut down.
-type unanswered struct{ over <-chan struct{} }
+// unresolvedFuture is a future that raft abandoned at shutdown.
+type unresolvedFuture struct{ over <-chan struct{} }
 
-func (f unanswered) Error() error { <-f.over; return nil }
+func (f unresolvedFuture) Error() error { <-f.over; return nil }
 
-// TestForgottenHandover: a member ends though raft doesn't answer who asked for a handover just before.
-func TestForgottenHandover(t *testing.T) {
+// TestShutdownEndsPendingTransfer checks that handOver returns at shutdown even if raft never resolves the transfer.
+func TestShutdownEndsPendingTransfer(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
-	over, asked, answer := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	over, asked, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	defer close(over)
 	go func() {
-		answer <- m.handOver(func() raft.Future { close(asked); return unanswered{over} })
+		result <- m.handOver(func() raft.Future { close(asked); return unresolvedFuture{over} })
 	}()
 	wait(t, asked)
 	m.close(t)
 	select {
-	case err := <-answer:
+	case err := <-result:
 		if !errors.Is(err, raft.ErrRaftShutdown) {
 			t.Errorf("got %v", err)
 		}
-	case <-time.After(patience):
-		t.Fatal("it still waits")
+	case <-time.After(testTimeout):
+		t.Fatal("handOver did not return")
 	}
 }

@@ -11,7 +11,7 @@ import (
 type leaseReader struct {
 	store   *store.Store
 	view    *store.View
-	results map[task.ID][]byte // of parents; their children share one copy
+	results map[task.ID][]byte // parent results, cached so that their children share one copy
 }
 
 func (r *leaseReader) open() (err error) {

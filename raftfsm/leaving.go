@@ -10,32 +10,34 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// Release takes members, by their node IDs, out of the cluster that go for good: they lose their votes at once, the first named first, and are
-// removed when they have stopped. Until then they take calls as standbys. If this member goes itself, one that stays leads first.
+// Release removes members that are leaving permanently, given by their node IDs. They are demoted immediately, in the given order, and
+// serve requests as standbys until they stop. They are then removed. If this member is among them, it first transfers leadership to a voter
+// that stays.
 //
-// It is called again and again, each time with all that go; whoever is named no longer may vote again. Only the leader can.
+// The caller must call Release repeatedly, each time with the full list. A member that is no longer listed may be promoted again.
 //
-// ErrMajority: the members that stay have no majority without them, now. *NotLeaderError: ask the leader.
-func (n *Node) Release(ctx context.Context, going []string) error {
-	n.changing.Lock()
-	defer n.changing.Unlock()
-	c, err := n.members()
+// Release returns ErrMajority if the remaining voters currently have no reachable majority, and a *NotLeaderError if this member is not the
+// leader.
+func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
+	c, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
-	n.releasing.Store(&going)
+	n.releasing.Store(&nodeIDs)
 	var leaving []raft.Server
-	for _, id := range going {
-		if s, err := find(c, id); err == nil {
+	for _, id := range nodeIDs {
+		if s, err := findMember(c, id); err == nil {
 			leaving = append(leaving, s)
 		}
 	}
 	if len(leaving) == 0 {
 		return nil
 	}
-	n.peerMonitor.now(ctx, c.Servers)
-	if slices.Contains(going, n.identity.NodeID) {
-		return n.leadElsewhere(c, going)
+	n.peerMonitor.refresh(ctx, c.Servers)
+	if slices.Contains(nodeIDs, n.identity.NodeID) {
+		return n.transferToRemaining(c, nodeIDs)
 	}
 	for _, s := range leaving {
 		if err := n.release(s); err != nil {
@@ -45,25 +47,25 @@ func (n *Node) Release(ctx context.Context, going []string) error {
 	return nil
 }
 
-// release does the next step of one member. Needs changing.
+// release demotes a leaving voter, or removes a leaving standby that has stopped responding. The caller must hold n.membershipMu.
 func (n *Node) release(s raft.Server) error {
-	seen := n.peerMonitor.of(s.ID)
-	c, err := n.members() // which the step before has changed
+	status := n.peerMonitor.status(s.ID)
+	c, err := n.leaderConfiguration() // the previous step may have changed the configuration
 	if err != nil {
 		return err
 	}
 	log := n.config.Logger.With("server", s.ID, "address", s.Address)
 	switch {
 	case s.Suffrage == raft.Voter:
-		if err := n.survives(c, s.ID); err != nil {
+		if err := n.checkQuorumWithout(c, s.ID); err != nil {
 			return err
 		}
-		if err := n.changed(n.raft.DemoteVoter(s.ID, 0, changeTimeout)); err != nil {
+		if err := n.awaitChange(n.raft.DemoteVoter(s.ID, 0, changeTimeout)); err != nil {
 			return err
 		}
 		log.Info("demoted a member that is leaving permanently")
-	case seen.silent() > freshFor:
-		if err := n.changed(n.raft.RemoveServer(s.ID, 0, changeTimeout)); err != nil {
+	case status.silent() > freshFor:
+		if err := n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout)); err != nil {
 			return err
 		}
 		log.Info("removed a member that has left permanently")
@@ -71,24 +73,24 @@ func (n *Node) release(s raft.Server) error {
 	return nil
 }
 
-// leadElsewhere has a voter lead that stays.
-func (n *Node) leadElsewhere(c raft.Configuration, going []string) error {
+// transferToRemaining transfers leadership to a healthy voter that is not leaving.
+func (n *Node) transferToRemaining(c raft.Configuration, nodeIDs []string) error {
 	last := n.raft.LastIndex()
 	for _, s := range votersOf(c.Servers) {
-		seen := n.peerMonitor.of(s.ID)
-		if slices.Contains(going, identity.NodeOf(s.ID)) || !seen.well(n.config.Raft.HeartbeatTimeout, last) {
+		status := n.peerMonitor.status(s.ID)
+		if slices.Contains(nodeIDs, identity.NodeOf(s.ID)) || !status.healthy(n.config.Raft.HeartbeatTimeout, last) {
 			continue
 		}
-		if err := n.handOver(func() raft.Future { return n.raft.LeadershipTransferToServer(s.ID, s.Address) }); err != nil && !lost(err) {
+		if err := n.handOver(func() raft.Future { return n.raft.LeadershipTransferToServer(s.ID, s.Address) }); err != nil && !lostLeadership(err) {
 			return fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return n.refusal()
+		return n.leaderError()
 	}
 	return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy", ErrMajority, n.identity.NodeID)
 }
 
-// stays reports whether a member may become a voter.
-func (n *Node) stays(id raft.ServerID) bool {
-	going := n.releasing.Load()
-	return going == nil || !slices.Contains(*going, identity.NodeOf(id))
+// mayPromote reports whether a member may become a voter, which it may not while it is leaving.
+func (n *Node) mayPromote(id raft.ServerID) bool {
+	nodeIDs := n.releasing.Load()
+	return nodeIDs == nil || !slices.Contains(*nodeIDs, identity.NodeOf(id))
 }

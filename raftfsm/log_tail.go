@@ -12,37 +12,40 @@ import (
 )
 
 const (
-	// tailEntries and tailBytes bound what a leader has taken into its log and not written yet.
+	// tailEntries and tailBytes bound the entries that a leader has appended but not yet written to disk.
 	tailEntries, tailBytes = 64, 16 << 20
-	// recentEntries and recentBytes bound the written entries that are kept to be read once more: by those who send them to other members, or
-	// execute them.
+	// recentEntries and recentBytes bound the written entries that stay in memory, so that replicating and applying them needs no disk
+	// read.
 	recentEntries, recentBytes = 64, 4 << 20
 )
 
-// logTail is the end of a leader's log, which is written while the other members write it too: raft sends an entry once its log has taken it.
+// logTail holds the end of a leader's log in memory and writes it to disk in the background. raft replicates an entry only after the log
+// store has accepted it, so accepting it early lets the leader and the followers write it in parallel. See ADR 13.
 //
-// An entry counts as committed when a majority has it on disk, and raft counts the leader as soon as it has taken it. Therefore nothing
-// that raft says is committed is believed before it has been written here as well:
+// The hazard is that raft counts the leader toward the quorum as soon as the log store accepts an entry. raft can thus report an entry as
+// committed while only a minority has it on disk, and a crash of the leader could still lose it. The rule is that this member never acts on
+// an entry before the entry is on its own disk:
 //
-//   - it isn't executed, and so nobody is told that it is done (fsm.ApplyBatch waits for written);
-//   - other members aren't told of it (transport.AppendEntries asks for sure);
-//   - as a follower, this member accepts nothing that it may have in memory only (transport.receive waits for settle).
+//   - It does not apply the entry, so no client receives a result. fsm.ApplyBatch calls waitWritten.
+//   - It does not tell followers that the entry is committed, so they do not apply it. transport.outgoing calls clampToWritten.
+//   - After it loses leadership, it does not acknowledge the entry to the new leader. receiver.intercept calls waitWritten.
 //
-// What a leader loses by a crash nobody has counted then, as if it had died before it took the entry. Entries of raft's own, changes of the
-// members among them, are written before raft goes on.
+// If the leader crashes, nothing depends on its copy of the unwritten entries, just as if it had crashed before counting itself. Only
+// command entries are written in the background. raft's internal entries, including configuration changes, take effect without passing
+// these checks, and are written before raftLog.StoreLogs returns.
 type logTail struct {
-	write func([]*raft.Log) error // store.ErrNoSpace: it may be repeated
-	stop  chan struct{}           // closed when a full disk is waited for no more
+	write func([]*raft.Log) error // may be retried after store.ErrNoSpace
+	stop  chan struct{}           // closed at shutdown, to stop waiting for free space
 
-	mu      sync.Mutex // guards the rest
-	entries []*raft.Log
-	unsaved int           // so many of them, at the end, aren't written
-	bytes   int           // of those
-	kept    int           // bytes of the written ones
-	err     error         // of a write, after which none is tried
-	full    error         // of the last write, which is repeated
-	running bool          // a goroutine writes
-	changed chan struct{} // closed when entries have been written, or never will be
+	mu             sync.Mutex // guards the fields below
+	entries        []*raft.Log
+	unwritten      int           // number of entries at the end of entries that are not on disk
+	unwrittenBytes int           // total size of the unwritten entries
+	writtenBytes   int           // total size of the written entries
+	err            error         // permanent write error; no further write is attempted
+	noSpace        error         // set while a write is being retried because the disk is full
+	running        bool          // whether the writer goroutine is running
+	changed        chan struct{} // closed and replaced after each write attempt
 }
 
 func newLogTail(write func([]*raft.Log) error, stop chan struct{}) *logTail {
@@ -58,17 +61,18 @@ func (t *logTail) stopped() bool {
 	}
 }
 
-// take takes entries that follow those before, and has them written; false: there are too many, or none can be written.
-func (t *logTail) take(logs []*raft.Log) bool {
+// tryAppend appends logs, which must follow the existing entries, and starts writing them in the background. It returns false and appends
+// nothing if the tail is full or the last write failed.
+func (t *logTail) tryAppend(logs []*raft.Log) bool {
 	size := sizeOf(logs)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.err != nil || t.full != nil || t.unsaved+len(logs) > tailEntries || t.bytes+size > tailBytes {
+	if t.err != nil || t.noSpace != nil || t.unwritten+len(logs) > tailEntries || t.unwrittenBytes+size > tailBytes {
 		return false
 	}
 	t.add(logs)
-	t.unsaved += len(logs)
-	t.bytes += size
+	t.unwritten += len(logs)
+	t.unwrittenBytes += size
 	if !t.running {
 		t.running = true
 		go t.run()
@@ -76,24 +80,24 @@ func (t *logTail) take(logs []*raft.Log) bool {
 	return true
 }
 
-// run writes until nothing is left.
+// run writes entries until all are on disk or a write fails permanently.
 func (t *logTail) run() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for t.unsaved > 0 && t.err == nil {
-		logs := t.entries[len(t.entries)-t.unsaved:]
+	for t.unwritten > 0 && t.err == nil {
+		logs := t.entries[len(t.entries)-t.unwritten:]
 		t.mu.Unlock()
 		err := t.write(logs)
 		t.mu.Lock()
-		t.full = nil
+		t.noSpace = nil
 		switch {
 		case err == nil:
 			size := sizeOf(logs)
-			t.unsaved -= len(logs)
-			t.bytes -= size
-			t.keep(size)
+			t.unwritten -= len(logs)
+			t.unwrittenBytes -= size
+			t.retain(size)
 		case errors.Is(err, store.ErrNoSpace) && !t.stopped():
-			t.full = err
+			t.noSpace = err
 		default:
 			t.err = err
 		}
@@ -103,41 +107,42 @@ func (t *logTail) run() {
 	t.running = false
 }
 
-// note keeps entries that were written otherwise, when nothing was unsaved.
-func (t *logTail) note(logs []*raft.Log) {
+// addWritten caches entries that the caller has written synchronously. The tail must have no unwritten entries.
+func (t *logTail) addWritten(logs []*raft.Log) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.add(logs)
-	t.keep(sizeOf(logs))
+	t.retain(sizeOf(logs))
 }
 
-// add is called with mu held.
+// add appends logs to the entries in memory. The caller must hold t.mu.
 func (t *logTail) add(logs []*raft.Log) {
 	if last := len(t.entries) - 1; last >= 0 && t.entries[last].Index+1 != logs[0].Index {
-		t.entries, t.kept = nil, 0 // they replace others
+		t.entries, t.writtenBytes = nil, 0 // logs do not continue the cached entries
 	}
 	t.entries = append(t.entries, logs...)
 }
 
-// keep counts entries as written ones, and forgets the oldest of those. It is called with mu held.
-func (t *logTail) keep(size int) {
-	t.kept += size
-	forget := 0
-	for written := len(t.entries) - t.unsaved; forget < written && (written-forget > recentEntries || t.kept > recentBytes); forget++ {
-		t.kept -= len(t.entries[forget].Data)
+// retain accounts for size bytes of newly written entries, and evicts the oldest written entries that exceed the limits. The caller must
+// hold t.mu.
+func (t *logTail) retain(size int) {
+	t.writtenBytes += size
+	evict := 0
+	for written := len(t.entries) - t.unwritten; evict < written && (written-evict > recentEntries || t.writtenBytes > recentBytes); evict++ {
+		t.writtenBytes -= len(t.entries[evict].Data)
 	}
-	clear(t.entries[:forget])
-	t.entries = t.entries[forget:]
+	clear(t.entries[:evict])
+	t.entries = t.entries[evict:]
 }
 
-// forget drops the written entries.
-func (t *logTail) forget() {
+// dropWritten evicts all written entries from memory.
+func (t *logTail) dropWritten() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.entries, t.kept = slices.Clone(t.entries[len(t.entries)-t.unsaved:]), 0
+	t.entries, t.writtenBytes = slices.Clone(t.entries[len(t.entries)-t.unwritten:]), 0
 }
 
-// get returns an entry that is still in memory; nil: it isn't.
+// get returns the entry at index, or nil if it is not in memory.
 func (t *logTail) get(index uint64) *raft.Log {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,42 +152,42 @@ func (t *logTail) get(index uint64) *raft.Log {
 	return t.entries[index-t.entries[0].Index]
 }
 
-// last is the index of the last entry that isn't written; 0: all are.
-func (t *logTail) last() uint64 {
+// lastUnwritten returns the index of the last unwritten entry, or 0 if all entries are on disk.
+func (t *logTail) lastUnwritten() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.unsaved == 0 {
+	if t.unwritten == 0 {
 		return 0
 	}
 	return t.entries[len(t.entries)-1].Index
 }
 
-// sure is how far up to an index this member has the log on disk.
-func (t *logTail) sure(index uint64) uint64 {
+// clampToWritten returns index, lowered if necessary so that it covers no unwritten entry.
+func (t *logTail) clampToWritten(index uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return min(index, t.saved())
+	return min(index, t.lastWritten())
 }
 
-// saved is the last index before the unsaved entries. It is called with mu held.
-func (t *logTail) saved() uint64 {
-	if t.unsaved == 0 {
+// lastWritten returns the index before the first unwritten entry, or math.MaxUint64 if all entries are on disk. The caller must hold t.mu.
+func (t *logTail) lastWritten() uint64 {
+	if t.unwritten == 0 {
 		return math.MaxUint64
 	}
-	return t.entries[len(t.entries)-t.unsaved].Index - 1
+	return t.entries[len(t.entries)-t.unwritten].Index - 1
 }
 
-// settle waits until all up to an index is written. It returns the error of the write after which none is tried and, unless it is to wait for
-// room without end, that of a full disk.
-func (t *logTail) settle(index uint64, endless bool) error {
+// waitWritten blocks until all entries up to index are on disk. It returns an error if a write has failed permanently. If the disk is full,
+// it keeps waiting if waitForSpace is set, and otherwise returns the write's store.ErrNoSpace.
+func (t *logTail) waitWritten(index uint64, waitForSpace bool) error {
 	for {
 		t.mu.Lock()
-		saved, err, changed := t.saved() >= index, t.err, t.changed
-		if err == nil && !endless {
-			err = t.full
+		written, err, changed := t.lastWritten() >= index, t.err, t.changed
+		if err == nil && !waitForSpace {
+			err = t.noSpace
 		}
 		t.mu.Unlock()
-		if saved {
+		if written {
 			return nil
 		}
 		if err != nil {

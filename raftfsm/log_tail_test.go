@@ -15,16 +15,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestTakenIsNotDone: while the leader's disk stands still its entries reach the others all the same, and nobody executes them: not the leader,
-// and not the others, of whom a majority has them. Then they are done.
-func TestTakenIsNotDone(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestEntryIsNotAppliedBeforeLeaderWritesIt freezes the leader's disk. An entry must still reach the followers, but no member may apply it
+// until the leader's disk recovers, although a majority has it.
+func TestEntryIsNotAppliedBeforeLeaderWritesIt(t *testing.T) {
+	t.Parallel() // the test mostly waits
 	disk := disktest.New(t, 128<<20)
-	g := newGroup(t, 3, func(c *Config) {
-		steadfast(c)
+	g := newCluster(t, 3, func(c *Config) {
+		stableLeader(c)
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
-			c.Raft.hang, c.Raft.HungDisk = patience, 2*patience // it leads for as long as the test takes
+			c.Raft.hang, c.Raft.HungDisk = testTimeout, 2*testTimeout // keep it the leader for the whole test
 		}
 	})
 	leader := g.members[0]
@@ -38,42 +38,42 @@ func TestTakenIsNotDone(t *testing.T) {
 		_, err := leader.Propose(t.Context(), enqueue("q", 1))
 		done <- err
 	}()
-	eventually(t, "the others have it", func() bool {
+	eventually(t, "the followers have the entry", func() bool {
 		return g.members[1].raft.LastIndex() > before && g.members[2].raft.LastIndex() > before
 	})
-	eventually(t, "raft says that it is committed", func() bool { return leader.raft.CommitIndex() > before })
-	for range 2 { // what is committed, the others learn with the next request
+	eventually(t, "raft reports the entry as committed", func() bool { return leader.raft.CommitIndex() > before })
+	for range 2 { // followers learn the commit index from the next request
 		start := time.Now()
-		eventually(t, "the leader asks the others", func() bool {
-			at, _, _ := leader.transport.followed(identity.ServerID(g.members[1].identity))
+		eventually(t, "the leader sends another request", func() bool {
+			at, _, _ := leader.transport.lastAccepted(identity.ServerID(g.members[1].identity))
 			return at.After(start)
 		})
 	}
 	for _, m := range g.members {
 		if at := m.replica.at().Index; at > applied {
-			t.Errorf("%s has executed entry %d, which the leader hasn't written", m.identity.NodeID, at)
+			t.Errorf("%s applied entry %d before the leader wrote it", m.identity.NodeID, at)
 		}
 	}
 	select {
 	case err := <-done:
-		t.Errorf("answered before it was written: %v", err)
+		t.Errorf("the proposal returned before the leader wrote it: %v", err)
 	default:
 	}
 	thaw()
-	if err := take(t, done); err != nil && !errors.Is(err, ErrUnknownOutcome) { // another may lead by now
+	if err := take(t, done); err != nil && !errors.Is(err, ErrUnknownOutcome) { // leadership may have moved
 		t.Error(err)
 	}
 	g.converge()
 	for _, m := range g.members {
 		if at := m.replica.at().Index; at <= applied {
-			t.Errorf("%s hasn't executed it", m.identity.NodeID)
+			t.Errorf("%s has not applied the entry", m.identity.NodeID)
 		}
 	}
 }
 
-// TestTailOnAFullDisk: what a leader took and can't write for lack of room is there to be sent, and counts as nowhere but in memory: not for
-// raft, should this member follow another, and not as what others may execute. With room it is written, in its order.
-func TestTailOnAFullDisk(t *testing.T) {
+// TestTailOnFullDisk checks that entries that a leader cannot write for lack of space remain readable for replication, but are neither
+// acknowledged to another leader nor advertised as committed. They must be written once space is freed.
+func TestTailOnFullDisk(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<20)
 	data := filepath.Join(dir, "data")
 	m := startReady(t, testConfig(t, data))
@@ -90,33 +90,33 @@ func TestTailOnAFullDisk(t *testing.T) {
 		}
 		remove := fillDisk(t, dir, 0)
 		taken := uint64(0)
-		for err == nil { // the file may have some room
+		for err == nil { // the file may have spare space
 			taken++
 			err = l.StoreLog(entry(taken))
-			eventually(t, "it is written, or can't be", func() bool { return l.tail.last() == 0 || l.full.Load() })
+			eventually(t, "the entry is written or the disk is full", func() bool { return l.tail.lastUnwritten() == 0 || l.full.Load() })
 		}
 		taken--
 		if !errors.Is(err, store.ErrNoSpace) {
-			t.Fatalf("an entry behind those that have no room: %v", err)
+			t.Fatalf("append after unwritten entries: got %v, want store.ErrNoSpace", err)
 		}
 		var read raft.Log
 		if end, err := l.LastIndex(); err != nil || end != last+taken || l.GetLog(end, &read) != nil || read.Term != 9 {
 			t.Errorf("the log ends at %d with %+v, %v; want %d", end, read.Term, err, last+taken)
 		}
-		if sure := l.tail.sure(math.MaxUint64 - 1); sure >= last+taken {
-			t.Errorf("others may execute up to %d", sure)
+		if sure := l.tail.clampToWritten(math.MaxUint64 - 1); sure >= last+taken {
+			t.Errorf("commit index %d covers an unwritten entry", sure)
 		}
 		r := &receiver{self: "n1", log: l, replica: &replica{}}
 		request := &raft.AppendEntriesRequest{Term: 10, PrevLogEntry: last + taken, PrevLogTerm: 9}
-		*addressee(request) = naming("n1")
-		if _, err := r.look(request); !errors.Is(err, store.ErrNoSpace) {
-			t.Errorf("a leader is told that the entries are there: %v", err)
+		*targetField(request) = encodeTarget("n1")
+		if _, err := r.intercept(request); !errors.Is(err, store.ErrNoSpace) {
+			t.Errorf("AppendEntries with unwritten entries: got %v, want store.ErrNoSpace", err)
 		}
 		if err := l.DeleteRange(last+taken, last+taken); !errors.Is(err, store.ErrNoSpace) {
-			t.Errorf("deleted before it was written: %v", err)
+			t.Errorf("deleting an unwritten entry: got %v, want store.ErrNoSpace", err)
 		}
 		remove()
-		if err := l.tail.settle(math.MaxUint64, true); err != nil {
+		if err := l.tail.waitWritten(math.MaxUint64, true); err != nil {
 			t.Fatal(err)
 		}
 		for i := range taken {
@@ -128,20 +128,20 @@ func TestTailOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := l.GetLog(last+1, &read); !errors.Is(err, raft.ErrLogNotFound) {
-			t.Errorf("a deleted entry is read: %v", err)
+			t.Errorf("a deleted entry is read: got %v, want raft.ErrLogNotFound", err)
 		}
 	})
 }
 
-// TestBusyLeaderAnswers: a leader that always has something to write goes on to take requests when another member, of an old term say, sends
-// entries.
-func TestBusyLeaderAnswers(t *testing.T) {
+// TestBusyLeaderHandlesAppendEntries checks that a leader whose tail is never empty still handles an incoming AppendEntries request, such
+// as one from a deposed leader.
+func TestBusyLeaderHandlesAppendEntries(t *testing.T) {
 	t.Parallel()
 	l := newRaftLog(nil, newFatal(), func() bool { return false }, time.Second)
 	index, answered := uint64(0), make(chan struct{})
 	take := func() {
 		index++
-		l.tail.take([]*raft.Log{{Index: index, Type: raft.LogCommand}})
+		l.tail.tryAppend([]*raft.Log{{Index: index, Type: raft.LogCommand}})
 	}
 	l.tail.write = func([]*raft.Log) error {
 		select {
@@ -156,17 +156,17 @@ func TestBusyLeaderAnswers(t *testing.T) {
 		defer close(answered)
 		r := &receiver{self: "n1", log: l, replica: &replica{}}
 		request := &raft.AppendEntriesRequest{}
-		*addressee(request) = naming("n1")
-		if _, err := r.look(request); err != nil {
+		*targetField(request) = encodeTarget("n1")
+		if _, err := r.intercept(request); err != nil {
 			t.Error(err)
 		}
 	}()
 	wait(t, answered)
 }
 
-// BenchmarkGroupCommit is how long one caller waits for an entry that three members write.
+// BenchmarkGroupCommit measures the commit latency for a single caller in a cluster of three.
 func BenchmarkGroupCommit(b *testing.B) {
-	g := newGroup(b, 3, nil)
+	g := newCluster(b, 3, nil)
 	leader := g.leader()
 	b.ResetTimer()
 	for b.Loop() {

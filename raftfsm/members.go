@@ -15,28 +15,28 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Changes of the cluster are made by the leader, one at a time. Each is refused, before anything is done, if after it
-// fewer than a majority of the voters would answer.
+// The leader makes membership changes one at a time. It refuses a change in advance if fewer than a majority of the remaining voters would
+// be reachable.
 //
-// Invariant: Node.changing is held from the look at the configuration that decides until the change is over. raft could refuse a change of
-// another configuration than the one that was looked at, but only by its index, which GetConfiguration leaves out.
+// A check is valid only for the configuration that it examined, so Node.membershipMu is held from reading the configuration until the
+// change completes. raft can make a change conditional on the configuration's index, but GetConfiguration does not return that index.
 
-// changeTimeout bounds how long a change of the configuration may wait to be begun.
+// changeTimeout is how long a configuration change may wait for raft to start it.
 const changeTimeout = 10 * time.Second
 
 var (
-	// ErrNoMember is a member that the cluster doesn't have.
+	// ErrNoMember means that the cluster has no such member.
 	ErrNoMember = errors.New("no such member")
 	// ErrMajority refuses a change that would leave the cluster without a majority.
 	ErrMajority = errors.New("the cluster would lose its majority")
-	// ErrMemberExists refuses a server whose name or address is that of a member that is alive.
+	// ErrMemberExists refuses a server that has the node ID or address of a live member.
 	ErrMemberExists = errors.New("taken by another member")
-	// ErrRefused is any other refusal of a change of the cluster.
+	// ErrRefused is returned when a change to the cluster is refused for any other reason.
 	ErrRefused = errors.New("refused")
 )
 
-// lastTerm is the term of the log's last entry, or of the state where that has come later: a member that got the state of an idle cluster has no
-// entry behind it.
+// lastTerm returns the term of the last log entry, or of the snapshot if that is newer. A member that installed a snapshot in an idle
+// cluster has no entries after it.
 func (n *Node) lastTerm() uint64 {
 	stats := n.raft.Stats()
 	number := func(name string) uint64 {
@@ -52,17 +52,17 @@ func (n *Node) lastTerm() uint64 {
 	return number("last_log_term")
 }
 
-// members returns the cluster's configuration, if this member leads it.
-func (n *Node) members() (raft.Configuration, error) {
+// leaderConfiguration returns the Raft configuration, or an error if this member is not serving as leader.
+func (n *Node) leaderConfiguration() (raft.Configuration, error) {
 	if !n.leadership.serving() {
-		return raft.Configuration{}, n.refusal()
+		return raft.Configuration{}, n.leaderError()
 	}
 	f := n.raft.GetConfiguration()
 	return f.Configuration(), f.Error()
 }
 
-// find returns the member of a node ID or server ID.
-func find(c raft.Configuration, id string) (raft.Server, error) {
+// findMember returns the member with the given node ID or server ID.
+func findMember(c raft.Configuration, id string) (raft.Server, error) {
 	for _, s := range c.Servers {
 		if string(s.ID) == id || identity.NodeOf(s.ID) == id {
 			return s, nil
@@ -71,26 +71,26 @@ func find(c raft.Configuration, id string) (raft.Server, error) {
 	return raft.Server{}, fmt.Errorf("%w: %s", ErrNoMember, id)
 }
 
-// member returns a member by its node ID or server ID, and the configuration that it is in, if this member leads.
+// member returns the configuration and the member with the given node ID or server ID. It fails unless this member is serving as leader.
 func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error) {
-	if c, err = n.members(); err == nil {
-		s, err = find(c, id)
+	if c, err = n.leaderConfiguration(); err == nil {
+		s, err = findMember(c, id)
 	}
 	return c, s, err
 }
 
-// Join takes a server, which supports a feature level, into the cluster as a standby, or notes its new address. It may be
-// repeated.
+// Join adds a server to the cluster as a standby, or updates the address of an existing member. It is idempotent.
 //
-// ErrTooOld: the cluster's level is higher. ErrMemberExists: its name or address is that of another member that lives. *NotLeaderError: ask the leader.
+// It returns ErrTooOld if the cluster's feature level is above supportedLevel, ErrMemberExists if another live member has the same node ID
+// or address, and a *NotLeaderError if this member is not the leader.
 func (n *Node) Join(ctx context.Context, id, address string, supportedLevel uint32) error {
-	return n.leadership.leveler.admit(id, supportedLevel, func() error { return n.takeIn(ctx, id, address) })
+	return n.leadership.leveler.admit(id, supportedLevel, func() error { return n.addStandby(ctx, id, address) })
 }
 
-func (n *Node) takeIn(ctx context.Context, id, address string) error {
-	n.changing.Lock()
-	defer n.changing.Unlock()
-	c, err := n.members()
+func (n *Node) addStandby(ctx context.Context, id, address string) error {
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
+	c, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
@@ -106,42 +106,44 @@ func (n *Node) takeIn(ctx context.Context, id, address string) error {
 		}
 	}
 	n.config.Logger.Info("a server is joining", "server", id, "address", address)
-	return n.changed(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, changeTimeout))
+	return n.awaitChange(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, changeTimeout))
 }
 
-// replace removes a member whose disk was wiped, or whose address is another's now: its process can't come back.
+// replace removes a member whose node ID or address a joining server has taken, for example after its disk was wiped. It fails if that
+// member is still alive.
 func (n *Node) replace(ctx context.Context, s raft.Server) error {
-	c, err := n.members() // which may have replaced another already
+	c, err := n.leaderConfiguration() // an earlier call may have changed the configuration
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.now(ctx, c.Servers)
-	if s.ID == identity.ServerID(n.identity) || n.peerMonitor.of(s.ID).err == nil {
+	n.peerMonitor.refresh(ctx, c.Servers)
+	if s.ID == identity.ServerID(n.identity) || n.peerMonitor.status(s.ID).err == nil {
 		return fmt.Errorf("%w: %s at %s is alive; give each server its own --node-id and address", ErrMemberExists, s.ID, s.Address)
 	}
-	if err := n.survives(c, s.ID); err != nil {
+	if err := n.checkQuorumWithout(c, s.ID); err != nil {
 		return err
 	}
 	n.config.Logger.Warn("removing a member that restarted with a new identity", "server", s.ID, "address", s.Address)
-	return n.changed(n.raft.RemoveServer(s.ID, 0, changeTimeout))
+	return n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout))
 }
 
-// Remove takes a member out. The leader itself hands over first: the call is then to be repeated, with the next.
+// Remove removes a member from the cluster. If that member is the leader, it transfers leadership and returns a *NotLeaderError, and the
+// caller must repeat the call on the new leader.
 func (n *Node) Remove(ctx context.Context, id string) error {
 	return n.shrink(ctx, id, "removed", func(s raft.Server) raft.IndexFuture {
 		return n.raft.RemoveServer(s.ID, 0, changeTimeout)
 	})
 }
 
-// Demote makes a voter a standby, which it stays until it is promoted. The leader itself hands over first.
+// Demote makes a voter a standby until Promote is called. If that voter is the leader, it first transfers leadership, as with Remove.
 func (n *Node) Demote(ctx context.Context, id string) error {
 	c, s, err := n.member(id)
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.now(ctx, c.Servers)
-	if err := n.survives(c, s.ID); err == nil && s.ID != identity.ServerID(n.identity) {
-		if err := n.hold(ctx, s, true); err != nil {
+	n.peerMonitor.refresh(ctx, c.Servers)
+	if err := n.checkQuorumWithout(c, s.ID); err == nil && s.ID != identity.ServerID(n.identity) {
+		if err := n.setRemoteStandby(ctx, s, true); err != nil {
 			n.config.Logger.Warn("cannot notify a demoted member; it will be promoted when it returns", "server", s.ID, "error", err)
 		}
 	}
@@ -150,16 +152,16 @@ func (n *Node) Demote(ctx context.Context, id string) error {
 	})
 }
 
-// shrink makes a change after which a voter votes no longer.
+// shrink makes a change that removes or demotes a member, after checking that a quorum remains.
 func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Server) raft.IndexFuture) error {
-	n.changing.Lock()
-	defer n.changing.Unlock()
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
 	c, s, err := n.member(id)
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.now(ctx, c.Servers)
-	if err := n.survives(c, s.ID); err != nil {
+	n.peerMonitor.refresh(ctx, c.Servers)
+	if err := n.checkQuorumWithout(c, s.ID); err != nil {
 		return err
 	}
 	if s.ID == identity.ServerID(n.identity) {
@@ -167,19 +169,19 @@ func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Ser
 		if n.raft.State() == raft.Leader {
 			return fmt.Errorf("%w: no other member could take over the leadership", ErrRefused)
 		}
-		return n.refusal()
+		return n.leaderError()
 	}
-	if err := n.changed(change(s)); err != nil {
+	if err := n.awaitChange(change(s)); err != nil {
 		return err
 	}
 	n.config.Logger.Info("membership changed", "change", what, "server", s.ID)
 	return nil
 }
 
-// Promote makes a standby a voter at once, whatever the maximum, if it follows closely.
+// Promote makes a standby a voter immediately, regardless of Config.MaxVoters. The standby must be reachable and nearly up to date.
 func (n *Node) Promote(ctx context.Context, id string) error {
-	n.changing.Lock()
-	defer n.changing.Unlock()
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
 	_, s, err := n.member(id)
 	if err != nil {
 		return err
@@ -187,47 +189,47 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 	if s.ID == identity.ServerID(n.identity) || s.Suffrage == raft.Voter {
 		return nil
 	}
-	n.peerMonitor.now(ctx, []raft.Server{s})
-	seen := n.peerMonitor.of(s.ID)
+	n.peerMonitor.refresh(ctx, []raft.Server{s})
+	status := n.peerMonitor.status(s.ID)
 	switch last := n.raft.LastIndex(); {
-	case seen.err != nil:
-		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, seen.err)
-	case seen.LastIndex+maxTrailing < last:
-		return fmt.Errorf("%w: %s can't be promoted while it is %d entries behind", ErrRefused, s.ID, last-seen.LastIndex)
+	case status.err != nil:
+		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, status.err)
+	case status.LastIndex+maxTrailing < last:
+		return fmt.Errorf("%w: %s can't be promoted while it is %d entries behind", ErrRefused, s.ID, last-status.LastIndex)
 	}
-	if err := n.hold(ctx, s, false); err != nil {
+	if err := n.setRemoteStandby(ctx, s, false); err != nil {
 		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, err)
 	}
-	return n.changed(n.raft.AddVoter(s.ID, s.Address, 0, changeTimeout))
+	return n.awaitChange(n.raft.AddVoter(s.ID, s.Address, 0, changeTimeout))
 }
 
-// hold tells a member whether to stay a standby.
-func (n *Node) hold(ctx context.Context, s raft.Server, standby bool) error {
+// setRemoteStandby calls SetStandby on another member.
+func (n *Node) setRemoteStandby(ctx context.Context, s raft.Server, standby bool) error {
 	d := n.peerMonitor.discoverer.Load()
 	if d == nil {
-		return errNotAsked
+		return errNotPolled
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return (*d).SetStandby(ctx, string(s.Address), standby)
 }
 
-// SetStandby has this member ask to stay a standby, or no longer. It is durable.
+// SetStandby durably sets whether this member asks to remain a standby, which prevents automatic promotion.
 func (n *Node) SetStandby(standby bool) error {
-	n.holding.Lock()
-	defer n.holding.Unlock()
+	n.identityMu.Lock()
+	defer n.identityMu.Unlock()
 	id := n.identity
 	id.Standby = standby
 	if err := store.SaveIdentity(n.config.DataDir, id); err != nil {
 		return err
 	}
-	n.held.Store(standby)
+	n.heldStandby.Store(standby)
 	return nil
 }
 
-// Transfer makes another voter the leader: the one named, or the most up to date.
+// Transfer transfers leadership to the voter with the given ID, or to the most up-to-date voter if id is empty.
 func (n *Node) Transfer(ctx context.Context, id string) error {
-	c, err := n.members()
+	c, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
@@ -236,7 +238,7 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 	}
 	f := func() raft.Future { return n.raft.LeadershipTransfer() }
 	if id != "" {
-		s, err := find(c, id)
+		s, err := findMember(c, id)
 		switch {
 		case err != nil:
 			return err
@@ -245,27 +247,27 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 		case s.Suffrage != raft.Voter:
 			return fmt.Errorf("%w: %s is a standby; only voters can be the leader", ErrRefused, s.ID)
 		}
-		n.peerMonitor.now(ctx, []raft.Server{s})
-		if seen := n.peerMonitor.of(s.ID); seen.err != nil {
-			return fmt.Errorf("%w: %s cannot become the leader: %w", ErrRefused, s.ID, seen.err)
+		n.peerMonitor.refresh(ctx, []raft.Server{s})
+		if status := n.peerMonitor.status(s.ID); status.err != nil {
+			return fmt.Errorf("%w: %s cannot become the leader: %w", ErrRefused, s.ID, status.err)
 		}
 		f = func() raft.Future { return n.raft.LeadershipTransferToServer(s.ID, s.Address) }
 	}
 	if err := n.handOver(f); err != nil {
-		if lost(err) {
-			return n.refusal()
+		if lostLeadership(err) {
+			return n.leaderError()
 		}
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return nil
 }
 
-// survives returns an error if without a member fewer than a majority of the other voters would answer.
-func (n *Node) survives(c raft.Configuration, without raft.ServerID) error {
+// checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the remaining voters would be reachable.
+func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) error {
 	voters := votersOf(c.Servers)
 	votes := len(voters)
 	voters = slices.DeleteFunc(voters, func(s raft.Server) bool { return s.ID == without })
-	if len(voters) == votes { // it has none
+	if len(voters) == votes { // the member is not a voter
 		return nil
 	}
 	if len(voters) == 0 {
@@ -274,49 +276,49 @@ func (n *Node) survives(c raft.Configuration, without raft.ServerID) error {
 	alive := 0
 	var silent []string
 	for _, s := range voters {
-		if err := n.peerMonitor.of(s.ID).err; s.ID != identity.ServerID(n.identity) && err != nil {
+		if err := n.peerMonitor.status(s.ID).err; s.ID != identity.ServerID(n.identity) && err != nil {
 			silent = append(silent, identity.NodeOf(s.ID))
 			continue
 		}
 		alive++
 	}
 	if alive < len(voters)/2+1 {
-		return fmt.Errorf("%w: without %s, %d of %d voters would be "+
-			"reachable (not %s)", ErrMajority, identity.NodeOf(without), alive, len(voters), strings.Join(silent, ", "))
+		return fmt.Errorf("%w: without %s, %d of %d voters would be reachable (not %s)",
+			ErrMajority, identity.NodeOf(without), alive, len(voters), strings.Join(silent, ", "))
 	}
 	return nil
 }
 
-// changed waits for a change of the configuration.
-func (n *Node) changed(f raft.IndexFuture) error {
+// awaitChange waits for a configuration change and translates its error.
+func (n *Node) awaitChange(f raft.IndexFuture) error {
 	err := f.Error()
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrLeadershipLost):
 		return ErrUnknownOutcome
-	case lost(err):
-		return n.refusal()
+	case lostLeadership(err):
+		return n.leaderError()
 	}
 	return fmt.Errorf("%w: %w", ErrRefused, err)
 }
 
-// MemberState is a member and how it does, as far as the leader knows.
+// MemberState is a member and its status as seen by the leader.
 type MemberState struct {
 	Member
 	Description
-	// Problem says why it doesn't answer; empty: it does.
+	// Problem is the reason why the member is unreachable, or empty if it responds.
 	Problem string
-	// Silent is for how long it hasn't answered; 0: it does.
+	// Silent is how long the member has been unresponsive, or 0 if it responds.
 	Silent time.Duration
-	// Healthy means that it follows closely.
+	// Healthy reports that the member responds and is nearly up to date.
 	Healthy bool
 }
 
-// Members tells how all members do. Only the leader knows.
+// Members returns the status of all members. It returns a *NotLeaderError if this member is not the leader.
 func (n *Node) Members() ([]MemberState, error) {
 	if !n.leadership.serving() {
-		return nil, n.refusal()
+		return nil, n.leaderError()
 	}
 	st := n.Status()
 	list := make([]MemberState, 0, len(st.Members))
@@ -325,23 +327,23 @@ func (n *Node) Members() ([]MemberState, error) {
 		if m.ServerID == st.ServerID {
 			x.Description, x.Healthy = n.Describe(), true
 		} else {
-			seen := n.peerMonitor.of(raft.ServerID(m.ServerID))
-			x.Description, x.Silent = seen.Description, seen.silent()
-			if seen.err != nil {
-				x.Problem = seen.err.Error()
+			status := n.peerMonitor.status(raft.ServerID(m.ServerID))
+			x.Description, x.Silent = status.Description, status.silent()
+			if status.err != nil {
+				x.Problem = status.err.Error()
 			}
-			x.Healthy = seen.well(n.config.Raft.HeartbeatTimeout, st.LastIndex)
+			x.Healthy = status.healthy(n.config.Raft.HeartbeatTimeout, st.LastIndex)
 		}
 		list = append(list, x)
 	}
 	return list, nil
 }
 
-// Serving reports whether this member leads and serves.
+// Serving reports whether this member is the leader and ready to serve requests.
 func (n *Node) Serving() bool { return n.leadership.serving() }
 
-// Lag is how far this member's state may be behind: by how many entries that it knows to be committed, and how long ago it
-// heard of the leader; 0 for the leader itself, negative: never.
+// Lag returns the number of entries that this member knows to be committed but has not applied, and the time since it last heard from the
+// leader. contact is 0 on the leader, and negative if there has been no contact.
 func (n *Node) Lag() (entries uint64, contact time.Duration) {
 	commit, applied := n.raft.CommitIndex(), n.replica.applied.index.Load()
 	at := n.raft.LastContact()
@@ -355,7 +357,7 @@ func (n *Node) Lag() (entries uint64, contact time.Duration) {
 	return commit - min(applied, commit), contact
 }
 
-// OtherLeader is the Raft address of another member that leads; empty: none is known to.
+// OtherLeader returns the leader's Raft address, or "" if this member is the leader or no leader is known.
 func (n *Node) OtherLeader() string {
 	address, id := n.raft.LeaderWithID()
 	if id == identity.ServerID(n.identity) {
@@ -364,8 +366,8 @@ func (n *Node) OtherLeader() string {
 	return string(address)
 }
 
-// LeaderAPI is where clients reach the leader, if another member leads and has said so.
+// LeaderAPI returns the leader's API address, or "" if this member is the leader or has not learned the address.
 func (n *Node) LeaderAPI() string {
 	_, leader := n.raft.LeaderWithID()
-	return n.peerMonitor.of(leader).API
+	return n.peerMonitor.status(leader).API
 }

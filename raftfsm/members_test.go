@@ -19,24 +19,24 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// enter has one more member join by itself.
-func (g *group) enter(change func(c *Config)) *member {
+// addAndJoin starts another member and adds it with Join.
+func (g *testCluster) addAndJoin(change func(c *Config)) *member {
 	g.t.Helper()
 	m := g.add(false, change)
 	g.admit(m)
 	return m
 }
 
-// admit asks whoever leads to take a member in.
-func (g *group) admit(m *member) {
+// admit calls Join on the current leader until it succeeds.
+func (g *testCluster) admit(m *member) {
 	g.t.Helper()
-	eventually(g.t, "it joins", func() bool {
+	eventually(g.t, "the member joins", func() bool {
 		return g.leader().Join(g.t.Context(), string(identity.ServerID(m.identity)), m.network.Addr().String(), m.config.SupportedLevel) == nil
 	})
 }
 
-// voters are the node IDs of the voters, as the leader sees them.
-func (g *group) voters() []string {
+// voters returns the sorted node IDs of the voters in the leader's configuration.
+func (g *testCluster) voters() []string {
 	var names []string
 	for _, m := range g.leader().Status().Members {
 		if m.Voter {
@@ -47,39 +47,39 @@ func (g *group) voters() []string {
 	return names
 }
 
-// remove has whoever leads remove a member.
-func (g *group) remove(name string) {
+// remove removes a member through the current leader.
+func (g *testCluster) remove(name string) {
 	g.t.Helper()
-	err := g.again("it is removed", func(l *member) error { return l.Remove(g.t.Context(), name) })
-	if err != nil && !errors.Is(err, ErrNoMember) { // the answer of a call before may have been lost
+	err := g.onLeader("the member is removed", func(l *member) error { return l.Remove(g.t.Context(), name) })
+	if err != nil && !errors.Is(err, ErrNoMember) { // an earlier attempt may have succeeded without a response
 		g.t.Fatal(err)
 	}
 }
 
-func (g *group) awaitVoters(want ...string) {
+func (g *testCluster) awaitVoters(want ...string) {
 	g.t.Helper()
 	eventually(g.t, "other voters", func() bool { return slices.Equal(g.voters(), want) })
 }
 
-// TestGrowAndShrink grows a group from one member to four, of which three vote, and shrinks it again, under load.
+// TestGrowAndShrink grows a cluster from one member to three voters and a standby, and shrinks it again, with writes in between.
 func TestGrowAndShrink(t *testing.T) {
 	t.Parallel()
 	three := func(c *Config) { c.MaxVoters = 3 }
-	g := newGroup(t, 1, three)
-	load := func() { g.insist(enqueue("q", 5)) }
+	g := newCluster(t, 1, three)
+	load := func() { g.mustApply(enqueue("q", 5)) }
 	load()
 	for range 2 {
-		g.enter(three)
+		g.addAndJoin(three)
 		load()
 	}
-	g.awaitVoters("n1", "n2", "n3") // the next could be well before one of them is
-	g.enter(three)
+	g.awaitVoters("n1", "n2", "n3") // otherwise n4 could be promoted first
+	g.addAndJoin(three)
 	load()
 	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if v := g.voters(); len(v) != 3 {
 		t.Fatalf("voters %v, of at most 3", v)
 	}
-	// Without a voter the standby takes its place.
+	// The standby replaces a removed voter.
 	g.remove("n2")
 	load()
 	g.awaitVoters("n1", "n3", "n4")
@@ -97,47 +97,47 @@ func TestGrowAndShrink(t *testing.T) {
 		load()
 	}
 	if err := g.leader().Remove(t.Context(), g.voters()[0]); !errors.Is(err, ErrMajority) {
-		t.Errorf("the last voter is removed: %v", err)
+		t.Errorf("the last voter is removed: got %v, want ErrMajority", err)
 	}
 	if n := g.leader().enqueued("q"); n%5 != 0 || n < 30 {
 		t.Errorf("%d tasks", n)
 	}
 }
 
-// TestRemovalKeepsTheMajority: with one of three voters down, neither of the others may go.
-func TestRemovalKeepsTheMajority(t *testing.T) {
+// TestRemovalKeepsMajority checks that while one of three voters is down, neither of the others can be removed or demoted.
+func TestRemovalKeepsMajority(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, steadfast)
+	g := newCluster(t, 3, stableLeader)
 	i, m := g.follower()
 	m.close(t)
-	eventually(t, "the leader knows that it is down", func() bool { return g.leader().peerMonitor.of(identity.ServerID(m.identity)).err != nil })
+	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
 	for _, other := range g.running() {
 		for what, change := range map[string]func(*Node) error{
 			"remove": func(n *Node) error { return n.Remove(t.Context(), other.identity.NodeID) },
 			"demote": func(n *Node) error { return n.Demote(t.Context(), other.identity.NodeID) },
 		} {
-			if err := g.again("an answer", func(l *member) error { return change(l.Node) }); !errors.Is(err, ErrMajority) {
-				t.Errorf("%s %s: %v", what, other.identity.NodeID, err)
+			if err := g.onLeader("a definite response", func(l *member) error { return change(l.Node) }); !errors.Is(err, ErrMajority) {
+				t.Errorf("%s %s: got %v, want ErrMajority", what, other.identity.NodeID, err)
 			}
 		}
 	}
-	g.remove(m.identity.NodeID) // the one that is down may
-	err := g.again("an answer", func(l *member) error { return l.Remove(t.Context(), "nobody") })
+	g.remove(m.identity.NodeID) // the stopped member can be removed
+	err := g.onLeader("a definite response", func(l *member) error { return l.Remove(t.Context(), "nobody") })
 	if !errors.Is(err, ErrNoMember) {
-		t.Errorf("remove nobody: %v", err)
+		t.Errorf("remove nobody: got %v, want ErrNoMember", err)
 	}
-	g.insist(enqueue("q", 1))
-	g.admit(g.restart(i)) // and comes back
+	g.mustApply(enqueue("q", 1))
+	g.admit(g.restart(i)) // it can also rejoin
 	g.awaitVoters("n1", "n2", "n3")
 	g.converge()
 }
 
-// TestRemovalsAtOnce: with one of four voters down, one more may go, but not two of them that are asked for at the same time.
-func TestRemovalsAtOnce(t *testing.T) {
-	g := newGroup(t, 4, steadfast)
+// TestConcurrentRemovalsKeepMajority checks that while one of four voters is down, at most one of two concurrent removals succeeds.
+func TestConcurrentRemovalsKeepMajority(t *testing.T) {
+	g := newCluster(t, 4, stableLeader)
 	_, m := g.follower()
 	m.close(t)
-	eventually(t, "the leader knows that it is down", func() bool { return g.leader().peerMonitor.of(identity.ServerID(m.identity)).err != nil })
+	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
 	l := g.leader()
 	var wg sync.WaitGroup
 	for _, other := range g.running() {
@@ -145,54 +145,55 @@ func TestRemovalsAtOnce(t *testing.T) {
 			continue
 		}
 		wg.Go(func() {
-			if err := l.Remove(t.Context(), other.identity.NodeID); err != nil && !errors.Is(err, ErrMajority) && !moved(err) {
+			if err := l.Remove(t.Context(), other.identity.NodeID); err != nil && !errors.Is(err, ErrMajority) && !leaderChanged(err) {
 				t.Errorf("remove %s: %v", other.identity.NodeID, err)
 			}
 		})
 	}
 	wg.Wait()
 	if left := len(votersOf(l.servers())); left < 3 {
-		t.Fatalf("%d voters are left, of which one answers", left)
+		t.Fatalf("got %d voters, want at least 3", left)
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 }
 
-// TestDemotedStaysStandby: nobody promotes a demoted member but an operator.
-func TestDemotedStaysStandby(t *testing.T) {
+// TestDemotedMemberStaysStandby checks that only Promote, not autopilot, promotes a demoted member.
+func TestDemotedMemberStaysStandby(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
+	g := newCluster(t, 3, nil)
 	i, m := g.follower()
 	name := m.identity.NodeID
-	if err := g.again("it is demoted", func(l *member) error { return l.Demote(t.Context(), name) }); err != nil {
+	if err := g.onLeader("the member is demoted", func(l *member) error { return l.Demote(t.Context(), name) }); err != nil {
 		t.Fatal(err)
 	}
 	m.close(t)
-	m = g.restart(i) // it remembers
+	m = g.restart(i) // the demotion survives a restart
 	wait(t, m.Ready())
 	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if slices.Contains(g.voters(), name) {
-		t.Fatal("it was promoted")
+		t.Fatal("autopilot promoted a demoted member")
 	}
-	eventually(t, "it is promoted by hand", func() bool { return g.leader().Promote(t.Context(), name) == nil })
+	eventually(t, "Promote succeeds", func() bool { return g.leader().Promote(t.Context(), name) == nil })
 	g.awaitVoters("n1", "n2", "n3")
 	if m.Describe().Held {
-		t.Error("it still asks to stay a standby")
+		t.Error("the promoted member still asks to stay a standby")
 	}
 }
 
-// TestLeaderHandsOver: a leader that is to be removed hands over first; leadership goes where it is wanted.
-func TestLeaderHandsOver(t *testing.T) {
-	g := newGroup(t, 3, nil)
+// TestRemovingLeaderTransfersLeadership checks that Transfer moves leadership to the named member, and that a leader transfers leadership
+// before it is removed.
+func TestRemovingLeaderTransfersLeadership(t *testing.T) {
+	g := newCluster(t, 3, nil)
 	_, m := g.follower()
 	name := m.identity.NodeID
 	eventually(t, "the other leads", func() bool {
 		if !m.Serving() {
-			_ = g.leader().Transfer(t.Context(), name) // it is tried again
+			_ = g.leader().Transfer(t.Context(), name) // retried on failure
 		}
 		return m.Serving()
 	})
-	var moved *NotLeaderError
-	if err := m.Remove(t.Context(), name); !errors.As(err, &moved) {
+	var notLeader *NotLeaderError
+	if err := m.Remove(t.Context(), name); !errors.As(err, &notLeader) {
 		t.Fatalf("the leader removes itself: %v", err)
 	}
 	eventually(t, "the next leader removes it", func() bool { return g.leader().Remove(t.Context(), name) == nil })
@@ -201,36 +202,36 @@ func TestLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// TestWipedMemberIsNew: a member whose disk was wiped comes back under its name and address as another one. Nobody takes
-// the name of a member that lives.
-func TestWipedMemberIsNew(t *testing.T) {
+// TestWipedServerRejoinsAsNewMember checks that a wiped server rejoins as a new member with the same node ID and address, and that no
+// server can take those of a live member.
+func TestWipedServerRejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, steadfast)
+	g := newCluster(t, 3, stableLeader)
 	i, m := g.follower()
 	join := func(id, address string) (err error) {
-		eventually(t, "a leader answers", func() bool {
-			var moved *NotLeaderError
+		eventually(t, "a leader responds", func() bool {
+			var notLeader *NotLeaderError
 			err = g.leader().Join(t.Context(), id, address, task.SupportedLevel)
-			return !lost(err) && !errors.As(err, &moved)
+			return !lostLeadership(err) && !errors.As(err, &notLeader)
 		})
 		return err
 	}
 	if err := join(m.identity.NodeID+"~ffffffff", "127.0.0.1:1"); !errors.Is(err, ErrMemberExists) {
-		t.Errorf("a double of a living member joins: %v", err)
+		t.Errorf("joining with a live member's node ID: got %v, want ErrMemberExists", err)
 	}
 	if err := join("x~1", m.network.Addr().String()); !errors.Is(err, ErrMemberExists) {
-		t.Errorf("another joins at a living member's address: %v", err)
+		t.Errorf("joining at a live member's address: got %v, want ErrMemberExists", err)
 	}
 	m.close(t)
-	g.insist(enqueue("q", 3))
+	g.mustApply(enqueue("q", 3))
 	g.configs[i].DataDir = t.TempDir()
 	fresh := g.restart(i)
 	if fresh.identity.Incarnation == m.identity.Incarnation {
 		t.Fatal("the same incarnation")
 	}
-	eventually(t, "the leader knows that the old one is gone", func() bool { return g.leader().peerMonitor.of(identity.ServerID(m.identity)).err != nil })
+	eventually(t, "the leader sees that the old incarnation is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
 	g.admit(fresh)
-	eventually(t, "it votes", func() bool {
+	eventually(t, "the new incarnation is a voter", func() bool {
 		for _, s := range g.leader().Status().Members {
 			if s.ServerID == string(identity.ServerID(m.identity)) {
 				return false
@@ -244,10 +245,10 @@ func TestWipedMemberIsNew(t *testing.T) {
 	g.converge()
 }
 
-// TestFoundersBeginTogether: the group begins with all of its founders as voters.
-func TestFoundersBeginTogether(t *testing.T) {
+// TestBootstrapMakesAllFoundersVoters checks that a new cluster starts with all its founders as voters.
+func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
 	t.Parallel()
-	g := &group{t: t}
+	g := &testCluster{t: t}
 	var others []Founder
 	for range 2 {
 		m := g.add(false, nil)
@@ -260,15 +261,16 @@ func TestFoundersBeginTogether(t *testing.T) {
 	if v := g.voters(); len(v) != 3 {
 		t.Fatalf("voters %v", v)
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	g.converge()
 }
 
-// TestRecover makes the only survivor of three a group of its own, with all that it has. Old members can't mix with it.
-func TestRecover(t *testing.T) {
+// TestRecoverFormsNewCluster recovers the only survivor of three as a new cluster with all its tasks. Old members must not be able to
+// connect to it.
+func TestRecoverFormsNewCluster(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 7))
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 7))
 	g.converge()
 	i, m := g.follower()
 	for _, other := range g.members {
@@ -282,37 +284,37 @@ func TestRecover(t *testing.T) {
 	if err := offline.Recover(dir, "", testLogger(t), func(offline.Recovery) error { return refused }); !errors.Is(err, refused) {
 		t.Fatalf("not confirmed: %v", err)
 	}
-	var told offline.Recovery
-	if err := offline.Recover(dir, "", testLogger(t), func(r offline.Recovery) error { told = r; return nil }); err != nil {
+	var recovery offline.Recovery
+	if err := offline.Recover(dir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if len(told.Members) != 3 || told.LiveTasks != 7 || told.NewClusterID == told.ClusterID || told.LastIndex == 0 {
-		t.Errorf("told %+v", told)
+	if len(recovery.Members) != 3 || recovery.LiveTasks != 7 || recovery.NewClusterID == recovery.ClusterID || recovery.LastIndex == 0 {
+		t.Errorf("got %+v", recovery)
 	}
 	g.configs[i].ClusterID = ""
 	m = g.restart(i)
 	wait(t, m.Ready())
 	propose(t, m.Node, enqueue("q", 1))
-	if st := m.Status(); len(st.Members) != 1 || st.ClusterID != told.NewClusterID || !st.Serving {
+	if st := m.Status(); len(st.Members) != 1 || st.ClusterID != recovery.NewClusterID || !st.Serving {
 		t.Errorf("status %+v", st)
 	}
 	if n := m.enqueued("q"); n != 8 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("got %d tasks, want 8", n)
 	}
 	old := (i + 1) % 3
 	g.restart(old)
 	other := g.members[old]
-	if _, err := other.network.Dial(raft.ServerAddress(m.network.Addr().String()), patience); !errors.Is(err, stream.ErrForeignCluster) {
-		t.Errorf("an old member reaches the new group: %v", err)
+	if _, err := other.network.Dial(raft.ServerAddress(m.network.Addr().String()), testTimeout); !errors.Is(err, stream.ErrForeignCluster) {
+		t.Errorf("an old member reaches the new cluster: got %v, want stream.ErrForeignCluster", err)
 	}
 	if err := offline.Recover(t.TempDir(), "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrRefused) {
-		t.Errorf("recover nothing: %v", err)
+		t.Errorf("recover nothing: got %v, want offline.ErrRefused", err)
 	}
 }
 
-// TestRecoverAnInstalledState makes a member a group of its own that died when it had put the leader's state in the place of its own, and not yet
-// fitted its log to that: the log ends before the state, or has entries there that lost.
-func TestRecoverAnInstalledState(t *testing.T) {
+// TestRecoverAfterInterruptedSnapshotInstall recovers a member that crashed after installing a snapshot but before reconciling its log. The
+// log either ends before the snapshot or conflicts with it.
+func TestRecoverAfterInterruptedSnapshotInstall(t *testing.T) {
 	t.Parallel()
 	for _, beyond := range []uint64{0, 2} {
 		dir := t.TempDir()
@@ -338,7 +340,7 @@ func TestRecoverAnInstalledState(t *testing.T) {
 		m = startReady(t, testConfig(t, dir))
 		propose(t, m.Node, enqueue("q", 1))
 		if n := m.enqueued("q"); n != 6 {
-			t.Errorf("%d tasks", n)
+			t.Errorf("got %d tasks, want 6", n)
 		}
 		if st := m.Status(); len(st.Members) != 1 || !st.Serving {
 			t.Errorf("status %+v", st)
@@ -346,21 +348,20 @@ func TestRecoverAnInstalledState(t *testing.T) {
 	}
 }
 
-// TestRecoverGivesNothingOutAgain: what a lost majority acknowledged, and the survivor never saw, is lost; its IDs and tokens don't
-// come again.
-func TestRecoverGivesNothingOutAgain(t *testing.T) {
+// TestRecoverDoesNotReuseIDs checks that a recovered cluster never reissues the IDs and tokens that the lost majority issued.
+func TestRecoverDoesNotReuseIDs(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, nil)
-	kept := g.insist(enqueue("q", 1)).Items[0].ID
+	g := newCluster(t, 3, nil)
+	kept := g.mustApply(enqueue("q", 1)).Items[0].ID
 	worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
-	session := uint64(g.insist(worker).Items[0].ID)
+	session := uint64(g.mustApply(worker).Items[0].ID)
 	eventually(t, "the feature level", func() bool { return g.leader().replica.level() >= task.LevelFeatures })
 	g.converge()
 	i, m := g.follower()
 	m.close(t)
-	lost := g.insist(enqueue("q", 1)).Items[0].ID
-	stale := g.insist(&task.Lease{Session: session, Max: 1}).Leased[0]
-	later := uint64(g.insist(worker).Items[0].ID)
+	lost := g.mustApply(enqueue("q", 1)).Items[0].ID
+	stale := g.mustApply(&task.Lease{Session: session, Max: 1}).Leased[0]
+	later := uint64(g.mustApply(worker).Items[0].ID)
 	if stale.ID != kept {
 		t.Fatalf("leased %+v", stale)
 	}
@@ -374,10 +375,10 @@ func TestRecoverGivesNothingOutAgain(t *testing.T) {
 	m = g.restart(i)
 	wait(t, m.Ready())
 	if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id <= lost {
-		t.Errorf("task %v came before: the last one was %v", id, lost)
+		t.Errorf("got task ID %v, want one above %v", id, lost)
 	}
 	if s := uint64(propose(t, m.Node, worker).Items[0].ID); s <= later {
-		t.Errorf("session %d came before: the last one was %d", s, later)
+		t.Errorf("got session %d, want one above %d", s, later)
 	}
 	fresh := propose(t, m.Node, &task.Lease{Session: session, Max: 1}).Leased
 	if len(fresh) != 1 || fresh[0].ID != kept || fresh[0].Token <= stale.Token {
@@ -389,8 +390,8 @@ func TestRecoverGivesNothingOutAgain(t *testing.T) {
 	}
 }
 
-// withoutCheckpoint starts a member that has 7 tasks in its log alone, and returns the configuration of another in a copy of its files, as if the
-// first had died.
+// withoutCheckpoint simulates a crash before the first checkpoint. It returns the config for a copy of a data directory whose 7 tasks are
+// only in the log.
 func withoutCheckpoint(t *testing.T) (c Config, last task.ID) {
 	c = testConfig(t, t.TempDir())
 	c.Checkpoints.Interval = time.Hour
@@ -404,15 +405,15 @@ func withoutCheckpoint(t *testing.T) (c Config, last task.ID) {
 	return c, last
 }
 
-// TestRecoverWhatNoCheckpointHas: the member died before its first checkpoint, so that all it has is in its log, the feature level too.
-func TestRecoverWhatNoCheckpointHas(t *testing.T) {
+// TestRecoverWithoutCheckpoint recovers a member whose tasks and feature level are only in its log.
+func TestRecoverWithoutCheckpoint(t *testing.T) {
 	c, last := withoutCheckpoint(t)
-	var told offline.Recovery
-	if err := offline.Recover(c.DataDir, "", testLogger(t), func(r offline.Recovery) error { told = r; return nil }); err != nil {
+	var recovery offline.Recovery
+	if err := offline.Recover(c.DataDir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if told.LiveTasks != 7 {
-		t.Errorf("told %+v", told)
+	if recovery.LiveTasks != 7 {
+		t.Errorf("got %+v", recovery)
 	}
 	m := startReady(t, c)
 	if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id < last+task.SpareIDs {
@@ -420,44 +421,45 @@ func TestRecoverWhatNoCheckpointHas(t *testing.T) {
 	}
 }
 
-// TestVotesAreGoneForAWhile: a start without them is refused, and leaves the member who it is, so that it goes on once they are back.
-func TestVotesAreGoneForAWhile(t *testing.T) {
+// TestOpenRejectsMissingVotes checks that Open fails without the file that stores the votes, and that the member starts normally once the
+// file is back.
+func TestOpenRejectsMissingVotes(t *testing.T) {
 	c, _ := withoutCheckpoint(t)
 	votes := store.Dir(c.DataDir).Log()
 	if err := os.Rename(votes, votes+".away"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
-		t.Fatalf("without the votes: %v", err)
+		t.Fatalf("without the votes: got %v, want store.ErrCorrupt", err)
 	}
 	if err := os.Rename(votes+".away", votes); err != nil {
 		t.Fatal(err)
 	}
 	if n := startReady(t, c).enqueued("q"); n != 7 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("got %d tasks, want 7", n)
 	}
 }
 
-// TestIdentityIsGone: a member that doesn't know who it was isn't taken for a new one with a state, which would never serve. A repair makes it
-// a cluster of its own.
-func TestIdentityIsGone(t *testing.T) {
+// TestOpenRejectsMissingIdentity checks that a data directory with a log but no identity is rejected, instead of becoming a new member that
+// could never serve. Repair must turn it into a new cluster.
+func TestOpenRejectsMissingIdentity(t *testing.T) {
 	c, _ := withoutCheckpoint(t)
 	if err := os.Remove(store.Dir(c.DataDir).Identity()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
-		t.Fatalf("without its identity: %v", err)
+		t.Fatalf("without its identity: got %v, want store.ErrCorrupt", err)
 	}
 	if _, _, err := offline.Repair(t.Context(), c.DataDir, c.NodeID, "", testLogger(t)); err != nil {
 		t.Fatal(err)
 	}
 	if n := startReady(t, c).enqueued("q"); n != 7 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("got %d tasks, want 7", n)
 	}
 }
 
-// TestPromiseIsKept: a member that belongs to a cluster can't be promised to another, also after a restart.
-func TestPromiseIsKept(t *testing.T) {
+// TestClusterReservationIsDurable checks that a server that has committed to one cluster cannot commit to another, even after a restart.
+func TestClusterReservationIsDurable(t *testing.T) {
 	dir := t.TempDir()
 	stop := errors.New("enough")
 	open := func(clusterID, want string) {

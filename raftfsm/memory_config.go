@@ -32,12 +32,12 @@ func (c Config) memoryBudget() uint64 {
 	return max((limit-min(limit, fixed))/3, limit/8)
 }
 
-// setBufferDefaults sizes the buffers that aren't configured.
+// setBufferDefaults derives the default buffer sizes from the memory limit.
 func (c *Config) setBufferDefaults() {
 	if c.Memory.Limit != 0 {
 		c.Memory.Limit = max(c.Memory.Limit, MinMemoryLimit)
 	}
-	share := func(divisor, most uint64) int { return int(min(cmp.Or(c.Memory.Limit/divisor, most), most)) }
+	share := func(divisor, limit uint64) int { return int(min(cmp.Or(c.Memory.Limit/divisor, limit), limit)) }
 	// A checkpoint needs several times the size of its changes: they are copied into records, and then into pages.
 	set(&c.Checkpoints.Bytes, share(128, 32<<20))
 	set(&c.Checkpoints.HardBytes, share(48, 256<<20))

@@ -10,11 +10,11 @@ import (
 
 // Thresholds in percent of the budget. New tasks are refused at 100.
 const (
-	// evictPercent is where records of finished work are evicted, until each kind of them takes keepPercent.
+	// At evictPercent, records of finished work are evicted until each kind of record takes at most keepPercent.
 	evictPercent, keepPercent = 75, 6
-	// briefPercent and noDetailPercent are where failing tasks keep less of their errors.
+	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
 	briefPercent, noDetailPercent = 90, 115
-	// journalPercent is where steps and signals are refused. Tasks need them to finish, which is what frees memory.
+	// At journalPercent, steps and signals are refused. The threshold is high because tasks need them to finish, which frees memory.
 	journalPercent = 115
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
 	overshootPercent = 5
@@ -24,12 +24,12 @@ const (
 	requestsPercent = 110
 )
 
-// unsurveyedBytes is how large the state may be before the leader needs to know the budgets of the other members. None has less.
+// unsurveyedBytes is how large the state may grow before the leader must know the budgets of the other members. No budget is smaller.
 const unsurveyedBytes = MinMemoryLimit / 8
 
-// clusterMemory is what a member knows about the memory of all members. Every member holds the whole state, so the smallest decides.
+// clusterMemory summarizes the memory of all members. Every member holds the whole state, so the smallest budget applies.
 type clusterMemory struct {
-	budget    uint64 // 0: unlimited
+	budget    uint64 // 0 if unlimited
 	limitedBy string // node ID of the member with that budget
 	heapFull  string // node ID of a member whose heap is nearly full, or empty
 	surveyed  bool   // every member was asked at least once, by this member or by a leader
@@ -89,7 +89,7 @@ func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err er
 	err = c.refusal(used)
 	full := err != nil
 	if !full && (used+ahead >= c.percent(100+overshootPercent) || !c.surveyed && used >= unsurveyedBytes) {
-		err = ErrOverloaded // whether there is room will be known in a moment
+		err = ErrOverloaded // a retry will soon get a definite response
 	}
 	if err == nil || g.retried(cs) {
 		return int64(growth), nil
@@ -159,11 +159,11 @@ func (g *memoryGuard) growth(command task.Command, cluster *clusterMemory) (uint
 	case *task.TriggerSchedule:
 		return g.tickFootprint(c.Name), nil
 	case *task.BackfillSchedule: // a few bytes can ask for thousands of copies of a large template
-		tick, most := g.tickFootprint(c.Name), cluster.budget/4
+		tick, limit := g.tickFootprint(c.Name), cluster.budget/4
 		n := tick * uint64(len(c.Nominals))
-		if n > most {
+		if n > limit {
 			return 0, fmt.Errorf("%w: the memory limit of member %s allows %d ticks of this schedule per backfill: use a shorter range",
-				ErrTooLarge, cluster.limitedBy, most/tick)
+				ErrTooLarge, cluster.limitedBy, limit/tick)
 		}
 		return n, nil
 	}
@@ -175,8 +175,8 @@ func (g *memoryGuard) tickFootprint(schedule string) (n uint64) {
 	return n
 }
 
-// retried reports whether the commands belong to requests that were applied, at least in part. A refusal would tell the client that
-// its tasks don't exist.
+// retried reports whether the commands are retries of requests that were already applied, at least in part. Refusing them would wrongly
+// tell the client that its tasks were not created.
 func (g *memoryGuard) retried(cs []task.Command) (all bool) {
 	g.replica.read(func(m *task.Machine) {
 		all = !slices.ContainsFunc(cs, func(c task.Command) bool { return !m.RequestBegun(c) })
@@ -190,10 +190,10 @@ func (g *memoryGuard) limitTicks(due func() []task.Command) func() []task.Comman
 		if g.refusal() != nil {
 			return nil
 		}
-		cs, most := due(), g.cluster.Load().percent(overshootPercent)
+		cs, limit := due(), g.cluster.Load().percent(overshootPercent)
 		for _, c := range cs {
-			if fire, ok := c.(*task.FireSchedules); ok && most != 0 {
-				g.replica.read(func(m *task.Machine) { fire.Ticks = ticksWithin(m, fire.Ticks, most) })
+			if fire, ok := c.(*task.FireSchedules); ok && limit != 0 {
+				g.replica.read(func(m *task.Machine) { fire.Ticks = ticksWithin(m, fire.Ticks, limit) })
 			}
 		}
 		return cs

@@ -17,12 +17,12 @@ import (
 func smallMemory(c *Config) { c.Memory.Limit = MinMemoryLimit }
 
 // awaitSupportedLevel waits until the cluster may use all commands.
-func (g *group) awaitSupportedLevel() {
+func (g *testCluster) awaitSupportedLevel() {
 	g.t.Helper()
 	eventually(g.t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
 }
 
-// heavyTasks needs about 400 KiB of memory.
+// heavyTasks returns an enqueue that needs about 400 KiB of memory.
 func heavyTasks() *task.Enqueue {
 	c := enqueue("heavy", 50)
 	for i := range c.Tasks {
@@ -32,17 +32,17 @@ func heavyTasks() *task.Enqueue {
 }
 
 // proposalError proposes to the leader until there is a definite response.
-func (g *group) proposalError(c task.Command) (err error) {
+func (g *testCluster) proposalError(c task.Command) (err error) {
 	g.t.Helper()
 	eventually(g.t, "a definite response", func() bool {
 		_, err = g.leader().Propose(g.t.Context(), c)
-		return !moved(err) && !errors.Is(err, ErrOverloaded)
+		return !leaderChanged(err) && !errors.Is(err, ErrOverloaded)
 	})
 	return err
 }
 
 // fillMemory enqueues until new tasks are refused.
-func (g *group) fillMemory() {
+func (g *testCluster) fillMemory() {
 	g.t.Helper()
 	for range 40 {
 		if err := g.proposalError(heavyTasks()); errors.Is(err, ErrNoMemory) {
@@ -54,14 +54,14 @@ func (g *group) fillMemory() {
 	g.t.Fatal("16 MB were accepted")
 }
 
-func (g *group) openSessionFor(queue string) uint64 {
-	return uint64(g.insist(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
+func (g *testCluster) openSessionFor(queue string) uint64 {
+	return uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
 }
 
 func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
-	g := newGroup(t, 1, smallMemory)
+	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()
-	producer := uint64(g.insist(&task.OpenProducer{}).Items[0].ID)
+	producer := uint64(g.mustApply(&task.OpenProducer{}).Items[0].ID)
 	tasks := enqueue("q", 1).Tasks
 	named, sequenced := &task.Request{ID: "a", Command: enqueue("q", 1)}, &task.Enqueue{Producer: producer, Sequence: 1, Tasks: tasks}
 	propose(t, g.leader().Node, named)
@@ -87,12 +87,12 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 			t.Errorf("command %d, %T: %v", i, c, err)
 		}
 	}
-	g.insist(heavyTasks())
+	g.mustApply(heavyTasks())
 	eventually(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
 }
 
 func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
-	g := newGroup(t, 1, smallMemory)
+	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()
 	g.fillMemory()
 	for i := range 1000 {
@@ -112,8 +112,8 @@ func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 // TestSmallestMemberLimitsTheCluster also checks that the limit holds while that member is down, under a new leader too.
 func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, func(c *Config) {
-		steadfast(c)
+	g := newCluster(t, 3, func(c *Config) {
+		stableLeader(c)
 		if c.Memory.Limit = 1 << 30; c.NodeID == "n3" {
 			smallMemory(c)
 		}
@@ -133,14 +133,14 @@ func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 	}
 	g.configs[2].Memory.Limit = 1 << 30
 	g.restart(2)
-	g.insist(heavyTasks())
+	g.mustApply(heavyTasks())
 }
 
 func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	g := newGroup(t, 2, func(c *Config) {
-		steadfast(c)
+	g := newCluster(t, 2, func(c *Config) {
+		stableLeader(c)
 		if smallMemory(c); c.NodeID == "n2" {
 			c.Memory.HeapFull = full.Load
 		}
@@ -151,7 +151,7 @@ func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
 		return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2")
 	})
 	full.Store(false)
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 }
 
 func TestProposalsInFlightCountAgainstTheBudget(t *testing.T) {
@@ -162,7 +162,7 @@ func TestProposalsInFlightCountAgainstTheBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := g.admit(cs, 0); !errors.Is(err, ErrOverloaded) {
-		t.Errorf("with the budget reserved: %v", err)
+		t.Errorf("with the budget reserved: got %v, want ErrOverloaded", err)
 	}
 	g.release(reserved)
 	if _, err := g.admit(cs, 0); err != nil {
@@ -171,13 +171,13 @@ func TestProposalsInFlightCountAgainstTheBudget(t *testing.T) {
 }
 
 func TestSchedulesCannotAllocateMuchAtOnce(t *testing.T) {
-	g := newGroup(t, 1, smallMemory)
-	g.insist(&task.PutSchedule{
+	g := newCluster(t, 1, smallMemory)
+	g.mustApply(&task.PutSchedule{
 		Name: "s", Spec: task.ScheduleSpec{Expression: "@every 60s"}, Policy: task.SchedulePolicy{Grace: 1e6}, Paused: true,
 		Template: task.NewTask{Queue: "q", Payload: make([]byte, 200<<10)},
 	})
 	if err := g.proposalError(&task.BackfillSchedule{Name: "s", Nominals: make([]task.Time, 1000)}); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("a backfill of 200 MB: %v", err)
+		t.Errorf("a backfill of 200 MB: got %v, want ErrTooLarge", err)
 	}
 	fire := &task.FireSchedules{}
 	for range 500 {
@@ -190,7 +190,7 @@ func TestSchedulesCannotAllocateMuchAtOnce(t *testing.T) {
 }
 
 func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
-	g := newGroup(t, 1, smallMemory)
+	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()
 	onDeath := &task.NewTask{Queue: "q", Payload: make([]byte, 16<<10)}
 	n, budget := g.leader().Node, g.leader().Status().Memory.Budget
@@ -216,7 +216,7 @@ func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
 
 // TestSessionsAndWeightsHaveTheirOwnShare checks that both are accepted while memory is full, but not without limit.
 func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
-	g := newGroup(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
+	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
 	g.awaitSupportedLevel()
 	g.fillMemory()
 	exhaust := func(want error, command func(i int) task.Command) { // each command needs about 200 KiB
@@ -233,8 +233,8 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	session := g.openSessionFor("q")
 	open := &task.OpenSession{Queues: []task.QueueWeight{{Queue: "q"}}, Kinds: slices.Repeat([]string{strings.Repeat("k", 2000)}, 100)}
 	exhaust(ErrTooManySessions, func(int) task.Command { return open })
-	g.insist(&task.CloseSession{Session: session + 1})
-	g.insist(open)
+	g.mustApply(&task.CloseSession{Session: session + 1})
+	g.mustApply(open)
 
 	weights := task.QueueSettings{FairWeights: make([]task.KeyWeight, 1000)}
 	for i := range weights.FairWeights {
@@ -244,18 +244,18 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 		return &task.SetQueue{Queue: fmt.Sprint("q", i), Fields: task.FieldFairWeights, Settings: weights}
 	}
 	exhaust(ErrTooManyWeights, set)
-	g.insist(&task.SetQueue{Queue: "q0", Fields: task.FieldFairWeights})
-	g.insist(set(0))
+	g.mustApply(&task.SetQueue{Queue: "q0", Fields: task.FieldFairWeights})
+	g.mustApply(set(0))
 }
 
 // TestRecentRequestIDsDoNotOutgrowMemory uses requests that are accepted while memory is full.
 func TestRecentRequestIDsDoNotOutgrowMemory(t *testing.T) {
-	g := newGroup(t, 1, smallMemory)
+	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()
 	cancel := &task.Cancel{IDs: slices.Repeat([]task.ID{1 << 50}, 30_000)} // the response needs 360 KB
-	for i, item := range g.insist(enqueue("q", 45)).Items {
+	for i, item := range g.mustApply(enqueue("q", 45)).Items {
 		cancel.IDs[0] = item.ID // a request that changes nothing is not recorded
-		g.insist(&task.Request{ID: fmt.Sprint(i), Command: cancel})
+		g.mustApply(&task.Request{ID: fmt.Sprint(i), Command: cancel})
 	}
 	eventually(t, "request IDs are evicted", func() bool {
 		s := g.leader().Status().Memory
@@ -264,7 +264,7 @@ func TestRecentRequestIDsDoNotOutgrowMemory(t *testing.T) {
 }
 
 // finishAll leases the given number of tasks and reports the same kind of outcome for each.
-func (g *group) finishAll(queue string, tasks int, kind task.OutcomeKind, data func(task.ID) []byte) {
+func (g *testCluster) finishAll(queue string, tasks int, kind task.OutcomeKind, data func(task.ID) []byte) {
 	g.t.Helper()
 	n, session := g.leader().Node, g.openSessionFor(queue)
 	for tasks > 0 {
@@ -283,9 +283,9 @@ func longSessions(c *Config) { c.SessionTTL = time.Hour }
 
 func TestErrorsDoNotOutgrowMemory(t *testing.T) {
 	const tasks = 5000 // with 20 MB of errors
-	g := newGroup(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
+	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
 	g.awaitSupportedLevel()
-	g.insist(enqueue("q", tasks))
+	g.mustApply(enqueue("q", tasks))
 	text := bytes.Repeat([]byte("e"), 4000)
 	g.finishAll("q", tasks, task.OutcomeFailPermanent, func(task.ID) []byte { return text })
 	if s := g.leader().Status().Memory; s.Used > s.Budget/100*noDetailPercent {
@@ -296,13 +296,13 @@ func TestErrorsDoNotOutgrowMemory(t *testing.T) {
 // TestParentResultsLeaveMemory checks that results are evicted by a checkpoint and by a load, and that children still get them.
 func TestParentResultsLeaveMemory(t *testing.T) {
 	const pairs = 200
-	g := newGroup(t, 1, longSessions)
+	g := newCluster(t, 1, longSessions)
 	graph := &task.EnqueueGraph{}
 	for i := range pairs {
 		child := task.NewTask{Queue: "children", Edges: []task.Edge{{Member: uint32(2*i + 1)}}}
 		graph.Tasks = append(graph.Tasks, task.NewTask{Queue: "parents"}, child)
 	}
-	items := g.insist(graph).Items
+	items := g.mustApply(graph).Items
 	result := func(id task.ID) []byte { return bytes.Repeat([]byte(id.String()), 4000) }
 	g.finishAll("parents", pairs, task.OutcomeComplete, result)
 	expectEvicted := func() {
@@ -326,8 +326,8 @@ func TestParentResultsLeaveMemory(t *testing.T) {
 	g.members[0].close(t)
 	g.restart(0)
 	expectEvicted()
-	g.insist(&task.Tick{})
-	leased := g.insist(&task.Lease{Session: g.openSessionFor("children"), Max: pairs}).Leased
+	g.mustApply(&task.Tick{})
+	leased := g.mustApply(&task.Lease{Session: g.openSessionFor("children"), Max: pairs}).Leased
 	if len(leased) != pairs {
 		t.Fatalf("%d children were leased", len(leased))
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// memoryInterval is how often a member updates what it knows about the memory of the cluster.
+// memoryInterval is how often a member updates its clusterMemory.
 const memoryInterval = 250 * time.Millisecond
 
-// MemoryStatus is what a member reports about memory. Sizes are in bytes, and a budget of 0 is unlimited or unknown.
+// MemoryStatus is a member's report of its memory. Sizes are in bytes, and a budget of 0 is unlimited or unknown.
 type MemoryStatus struct {
 	// Used is the estimated size of the state; see task.Footprint.
 	Used uint64
@@ -38,7 +38,7 @@ func (n *Node) memoryStatus() MemoryStatus {
 // memoryMonitor keeps the memoryGuard informed about the other members, and evicts records of finished work when memory is short.
 type memoryMonitor struct {
 	node *Node
-	full bool // as last logged
+	full bool // whether memory was last logged as full
 }
 
 func (m *memoryMonitor) run(ctx context.Context) {
@@ -62,14 +62,14 @@ func (m *memoryMonitor) survey() *clusterMemory {
 	n := m.node
 	known, own := *n.memory.cluster.Load(), n.memoryStatus()
 	if _, leader := n.raft.LeaderWithID(); n.raft.State() != raft.Leader {
-		if peer := n.peerMonitor.of(leader); peer.err == nil && peer.Condition != nil {
+		if peer := n.peerMonitor.status(leader); peer.err == nil && peer.Condition != nil {
 			known = clusterMemory{budget: peer.Condition.Memory.ClusterBudget, limitedBy: peer.Condition.Memory.LimitedBy, surveyed: true}
 		}
 	}
 	next := &clusterMemory{surveyed: true}
 	next.include(n.identity.NodeID, own)
 	for _, s := range n.servers() {
-		id, peer := identity.NodeOf(s.ID), n.peerMonitor.of(s.ID)
+		id, peer := identity.NodeOf(s.ID), n.peerMonitor.status(s.ID)
 		if id == n.identity.NodeID {
 			continue
 		}
@@ -80,7 +80,7 @@ func (m *memoryMonitor) survey() *clusterMemory {
 			next.include(id, status)
 		case id == known.limitedBy:
 			next.include(id, MemoryStatus{Budget: known.budget})
-		case errors.Is(peer.err, errNotAsked) && n.peerMonitor.discoverer.Load() != nil:
+		case errors.Is(peer.err, errNotPolled) && n.peerMonitor.discoverer.Load() != nil:
 			next.surveyed = known.surveyed
 		}
 	}
@@ -96,7 +96,8 @@ func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 	}
 }
 
-// evict keeps finished work from blocking new work. It returns after one interval at most.
+// evict proposes the eviction of records of finished work while memory is short, so that they do not block new tasks. It returns after at
+// most one interval.
 func (m *memoryMonitor) evict(ctx context.Context) {
 	n, c := m.node, m.node.memory.cluster.Load()
 	ctx, cancel := context.WithTimeout(ctx, memoryInterval)

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// metrics are those of the node.
+// metrics holds the node's Prometheus collectors.
 type metrics struct {
 	registerer prometheus.Registerer
 	collectors []prometheus.Collector
@@ -79,18 +79,19 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// committed notes an entry's way: when it was given to raft, in raft's log, on the disks of a majority by raft's count, and written here too.
-func (m *metrics) committed(given, taken, agreed, written time.Time) {
-	m.commitSeconds.Observe(written.Sub(given).Seconds())
-	m.commitSteps.take.Observe(taken.Sub(given).Seconds())
-	m.commitSteps.majority.Observe(agreed.Sub(taken).Seconds())
+// committed records the commit latency of an entry. The arguments are the times at which the entry was submitted to raft, appended to the
+// log, reported as committed by raft, and known to be on this member's disk.
+func (m *metrics) committed(submitted, appended, agreed, written time.Time) {
+	m.commitSeconds.Observe(written.Sub(submitted).Seconds())
+	m.commitSteps.take.Observe(appended.Sub(submitted).Seconds())
+	m.commitSteps.majority.Observe(agreed.Sub(appended).Seconds())
 	m.commitSteps.own.Observe(written.Sub(agreed).Seconds())
 }
 
-// seconds are buckets from 50 µs to 13 s.
+// seconds returns histogram buckets from 50 µs to 13 s.
 func seconds() []float64 { return prometheus.ExponentialBuckets(0.00005, 2, 19) }
 
-// transferSeconds are buckets from 10 ms to 11 min, for what moves the whole state.
+// transferSeconds returns histogram buckets from 10 ms to 11 min, for transfers of the whole state.
 func transferSeconds() []float64 { return prometheus.ExponentialBuckets(0.01, 2, 17) }
 
 func (m *metrics) histogram(name, help string, buckets []float64) prometheus.Histogram {
@@ -109,7 +110,7 @@ func (m *metrics) gauge(name, help string, value func() float64) {
 	m.collectors = append(m.collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value))
 }
 
-// register shows the metrics, with gauges of what the node knows, until unregister.
+// register adds the node's gauges and registers all collectors.
 func (m *metrics) register(n *Node) error {
 	m.raftGauges(n)
 	m.collectors = append(m.collectors, n.leaderHealth.handovers, newMemberCollector(n), newMemoryCollector(n.memory))
@@ -124,7 +125,7 @@ func (m *metrics) register(n *Node) error {
 		return float64(n.checkpoints.current.Load()) / 1e9
 	})
 	m.gauge("rowlock_degraded", "1 while the member lacks the disk space to accept new tasks or write its state file.", func() float64 {
-		if n.checkpoints.degraded() != "" || n.room.Short() != nil {
+		if n.checkpoints.degraded() != "" || n.space.Short() != nil {
 			return 1
 		}
 		return 0
@@ -172,8 +173,8 @@ func (m *metrics) unregister() {
 	}
 }
 
-// raftGauges adds what raft knows at the moment of a scrape. Each member tells of itself: where they disagree, one lags.
-// None of them may wait for raft, which may be what has hung.
+// raftGauges adds gauges that read this member's Raft state at scrape time. They must not wait for raft's main goroutine, which may be
+// stalled.
 func (m *metrics) raftGauges(n *Node) {
 	opened := time.Now()
 	m.gauge("rowlock_raft_leader", "1 on the active leader. The sum over all members is 1, or briefly 0.", func() float64 {
@@ -194,30 +195,30 @@ func (m *metrics) raftGauges(n *Node) {
 	})
 	m.gauge("rowlock_raft_behind_seconds", "How long the member has been missing an entry that the leader has applied; "+
 		"0 if it is up to date or is the leader.", func() float64 {
-		behind, _ := n.peerMonitor.course(n.progress(), time.Now())
+		behind, _ := n.peerMonitor.ownLag(n.progress(), time.Now())
 		return behind.Seconds()
 	})
 	m.gauge("rowlock_raft_log_entries", "Number of entries in the log.", func() float64 { return float64(n.log.Entries()) })
 	m.gauge("rowlock_raft_log_age_seconds", "Age of the oldest entry in the log. "+
 		"A member that is further behind needs a snapshot.", func() float64 { return n.log.age().Seconds() })
-	m.gauge("rowlock_raft_voters", "Voters known to this member.", func() float64 { return float64(n.count(raft.Voter)) })
-	m.gauge("rowlock_raft_standbys", "Standbys known to this member.", func() float64 { return float64(n.count(raft.Nonvoter)) })
+	m.gauge("rowlock_raft_voters", "Voters known to this member.", func() float64 { return float64(n.countMembers(raft.Voter)) })
+	m.gauge("rowlock_raft_standbys", "Standbys known to this member.", func() float64 { return float64(n.countMembers(raft.Nonvoter)) })
 }
 
-// sinceContact is how long a member has gone without its leader.
+// sinceContact returns the time since this member last heard from a leader, or since it was opened. It returns 0 on the leader.
 func sinceContact(r *raft.Raft, opened time.Time) time.Duration {
 	if r.State() == raft.Leader {
 		return 0
 	}
-	heard := r.LastContact() // zero before the first time
+	heard := r.LastContact() // zero before the first contact
 	if heard.Before(opened) {
 		heard = opened
 	}
 	return max(time.Since(heard), 0)
 }
 
-// count counts the members with a part in the vote, or without.
-func (n *Node) count(s raft.ServerSuffrage) (members int) {
+// countMembers returns the number of members with suffrage s.
+func (n *Node) countMembers(s raft.ServerSuffrage) (members int) {
 	for _, m := range n.raft.GetConfiguration().Configuration().Servers {
 		if m.Suffrage == s {
 			members++
@@ -226,19 +227,19 @@ func (n *Node) count(s raft.ServerSuffrage) (members int) {
 	return members
 }
 
-// undated is how many of the oldest entries may lack a time: the one that a cluster begins with has none, nor have those
-// that a member writes itself.
-const undated = 8
+// maxUndated is the number of oldest entries that age searches for a timestamp. The bootstrap entry and placeholders have none.
+const maxUndated = 8
 
-// age is how long ago the oldest entry that has a time was proposed, by the clock of the leader of then; 0: there is none.
+// age returns the age of the oldest entry that has a timestamp, or 0 if there is none. The timestamp comes from the leader that appended
+// the entry.
 func (l *raftLog) age() time.Duration {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
 		return 0
 	}
-	for i := first; i < first+undated; i++ {
+	for i := first; i < first+maxUndated; i++ {
 		var entry raft.Log
-		// Not by l.GetLog, which ends the process over a damaged entry: this one may never be needed again.
+		// Bypass l.GetLog, which stops the node if the entry is corrupt. This entry may never be needed again.
 		if err := l.LogStore.GetLog(i, &entry); err != nil {
 			return 0
 		}
@@ -249,7 +250,7 @@ func (l *raftLog) age() time.Duration {
 	return 0
 }
 
-// diskGauges show how much room the file system of the data directory has; 0 where it can't be found out.
+// diskGauges adds the gauges for disk usage. They report 0 if the file system cannot be queried.
 func (m *metrics) diskGauges(n *Node) {
 	m.gauge("rowlock_output_bytes", "Disk space used by task output on this member. "+
 		"See `--task-output-size`.", func() float64 { return float64(n.OutputBytes()) })
@@ -269,15 +270,15 @@ func (m *metrics) diskGauges(n *Node) {
 	})
 }
 
-// paceCounter tells for how long backups were held up.
+// paceCounter adds the counter for the time that backups spent throttled.
 func (m *metrics) paceCounter(n *Node) {
 	m.collectors = append(m.collectors, prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "rowlock_backup_paced_seconds_total",
 		Help: "Time that state copies for backups and checks spent throttled. See `--backup-rate`.",
-	}, func() float64 { return n.pace.Waited().Seconds() }))
+	}, func() float64 { return n.pacer.Waited().Seconds() }))
 }
 
-// scheduleGauges shows how many schedules there are, and whether they fire in time.
+// scheduleGauges adds the gauges for the number of schedules and their delay.
 func (m *metrics) scheduleGauges(n *Node) {
 	m.gauge("rowlock_schedules", "Number of schedules. Leader only.", func() (count float64) {
 		if n.leadership.serving() {

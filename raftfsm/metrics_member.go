@@ -2,7 +2,7 @@ package raftfsm
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// memberCollector shows how the leader finds the members: also those that whoever collects metrics can't find.
+// memberCollector exports the leader's view of each member, which covers members that the metrics scraper cannot reach.
 type memberCollector struct {
 	node            *Node
 	silent, healthy *prometheus.Desc
@@ -26,10 +26,10 @@ func (c *memberCollector) Describe(ch chan<- *prometheus.Desc) {
 
 func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
 	members, err := c.node.Members()
-	if err != nil { // another one leads
+	if err != nil { // this member is not the leader
 		return
 	}
-	// While a wiped member comes back there are two of its name.
+	// While a wiped server rejoins, two members can have the same node ID.
 	shown := map[string]bool{}
 	for _, m := range members {
 		if shown[m.Member.NodeID] {

@@ -10,7 +10,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// scrape returns the values of gauges and counters, and how often each histogram observed something.
+// scrape returns the value of each gauge and counter, and the sample count of each histogram.
 func scrape(t testing.TB, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
@@ -35,8 +35,8 @@ func scrape(t testing.TB, r *prometheus.Registry) map[string]float64 {
 	return out
 }
 
-// measured makes each member of a group register its metrics, and returns them in the order of the members.
-func measured(change func(c *Config)) (*[]*prometheus.Registry, func(c *Config)) {
+// withRegistries returns a list of registries, and a config change that appends a new registry to it for each member.
+func withRegistries(change func(c *Config)) (*[]*prometheus.Registry, func(c *Config)) {
 	var all []*prometheus.Registry
 	return &all, func(c *Config) {
 		r := prometheus.NewRegistry()
@@ -48,18 +48,18 @@ func measured(change func(c *Config)) (*[]*prometheus.Registry, func(c *Config))
 	}
 }
 
-// between fails unless low <= the metric's value <= high.
+// between fails the test unless the metric's value is in [low, high].
 func between(t *testing.T, values map[string]float64, name string, low, high float64) {
 	t.Helper()
 	if v, ok := values[name]; !ok || v < low || v > high {
-		t.Errorf("%s is %v (there: %v), want %v to %v", name, v, ok, low, high)
+		t.Errorf("%s is %v (present: %v), want %v to %v", name, v, ok, low, high)
 	}
 }
 
-// settled waits until the counts of what has been answered are complete: callers hear of their results first.
-func settled(t *testing.T, n *Node) {
+// awaitMetrics waits until the metrics include all completed proposals. Callers receive their results before the metrics are updated.
+func awaitMetrics(t *testing.T, n *Node) {
 	t.Helper()
-	eventually(t, "all that was proposed is counted", func() bool {
+	eventually(t, "the metrics include all proposals", func() bool {
 		return n.proposer.idle() && n.raft.CommitIndex() == n.Applied()
 	})
 }
@@ -71,13 +71,13 @@ func TestMetricsOfOneMember(t *testing.T) {
 	begun := time.Now()
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("q", 1))
-	settled(t, m.Node)
+	awaitMetrics(t, m.Node)
 	before := scrape(t, r)
 	const entries = 20
 	for range entries {
 		propose(t, m.Node, enqueue("q", 1))
 	}
-	settled(t, m.Node)
+	awaitMetrics(t, m.Node)
 	after := scrape(t, r)
 	since := func(from time.Time) float64 { return time.Since(from).Seconds() }
 
@@ -101,24 +101,24 @@ func TestMetricsOfOneMember(t *testing.T) {
 	if d := since(time.UnixMicro(int64(first * 1e6))); d < 0 || d > since(begun) {
 		t.Errorf("the last checkpoint was %v s ago", d)
 	}
-	if err := m.checkpoints.take(nil); err != nil { // nothing to do: the file is as current as the state
+	if err := m.checkpoints.take(nil); err != nil { // there is nothing to write, but the timestamp must advance
 		t.Fatal(err)
 	}
 	if next := scrape(t, r)["rowlock_checkpoint_last_timestamp_seconds"]; next <= first {
-		t.Errorf("a state file that has it all is of %f, then of %f", first, next)
+		t.Errorf("checkpoint timestamp went from %f to %f, want an increase", first, next)
 	}
 	m.close(t)
 	if left := scrape(t, r); len(left) != 0 {
-		t.Errorf("a member that has ended leaves metrics: %v", left)
+		t.Errorf("metrics are still registered after Run: %v", left)
 	}
 }
 
-func TestMetricsOfAGroup(t *testing.T) {
+func TestMetricsOfCluster(t *testing.T) {
 	t.Parallel()
-	registries, change := measured(nil)
+	registries, change := withRegistries(nil)
 	begun := time.Now()
-	g := newGroup(t, 3, change)
-	g.insist(enqueue("q", 5))
+	g := newCluster(t, 3, change)
+	g.mustApply(enqueue("q", 5))
 	g.converge()
 	scrapes := func() (all []map[string]float64) {
 		for _, r := range *registries {
@@ -146,7 +146,7 @@ func TestMetricsOfAGroup(t *testing.T) {
 		between(t, m, "rowlock_raft_last_contact_seconds", 0, time.Since(begun).Seconds())
 		between(t, m, "rowlock_raft_log_age_seconds", 1e-9, time.Since(begun).Seconds())
 	}
-	g.insist(enqueue("q", 5))
+	g.mustApply(enqueue("q", 5))
 	g.converge()
 	for i, m := range scrapes() {
 		for _, name := range []string{"rowlock_raft_commit_index", "rowlock_raft_applied_index", "rowlock_raft_log_entries"} {
@@ -166,9 +166,9 @@ func TestMetricsOfAGroup(t *testing.T) {
 		})
 	})
 
-	// Whoever collects metrics may have forgotten the standby: the leader hasn't.
+	// The leader reports the standby even if the scraper cannot reach it.
 	leader := func() map[string]float64 { return scrapes()[slices.Index(g.members, g.leader())] }
-	eventually(t, "the leader finds all well", func() bool {
+	eventually(t, "all members are healthy", func() bool {
 		m := leader()
 		return m["rowlock_member_healthy"] == 4 && m["rowlock_member_silent_seconds"] == 0
 	})
@@ -178,22 +178,22 @@ func TestMetricsOfAGroup(t *testing.T) {
 		return m["rowlock_member_healthy"] == 3 && m["rowlock_member_silent_seconds"] > 0
 	})
 
-	// A follower that nobody sends to.
+	// Disconnect a follower.
 	i := (slices.Index(g.members, g.leader()) + 1) % 3
 	g.members[i].network.Close()
-	eventually(t, "its last contact recedes", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
+	eventually(t, "the time since the last contact grows", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
 	if s := g.members[i].raft.State(); s == raft.Leader {
-		t.Errorf("it is %s", s)
+		t.Errorf("the disconnected member is %s", s)
 	}
 }
 
-func TestMetricsOfAnInstall(t *testing.T) {
-	registries, change := measured(func(c *Config) {
-		steadfast(c)
+func TestMetricsOfSnapshotInstall(t *testing.T) {
+	registries, change := withRegistries(func(c *Config) {
+		stableLeader(c)
 		c.Raft.TrailingLogs = minTrailing
 		c.Checkpoints.Interval = 20 * time.Millisecond
 	})
-	g := newGroup(t, 1, change)
+	g := newCluster(t, 1, change)
 	l := g.leader()
 	eventually(t, "a compacted log", func() bool {
 		propose(t, l.Node, enqueue("q", 1))
@@ -204,7 +204,7 @@ func TestMetricsOfAnInstall(t *testing.T) {
 	g.add(false, change)
 	g.join(1, true)
 	g.converge()
-	eventually(t, "sent and installed", func() bool { // more than once where an answer is late
+	eventually(t, "sent and installed", func() bool { // a late response can cause a second install
 		return scrape(t, (*registries)[0])["rowlock_snapshot_send_seconds"] >= 1 && scrape(t, (*registries)[1])["rowlock_snapshot_installs_total"] >= 1
 	})
 	for i, h := range []prometheus.Histogram{l.metrics.sendSeconds, g.members[1].metrics.installSeconds} {

@@ -20,7 +20,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Node is a member of the cluster. Open it, then Run it; everything else may be called from then on, from any goroutine.
+// Node is a member of the cluster. Call Open and then Run. From then on, its other methods are safe for concurrent use.
 type Node struct {
 	config   Config
 	identity store.Identity
@@ -40,68 +40,71 @@ type Node struct {
 	failover     *failover
 	transfers    *transferGuard
 	peerMonitor  *peerMonitor
-	executed     *appliedLog
-	room         *disk.Room
+	appliedLog   *appliedLog
+	space        *disk.Room
 	memory       *memoryGuard
-	output       *output.Store // nil: none is kept
+	output       *output.Store // nil if this member stores no task output
 	leaderHealth *leaderHealth
-	pace         *disk.Pacer // of backups
+	pacer        *disk.Pacer // throttles backups
 
-	roundTrip roundTrip // confirmQuorum's
+	roundTrip roundTrip // used only by confirmQuorum
 
-	passed atomic.Uint64 // up to where progress has found nothing left to execute
+	progressIndex atomic.Uint64 // cached result of progress
 
 	ready    chan struct{}
 	stopping atomic.Bool
 
-	founds bool // whether it has agreed to found a cluster, in this process
+	founder bool // whether this process has agreed to bootstrap a cluster
 
-	changing sync.Mutex // held over each change of the cluster, from what it is decided on to its end
-	holding  sync.Mutex // guards writes of held and of the identity's file
-	held     atomic.Bool
-	// releasing are the node IDs of members that go for good, as this member knew when it led last; see Release.
+	membershipMu sync.Mutex // held during each membership change, including the checks that precede it
+	identityMu   sync.Mutex // guards writes to heldStandby and to the identity file
+	heldStandby  atomic.Bool
+	// releasing holds the node IDs of the members that are leaving permanently, as of this member's last call of Release as leader.
 	releasing atomic.Pointer[[]string]
 
-	restoring  restoring
-	keptImages keptImages
+	restoreMu restoreLock
+	imagesMu  imagesLock
 }
 
-// Ready is closed when this member knows a leader for the first time and has caught up with it, or leads itself.
+// Ready returns a channel that is closed when this member first catches up with a leader or becomes the leader.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Sessions keeps the worker sessions alive while this member leads.
+// Sessions returns the keeper that tracks worker sessions while this member leads.
 func (n *Node) Sessions() *session.Keeper { return n.leadership.sessions }
 
-// SetDispatcher names the one who hands out work while this member leads; it is told of the leadership at once. Call it
-// once.
+// SetDispatcher sets the dispatcher, which assigns tasks to workers while this member leads. If this member already leads, the dispatcher
+// is notified immediately. SetDispatcher must be called only once.
 func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.attach(d) }
 
-// Submit replicates commands, which stay adjacent in one entry, and calls done exactly once: with a result for each, or
-// with the error that Propose would return. done runs on the goroutine that executes entries and must not block; it may
-// call Submit, but neither Propose nor Read. The commands must not be changed until then.
+// Submit replicates commands, which stay adjacent in one entry. It calls done exactly once, either with one result per command or with an
+// error that Propose could return. The caller must not modify the commands until then.
 //
-// Urgent commands (outcomes, heartbeats, expiries) find room where others are turned away.
+// done runs on an internal goroutine, usually the one that applies entries, and must not block. It may call Submit, but not Propose or
+// Read.
+//
+// Urgent commands, such as outcomes, heartbeats and expiries, may use reserved capacity when other commands are rejected with
+// ErrOverloaded.
 func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	n.proposer.submit(cs, urgent, done)
 }
 
 // Propose replicates a command and returns its result.
 //
-// *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooLarge, ErrRestored and ErrStopped:
-// it was not and will not be executed.
-// ErrUnknownOutcome and the context's error: it may have been, or may yet be.
+// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooLarge,
+// ErrRestored or ErrStopped, the command was not applied and never will be. After ErrUnknownOutcome or the context's error, the command may
+// have been applied or may be applied later.
 func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error) {
-	type answer struct {
+	type response struct {
 		result task.Result
 		err    error
 	}
-	done := make(chan answer, 1)
+	done := make(chan response, 1)
 	n.proposer.submit([]task.Command{c}, false, func(rs []task.Result, err error) {
 		if err != nil {
-			done <- answer{err: err}
+			done <- response{err: err}
 			return
 		}
-		done <- answer{result: rs[0]}
+		done <- response{result: rs[0]}
 	})
 	select {
 	case a := <-done:
@@ -111,19 +114,19 @@ func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error)
 	}
 }
 
-// Machine runs fn on this member's state under the read lock: fn must be quick, and must not propose.
+// Machine calls fn with this member's state machine under the read lock. fn must return quickly and must not propose.
 func (n *Node) Machine(fn func(m *task.Machine)) { n.replica.read(fn) }
 
-// Applied is the entry up to which this member has executed the log. What Machine shows afterwards is at least of that entry.
+// Applied returns the index of the last entry that this member has applied. A later call of Machine sees at least that entry.
 func (n *Node) Applied() uint64 { return n.replica.applied.index.Load() }
 
-// AwaitApplied returns when this member has executed the log up to an entry.
+// AwaitApplied blocks until this member has applied the log up to index, or ctx is done.
 func (n *Node) AwaitApplied(ctx context.Context, index uint64) error {
 	return n.replica.applied.wait(ctx, index)
 }
 
-// AwaitPassed returns when this member has all that another had when it was at an entry. That may be one of raft's own, which only a leader
-// notes: in an idle cluster nothing comes behind it for which AwaitApplied would return.
+// AwaitPassed is like AwaitApplied, but index may also refer to an internal Raft entry, such as a no-op or barrier. Only the leader counts
+// those entries as applied, so on a follower of an idle cluster AwaitApplied would wait for such an index forever.
 func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
 	for {
 		wait, cancel := context.WithTimeout(ctx, readyPoll)
@@ -138,12 +141,13 @@ func (n *Node) AwaitPassed(ctx context.Context, index uint64) error {
 	}
 }
 
-// Read runs fn on a view of the state that has everything that was acknowledged before the call, by whichever member;
-// with stale on what this member has. Only the leader answers without stale, others return *NotLeaderError.
+// Read calls fn with a view of the state. By default the read is linearizable: the view includes every write that any member acknowledged
+// before the call, and members other than the leader return a *NotLeaderError. If stale is set, any member serves the read from its local
+// state.
 func (n *Node) Read(ctx context.Context, stale bool, fn func(*View) error) error {
 	if !stale {
 		start := time.Now()
-		if err := n.catchUp(ctx); err != nil {
+		if err := n.awaitReadIndex(ctx); err != nil {
 			return err
 		}
 		n.metrics.readSeconds.Observe(time.Since(start).Seconds())
@@ -151,77 +155,80 @@ func (n *Node) Read(ctx context.Context, stale bool, fn func(*View) error) error
 	return n.view(fn)
 }
 
-// ReadIndex is the entry up to which a member must have executed the log to have all that was acknowledged before the call.
-//
-// *NotLeaderError: this member doesn't lead.
+// ReadIndex returns the index up to which a member must apply the log to see every write that was acknowledged before the call. It returns
+// a *NotLeaderError if this member is not the leader.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	if err := n.catchUp(ctx); err != nil {
+	if err := n.awaitReadIndex(ctx); err != nil {
 		return 0, err
 	}
-	return n.replica.at().Index, nil // which may be an entry of raft's own: see AwaitPassed
+	return n.replica.at().Index, nil // may be an internal Raft entry; see AwaitPassed
 }
 
-// laggard is how long a read waits for entries before it asks whether they are raft's own, which aren't seen here.
-const laggard = 250 * time.Millisecond
+// readBarrierDelay is how long a read waits for the commit index to be applied before it issues a barrier. The commit index may refer to an
+// internal Raft entry, which never reaches the state machine.
+const readBarrierDelay = 250 * time.Millisecond
 
-// catchUp is ReadIndex (Raft dissertation, 6.4): after this term's barrier, what was committed when the majority
-// confirmed the leader is all that anybody was told.
-func (n *Node) catchUp(ctx context.Context) error {
+// awaitReadIndex blocks until this member's state includes every write that was acknowledged before the call. It implements the ReadIndex
+// protocol (Raft dissertation, section 6.4).
+//
+// A serving leader has committed a barrier in its term, so its commit index covers the writes of all earlier leaders. It records that
+// index, confirms with a quorum that no later leader exists, and waits until the index is applied.
+func (n *Node) awaitReadIndex(ctx context.Context) error {
 	if !n.leadership.serving() {
-		return n.refusal()
+		return n.leaderError()
 	}
 	index := n.raft.CommitIndex()
 	if err := n.leadership.lease.confirm(ctx); err != nil {
-		if lost(err) {
-			return n.refusal()
+		if lostLeadership(err) {
+			return n.leaderError()
 		}
 		return err
 	}
-	wait, cancel := context.WithTimeout(ctx, laggard)
+	wait, cancel := context.WithTimeout(ctx, readBarrierDelay)
 	defer cancel()
 	if err := n.replica.applied.wait(wait, index); err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	err := n.leadership.barrier(ctx)
-	if err != nil && lost(err) {
-		return n.refusal()
+	if err != nil && lostLeadership(err) {
+		return n.leaderError()
 	}
 	return err
 }
 
-// refusal is why this member doesn't take what only a leader takes.
-func (n *Node) refusal() error {
+// leaderError returns the error for a request that requires the leader while this member is not serving as leader.
+func (n *Node) leaderError() error {
 	if n.stopping.Load() {
 		return ErrStopped
 	}
 	address, id := n.raft.LeaderWithID()
-	if string(id) == string(identity.ServerID(n.identity)) { // it leads, but isn't ready to serve
+	if string(id) == string(identity.ServerID(n.identity)) { // this member is elected but not yet serving
 		return &NotLeaderError{}
 	}
 	return &NotLeaderError{Leader: string(address), LeaderID: string(id)}
 }
 
-// roomCheck refuses new tasks while the disk is nearly full, or while the state file can't be written.
-type roomCheck struct {
-	room         *disk.Room
+// spaceCheck rejects new tasks while the disk is nearly full or the state file cannot be written.
+type spaceCheck struct {
+	space        *disk.Room
 	checkpoints  *checkpointer
 	metrics      *metrics
 	leaderHealth *leaderHealth
 }
 
-func (r roomCheck) Admit(size int) error {
-	if r.checkpoints.flooded() {
-		return r.leaderHealth.refuse(ErrNoSpace)
+func (r spaceCheck) Admit(size int) error {
+	if r.checkpoints.backlogged() {
+		return r.leaderHealth.admissionError(ErrNoSpace)
 	}
-	err := r.room.Admit(size, r.checkpoints.owed())
+	err := r.space.Admit(size, r.checkpoints.pendingGrowth())
 	if errors.Is(err, disk.ErrRoomOwed) {
 		r.metrics.overloads.Inc()
 		return fmt.Errorf("%w: %w", ErrOverloaded, err)
 	}
-	return r.leaderHealth.refuse(err)
+	return r.leaderHealth.admissionError(err)
 }
 
-// PeerListener accepts the gRPC connections of other members, while the node runs and until it is closed.
+// PeerListener returns a listener for the gRPC connections of other members. It works until it is closed or the node stops.
 func (n *Node) PeerListener() net.Listener { return n.network.PeerListener() }
 
 // DialPeer opens a gRPC connection to the member at a Raft address.

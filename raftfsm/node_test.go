@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// testLogger logs to the test with ROWLOCK_TEST_LOG set, else nowhere.
+// testLogger returns a logger that writes to the test's output if ROWLOCK_TEST_LOG is set, and discards otherwise.
 func testLogger(t testing.TB) *slog.Logger {
 	w := io.Discard
 	if os.Getenv("ROWLOCK_TEST_LOG") != "" {
@@ -32,10 +32,10 @@ type member struct {
 	*Node
 	stop context.CancelFunc
 	done chan struct{}
-	err  error // of Run, once done
+	err  error // result of Run, valid once done is closed
 }
 
-// close stops it in order.
+// close stops the member gracefully.
 func (m *member) close(t testing.TB) {
 	t.Helper()
 	m.stop()
@@ -43,13 +43,14 @@ func (m *member) close(t testing.TB) {
 	if m.err != nil {
 		t.Fatalf("run: %v", m.err)
 	}
-	m.gone(t)
+	m.awaitUnlocked(t)
 }
 
-// gone waits until a member that has ended has let go of its files: Run waits for that only for a while, as its process ends then.
-func (m *member) gone(t testing.TB) {
+// awaitUnlocked waits until a stopped member has released its data directory. Run can return before that, because it expects the process to
+// exit.
+func (m *member) awaitUnlocked(t testing.TB) {
 	t.Helper()
-	eventually(t, "its files are closed", func() bool {
+	eventually(t, "the data directory is unlocked", func() bool {
 		release, err := store.Hold(m.config.DataDir)
 		if err == nil {
 			err = release()
@@ -58,19 +59,19 @@ func (m *member) gone(t testing.TB) {
 	})
 }
 
-// testConfig is of a member that is alone.
+// testConfig returns the config of a single-member cluster.
 func testConfig(t testing.TB, dir string) Config {
 	return Config{
 		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: testLogger(t), MinFree: 1,
-		SessionTTL: time.Hour, // no worker of the tests beats
-		Raft: RaftConfig{ // who is alone can't lose the leadership, and soon has it
+		SessionTTL: time.Hour, // the tests' workers send no heartbeats
+		Raft: RaftConfig{ // short timeouts are safe because a single member cannot lose leadership
 			HeartbeatTimeout: 100 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, LeaderLeaseTimeout: 50 * time.Millisecond,
 			CommitTimeout: 10 * time.Millisecond, HungDisk: time.Minute,
 		},
 	}
 }
 
-// start opens and runs a node, which is stopped at the test's end if it still runs.
+// start opens and runs a node, and stops it at the end of the test.
 func start(t testing.TB, c Config) *member {
 	t.Helper()
 	n, err := Open(c)
@@ -84,22 +85,23 @@ func start(t testing.TB, c Config) *member {
 		m.err = n.Run(ctx)
 	}()
 	t.Cleanup(func() {
-		if c.Raft.HeartbeatTimeout == steadfastTimeout && n.raft.State() == raft.Leader { // else it waits for peers that are gone until its lease ends
-			within(patience, func() { _ = n.raft.Shutdown().Error() })
+		// Otherwise it waits for stopped peers until its lease ends.
+		if c.Raft.HeartbeatTimeout == stableLeaderTimeout && n.raft.State() == raft.Leader {
+			runWithTimeout(testTimeout, func() { _ = n.raft.Shutdown().Error() })
 		}
 		cancel()
 		wait(t, m.done)
-		if a := n.leadership.archiver; a != nil { // what it had begun at the destination ends, whose directory is about to go
-			eventually(t, "nothing is under way to the destination", func() bool { return len(a.out.busy) == 0 })
+		if a := n.leadership.archiver; a != nil { // finish archive requests before their directory is removed
+			eventually(t, "no archive request is pending", func() bool { return len(a.calls.busy) == 0 })
 		}
-		if _, err := os.Stat(c.DataDir); err == nil { // it may write there for a while after Run, and the directory is about to go
-			m.gone(t)
+		if _, err := os.Stat(c.DataDir); err == nil { // the node may still write after Run, and the directory is about to be removed
+			m.awaitUnlocked(t)
 		}
 	})
 	return m
 }
 
-// startReady also waits until it is ready.
+// startReady is like start, but also waits until the node is ready.
 func startReady(t testing.TB, c Config) *member {
 	t.Helper()
 	m := start(t, c)
@@ -107,25 +109,25 @@ func startReady(t testing.TB, c Config) *member {
 	return m
 }
 
-// patience is how long a test waits for what must come, on however busy a machine: for longer than any backoff.
-const patience = 90 * time.Second
+// testTimeout is how long a test waits for an expected event. It allows for a busy machine, and exceeds every backoff.
+const testTimeout = 90 * time.Second
 
 func wait(t testing.TB, c <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-c:
-	case <-time.After(patience):
-		t.Fatalf("nothing happened in %s", patience)
+	case <-time.After(testTimeout):
+		t.Fatalf("nothing happened in %s", testTimeout)
 	}
 }
 
-// take receives what must come.
+// take receives from c, and fails the test after testTimeout.
 func take[T any](t testing.TB, c <-chan T) (x T) {
 	t.Helper()
 	select {
 	case x = <-c:
-	case <-time.After(patience):
-		t.Fatalf("nothing came in %s", patience)
+	case <-time.After(testTimeout):
+		t.Fatalf("received nothing in %s", testTimeout)
 	}
 	return x
 }
@@ -133,11 +135,11 @@ func take[T any](t testing.TB, c <-chan T) (x T) {
 // eventually polls until the condition holds.
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			var stacks strings.Builder
-			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a builder takes all
-			t.Fatalf("not in %s: %s. What runs:\n%s", patience, what, stacks.String())
+			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writes to a strings.Builder cannot fail
+			t.Fatalf("timed out after %s waiting for: %s. Goroutines:\n%s", testTimeout, what, stacks.String())
 		}
 	}
 }
@@ -150,11 +152,12 @@ func enqueue(queue string, n int) *task.Enqueue {
 	return e
 }
 
-// propose proposes and insists. A node that doesn't lead for a moment has executed nothing.
+// propose proposes a command and fails the test if it is rejected. It retries after a *NotLeaderError, which guarantees that the command
+// was not applied.
 func propose(t testing.TB, n *Node, c task.Command) (r task.Result) {
 	t.Helper()
 	var err error
-	eventually(t, "it leads", func() bool {
+	eventually(t, "the member leads", func() bool {
 		var other *NotLeaderError
 		r, err = n.Propose(t.Context(), c)
 		return !errors.As(err, &other)
@@ -173,7 +176,7 @@ func hashOf(n *Node) uint64 {
 	return hash
 }
 
-// stateOf returns the last entry that changed the state, and the state's hash.
+// stateOf returns the index of the last applied entry and the state hash.
 func stateOf(n *Node) (index, hash uint64) {
 	n.replica.mu.Lock()
 	defer n.replica.mu.Unlock()

@@ -20,10 +20,11 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Open loads the state of a data directory, which it makes if there is none, and starts raft.
+// Open loads the state from a data directory, which it creates if necessary, and starts Raft.
 //
-// store.ErrLocked: another process has the directory. store.ErrCorrupt: it is damaged. ErrOtherNode: it is another
-// member's. ErrDiverged: its state isn't the cluster's. task.ErrNewerLevel: its state is a newer version's.
+// It returns store.ErrLocked if another process is using the directory, store.ErrCorrupt if the directory is damaged, and
+// identity.ErrOtherNode if it belongs to another member. It returns ErrDiverged if the state differs from the cluster's, and
+// task.ErrNewerLevel if the state requires a newer version.
 func Open(c Config) (*Node, error) {
 	c, err := c.withDefaults()
 	if err != nil {
@@ -39,15 +40,15 @@ func Open(c Config) (*Node, error) {
 func (n *Node) open() error {
 	c := n.config
 	var r atomic.Pointer[raft.Raft]
-	alone := func() bool { // while it starts it is; who it is isn't known then
+	alone := func() bool { // true until raft has started, because the configuration is unknown
 		started := r.Load()
-		return started == nil || aloneIn(started, identity.ServerID(n.identity))
+		return started == nil || isOnlyVoter(started, identity.ServerID(n.identity))
 	}
 	options := store.Options{
 		Dir: c.DataDir, Logger: c.Logger, Registerer: c.Registerer, Now: c.Now, SupportedLevel: c.SupportedLevel,
 		LogKind: c.LogKind,
 		Watchdog: disk.NewWatchdog(c.Raft.HungDisk, func(op string, d time.Duration) {
-			if alone() { // nobody else can serve meanwhile
+			if alone() { // no other member could take over
 				c.Logger.Error("the disk is stalled, and requests are waiting for it", "op", op, "for", d)
 				return
 			}
@@ -80,8 +81,8 @@ func (n *Node) open() error {
 		return err
 	}
 	n.log = newRaftLog(log, n.fatal, alone, c.Raft.full)
-	n.log.speed.patience, n.log.speed.logger = c.Raft.hang, c.Logger
-	n.pace = disk.NewPacer(max(c.BackupRate, 0), log.Written)
+	n.log.speed.hangTimeout, n.log.speed.logger = c.Raft.hang, c.Logger
+	n.pacer = disk.NewPacer(max(c.BackupRate, 0), log.Written)
 	dropped, err := n.log.Reconcile(position)
 	if err != nil {
 		return err
@@ -92,14 +93,14 @@ func (n *Node) open() error {
 	if err := n.log.verify(position); err != nil {
 		return err
 	}
-	if position.Index == 0 && n.log.Entries() == 0 { // else it died before its first checkpoint, and executes its log
+	if position.Index == 0 && n.log.Entries() == 0 { // a log without a state means a crash before the first checkpoint
 		c.Logger.Info("the data directory is new", "data_dir", c.DataDir)
 	} else {
 		c.Logger.Info("state loaded", "index", position.Index, "live_tasks", machine.LiveTasks(), "after", time.Since(start))
 	}
 	n.replica = newReplica(machine, position, &checksums{dir: c.DataDir, metrics: n.metrics}, c.Events)
 	n.replica.logger = c.Logger
-	if err := n.form(position); err != nil {
+	if err := n.findCluster(position); err != nil {
 		return err
 	}
 	if err := n.assemble(&r, alone); err != nil {
@@ -111,12 +112,12 @@ func (n *Node) open() error {
 	return nil
 }
 
-// assemble makes the parts and starts raft, which may execute entries before it returns.
+// assemble creates the node's components and starts raft, which may apply entries before assemble returns.
 func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	c := n.config
 	clk := clock.New(c.Now)
 	n.checkpoints = newCheckpointer(c.Checkpoints, n.replica, n.store)
-	n.executed = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
+	n.appliedLog = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
 	compactor := &compactor{log: n.log, config: c.Raft, logger: c.Logger, now: time.Now, pins: map[*pin]struct{}{}}
 	n.checkpoints.compact = compactor.compact
 	n.checkpoints.fatal, n.checkpoints.logger, n.checkpoints.metrics = n.fatal, c.Logger, n.metrics
@@ -128,21 +129,21 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		return err
 	}
 	room := disk.NewRoom(c.DataDir, c.MinFree, c.Now)
-	n.room = room
+	n.space = room
 	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
 	n.proposer.memory = n.memory
 	n.openOutput()
 	n.checkpoints.free = room.Free
-	compactor.archive = archivePin{replica: n.replica, log: n.log, room: room, config: c}
-	n.leaderHealth.room = room
+	compactor.archive = archivePin{replica: n.replica, log: n.log, space: room, config: c}
+	n.leaderHealth.space = room
 	n.log.leads = func() bool { return r.Load() != nil && r.Load().State() == raft.Leader }
-	n.proposer.room = roomCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
-	n.proposer.timeline, n.proposer.closed, n.proposer.level = n.Timeline(), n.refusal, n.replica.level
+	n.proposer.space = spaceCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
+	n.proposer.timeline, n.proposer.closed, n.proposer.level = n.Timeline(), n.leaderError, n.replica.level
 	n.transfers = &transferGuard{fatal: n.fatal}
-	n.proposer.answers = n.transfers.answer
+	n.proposer.onResponse = n.transfers.observe
 	lease := &leaderLease{alone: alone, length: c.Raft.LeaderLeaseTimeout}
 	sessions := session.New(session.Member{
-		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.refusal, Logger: c.Logger,
+		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.leaderError, Logger: c.Logger,
 		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses,
 		Overlap: max(c.Raft.LeaderLeaseTimeout, defaultLeaderLease), // the previous leader may have had the default profile
 	})
@@ -154,9 +155,9 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run,
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers,
 	}
-	n.leadership.firing = clock.NewTicker(clk, ownWork, n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands))
-	n.equip(clk, compactor)
-	n.proposer.helper = n.leadership.helper
+	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands))
+	n.assembleLeaderDuties(clk, compactor)
+	n.proposer.dispatcher = n.leadership.activeDispatcher
 	machine := &fsm{
 		replica: n.replica, proposer: n.proposer, checkpoints: n.checkpoints, snapshots: snaps, leadership: n.leadership,
 		store: n.store, log: n.log, fatal: n.fatal, logger: c.Logger, metrics: n.metrics,
@@ -166,7 +167,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		},
 	}
 	n.transport = newTransport(n.network, &receiver{
-		self: identity.ServerID(n.identity), founds: n.founds, raft: r, replica: n.replica, log: n.log,
+		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log,
 	}, n.metrics.appendSeconds, c.Logger)
 	n.transport.inFlight.Store(int64(c.Proposals.InFlight))
 	if n.raft, err = n.startRaft(machine, snaps); err != nil {
@@ -176,7 +177,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.failover = &failover{node: n}
 	n.transport.receiver.failover.Store(n.failover)
 	n.peerMonitor.raft = n.raft
-	n.held.Store(n.identity.Standby)
+	n.heldStandby.Store(n.identity.Standby)
 	n.proposer.log, n.leadership.raft = n.raft, n.raft
 	lease.verify = n.confirmQuorum
 	lease.leads = func() bool { return n.raft.State() == raft.Leader }
@@ -187,8 +188,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	return nil
 }
 
-// equip gives the leadership what it does beside taking proposals.
-func (n *Node) equip(clk *clock.Clock, log *compactor) {
+// assembleLeaderDuties creates the leader's background components.
+func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 	c := n.config
 	n.leadership.leveler = &leveler{
 		self: identity.ServerID(n.identity), supported: c.SupportedLevel, level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
@@ -196,9 +197,9 @@ func (n *Node) equip(clk *clock.Clock, log *compactor) {
 	}
 	n.leadership.operations = query.NewRunner(n.view, n.checkpoints.throttled(n.proposer.submit), clk, c.Logger)
 	n.leadership.consistencyChecker = &consistencyChecker{
-		level: n.replica.level, interval: c.ChecksumInterval, ask: n.peerMonitor.checksums, self: identity.ServerID(n.identity), servers: n.servers,
+		level: n.replica.level, interval: c.ChecksumInterval, fetch: n.peerMonitor.checksums, self: identity.ServerID(n.identity), servers: n.servers,
 		position: func() uint64 { return n.replica.at().Index }, submit: n.proposer.submit, own: n.replica.checksums,
-		fatal: n.fatal, logger: c.Logger, metrics: n.metrics, asked: make(chan struct{}, 1),
+		fatal: n.fatal, logger: c.Logger, metrics: n.metrics, triggered: make(chan struct{}, 1),
 	}
 	n.leadership.archiver = n.newArchiver(clk, log.hold)
 }
@@ -212,7 +213,7 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	rc.MaxAppendEntries = maxAppendEntries
 	rc.BatchApplyCh = true
 	rc.ShutdownOnRemove = false
-	// raft's own snapshots only keep its idea of the last one fresh; compactor deletes the log's entries.
+	// raft's periodic snapshots only update its record of the latest snapshot. The compactor, not raft, deletes log entries.
 	rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = 30*time.Second, 1024, math.MaxUint64
 	rc.NoSnapshotRestoreOnStart = true
 	rc.NoLegacyTelemetry = true
@@ -235,18 +236,18 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	return r, nil
 }
 
-// electAtOnce spares the only voter the wait for a heartbeat that nobody sends: raft looks at its heartbeat timer anew
-// when the timeout becomes shorter.
+// electAtOnce makes the only voter start an election without waiting for a heartbeat timeout. It shortens the timeout slightly, which
+// causes raft to check its heartbeat timer immediately.
 func (n *Node) electAtOnce() {
 	rc := n.raft.ReloadableConfig()
 	rc.HeartbeatTimeout -= time.Millisecond
-	if err := n.raft.ReloadConfig(rc); err != nil { // it waits, then
+	if err := n.raft.ReloadConfig(rc); err != nil { // the election then starts after the normal timeout
 		n.config.Logger.Debug("cannot start an early election", "error", err)
 	}
 }
 
-// aloneIn reports whether the server is the only voter: then nobody else can lead, and nobody else's consent is needed.
-func aloneIn(r *raft.Raft, id raft.ServerID) bool {
+// isOnlyVoter reports whether id is the only voter. Such a server is a quorum by itself, and no other server can lead.
+func isOnlyVoter(r *raft.Raft, id raft.ServerID) bool {
 	alone := false
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		if s.Suffrage != raft.Voter {
@@ -260,7 +261,7 @@ func aloneIn(r *raft.Raft, id raft.ServerID) bool {
 	return alone
 }
 
-// closeFiles closes what open has opened, in reverse.
+// closeFiles closes the resources that open acquired.
 func (n *Node) closeFiles() error {
 	var errs []error
 	if n.output != nil {

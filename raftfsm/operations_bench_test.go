@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// probe enqueues one task after the other, with a pause, until it is stopped; it returns the latencies in order.
+// probe enqueues single tasks with a pause between them. The returned function stops it and returns the sorted latencies.
 func probe(b *testing.B, n *Node) (stop func() []time.Duration) {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
@@ -45,17 +45,17 @@ func reportLatency(b *testing.B, what string, took []time.Duration) {
 	}
 }
 
-// BenchmarkMillionDeadLetters groups a million dead letters, and then retries them all, while somebody enqueues single
-// tasks. Run it with -benchtime 1x.
+// BenchmarkMillionDeadLetters groups a million dead letters and then retries them all, while another caller enqueues single tasks. Run it
+// with -benchtime 1x.
 func BenchmarkMillionDeadLetters(b *testing.B) {
 	const n = 1_000_000
 	c := testConfig(b, b.TempDir())
-	patient(&c)
+	noExpiry(&c)
 	m := startReady(b, c)
-	g := &group{t: b, members: []*member{m}}
-	f := newFailing(g, "q")
+	g := &testCluster{t: b, members: []*member{m}}
+	f := newFailingWorker(g, "q")
 	for i := range n / 1000 {
-		g.insist(enqueue("q", 1000))
+		g.mustApply(enqueue("q", 1000))
 		f.work(1000, fmt.Sprintf("dial tcp 10.0.%d.7:5432: i/o timeout after %dms", i%256, i))
 	}
 	stop := probe(b, m.Node)
@@ -83,7 +83,7 @@ func BenchmarkMillionDeadLetters(b *testing.B) {
 		}
 		stop = probe(b, m.Node)
 		start = time.Now()
-		op := g.insist(plan(task.OperationPlan{Action: task.OperationRetry, Queue: "q", Filter: `error.contains("timeout")`})).Items[0].ID
+		op := g.mustApply(plan(task.OperationPlan{Action: task.OperationRetry, Queue: "q", Filter: `error.contains("timeout")`})).Items[0].ID
 		for !g.operation(op).State.Ended() {
 			time.Sleep(10 * time.Millisecond)
 		}

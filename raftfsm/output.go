@@ -10,41 +10,42 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// OutputConfig bounds what this member keeps of what attempts wrote.
+// OutputConfig limits the task output that this member stores.
 type OutputConfig struct {
-	// Bytes is for all tasks together. Default 1 GiB; negative: nothing is kept.
+	// Bytes limits the output of all tasks together. Default 1 GiB. If it is negative, no output is stored.
 	Bytes int64
-	// Age is for how long it is kept at most. Default 7 days.
+	// Age is the longest time for which output is kept. Default 7 days.
 	Age time.Duration
 }
 
-// OutputRecord is a piece of what an attempt wrote.
+// OutputRecord is a chunk of an attempt's output.
 type OutputRecord = output.Record
 
-// OutputQuery selects some of what a task wrote.
+// OutputQuery selects part of a task's output.
 type OutputQuery = output.Query
 
 // ErrNoOutput means that this member keeps no output.
 var ErrNoOutput = errors.New("this member does not store task output")
 
 const (
-	// outputTick is how often output gives way on a full disk, and outputSweep how often that of tasks is erased that are gone.
+	// outputTick is how often the output's limits are enforced and its space is released on a full disk. outputSweep is how often the
+	// output of deleted tasks is erased.
 	outputTick  = time.Second
 	outputSweep = 10 * time.Minute
-	// sweepRest is how much longer than a sweep the pause after it is at least.
+	// The pause after a sweep is at least sweepRest times as long as the sweep.
 	sweepRest = 50
-	// sweepView is how many tasks are looked up at a time: the member executes nothing meanwhile.
+	// sweepView is the number of tasks that are looked up per view. It is small because a view blocks the application of entries.
 	sweepView = 16
 )
 
-// openOutput opens what is there. A member that can't does all else.
+// openOutput opens the output store. If that fails, the member runs without storing output.
 func (n *Node) openOutput() {
 	if n.config.Output.Bytes < 0 {
 		return
 	}
 	o, err := output.Open(output.Config{
 		Dir: store.Dir(n.config.DataDir).Output(), Bytes: n.config.Output.Bytes, Age: n.config.Output.Age,
-		Space: n.room.Space, Logger: n.config.Logger, Now: n.config.Now,
+		Space: n.space.Space, Logger: n.config.Logger, Now: n.config.Now,
 	})
 	if err != nil {
 		n.config.Logger.Warn("this member does not store task output: cannot open the directory", "error", err)
@@ -53,7 +54,8 @@ func (n *Node) openOutput() {
 	n.output = o
 }
 
-// WriteOutput keeps a piece of output at this member. store/disk's ErrNoSpace: there is no room. ErrNoOutput: none is kept.
+// WriteOutput stores a chunk of output on this member. It returns disk.ErrNoSpace if the disk is too full, and ErrNoOutput if this member
+// does not store output.
 func (n *Node) WriteOutput(r *OutputRecord) error {
 	if n.output == nil {
 		return ErrNoOutput
@@ -61,7 +63,7 @@ func (n *Node) WriteOutput(r *OutputRecord) error {
 	return n.output.Append(r)
 }
 
-// ReadOutput returns what this member has of a task's output, in order, and whether there is more.
+// ReadOutput returns the matching output records on this member, in order, and reports whether there are more.
 func (n *Node) ReadOutput(q OutputQuery) (records []OutputRecord, more bool, err error) {
 	if n.output == nil {
 		return nil, false, nil
@@ -69,7 +71,7 @@ func (n *Node) ReadOutput(q OutputQuery) (records []OutputRecord, more bool, err
 	return n.output.Read(q)
 }
 
-// OutputBytes is what all output takes on this member's disk.
+// OutputBytes returns the disk space that task output uses on this member.
 func (n *Node) OutputBytes() int64 {
 	if n.output == nil {
 		return 0
@@ -77,8 +79,8 @@ func (n *Node) OutputBytes() int64 {
 	return n.output.Bytes()
 }
 
-// tendOutput keeps the output within its bounds, until ctx is done.
-func (n *Node) tendOutput(ctx context.Context) {
+// maintainOutput enforces the limits on stored output until ctx is done.
+func (n *Node) maintainOutput(ctx context.Context) {
 	if n.output == nil {
 		return
 	}
@@ -92,7 +94,7 @@ func (n *Node) tendOutput(ctx context.Context) {
 		case <-tick.C:
 		}
 		n.output.Tend()
-		// A state that lags behind, as while a start replays the log, lacks tasks that are there.
+		// Do not sweep while the state lags, for example during replay at startup. Existing tasks would appear to be deleted.
 		if begun := time.Now(); begun.After(next) && n.condition().Follows {
 			if err := n.SweepOutput(ctx); err != nil && ctx.Err() == nil {
 				n.config.Logger.Warn("cannot erase the output of deleted tasks; retrying", "error", err)
@@ -102,7 +104,7 @@ func (n *Node) tendOutput(ctx context.Context) {
 	}
 }
 
-// SweepOutput erases the output of tasks that this member's state doesn't have any more. That happens by itself now and then.
+// SweepOutput erases the output of tasks that are no longer in this member's state. The node also does this periodically.
 func (n *Node) SweepOutput(ctx context.Context) error {
 	if n.output == nil {
 		return nil

@@ -12,11 +12,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestBackupPaced: reading a backup waits for the member's pacer, and ends with its context.
-func TestBackupPaced(t *testing.T) {
+// TestBackupIsPaced checks that reading a backup waits for the pacer, and fails when the context is cancelled.
+func TestBackupIsPaced(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
 	fillSmall(t, m)
-	m.pace = crawling()
+	m.pacer = slowPacer()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	b, err := m.Backup(ctx)
@@ -29,19 +29,19 @@ func TestBackupPaced(t *testing.T) {
 	if err != nil || n == 0 || int64(n) == b.Size() {
 		t.Fatalf("the first piece: %d bytes of %d, %v", n, b.Size(), err)
 	}
-	cancel() // what comes next would take days
+	cancel() // the next read would wait for days
 	if n, err := b.Read(piece); !errors.Is(err, context.Canceled) {
 		t.Errorf("the second piece: %d bytes, %v", n, err)
 	}
 }
 
-// TestCheckPaced: the copy that a member checks of itself waits for the pacer.
-func TestCheckPaced(t *testing.T) {
+// TestCheckIsPaced checks that the state copy for Check waits for the pacer.
+func TestCheckIsPaced(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
-	for range 20 { // the copy is counted by the megabyte
+	for range 20 { // the pacer is charged per megabyte
 		fillSmall(t, m)
 	}
-	m.pace = crawling()
+	m.pacer = slowPacer()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	done := make(chan error, 1)
@@ -49,20 +49,20 @@ func TestCheckPaced(t *testing.T) {
 		_, err := m.Check(ctx, func(string) {})
 		done <- err
 	}()
-	eventually(t, "it waits", func() bool {
+	eventually(t, "the wait begins", func() bool {
 		if len(done) > 0 {
-			t.Fatalf("it ended without waiting: %v", <-done)
+			t.Fatalf("Check returned without waiting: %v", <-done)
 		}
-		return m.pace.Waited() > 0
+		return m.pacer.Waited() > 0
 	})
 	cancel()
 	if err := take(t, done); !errors.Is(err, context.Canceled) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 }
 
-// TestFullBackupOfArchivePaced: the full backup that begins an archive waits for the pacer too.
-func TestFullBackupOfArchivePaced(t *testing.T) {
+// TestArchiveFullBackupIsPaced checks that the archiver's full backup waits for the pacer.
+func TestArchiveFullBackupIsPaced(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	fillSmall(t, m)
@@ -72,22 +72,22 @@ func TestFullBackupOfArchivePaced(t *testing.T) {
 	}
 	reached := make(chan struct{})
 	m.config.Archive = &ArchiveConfig{Bucket: &watchedBucket{Bucket: to, reached: reached}}
-	m.pace = crawling()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	m.pacer = slowPacer()
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	go func() {
-		<-reached // something of the archive is on its way, so that the pacer is what keeps the rest
+		<-reached // the upload has begun, so only the pacer delays the rest
 		cancel()
 	}()
 	if _, err := m.saveFull(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("it ended with %v before the pacer let it", err)
+		t.Errorf("saveFull: got %v, want context.Canceled", err)
 	}
 	if list, err := to.List(t.Context(), ""); err != nil || len(list) != 0 {
-		t.Errorf("left behind: %v, %v", list, err)
+		t.Errorf("leftover files: %v, %v", list, err)
 	}
 }
 
-// TestBackupOfBusyMember: beside a log that is written without a pause a backup comes to its end, and restores.
+// TestBackupOfBusyMember checks that a backup completes and is valid while the log is written continuously.
 func TestBackupOfBusyMember(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.BackupRate = disk.MinBackupRate
@@ -98,14 +98,14 @@ func TestBackupOfBusyMember(t *testing.T) {
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			_, _ = m.Propose(context.Background(), enqueue("mail", 5)) // it ends with the test
+			_, _ = m.Propose(context.Background(), enqueue("mail", 5)) // only generates load
 		}
 	}()
 	b, err := m.Backup(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	machine, _ := restored(t, b)
+	machine, _ := loadBackup(t, b)
 	stop()
 	<-done
 	if machine.Hash() != b.Hash {
@@ -134,11 +134,11 @@ func TestBackupRateConfig(t *testing.T) {
 	}
 }
 
-// crawling is a pacer that lets a first piece through, and hardly anything behind it. The first piece of the copy beside the
-// state file is larger than a small state.
-func crawling() *disk.Pacer { return disk.NewPacer(1, nil) }
+// slowPacer returns a pacer that permits the first chunk and almost nothing after it. A small state fits in the first chunk of the on-disk
+// copy, so only reading the backup blocks.
+func slowPacer() *disk.Pacer { return disk.NewPacer(1, nil) }
 
-// fillSmall gives the state some hundred kilobytes.
+// fillSmall adds about 300 KB to the state.
 func fillSmall(t *testing.T, m *member) {
 	t.Helper()
 	e := &task.Enqueue{}
@@ -148,7 +148,7 @@ func fillSmall(t *testing.T, m *member) {
 	propose(t, m.Node, e)
 }
 
-// watchedBucket tells when an object begins to be written.
+// watchedBucket closes reached when an upload begins.
 type watchedBucket struct {
 	bucket.Bucket
 	reached chan struct{}

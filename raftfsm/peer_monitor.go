@@ -14,39 +14,39 @@ import (
 )
 
 const (
-	// lookEvery is how often a member is asked how it does.
-	lookEvery = 500 * time.Millisecond
-	// lookTimeout is how long its answer may take.
-	lookTimeout = 2 * time.Second
-	// freshFor is how long an answer counts.
+	// peerPollInterval is how often a member's status is requested.
+	peerPollInterval = 500 * time.Millisecond
+	// peerTimeout bounds one request to another member.
+	peerTimeout = 2 * time.Second
+	// freshFor is how long a status response remains valid.
 	freshFor = 3 * time.Second
 )
 
-var errNotAsked = errors.New("it has not been probed yet")
+var errNotPolled = errors.New("it has not been probed yet")
 
-// peerMonitor knows how other members do: the leader of all, a follower of the leader.
+// peerMonitor polls the status of other members. The leader polls all members, and a follower polls only the leader.
 type peerMonitor struct {
 	raft       *raft.Raft
 	self       raft.ServerID
-	progress   func() uint64 // how far this member has executed the log
+	progress   func() uint64 // see Node.progress
 	discoverer atomic.Pointer[Discoverer]
 
-	mu     sync.Mutex // guards the rest
-	seen   map[raft.ServerID]peerStatus
-	own    pursuit // of this member: behind its leader, or of its own log if it leads
-	asking map[raft.ServerID]bool
+	mu       sync.Mutex // guards the fields below
+	statuses map[raft.ServerID]peerStatus
+	own      lagTracker // this member's lag behind the leader or, on the leader, behind its own log
+	polling  map[raft.ServerID]bool
 }
 
-// peerStatus is the last that was heard of a member.
+// peerStatus is the last known status of a member.
 type peerStatus struct {
 	Description
-	at    time.Time // of the last answer
-	since time.Time // of the first question since then that wasn't answered; zero: it answers
-	err   error     // of the last question
-	log   pursuit   // of its log, behind the leader's
+	at    time.Time  // time of the last response
+	since time.Time  // time of the first failed poll since then; zero if the last poll succeeded
+	err   error      // error of the last poll
+	log   lagTracker // lag of the member's log behind the leader's
 }
 
-// silent is for how long a member hasn't answered.
+// silent returns how long the member has been unresponsive, or 0 if it responds.
 func (s *peerStatus) silent() time.Duration {
 	if s.since.IsZero() {
 		return 0
@@ -54,24 +54,26 @@ func (s *peerStatus) silent() time.Duration {
 	return time.Since(s.since)
 }
 
-// well reports whether a member follows closely: it answers, hears of the leader, and gets and executes what a leader at this entry has.
-func (s *peerStatus) well(heartbeat time.Duration, last uint64) bool {
+// healthy reports whether the member responds, has recently heard from the leader, and is nearly up to date in both storing and applying
+// entries. last is the leader's last log index.
+func (s *peerStatus) healthy(heartbeat time.Duration, last uint64) bool {
 	return s.err == nil && s.LastContact >= 0 && s.LastContact <= 2*heartbeat && s.LastIndex+maxTrailing >= last &&
 		s.log.behind(s.LastIndex, time.Now()) <= followTimeout && (s.Condition == nil || s.Condition.Behind <= followTimeout)
 }
 
 func newPeerMonitor(self raft.ServerID) *peerMonitor {
-	return &peerMonitor{self: self, seen: map[raft.ServerID]peerStatus{}, asking: map[raft.ServerID]bool{}}
+	return &peerMonitor{self: self, statuses: map[raft.ServerID]peerStatus{}, polling: map[raft.ServerID]bool{}}
 }
 
-// of returns what is known of a member. Its error is nil if it answered lately, under the identity that the cluster knows.
-func (l *peerMonitor) of(id raft.ServerID) peerStatus {
+// status returns the last known status of a member. Its err field is nil only if the member responded recently and with the expected server
+// ID.
+func (l *peerMonitor) status(id raft.ServerID) peerStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s, ok := l.seen[id]
+	s, ok := l.statuses[id]
 	switch {
 	case !ok:
-		s.err = errNotAsked
+		s.err = errNotPolled
 	case s.err == nil && s.ServerID != string(id):
 		s.err = errors.New("a different member responds at its address")
 	case s.err == nil && time.Since(s.at) > freshFor:
@@ -80,50 +82,50 @@ func (l *peerMonitor) of(id raft.ServerID) peerStatus {
 	return s
 }
 
-// checksums asks a member, now, for the hashes of its state.
+// checksums fetches the recent state hashes of the member at address.
 func (l *peerMonitor) checksums(ctx context.Context, address string) ([]Checksum, error) {
 	d := l.discoverer.Load()
 	if d == nil {
-		return nil, errNotAsked
+		return nil, errNotPolled
 	}
-	answer, err := (*d).Describe(ctx, address)
-	return answer.Checksums, err
+	response, err := (*d).Describe(ctx, address)
+	return response.Checksums, err
 }
 
-// judge asks a member, which leads, to compare the members' states now.
-func (l *peerMonitor) judge(ctx context.Context, address string) error {
+// requestHashCheck asks the leader at address to compare the members' state hashes now.
+func (l *peerMonitor) requestHashCheck(ctx context.Context, address string) error {
 	d := l.discoverer.Load()
 	if d == nil {
-		return errNotAsked
+		return errNotPolled
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return (*d).Judge(ctx, address)
 }
 
-// readIndex asks a member, which leads, which entry has all that was acknowledged.
+// readIndex calls Node.ReadIndex on the leader at address.
 func (l *peerMonitor) readIndex(ctx context.Context, address string) (uint64, error) {
 	d := l.discoverer.Load()
 	if d == nil {
-		return 0, errNotAsked
+		return 0, errNotPolled
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	return (*d).ReadIndex(ctx, address)
 }
 
-// run asks, until ctx is done.
+// run polls members until ctx is done.
 func (l *peerMonitor) run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(peerPollInterval)
 	defer tick.Stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for {
-		l.lead()
+		l.trackLeaderLag()
 		if d := l.discoverer.Load(); d != nil {
 			for _, s := range l.watched() {
-				if l.begin(s.ID) {
-					wg.Go(func() { l.ask(ctx, *d, s) })
+				if l.beginPoll(s.ID) {
+					wg.Go(func() { l.poll(ctx, *d, s) })
 				}
 			}
 		}
@@ -135,7 +137,7 @@ func (l *peerMonitor) run(ctx context.Context) {
 	}
 }
 
-// watched are the members to ask; others are forgotten.
+// watched returns the members to poll, and discards the status of all others.
 func (l *peerMonitor) watched() []raft.Server {
 	leads := l.raft.State() == raft.Leader
 	_, leader := l.raft.LeaderWithID()
@@ -149,16 +151,17 @@ func (l *peerMonitor) watched() []raft.Server {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for id := range l.seen {
+	for id := range l.statuses {
 		if !keep[id] {
-			delete(l.seen, id)
+			delete(l.statuses, id)
 		}
 	}
 	return list
 }
 
-// now asks members at once, for a decision that shouldn't rest on what is half a second old.
-func (l *peerMonitor) now(ctx context.Context, servers []raft.Server) {
+// refresh polls servers immediately and waits for the results. It is for decisions that need a more recent status than periodic polling
+// provides.
+func (l *peerMonitor) refresh(ctx context.Context, servers []raft.Server) {
 	d := l.discoverer.Load()
 	if d == nil {
 		return
@@ -166,111 +169,114 @@ func (l *peerMonitor) now(ctx context.Context, servers []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range servers {
 		if s.ID != l.self {
-			wg.Go(func() { l.ask(ctx, *d, s) })
+			wg.Go(func() { l.poll(ctx, *d, s) })
 		}
 	}
 	wg.Wait()
 }
 
-// begin notes that a member is being asked; false: it is already.
-func (l *peerMonitor) begin(id raft.ServerID) bool {
+// beginPoll marks a member as being polled. It returns false if a poll is already in progress.
+func (l *peerMonitor) beginPoll(id raft.ServerID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.asking[id] {
+	if l.polling[id] {
 		return false
 	}
-	l.asking[id] = true
+	l.polling[id] = true
 	return true
 }
 
-func (l *peerMonitor) ask(ctx context.Context, d Discoverer, s raft.Server) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	answer, err := d.Describe(ctx, string(s.Address))
+	response, err := d.Describe(ctx, string(s.Address))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.asking, s.ID)
-	old, now := l.seen[s.ID], time.Now()
+	delete(l.polling, s.ID)
+	old, now := l.statuses[s.ID], time.Now()
 	if old.err = err; err == nil {
-		old.Description, old.at, old.since = answer, now, time.Time{}
-		l.compare(&old, now)
+		old.Description, old.at, old.since = response, now, time.Time{}
+		l.trackLag(&old, now)
 	} else if old.since.IsZero() {
 		old.since = now
 	}
-	l.seen[s.ID] = old
+	l.statuses[s.ID] = old
 }
 
-// compare sees how far a member is behind this one, which leads, or this one behind it. Needs mu.
-func (l *peerMonitor) compare(s *peerStatus, now time.Time) {
+// trackLag updates the lag after a poll. The leader tracks how far the polled member is behind, and a follower tracks how far it is itself
+// behind the leader. The caller must hold l.mu.
+func (l *peerMonitor) trackLag(s *peerStatus, now time.Time) {
 	if l.raft.State() == raft.Leader {
-		s.log.note(s.LastIndex, l.raft.LastIndex(), now)
+		s.log.observe(s.LastIndex, l.raft.LastIndex(), now)
 		return
 	}
 	if _, leader := l.raft.LeaderWithID(); string(leader) == s.ServerID {
-		l.own.note(l.progress(), s.AppliedIndex, now)
+		l.own.observe(l.progress(), s.AppliedIndex, now)
 	}
 }
 
-// lead sees whether this member, if it leads, has its own entries committed and executed.
-func (l *peerMonitor) lead() {
+// trackLeaderLag tracks, on the leader, how far the applied index is behind the end of its own log.
+func (l *peerMonitor) trackLeaderLag() {
 	if l.raft.State() != raft.Leader {
 		return
 	}
 	own, last := l.progress(), l.raft.LastIndex()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.own.note(own, last, time.Now())
+	l.own.observe(own, last, time.Now())
 }
 
-// course is for how long this member, which has come this far, has been behind, and whether it follows.
-func (l *peerMonitor) course(progress uint64, now time.Time) (behind time.Duration, follows bool) {
+// ownLag returns how long this member, which has applied the log up to progress, has been behind, and whether it is keeping up.
+func (l *peerMonitor) ownLag(progress uint64, now time.Time) (behind time.Duration, follows bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.own.behind(progress, now), l.own.follows(progress, now)
+	return l.own.behind(progress, now), l.own.keepsUp(progress, now)
 }
 
-// Description is what a member tells of itself to the others.
+// Description is the status that a member reports to other members.
 type Description struct {
 	NodeID, ServerID, ClusterID string
-	// Address is the one for Raft, API the one for clients.
+	// Address is the Raft address, and API is the address for clients.
 	Address, API string
 	Version      string
-	// FeatureLevel is the highest that its version supports.
+	// FeatureLevel is the highest feature level that the member supports.
 	FeatureLevel uint32
-	// LastIndex and LastTerm are of its log.
+	// LastIndex and LastTerm identify the end of the member's log. AppliedIndex is the last entry that it has applied.
 	LastIndex, LastTerm, AppliedIndex uint64
-	// LastContact is how long ago it heard of the leader; 0 for the leader itself, negative: never.
+	// LastContact is the time since the member last heard from the leader. It is 0 on the leader, and negative if there has been no
+	// contact.
 	LastContact time.Duration
-	// Held means that it asks to stay a standby.
+	// Held reports that the member asks to remain a standby.
 	Held bool
-	// Checksums are the latest hashes of its state.
+	// Checksums are the member's most recent state hashes.
 	Checksums []Checksum
-	// Condition is nil where a member of an older version has told nothing.
+	// Condition is nil if the member runs an older version that does not report it.
 	Condition *Condition
 }
 
-// Discoverer asks other members, by their Raft address.
+// Discoverer sends requests to other members, which are identified by their Raft address.
 type Discoverer interface {
 	Describe(ctx context.Context, address string) (Description, error)
-	// SetStandby has a member ask to stay a standby, or no longer.
+	// SetStandby calls Node.SetStandby on a member.
 	SetStandby(ctx context.Context, address string, standby bool) error
-	// SendImage has a member keep a prepared state file: see Node.TakeImage.
+	// SendImage sends a prepared state file to a member. See Node.TakeImage.
 	SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error
-	// ReadIndex asks a member, which leads: see Node.ReadIndex.
+	// ReadIndex calls Node.ReadIndex on the leader.
 	ReadIndex(ctx context.Context, address string) (uint64, error)
-	// Judge has a member, which leads, compare the members' states now.
+	// Judge calls Node.Judge on the leader.
 	Judge(ctx context.Context, address string) error
 }
 
-// SetDiscoverer names the one who can ask other members. Until then none is known to be well. Call it once.
+// SetDiscoverer sets the client for requests to other members. Until then, no other member is considered healthy. It must be called only
+// once.
 func (n *Node) SetDiscoverer(d Discoverer) { n.peerMonitor.discoverer.Store(&d) }
 
-// Describe tells what other members must know of this one, except what the node doesn't know: API and Version.
+// Describe returns this member's status. The caller must fill in API and Version, which the node does not know.
 func (n *Node) Describe() Description {
 	d := Description{
 		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
 		Address: n.network.Addr().String(), LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(),
-		AppliedIndex: n.replica.applied.index.Load(), Held: n.held.Load(), Checksums: n.Checksums(),
+		AppliedIndex: n.replica.applied.index.Load(), Held: n.heldStandby.Load(), Checksums: n.Checksums(),
 		FeatureLevel: n.config.SupportedLevel,
 	}
 	_, d.LastContact = n.Lag()
@@ -279,93 +285,95 @@ func (n *Node) Describe() Description {
 	return d
 }
 
-// followTimeout is for how long a member may lack what the leader had before it counts as one that doesn't follow.
+// followTimeout is how long a member may lack one of the leader's entries before it is considered to have fallen behind.
 const followTimeout = 10 * time.Second
 
-// pursuit tells for how long somebody has lacked an entry that another had. A count of entries can't: a member that gets nothing
-// lags by few where little is written, and one that follows well may lag by many where much is.
-type pursuit struct {
-	mark   uint64    // what the other had
-	since  time.Time // at this time; zero: nobody has looked
-	caught bool      // a mark has been reached
+// lagTracker measures lag as the time that a member takes to reach a target index. A count of entries would be misleading: a member that
+// receives nothing is few entries behind in a quiet cluster, and a healthy member can be many entries behind in a busy one.
+type lagTracker struct {
+	target   uint64    // target index
+	since    time.Time // when the target was set; zero before the first observation
+	caughtUp bool      // whether any target has been reached
 }
 
-// note takes a look at both. A new mark is set once the one before has been reached.
-func (p *pursuit) note(own, target uint64, now time.Time) {
-	reached := !p.since.IsZero() && own >= p.mark
-	p.caught = p.caught || reached || own >= target
+// observe records the member's own index and the index that it must catch up with. The latter becomes the new target once the previous
+// target has been reached.
+func (p *lagTracker) observe(own, target uint64, now time.Time) {
+	reached := !p.since.IsZero() && own >= p.target
+	p.caughtUp = p.caughtUp || reached || own >= target
 	if reached || p.since.IsZero() {
-		p.mark, p.since = target, now
+		p.target, p.since = target, now
 	}
 }
 
-// behind is for how long the mark hasn't been reached by somebody who has come this far; 0: it has.
-func (p *pursuit) behind(own uint64, now time.Time) time.Duration {
-	if p.since.IsZero() || own >= p.mark {
+// behind returns how long a member at index own has been short of the target, or 0 if it has reached the target.
+func (p *lagTracker) behind(own uint64, now time.Time) time.Duration {
+	if p.since.IsZero() || own >= p.target {
 		return 0
 	}
 	return max(now.Sub(p.since), time.Nanosecond)
 }
 
-// follows reports whether a mark has been reached at all, and the present one isn't overdue.
-func (p *pursuit) follows(own uint64, now time.Time) bool {
-	return (p.caught || !p.since.IsZero() && own >= p.mark) && p.behind(own, now) <= followTimeout
+// keepsUp reports whether the member has reached a target at least once and is not overdue for the current one.
+func (p *lagTracker) keepsUp(own uint64, now time.Time) bool {
+	return (p.caughtUp || !p.since.IsZero() && own >= p.target) && p.behind(own, now) <= followTimeout
 }
 
-// progress is how far this member has executed the log. Entries of raft's own, which the machine doesn't see, count as soon as
-// they are committed and all before them is executed.
+// progress returns the index up to which this member has applied the log. Unlike Applied, it includes raft's internal entries, which the
+// state machine never sees, once they are committed and all earlier entries are applied.
 func (n *Node) progress() uint64 {
-	at, commit := max(n.replica.applied.index.Load(), n.passed.Load()), n.raft.CommitIndex()
+	at, commit := max(n.replica.applied.index.Load(), n.progressIndex.Load()), n.raft.CommitIndex()
 	var entry raft.Log
 	for at < commit {
-		// Not by n.log.GetLog, which ends the process over a damaged entry. One that isn't there came with an installed state.
+		// Bypass n.log.GetLog, which stops the node if the entry is corrupt. A missing entry is covered by an installed snapshot.
 		if err := n.log.LogStore.GetLog(at+1, &entry); err != nil || entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
 			break
 		}
 		at++
 	}
-	n.passed.Store(at)
+	n.progressIndex.Store(at)
 	return max(at, n.replica.applied.index.Load())
 }
 
-// roll has the members that the leader has called away, and since when: one line of the log tells of each that goes, and one that it is back.
-type roll map[raft.ServerID]absence
+// peerOutages holds the members that the leader has reported as unavailable, so that the start and the end of each outage are logged once.
+type peerOutages map[raft.ServerID]outage
 
-// absence is how a member is away.
-type absence struct {
+// outage describes an unavailable member.
+type outage struct {
 	since  time.Time
-	silent bool // it doesn't answer; else it answers, and doesn't follow
+	silent bool // true if the member does not respond, false if it responds but lags
 }
 
-// call asks how all members do, and returns the new roll. Only a leader may.
-func (r roll) call(n *Node, now time.Time) roll {
-	next := roll{}
+// update checks all members, logs the changes and returns the current outages. Only the leader may call it.
+func (r peerOutages) update(n *Node, now time.Time) peerOutages {
+	next := peerOutages{}
 	for _, s := range n.servers() {
-		seen := n.peerMonitor.of(s.ID)
-		if s.ID == identity.ServerID(n.identity) || seen.at.IsZero() && seen.since.IsZero() { // not asked yet
+		status := n.peerMonitor.status(s.ID)
+		if s.ID == identity.ServerID(n.identity) || status.at.IsZero() && status.since.IsZero() { // this member, or not polled yet
 			continue
 		}
-		before, was := r[s.ID]
-		is, why := seen.away()
+		before, wasDown := r[s.ID]
+		isDown, why := status.unavailable()
 		switch {
-		case was && (is && seen.since.IsZero() == !before.silent || !is && !seen.since.IsZero()):
+		case wasDown && (isDown && status.since.IsZero() == !before.silent || !isDown && !status.since.IsZero()):
 			next[s.ID] = before
-		case is && !seen.since.IsZero():
-			next[s.ID] = absence{since: now, silent: true}
+		case isDown && !status.since.IsZero():
+			next[s.ID] = outage{since: now, silent: true}
 			n.config.Logger.Warn("a member is not responding", "server", s.ID, "address", s.Address, "error", why)
-		case is:
-			next[s.ID] = absence{since: now}
-			n.config.Logger.Warn("a member responds but "+
-				"is not replicating", "server", s.ID, "address", s.Address, "last_index", seen.LastIndex)
-		case was:
+		case isDown:
+			next[s.ID] = outage{since: now}
+			n.config.Logger.Warn("a member responds but is not replicating",
+				"server", s.ID, "address", s.Address, "last_index", status.LastIndex)
+		case wasDown:
 			n.config.Logger.Info("a member has recovered", "server", s.ID, "address", s.Address, "after", now.Sub(before.since).Round(time.Millisecond))
 		}
 	}
 	return next
 }
 
-// away reports whether a member hasn't answered for a while, or has lacked entries for too long, and why it doesn't answer.
-func (s *peerStatus) away() (bool, error) {
+// unavailable reports whether the member has been unresponsive or lagging for too long. It also returns the error of the last poll, if that
+// failed.
+func (s *peerStatus) unavailable() (bool, error) {
 	if !s.since.IsZero() {
 		return s.silent() > freshFor, s.err
 	}

@@ -34,10 +34,10 @@ type pipeline struct {
 	inner     raft.AppendPipeline
 	responses chan raft.AppendFuture
 
-	requests, bytes atomic.Int64  // unacknowledged
-	freed           chan struct{} // signals that they have decreased
+	requests, bytes atomic.Int64  // number and size of the unacknowledged requests
+	freed           chan struct{} // signaled when a request is acknowledged
 
-	last    raft.AppendFuture // of the last request that was sent
+	last    raft.AppendFuture // future of the last request that was sent
 	skipped bool              // the last request was not sent
 
 	closing   chan struct{} // closed when raft reads no more responses
@@ -74,7 +74,7 @@ func (t *transport) lags(id raft.ServerID) bool {
 		return false
 	}
 	node := t.receiver.raft.Load()
-	_, index, _ := t.followed(id)
+	_, index, _ := t.lastAccepted(id)
 	return node == nil || index+maxAppendEntries/2 < node.LastIndex()
 }
 

@@ -18,7 +18,7 @@ import (
 // scriptedFollower starts a server that responds to each AppendEntries request with the result of respond.
 func scriptedFollower(t *testing.T, respond func() raft.AppendEntriesResponse) raft.ServerAddress {
 	t.Helper()
-	tr := released(t, "test")
+	tr := legacyTransport(t, "test")
 	go func() {
 		for {
 			select {
@@ -71,7 +71,7 @@ func TestPipelineAfterRejection(t *testing.T) {
 		}
 		return result
 	}
-	library := flood(released(t, "test"))
+	library := flood(legacyTransport(t, "test"))
 	if take(t, flood(sender(t, "test"))) == nil {
 		t.Error("sending succeeded after a rejection")
 	}
@@ -91,7 +91,7 @@ func TestPipelineChecksResponses(t *testing.T) {
 			t.Fatal(err)
 		}
 		success := take(t, p.Consumer()).Response().Success
-		_, index, _ := tr.followed("f")
+		_, index, _ := tr.lastAccepted("f")
 		if want := responder == "f"; success != want || (index == 7) != want {
 			t.Errorf("response from %s: success is %t, acknowledged index is %d", responder, success, index)
 		}
@@ -111,7 +111,7 @@ func TestPipelinedResponseDoesNotConfirmLaterReads(t *testing.T) {
 	close(proceed)
 	take(t, p.Consumer())
 	voters := []raft.Server{{ID: "f"}}
-	if !tr.majority(voters, 1, before) || tr.majority(voters, 1, after) {
+	if !tr.quorumAcked(voters, 1, before) || tr.quorumAcked(voters, 1, after) {
 		t.Error("the response must confirm only the read that began before its request")
 	}
 }
@@ -151,7 +151,7 @@ func TestLaggingFollowerLeavesThePipeline(t *testing.T) {
 	p := openPipeline(t, sender(t, "test"), scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", true) }))
 	q := &raft.AppendEntriesRequest{Term: 1, Entries: slices.Repeat([]*raft.Log{{}}, maxAppendEntries)}
 	if _, err := p.AppendEntries(q, new(raft.AppendEntriesResponse)); !errors.Is(err, errLagging) {
-		t.Errorf("a full request: %v", err)
+		t.Errorf("a full request: got %v, want errLagging", err)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestSplit(t *testing.T) {
 // A follower catches up from the log on the largest entries, which raft puts in one request of several times maxRequestBytes.
 func TestCatchUpOnLargeEntries(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, steadfast)
+	g := newCluster(t, 3, stableLeader)
 	eventually(t, "large entries are allowed", func() bool { return g.leader().replica.level() >= LevelLargeEntries })
 	g.converge()
 	_, follower, _ := g.roles()
@@ -189,11 +189,11 @@ func TestCatchUpOnLargeEntries(t *testing.T) {
 	large := &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: "q", Kind: "k", Payload: bytes.Repeat([]byte("x"), 250<<10)}}, 6)}
 	const entries = 8
 	for range entries {
-		g.insist(large)
+		g.mustApply(large)
 	}
 	m := g.restart(follower)
 	g.converge()
-	if got, installs := m.enqueued("q"), counted(m.metrics.installs); got != 6*entries || installs != 0 {
+	if got, installs := m.enqueued("q"), counterValue(m.metrics.installs); got != 6*entries || installs != 0 {
 		t.Errorf("%d tasks after %v snapshot installs, want %d after none", got, installs, 6*entries)
 	}
 }
@@ -201,7 +201,7 @@ func TestCatchUpOnLargeEntries(t *testing.T) {
 // On a slow network the leader sends further entries before the first is acknowledged.
 func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 	t.Parallel()
-	g, relays := untimedGroup(t, 2, task.SupportedLevel)
+	g, relays := untimedCluster(t, 2, task.SupportedLevel)
 	leader, follower := g.members[0], g.members[1]
 	const entries = 4
 	relays[1].delay.Store(int64(50 * time.Millisecond))
@@ -211,7 +211,7 @@ func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 		return leader.leadership.lease.confirm(t.Context()) == nil && leader.transport.inFlight.Load() >= entries
 	})
 	g.converge()
-	_, acknowledged, _ := leader.transport.followed(identity.ServerID(follower.identity))
+	_, acknowledged, _ := leader.transport.lastAccepted(identity.ServerID(follower.identity))
 
 	var proposals sync.WaitGroup
 	defer proposals.Wait()

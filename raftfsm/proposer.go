@@ -16,91 +16,92 @@ import (
 )
 
 const (
-	// maxInFlight bounds the entries in flight. Raft's channel of proposals holds 64 and the channel to the watcher
-	// twice this, so that neither ever blocks the flusher.
+	// maxInFlight bounds the entries in flight. raft's proposal channel holds 64 entries and proposer.watched holds twice maxInFlight, so
+	// neither ever blocks the flusher.
 	maxInFlight = setaside.MaxInFlight
-	// companionRoom is what every entry keeps free for its header and for companions.
-	companionRoom = 8 << 10
-	// maxProposal is the largest encoding of commands that are proposed together.
-	maxProposal      = MaxEntryBytes - companionRoom
-	maxLargeProposal = MaxLargeEntryBytes - companionRoom
-	// urgentPart of the bounds is kept for urgent commands.
-	urgentPart = 8
+	// companionReserve is the number of bytes that each entry reserves for its header and companions.
+	companionReserve = 8 << 10
+	// maxProposal is the largest encoded size of the commands in one proposal.
+	maxProposal      = MaxEntryBytes - companionReserve
+	maxLargeProposal = MaxLargeEntryBytes - companionReserve
+	// urgentDivisor lets urgent commands exceed the limits on pending proposals by 1/urgentDivisor.
+	urgentDivisor = 8
 )
 
-// Dispatcher hands out work while this member leads. None of its methods may block, nor call Propose or Read.
+// Dispatcher assigns tasks to workers while this member leads. Its methods must not block, and must not call Propose or Read.
 type Dispatcher interface {
-	// Companions is called with the commands of an entry that is about to be sealed. It may return further commands,
-	// which travel behind them.
+	// Companions is called with the commands of an entry that is about to be sealed. It may return more commands, which are appended to the
+	// entry.
 	Companions(cs []task.Command) []Companion
-	// Applied is called after each entry that was applied while this member led, behind the calls of done.
+	// Applied is called for each entry that is applied while this member leads, after the entry's done callbacks.
 	Applied(eff task.Effects)
-	// Leadership tells that this member begins or ends to lead.
+	// Leadership is called when this member starts or stops serving as leader.
 	Leadership(leader bool)
 }
 
-// Companion is a command that the dispatcher adds to an entry. Done is called like that of Submit, exactly once.
+// Companion is a command that the dispatcher adds to an entry. Done is called exactly once, under the same rules as the callback of Submit.
 type Companion struct {
 	Command task.Command
 	Done    func(task.Result, error)
 }
 
-// proposal is what one caller wants to have in one entry.
+// proposal is one caller's commands, which must go into the same entry.
 type proposal struct {
-	n       int // commands
+	n       int // number of commands
 	encoded *[]byte
 	done    func([]task.Result, error)
-	seen    seen
-	memory  int64 // reserved with the memoryGuard
+	basedOn proposalTimeline
+	memory  int64 // bytes reserved with the memoryGuard
 }
 
-// batch is what becomes one entry.
+// batch is a group of proposals that becomes one entry.
 type batch struct {
 	seq       uint64
 	commands  []task.Command
 	proposals []proposal
 	bytes     int
-	memory    int64     // reserved by its proposals
-	timeline  uint64    // that all its proposals are of
-	born      time.Time // of its first command
-	sealed    time.Time // when raft was given its entry
+	memory    int64     // bytes reserved by the proposals
+	timeline  uint64    // timeline that all the proposals belong to
+	created   time.Time // when the first proposal was added
+	sealed    time.Time // when the entry was submitted to raft
 }
 
-// proposer packs commands into entries (group commit) and gives every caller its own results.
+// proposer packs commands into entries (group commit) and delivers the results to each caller.
 //
-// A proposal is in exactly one place: the queue, refused, or a batch in flight; whoever takes it from there calls done.
+// A proposal is always in exactly one of queue, refused and inFlight. The goroutine that removes it from the proposer calls its done
+// callback, so the callback runs exactly once.
 type proposer struct {
 	config ProposalConfig
 	log    interface {
 		Apply(entry []byte, timeout time.Duration) raft.ApplyFuture
 	}
-	clock   *clock.Clock
-	room    interface{ Admit(size int) error }
-	memory  *memoryGuard
-	metrics *metrics
-	node    uint64 // this process' random name, in the header of its entries
-	wake    chan struct{}
-	watched chan watched
-	answers func(err error)   // sees how raft answered each entry
-	closed  func() error      // why proposals are refused, when they are
-	level   func() uint32     // the cluster's feature level
-	helper  func() Dispatcher // who adds companions; nil: nobody
+	clock      *clock.Clock
+	space      interface{ Admit(size int) error }
+	memory     *memoryGuard
+	metrics    *metrics
+	node       uint64 // random ID of this process, written to the header of its entries
+	wake       chan struct{}
+	watched    chan watched
+	onResponse func(err error)   // called with raft's response to each entry
+	closed     func() error      // returns the error for proposals while the proposer is closed
+	level      func() uint32     // returns the cluster's feature level
+	dispatcher func() Dispatcher // returns the source of companions, or nil
 
-	random *rand.ChaCha8 // the flusher's
-	seq    uint64        // the flusher's
-	crowd  int           // the flusher's: proposals per entry, as a decaying maximum
-	yield  func()        // lets other goroutines run
+	random          *rand.ChaCha8 // used only by the flusher
+	seq             uint64        // used only by the flusher
+	recentProposals int           // decaying maximum of proposals per entry; used only by the flusher
+	yield           func()        // lets other goroutines run
 
-	mu       sync.Mutex // guards the rest
-	leads    bool       // proposals are taken
-	timeline uint64     // of the state that proposals are for
-	ended    bool       // the flusher has, and they never will be again
+	mu       sync.Mutex // guards the fields below
+	leads    bool       // whether proposals are accepted
+	timeline uint64     // current timeline of the state
+	ended    bool       // the flusher has exited, so the proposer cannot reopen
 	queue    []*batch
 	inFlight map[uint64]*batch
-	slots    int // of InFlight that are in use
-	held     int // handovers under way, during which no entry is sealed
+	slots    int // entries in flight, limited by config.InFlight
+	pauses   int // leadership transfers in progress; no entry is sealed while positive
 	refused  []refusal
-	bytes    int // queued and in flight
+	bytes    int // total size of the queued and in-flight commands
 	commands int
 }
 
@@ -109,19 +110,19 @@ type refusal struct {
 	err  error
 }
 
-// watched is an entry that raft has been given.
+// watched is an entry that has been submitted to raft.
 type watched struct {
 	seq    uint64
 	future raft.ApplyFuture
 }
 
-// submit queues commands that stay adjacent in one entry. While the node runs it never calls done itself.
+// submit queues commands that stay adjacent in one entry. While the node is running, it never calls done on the caller's goroutine.
 func (p *proposer) submit(cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	p.submitSeen(cs, seen{}, urgent, done)
+	p.submitSeen(cs, proposalTimeline{}, urgent, done)
 }
 
-// submitSeen is submit for what somebody proposes because of what he has seen.
-func (p *proposer) submitSeen(cs []task.Command, s seen, urgent bool, done func([]task.Result, error)) {
+// submitSeen is like submit, but fails with ErrRestored if the timeline is no longer the one that s requires.
+func (p *proposer) submitSeen(cs []task.Command, s proposalTimeline, urgent bool, done func([]task.Result, error)) {
 	switch err := p.enqueue(cs, s, urgent, done); {
 	case err == nil:
 	case p.refuse(done, err):
@@ -131,7 +132,7 @@ func (p *proposer) submitSeen(cs []task.Command, s seen, urgent bool, done func(
 	}
 }
 
-// refuse has the flusher call done; false: it has ended.
+// refuse queues a rejection, for which the flusher calls done. It returns false if the flusher has exited.
 func (p *proposer) refuse(done func([]task.Result, error), err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,7 +142,7 @@ func (p *proposer) refuse(done func([]task.Result, error), err error) bool {
 	return !p.ended
 }
 
-func (p *proposer) enqueue(cs []task.Command, s seen, urgent bool, done func([]task.Result, error)) error {
+func (p *proposer) enqueue(cs []task.Command, s proposalTimeline, urgent bool, done func([]task.Result, error)) error {
 	if len(cs) == 0 {
 		return errors.New("nothing to propose")
 	}
@@ -151,22 +152,23 @@ func (p *proposer) enqueue(cs []task.Command, s seen, urgent bool, done func([]t
 		}
 	}
 	encoded := encode(cs)
-	if slices.ContainsFunc(cs, func(c task.Command) bool { return task.Inner(c) != c }) { // built by several hands
+	// Wrapped commands are assembled in several layers.
+	if slices.ContainsFunc(cs, func(c task.Command) bool { return task.Inner(c) != c }) {
 		if err := task.CheckCommands(*encoded); err != nil {
 			recycle(encoded)
 			return fmt.Errorf("refusing to propose an undecodable command: %w", err)
 		}
 	}
 	if creates(cs) {
-		if err := p.room.Admit(len(*encoded)); err != nil {
+		if err := p.space.Admit(len(*encoded)); err != nil {
 			recycle(encoded)
 			return err
 		}
 	}
 	reserved, err := p.memory.admit(cs, len(*encoded))
 	if err == nil {
-		err = p.add(cs, proposal{n: len(cs), encoded: encoded, done: done, seen: s, memory: reserved}, urgent)
-	} else if closed := p.closedError(); closed != nil { // the leader decides
+		err = p.add(cs, proposal{n: len(cs), encoded: encoded, done: done, basedOn: s, memory: reserved}, urgent)
+	} else if closed := p.closedError(); closed != nil { // a follower redirects the caller instead of reporting its own memory
 		err = closed
 	}
 	if err != nil {
@@ -176,7 +178,7 @@ func (p *proposer) enqueue(cs []task.Command, s seen, urgent bool, done func([]t
 	return err
 }
 
-// closedError returns why proposals are refused, or nil while this member takes them.
+// closedError returns the error for new proposals, or nil if the proposer is open.
 func (p *proposer) closedError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,7 +198,7 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.seen.any && pr.seen.timeline != p.timeline {
+	if pr.basedOn.set && pr.basedOn.timeline != p.timeline {
 		return ErrRestored
 	}
 	if !p.leads {
@@ -204,8 +206,8 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	}
 	maxBytes, maxCommands := p.config.PendingBytes, p.config.PendingCommands
 	if urgent {
-		maxBytes += maxBytes / urgentPart
-		maxCommands += max(maxCommands/urgentPart, 1)
+		maxBytes += maxBytes / urgentDivisor
+		maxCommands += max(maxCommands/urgentDivisor, 1)
 	}
 	if p.bytes+size > maxBytes || p.commands+len(cs) > maxCommands {
 		p.metrics.overloads.Inc()
@@ -215,7 +217,7 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	if last := len(p.queue) - 1; last >= 0 && p.queue[last].bytes+size <= p.config.EntryBytes {
 		b = p.queue[last]
 	} else {
-		b = &batch{born: time.Now(), timeline: p.timeline}
+		b = &batch{created: time.Now(), timeline: p.timeline}
 		p.queue = append(p.queue, b)
 	}
 	b.commands = append(b.commands, cs...)
@@ -230,7 +232,7 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	return nil
 }
 
-// creates reports whether the commands make new tasks, or what makes them.
+// creates reports whether any of the commands creates tasks, or a schedule or batch that will create tasks.
 func creates(cs []task.Command) bool {
 	for _, c := range cs {
 		switch c := task.Inner(c).(type) {
@@ -250,18 +252,18 @@ func creates(cs []task.Command) bool {
 func (p *proposer) signal() {
 	select {
 	case p.wake <- struct{}{}:
-	default: // it is going to look already
+	default: // a wakeup is already pending
 	}
 }
 
-// open begins to take proposals.
+// open starts accepting proposals.
 func (p *proposer) open() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.leads = !p.ended
 }
 
-// close refuses proposals from now on and those that are queued. What is in flight is left to raft.
+// close rejects the queued proposals with why, and stops accepting new ones. raft decides the outcome of the entries in flight.
 func (p *proposer) close(why error) {
 	p.mu.Lock()
 	p.leads = false
@@ -278,7 +280,7 @@ func (p *proposer) close(why error) {
 	p.signal()
 }
 
-// take claims an entry in flight; nil: it isn't one of ours, or has been claimed.
+// take removes an entry from the in-flight set and returns its batch. It returns nil if the entry is unknown or already taken.
 func (p *proposer) take(seq uint64) *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -287,9 +289,9 @@ func (p *proposer) take(seq uint64) *batch {
 	return b
 }
 
-// release frees the place of an entry that was claimed, when its callers have their results.
+// release frees the slot and memory of a batch returned by take, after its callbacks have run.
 func (p *proposer) release(b *batch) {
-	p.metrics.proposeSeconds.Observe(time.Since(b.born).Seconds())
+	p.metrics.proposeSeconds.Observe(time.Since(b.created).Seconds())
 	p.memory.release(b.memory)
 	p.mu.Lock()
 	p.slots--
@@ -302,7 +304,7 @@ func (p *proposer) release(b *batch) {
 	}
 }
 
-// abandon claims everything in flight: raft is down and will not answer.
+// abandon fails all entries in flight with ErrUnknownOutcome. It is called when raft has stopped and will not resolve them.
 func (p *proposer) abandon() {
 	p.mu.Lock()
 	left := make([]*batch, 0, len(p.inFlight))
@@ -338,29 +340,33 @@ func (b *batch) fail(err error) {
 	}
 }
 
-// What is proposed is for the state that the proposer knows. A restore puts another one in its place, in which a position in the
-// history, say, may be another task's. So every entry names the timeline that its commands are of, and is refused in another.
+// A proposal is based on the state that its caller has read. A restore replaces that state, after which a reference such as a position in
+// the history may identify a different task. Each entry therefore records the timeline of its commands, and has no effect in any other
+// timeline.
 
-// seen is the timeline of the state that led to a proposal; zero: it is for whichever is there when it is proposed.
-type seen struct {
-	any      bool
+// proposalTimeline is the timeline of the state on which a proposal is based. The zero value stands for the timeline that is current when
+// the proposal is queued.
+type proposalTimeline struct {
+	set      bool
 	timeline uint64
 }
 
-// Timeline is that of this member's state. A caller who looks at the state asks for it before, and gives it to SubmitSeen.
+// Timeline returns the timeline of this member's state. A caller that bases commands on a read must call Timeline before the read, and pass
+// the result to SubmitSeen.
 func (n *Node) Timeline() uint64 { return n.replica.timeline.Load() }
 
-// SubmitSeen is Submit for commands that name what the caller has seen in a timeline: if a restore comes before they are executed they
-// are refused with ErrRestored.
+// SubmitSeen is like Submit, for commands that refer to state that the caller read in the given timeline. If a restore takes effect before
+// the commands are applied, they fail with ErrRestored.
 func (n *Node) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	n.proposer.submitSeen(cs, seen{true, timeline}, urgent, done)
+	n.proposer.submitSeen(cs, proposalTimeline{true, timeline}, urgent, done)
 }
 
-// enter begins a timeline: what is queued is of the one before, and what comes is refused until this member begins to lead.
+// enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to the old timeline, and closes the proposer
+// until this member starts serving as leader again.
 //
-// Invariant: it is called before the new state can be seen. Whoever proposed what he had seen in the old one was queued
-// before, and is turned away, or comes afterwards, and finds the new timeline or that nothing is taken.
-func (p *proposer) enter(timeline uint64) {
+// It must be called before the new state becomes visible. A proposal based on the old state is then either already queued, and rejected
+// here, or arrives later and finds a different timeline or a closed proposer.
+func (p *proposer) enterTimeline(timeline uint64) {
 	p.mu.Lock()
 	same := p.timeline == timeline
 	p.timeline = timeline
@@ -370,19 +376,19 @@ func (p *proposer) enter(timeline uint64) {
 	}
 }
 
-// smallEncoding is the largest buffer of the many that single tasks use; buffers of batches are kept apart, so that no
-// single task holds one of their size.
+// smallEncoding is the size limit of the pool of small buffers. Larger buffers have a separate pool, so that a single task never occupies a
+// buffer that was sized for a batch.
 const smallEncoding = 64 << 10
 
-// newTaskRoom is about what a new task takes in a log entry beside its payload.
-const newTaskRoom = 64
+// newTaskOverhead is the approximate encoded size of a new task without its payload.
+const newTaskOverhead = 64
 
 // smallEncodings and batchEncodings are buffers for encoded commands.
 var smallEncodings, batchEncodings = sync.Pool{New: newEncoding}, sync.Pool{New: newEncoding}
 
 func newEncoding() any { return new([]byte) }
 
-// encode makes the bytes of commands, in a buffer that goes back by recycle.
+// encode encodes commands into a pooled buffer, which the caller must pass to recycle.
 func encode(cs []task.Command) *[]byte {
 	pool, size := &smallEncodings, encodedSize(cs)
 	if size > smallEncoding {
@@ -396,7 +402,7 @@ func encode(cs []task.Command) *[]byte {
 	return b
 }
 
-// recycle takes a buffer back.
+// recycle returns a buffer to its pool.
 func recycle(b *[]byte) {
 	pool := &batchEncodings
 	switch size := cap(*b); {
@@ -409,12 +415,12 @@ func recycle(b *[]byte) {
 	pool.Put(b)
 }
 
-// encodedSize is about what the tasks of batches take; the rest is small.
+// encodedSize estimates the encoded size of the commands. It counts only the tasks of Enqueue commands, because the rest is usually small.
 func encodedSize(cs []task.Command) (size int) {
 	for _, c := range cs {
 		if e, ok := task.Inner(c).(*task.Enqueue); ok {
 			for i := range e.Tasks {
-				size += newTaskRoom + len(e.Tasks[i].Payload)
+				size += newTaskOverhead + len(e.Tasks[i].Payload)
 			}
 		}
 	}

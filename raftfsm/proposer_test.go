@@ -14,30 +14,30 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fakeLog is raft as the proposer sees it: it keeps entries until the test answers them.
+// fakeLog stands in for raft. It holds each entry until the test resolves it.
 type fakeLog struct {
 	entries chan fakeEntry
 }
 
 type fakeEntry struct {
-	data   []byte
-	answer chan error
+	data     []byte
+	response chan error
 }
 
 type fakeFuture struct {
 	raft.ApplyFuture
-	answer chan error
+	response chan error
 }
 
-func (f fakeFuture) Error() error { return <-f.answer }
+func (f fakeFuture) Error() error { return <-f.response }
 
 func (l *fakeLog) Apply(entry []byte, _ time.Duration) raft.ApplyFuture {
 	e := fakeEntry{entry, make(chan error, 1)}
 	l.entries <- e
-	return fakeFuture{answer: e.answer}
+	return fakeFuture{response: e.response}
 }
 
-// applied executes the entry as fsm would: each command's result has its place as code.
+// applied delivers the entry's results as the fsm would. Each result's code is the command's position in the entry.
 func (e fakeEntry) applied(t *testing.T, p *proposer) {
 	t.Helper()
 	h, cs, err := task.ReadEntry(e.data)
@@ -45,7 +45,7 @@ func (e fakeEntry) applied(t *testing.T, p *proposer) {
 		t.Fatal(err)
 	}
 	if h.Node != p.node {
-		t.Fatal("the entry has another node's name")
+		t.Fatal("the entry has another node's ID")
 	}
 	b := p.take(h.Seq)
 	if b == nil {
@@ -57,12 +57,12 @@ func (e fakeEntry) applied(t *testing.T, p *proposer) {
 	}
 	b.deliver(results)
 	p.release(b)
-	e.answer <- nil
+	e.response <- nil
 }
 
-type roomFunc func() error
+type admitFunc func() error
 
-func (f roomFunc) Admit(int) error { return f() }
+func (f admitFunc) Admit(int) error { return f() }
 
 // companions is a dispatcher that adds commands.
 type companions struct {
@@ -87,9 +87,9 @@ func testProposer(t *testing.T, change func(p *proposer)) (*proposer, *fakeLog) 
 	log := &fakeLog{entries: make(chan fakeEntry, 100)}
 	p.log = log
 	p.memory = newMemoryGuard(&replica{}, clusterMemory{})
-	p.room = roomFunc(func() error { return nil })
+	p.space = admitFunc(func() error { return nil })
 	p.closed = func() error { return &NotLeaderError{Leader: "elsewhere"} }
-	p.helper = func() Dispatcher { return nil }
+	p.dispatcher = func() Dispatcher { return nil }
 	change(p)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func testProposer(t *testing.T, change func(p *proposer)) (*proposer, *fakeLog) 
 	t.Cleanup(func() {
 		cancel()
 		for len(log.entries) > 0 {
-			take(t, log.entries).answer <- raft.ErrRaftShutdown
+			take(t, log.entries).response <- raft.ErrRaftShutdown
 		}
 		for !p.isEnded() {
 			time.Sleep(time.Millisecond)
@@ -116,21 +116,21 @@ func (p *proposer) isEnded() bool {
 	return p.ended && len(p.refused) == 0
 }
 
-type answer struct {
+type submitResult struct {
 	results []task.Result
 	err     error
 }
 
-func submit(p *proposer, cs []task.Command, urgent bool) chan answer {
-	done := make(chan answer, 1)
-	p.submit(cs, urgent, func(rs []task.Result, err error) { done <- answer{rs, err} })
+func submit(p *proposer, cs []task.Command, urgent bool) chan submitResult {
+	done := make(chan submitResult, 1)
+	p.submit(cs, urgent, func(rs []task.Result, err error) { done <- submitResult{rs, err} })
 	return done
 }
 
 func beat() task.Command { return &task.Tick{} }
 
-// TestGroupCommit shows that a lone command goes at once, that those which come while entries are in flight share the
-// next, and that everybody gets the results of his own commands.
+// TestGroupCommit checks that a single command is sealed immediately, that commands that arrive while an entry is in flight share the next
+// entry, and that each caller gets its own results.
 func TestGroupCommit(t *testing.T) {
 	p, log := testProposer(t, func(p *proposer) { p.config.InFlight = 1 })
 	first := submit(p, []task.Command{beat()}, false)
@@ -176,11 +176,11 @@ func TestCompanions(t *testing.T) {
 			huge.Command = enqueue("q", 30_000)
 			return []Companion{c, huge}
 		}}
-		p.helper = func() Dispatcher { return d }
+		p.dispatcher = func() Dispatcher { return d }
 	})
 	own := submit(p, []task.Command{beat()}, false)
 	if err := take(t, done); !errors.Is(err, ErrOverloaded) {
-		t.Fatalf("a companion that doesn't fit: %v", err)
+		t.Fatalf("a companion that doesn't fit: got %v, want ErrOverloaded", err)
 	}
 	e := take(t, log.entries)
 	if len(e.data) > MaxEntryBytes {
@@ -202,9 +202,9 @@ func TestEntriesAreBounded(t *testing.T) {
 	})
 	blocker := submit(p, []task.Command{beat()}, false)
 	e := take(t, log.entries)
-	var answers []chan answer
+	var results []chan submitResult
 	for range 30 {
-		answers = append(answers, submit(p, []task.Command{enqueue("q", 5)}, false))
+		results = append(results, submit(p, []task.Command{enqueue("q", 5)}, false))
 	}
 	big := submit(p, []task.Command{enqueue("q", 300)}, false)
 	tooBig := submit(p, []task.Command{enqueue("q", 50_000)}, true)
@@ -214,7 +214,7 @@ func TestEntriesAreBounded(t *testing.T) {
 	e.applied(t, p)
 	take(t, blocker)
 	entries := 0
-	for len(answers) > 0 {
+	for len(results) > 0 {
 		e := take(t, log.entries)
 		entries++
 		if len(e.data) > 1100 {
@@ -223,23 +223,23 @@ func TestEntriesAreBounded(t *testing.T) {
 		_, cs, _ := task.ReadEntry(e.data)
 		e.applied(t, p)
 		for range cs {
-			if a := take(t, answers[0]); a.err != nil {
+			if a := take(t, results[0]); a.err != nil {
 				t.Fatal(a.err)
 			}
-			answers = answers[1:]
+			results = results[1:]
 		}
 	}
 	if entries < 2 {
 		t.Errorf("%d entries", entries)
 	}
-	take(t, log.entries).applied(t, p) // larger than an entry should be, but it fits alone
+	take(t, log.entries).applied(t, p) // larger than EntryBytes, so it gets its own entry
 	if a := take(t, big); a.err != nil {
 		t.Fatal(a.err)
 	}
 }
 
-// TestUnreadableCommand: what members couldn't read isn't proposed, as they would all stop at it.
-func TestUnreadableCommand(t *testing.T) {
+// TestUndecodableCommandIsNotProposed checks that a command that members could not decode is rejected, because it would stop them all.
+func TestUndecodableCommandIsNotProposed(t *testing.T) {
 	p, log := testProposer(t, func(p *proposer) { p.level = func() uint32 { return task.SupportedLevel } })
 	if a := take(t, submit(p, []task.Command{&task.Audited{Command: &task.Audited{Command: beat()}}}, false)); a.err == nil {
 		t.Error("proposed")
@@ -251,10 +251,10 @@ func TestUnreadableCommand(t *testing.T) {
 	}
 }
 
-// TestOverload shows that what waits is bounded, and that urgent commands still find room.
-func TestOverload(t *testing.T) {
+// TestOverloadReservesCapacityForUrgentCommands checks that pending commands are limited, and that urgent commands have a higher limit.
+func TestOverloadReservesCapacityForUrgentCommands(t *testing.T) {
 	p, log := testProposer(t, func(p *proposer) { p.config.PendingCommands = 80 })
-	var waiting []chan answer
+	var waiting []chan submitResult
 	for range 80 {
 		waiting = append(waiting, submit(p, []task.Command{beat()}, false))
 	}
@@ -289,7 +289,7 @@ func TestOverload(t *testing.T) {
 
 func TestNoSpaceRefusesOnlyNewTasks(t *testing.T) {
 	p, log := testProposer(t, func(p *proposer) {
-		p.room = roomFunc(func() error { return &disk.NoRoomError{} })
+		p.space = admitFunc(func() error { return &disk.NoRoomError{} })
 		p.level = func() uint32 { return task.LevelFeatures }
 	})
 	for _, c := range []task.Command{enqueue("q", 1), &task.Request{ID: "r", Command: enqueue("q", 1)}, &task.ImportTasks{Tasks: []task.ImportedTask{{ID: 1, NewTask: task.NewTask{Queue: "q"}, State: task.Pending}}}} {
@@ -310,8 +310,9 @@ func TestNoSpaceRefusesOnlyNewTasks(t *testing.T) {
 	}
 }
 
-// TestOutcomes maps raft's answers: only one that proves that the entry isn't in the log may say so.
-func TestOutcomes(t *testing.T) {
+// TestRaftErrorsMapToOutcomes checks that a proposal fails with a *NotLeaderError only if raft's error proves that the entry is not in the
+// log.
+func TestRaftErrorsMapToOutcomes(t *testing.T) {
 	p, log := testProposer(t, func(*proposer) {})
 	for _, x := range []struct {
 		raft    error
@@ -325,18 +326,18 @@ func TestOutcomes(t *testing.T) {
 		{errors.New("write log: input/output error"), true},
 	} {
 		done := submit(p, []task.Command{beat()}, false)
-		take(t, log.entries).answer <- x.raft
+		take(t, log.entries).response <- x.raft
 		err := take(t, done).err
 		var notLeader *NotLeaderError
 		if errors.Is(err, ErrUnknownOutcome) != x.unknown || errors.As(err, &notLeader) == x.unknown {
 			t.Errorf("%v: %v", x.raft, err)
 		}
 	}
-	eventually(t, "idle", p.idle) // a place is free when its callers have their results
+	eventually(t, "idle", p.idle) // a slot is freed after its callbacks have run
 }
 
-// TestCloseRefusesTheQueue shows that what wasn't sealed is refused for certain when leadership ends.
-func TestCloseRefusesTheQueue(t *testing.T) {
+// TestCloseRefusesQueuedProposals checks that unsealed proposals get a definite rejection when leadership ends.
+func TestCloseRefusesQueuedProposals(t *testing.T) {
 	p, log := testProposer(t, func(p *proposer) { p.config.InFlight = 1 })
 	flying := submit(p, []task.Command{beat()}, false)
 	e := take(t, log.entries)
@@ -349,15 +350,16 @@ func TestCloseRefusesTheQueue(t *testing.T) {
 	if a := take(t, submit(p, []task.Command{beat()}, true)); !errors.As(a.err, &notLeader) {
 		t.Fatalf("%v", a.err)
 	}
-	e.answer <- raft.ErrLeadershipLost
+	e.response <- raft.ErrLeadershipLost
 	if a := take(t, flying); !errors.Is(a.err, ErrUnknownOutcome) {
 		t.Fatalf("%v", a.err)
 	}
-	eventually(t, "idle", p.idle) // a place is free when its callers have their results
+	eventually(t, "idle", p.idle) // a slot is freed after its callbacks have run
 }
 
-// The flusher waits for runnable proposers only while entries are shared, so that a single caller is not delayed.
-func TestFlusherYieldsToACrowd(t *testing.T) {
+// TestFlusherYieldsOnlyToConcurrentCallers checks that the flusher yields only while entries are shared, so that a single caller is not
+// delayed.
+func TestFlusherYieldsOnlyToConcurrentCallers(t *testing.T) {
 	yields := make(chan struct{}, 100)
 	p, log := testProposer(t, func(p *proposer) { p.yield = func() { yields <- struct{}{} } })
 	entry := func(proposals int) {

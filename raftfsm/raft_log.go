@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	// fullRetry is how long to wait before a write to a full disk is tried again.
+	// fullRetry is the delay before a write to a full disk is retried.
 	fullRetry = 100 * time.Millisecond
 	// fullTimeout is the default of RaftConfig.full.
 	fullTimeout = 2 * time.Second
 )
 
-// raftLog is the log store as raft sees it. raft steps down, or panics, when a write fails. On a full disk the write
-// waits for room instead; after any other failure the state of the disk is unknown, and the process must end.
+// raftLog adapts store.LogStore to raft, which steps down or panics when a write fails. If the disk is full, raftLog retries the write
+// until space is available. After any other failure the state of the disk is unknown, so raftLog stops the node.
 type raftLog struct {
 	*store.LogStore
-	fatal *fatal
-	alone func() bool // whether no other member could lead instead
-	stop  chan struct{}
-	full  atomic.Bool
-	wait  time.Duration // RaftConfig.full
-	cut   atomic.Bool   // the log's end was deleted, and nothing written behind it since
+	fatal       *fatal
+	alone       func() bool // reports whether this member is the only voter
+	stop        chan struct{}
+	full        atomic.Bool
+	fullTimeout time.Duration // RaftConfig.full
+	truncated   atomic.Bool   // the end of the log was deleted, and no entry has been written since
 
-	tail     *logTail    // what a leader has taken and not written
-	speed    diskSpeed   // of what this member writes
-	leads    func() bool // whether this member leads, as raft's own goroutine sees it
-	abdicate atomic.Bool // the next entry of this member as leader isn't written, whereupon raft steps down
+	tail          *logTail    // entries that a leader writes in the background
+	speed         diskSpeed   // latency of this member's log writes
+	leads         func() bool // reports whether raft is in the leader state
+	forceStepDown atomic.Bool // fail the leader's next append, which makes raft step down
 }
 
-// errAbdicated is what raft gets for an entry of a leader that is to step down.
-var errAbdicated = errors.New("stepping down as leader")
+// errStepDown fails an append in order to make raft step down. See leaderHealth.stepDown.
+var errStepDown = errors.New("stepping down as leader")
 
 var (
 	_ raft.LogStore    = (*raftLog)(nil)
@@ -46,57 +46,62 @@ var (
 )
 
 func newRaftLog(log *store.LogStore, f *fatal, alone func() bool, wait time.Duration) *raftLog {
-	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, wait: wait, stop: make(chan struct{})}
-	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, l.wait) }, l.stop)
+	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, fullTimeout: wait, stop: make(chan struct{})}
+	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, l.fullTimeout) }, l.stop)
 	return l
 }
 
-// Close closes the log once all of it is written.
+// Close waits for unwritten entries and closes the log.
 func (l *raftLog) Close() error {
-	return errors.Join(l.tail.settle(math.MaxUint64, false), l.LogStore.Close())
+	return errors.Join(l.tail.waitWritten(math.MaxUint64, false), l.LogStore.Close())
 }
 
 func (l *raftLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs takes entries: those that a leader gives to others are written meanwhile, see logTail, and all others before it returns.
+// StoreLogs appends entries. On the leader of several voters, command entries are normally written in the background (see logTail). All
+// other entries are on disk when StoreLogs returns.
 func (l *raftLog) StoreLogs(logs []*raft.Log) error {
-	regroups := slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration })
-	if !regroups && l.abdicate.Load() && l.leads() && l.abdicate.Swap(false) {
-		return errAbdicated
+	changesMembers := slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration })
+	if !changesMembers && l.forceStepDown.Load() && l.leads() && l.forceStepDown.Swap(false) {
+		return errStepDown
 	}
-	shared := l.leads() && !l.alone() && !slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
-	if shared && l.tail.take(logs) {
+	background := l.leads() && !l.alone() && !slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
+	if background && l.tail.tryAppend(logs) {
 		return nil
 	}
-	patience := l.patience()
-	err := l.tail.settle(math.MaxUint64, patience == 0)
+	timeout := l.spaceTimeout()
+	err := l.tail.waitWritten(math.MaxUint64, timeout == 0)
 	if err == nil {
-		err = l.store(logs, patience)
+		err = l.store(logs, timeout)
 	}
 	switch {
 	case err == nil:
-		l.tail.note(logs)
-		l.cut.Store(false)
-	case regroups && l.leads(): // raft takes the new configuration for the cluster's all the same, and would count votes by it
+		l.tail.addWritten(logs)
+		l.truncated.Store(false)
+	case changesMembers && l.leads():
+		// raft adopts the new configuration even though the write failed, and would count votes by a configuration that is not in the log.
 		l.fatal.fail("change membership", fmt.Errorf("%w: %w", ErrRestart, err))
 	}
 	return err
 }
 
-// store writes entries.
-func (l *raftLog) store(logs []*raft.Log, patience time.Duration) error {
-	return l.write(patience, func() error {
+// store writes entries to disk and measures the latency. See write for the timeout.
+func (l *raftLog) store(logs []*raft.Log, timeout time.Duration) error {
+	return l.write(timeout, func() error {
 		return l.speed.time(func() error { return l.LogStore.StoreLogs(logs) })
 	})
 }
 
-// patience is how long entries may wait for room; 0: without end. raft replaces entries of a leader that lost in two steps, and if the
-// second fails it goes on as if the first hadn't been: it would vote, and lead, with entries that are gone.
-func (l *raftLog) patience() time.Duration {
-	if l.alone() || l.cut.Load() {
+// spaceTimeout returns how long an append may wait for free space, or 0 if it must wait indefinitely.
+//
+// The only voter waits indefinitely, because no other member could take over. So does a member whose log was just truncated. raft replaces
+// conflicting entries in two steps, a deletion and an append. If the append fails, raft still remembers the deleted entries as the end of
+// its log, and could vote or lead on the basis of entries that no longer exist.
+func (l *raftLog) spaceTimeout() time.Duration {
+	if l.alone() || l.truncated.Load() {
 		return 0
 	}
-	return l.wait
+	return l.fullTimeout
 }
 
 func (l *raftLog) DeleteRange(from, to uint64) error {
@@ -104,18 +109,18 @@ func (l *raftLog) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := l.tail.settle(to, false); err != nil {
+	if err := l.tail.waitWritten(to, false); err != nil {
 		return err
 	}
-	l.tail.forget()
-	err = l.write(l.wait, func() error { return l.LogStore.DeleteRange(from, to) })
+	l.tail.dropWritten()
+	err = l.write(l.fullTimeout, func() error { return l.LogStore.DeleteRange(from, to) })
 	if err == nil && to >= last {
-		l.cut.Store(true)
+		l.truncated.Store(true)
 	}
 	return err
 }
 
-// Set and SetUint64 keep the term and the vote: without them raft can't go on.
+// Set and SetUint64 store the term and the vote. raft cannot continue if they fail.
 func (l *raftLog) Set(key, value []byte) error {
 	return l.mustWrite(func() error { return l.LogStore.Set(key, value) })
 }
@@ -124,8 +129,8 @@ func (l *raftLog) SetUint64(key []byte, value uint64) error {
 	return l.mustWrite(func() error { return l.LogStore.SetUint64(key, value) })
 }
 
-// GetLog reads an entry. raft panics when it can't read what it must apply: a damaged entry ends Run with an error
-// instead.
+// GetLog reads an entry. raft panics if it cannot read an entry that it must apply, so a corrupt entry instead blocks the caller and makes
+// Run return an error.
 func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
 	if recent := l.tail.get(index); recent != nil {
 		*log = *recent
@@ -139,15 +144,16 @@ func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
 	return err
 }
 
-// LastIndex is that of the last entry that was taken.
+// LastIndex returns the index of the last entry, which may not be on disk yet.
 func (l *raftLog) LastIndex() (uint64, error) {
-	if last := l.tail.last(); last > 0 {
+	if last := l.tail.lastUnwritten(); last > 0 {
 		return last, nil
 	}
 	return l.LogStore.LastIndex()
 }
 
-// mustWrite is write for what raft panics about.
+// mustWrite is like write, for writes whose failure would make raft panic. It waits for space indefinitely, and never returns if the write
+// fails.
 func (l *raftLog) mustWrite(fn func() error) error {
 	err := l.write(0, fn)
 	if err != nil {
@@ -156,11 +162,12 @@ func (l *raftLog) mustWrite(fn func() error) error {
 	return err
 }
 
-// halt stops the calling goroutine of raft for good: Run has ended, or ends, and the process with it.
+// halt blocks the calling raft goroutine forever. Run has returned or is about to, and the process then exits.
 func (l *raftLog) halt() { select {} }
 
-// write repeats fn while the disk is full, until patience (0: without end) is over or the node stops.
-func (l *raftLog) write(patience time.Duration, fn func() error) error {
+// write calls fn, and retries it while the disk is full until the timeout expires or the node stops. A timeout of 0 never expires. Any
+// other error is fatal to the node.
+func (l *raftLog) write(timeout time.Duration, fn func() error) error {
 	start := time.Now()
 	for {
 		err := fn()
@@ -173,7 +180,7 @@ func (l *raftLog) write(patience time.Duration, fn func() error) error {
 			return err
 		}
 		l.full.Store(true)
-		if patience > 0 && time.Since(start) > patience {
+		if timeout > 0 && time.Since(start) > timeout {
 			return err
 		}
 		select {
@@ -184,7 +191,7 @@ func (l *raftLog) write(patience time.Duration, fn func() error) error {
 	}
 }
 
-// verify reads the entries behind the state, which raft is about to read, so that damage is an error and not a panic.
+// verify reads the entries after position p before raft replays them, so that corruption causes an error instead of a panic.
 func (l *raftLog) verify(p store.Position) error {
 	last, err := l.LastIndex()
 	if err != nil {
@@ -199,12 +206,15 @@ func (l *raftLog) verify(p store.Position) error {
 	return nil
 }
 
-// follow fits the log to a state that was installed while raft runs. The entries before the state go, lest a gap be left
-// between them and those that come, and an entry of another term at its index is overwritten: raft compares it with the
-// leader's and would ask for the state again and again (raft#697).
+// reconcileSnapshot makes the log consistent with a state that was installed at position p while raft is running.
 //
-// ErrRestart: the conflicting entry is the last one, whose term raft has in memory. LogStore.Reconcile mends it at the start.
-func (l *raftLog) follow(p store.Position) error {
+// It deletes the entries before p, because a gap would otherwise separate them from the entries that follow. If the entry at p has a
+// different term, it overwrites that entry with a placeholder. Otherwise raft would compare the stale entry with the leader's, reject the
+// leader's requests, and be sent snapshots forever (raft#697).
+//
+// It returns ErrRestart if the conflicting entry is the last one, because raft caches that entry's term. LogStore.Reconcile repairs the log
+// at the next start.
+func (l *raftLog) reconcileSnapshot(p store.Position) error {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
 		return err
@@ -229,9 +239,9 @@ func (l *raftLog) follow(p store.Position) error {
 		return nil
 	}
 	if last == p.Index {
-		return fmt.Errorf("%w: the log's last entry, %d, has term %d, "+
-			"but the installed state has term %d", ErrRestart, last, entry.Term, p.Term)
+		return fmt.Errorf("%w: the log's last entry, %d, has term %d, but the installed state has term %d",
+			ErrRestart, last, entry.Term, p.Term)
 	}
-	// What follows conflicts as well: raft replaces it when the leader sends its own.
+	// The later entries conflict too. raft replaces them when the leader sends its entries.
 	return l.StoreLog(&raft.Log{Index: p.Index, Term: p.Term, Type: raft.LogNoop})
 }

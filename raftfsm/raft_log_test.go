@@ -10,20 +10,20 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// TestLogFollowsState: once a state is installed, the log begins with it, and has no entry of another term there: the leader would find it and
-// send its state again (raft#697).
-func TestLogFollowsState(t *testing.T) {
+// TestReconcileSnapshot checks that after a snapshot is installed, the log starts at its index with an entry of its term. With another
+// term, the leader would send snapshots forever (raft#697).
+func TestReconcileSnapshot(t *testing.T) {
 	const first, last, old = 5, 20, 2
 	for name, test := range map[string]struct {
 		state  store.Position
-		begins uint64 // 0: it is empty
+		begins uint64 // expected first index; 0 for an empty log
 		err    error
 	}{
 		"of the same term":                      {store.Position{Index: 10, Term: old}, 10, nil},
 		"of another term":                       {store.Position{Index: 10, Term: old + 1}, 10, nil},
 		"of another term at its first entry":    {store.Position{Index: first, Term: old + 1}, first, nil},
 		"of another term, which raft remembers": {store.Position{Index: last, Term: old + 1}, last, ErrRestart},
-		"behind its end":                        {store.Position{Index: last + 5, Term: old + 1}, 0, nil},
+		"after the end of the log":              {store.Position{Index: last + 5, Term: old + 1}, 0, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			editLog(t, t.TempDir(), func(log *store.LogStore) {
@@ -33,7 +33,7 @@ func TestLogFollowsState(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				if err := l.follow(test.state); !errors.Is(err, test.err) {
+				if err := l.reconcileSnapshot(test.state); !errors.Is(err, test.err) {
 					t.Fatalf("%v, want %v", err, test.err)
 				}
 				if begins, err := l.FirstIndex(); err != nil || begins != test.begins {

@@ -13,19 +13,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLogger writes what raft logs to a slog.Logger.
+// raftLogger adapts a slog.Logger to the hclog.Logger interface that raft uses.
 type raftLogger struct {
 	logger *slog.Logger
 	name   string
 	args   []any
 	level  hclog.Level
-	said   *said
+	recent *logDeduplicator
 }
 
 var _ hclog.Logger = (*raftLogger)(nil)
 
 func newRaftLogger(l *slog.Logger) *raftLogger {
-	return &raftLogger{logger: l, level: hclog.Debug, said: &said{at: map[string]time.Time{}}}
+	return &raftLogger{logger: l, level: hclog.Debug, recent: &logDeduplicator{at: map[string]time.Time{}}}
 }
 
 var slogLevels = map[hclog.Level]slog.Level{
@@ -33,40 +33,41 @@ var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Warn: slog.LevelWarn, hclog.Error: slog.LevelError,
 }
 
-// Log writes a line. raft's own info is detail to an operator: it goes one level down.
+// Log writes a message. It logs raft's info messages, routine warnings and repeated warnings at debug level.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
-	if level == hclog.Info || isStart(msg, args) || aboutPeer[msg] || to >= slog.LevelWarn && l.said.lately(msg, args) {
+	if level == hclog.Info || isFirstElection(msg, args) || peerFailureMessages[msg] || to >= slog.LevelWarn && l.recent.repeated(msg, args) {
 		to = slog.LevelDebug
 	}
 	if !l.logger.Enabled(context.Background(), to) {
 		return
 	}
-	l.logger.Log(context.Background(), to, "raft: "+msg, plain(args)...) //nolint:sloglint // the message is raft's
+	l.logger.Log(context.Background(), to, "raft: "+msg, plainArgs(args)...) //nolint:sloglint // the message is raft's
 }
 
-// aboutPeer is what raft says several times a second while a member is away. The leader says once that it is, and once that it is back: see
-// roll.
-var aboutPeer = map[string]bool{
+// peerFailureMessages are the messages that raft logs several times per second while a member is down. They are demoted to debug level,
+// because peerOutages logs each outage once.
+var peerFailureMessages = map[string]bool{
 	"failed to heartbeat to": true, "failed to appendEntries to": true, "failed to contact": true,
 	"failed to pipeline appendEntries": true, "failed to start pipeline replication to": true,
 }
 
 const (
-	// quietFor is for how long raft mustn't have said something for it to be news.
+	// quietFor is how long a message must be absent before it is logged at its own level again.
 	quietFor = time.Minute
-	// saidMost bounds what is remembered of it.
-	saidMost = 1000
+	// maxRemembered limits the number of messages that a logDeduplicator remembers.
+	maxRemembered = 1000
 )
 
-// said knows what raft has said lately, and of whom: without a majority, or on a full disk, it repeats itself with each try.
-type said struct {
+// logDeduplicator remembers raft's recent messages for each peer. Without a quorum or on a full disk, raft repeats a message on every
+// attempt.
+type logDeduplicator struct {
 	mu sync.Mutex // guards at
 	at map[string]time.Time
 }
 
-// lately reports whether a message isn't news, and remembers it.
-func (s *said) lately(msg string, args []any) bool {
+// repeated records a message, and reports whether it also occurred within the last quietFor.
+func (s *logDeduplicator) repeated(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
@@ -78,16 +79,16 @@ func (s *said) lately(msg string, args []any) bool {
 	defer s.mu.Unlock()
 	now := time.Now()
 	last, known := s.at[key]
-	if len(s.at) >= saidMost {
+	if len(s.at) >= maxRemembered {
 		clear(s.at)
 	}
 	s.at[key] = now
 	return known && now.Sub(last) < quietFor
 }
 
-// isStart tells the election of a member that hasn't heard of a leader yet, which is how each start of a cluster goes, from
-// the loss of one.
-func isStart(msg string, args []any) bool {
+// isFirstElection reports whether a message announces an election by a member that has never had a leader. That is normal at startup,
+// unlike the loss of a leader.
+func isFirstElection(msg string, args []any) bool {
 	if msg != "heartbeat timeout reached, starting election" {
 		return false
 	}
@@ -99,9 +100,9 @@ func isStart(msg string, args []any) bool {
 	return false
 }
 
-// plain resolves hclog's deferred formats, and makes text of what would be an object in JSON: a field that is a text in one line and an
-// object in another is refused by those who collect logs.
-func plain(args []any) []any {
+// plainArgs resolves hclog's deferred formats, and converts values that would be JSON objects to strings. Log collectors reject a field
+// that is a string in one line and an object in another.
+func plainArgs(args []any) []any {
 	out := make([]any, len(args))
 	for i, a := range args {
 		switch v := a.(type) {
@@ -147,7 +148,7 @@ func (l *raftLogger) ImpliedArgs() []any { return l.args }
 
 func (l *raftLogger) With(args ...any) hclog.Logger {
 	n := *l
-	n.logger = l.logger.With(plain(args)...)
+	n.logger = l.logger.With(plainArgs(args)...)
 	n.args = append(append([]any(nil), l.args...), args...)
 	return &n
 }

@@ -11,11 +11,12 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// nameServer is the address of the name server that is asked; nil: that of the system.
+// nameServer is the address of the test's DNS server. If it is nil, the system's server is used.
 var nameServer atomic.Pointer[string]
 
-// resolveByNames has this process ask nameServer. It is called before any test, as members of other tests may still dial.
-func resolveByNames() {
+// installResolver makes this process use nameServer. It runs before all tests, because replacing the resolver later would race with other
+// tests' dials.
+func installResolver() {
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		if own := nameServer.Load(); own != nil {
 			network, address = "udp", *own
@@ -25,15 +26,15 @@ func resolveByNames() {
 	}}
 }
 
-// names is a name server, for this process, whose answers can change.
-type names struct {
+// fakeDNS is a DNS server whose records the test can change.
+type fakeDNS struct {
 	mu        sync.Mutex
 	addresses map[string][4]byte
 }
 
-func newNames(t *testing.T) *names {
+func newFakeDNS(t *testing.T) *fakeDNS {
 	t.Helper()
-	n := &names{addresses: map[string][4]byte{}}
+	n := &fakeDNS{addresses: map[string][4]byte{}}
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -53,13 +54,13 @@ func newNames(t *testing.T) *names {
 	return n
 }
 
-func (n *names) set(name string, address [4]byte) {
+func (n *fakeDNS) set(name string, address [4]byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.addresses[name] = address
 }
 
-func (n *names) serve(server net.PacketConn) {
+func (n *fakeDNS) serve(server net.PacketConn) {
 	buf := make([]byte, 512)
 	for {
 		size, from, err := server.ReadFrom(buf)
@@ -90,18 +91,18 @@ func (n *names) serve(server net.PacketConn) {
 	}
 }
 
-// TestAllAddressesChange stops a whole group and starts it on other IP addresses, as when all pods were scheduled anew:
-// the members find each other by their names (dkron#1001, consul#10678).
+// TestAllAddressesChange restarts a whole cluster on new IP addresses, as when all pods are rescheduled. The members must find each other
+// by name (dkron#1001, consul#10678).
 func TestAllAddressesChange(t *testing.T) {
 	t.Parallel()
-	dns := newNames(t)
+	dns := newFakeDNS(t)
 	name := func(i int) string { return fmt.Sprintf("n%d.rowlock.test", i) }
 	place := func(i, net int) string {
 		dns.set(name(i)+".", [4]byte{127, 0, byte(net), byte(i)})
 		return fmt.Sprintf("127.0.%d.%d", net, i)
 	}
 	next := 0
-	g := newGroup(t, 3, func(c *Config) {
+	g := newCluster(t, 3, func(c *Config) {
 		next++
 		_, port, err := net.SplitHostPort(c.RaftAddr)
 		if err != nil {
@@ -109,7 +110,7 @@ func TestAllAddressesChange(t *testing.T) {
 		}
 		c.RaftAddr, c.AdvertiseHost = net.JoinHostPort(place(next, 1), port), name(next)
 	})
-	g.insist(enqueue("q", 5))
+	g.mustApply(enqueue("q", 5))
 	g.converge()
 	for _, m := range g.members {
 		m.close(t)
@@ -122,12 +123,12 @@ func TestAllAddressesChange(t *testing.T) {
 		g.configs[i].RaftAddr = net.JoinHostPort(place(i+1, 2), port)
 		g.restart(i)
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	for _, m := range g.members {
 		wait(t, m.Ready())
 	}
 	g.converge()
 	if n := g.leader().enqueued("q"); n != 6 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("got %d tasks, want 6", n)
 	}
 }

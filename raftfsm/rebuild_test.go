@@ -12,15 +12,15 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// TestRebuild sets the files of a damaged member aside: what is left is an empty member of the same name and cluster, and of
-// another incarnation. Where the group says no, nothing is changed.
-func TestRebuild(t *testing.T) {
+// TestRebuildResetsMember checks that Rebuild moves the files aside and leaves an empty member with the same node ID and cluster but a new
+// incarnation. If the cluster refuses, nothing may change.
+func TestRebuildResetsMember(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("mail", 10))
 	old := m.Status()
 	if _, err := offline.Rebuild(c.DataDir, "", old.ClusterID, func(offline.Rebuilding) error { return nil }); !errors.Is(err, store.ErrLocked) {
-		t.Errorf("while it runs: %v", err)
+		t.Errorf("while it runs: got %v, want store.ErrLocked", err)
 	}
 	m.close(t)
 	state, err := os.ReadFile(store.Dir(c.DataDir).State())
@@ -29,13 +29,13 @@ func TestRebuild(t *testing.T) {
 	}
 	no := errors.New("no majority")
 	if _, err := offline.Rebuild(c.DataDir, "", old.ClusterID, func(offline.Rebuilding) error { return no }); !errors.Is(err, no) {
-		t.Errorf("refused by the group: %v", err)
+		t.Errorf("refused by the cluster: %v", err)
 	}
 	if _, err := offline.Rebuild(c.DataDir, "", "another", func(offline.Rebuilding) error { return nil }); !errors.Is(err, identity.ErrOtherNode) {
-		t.Errorf("of another cluster: %v", err)
+		t.Errorf("of another cluster: got %v, want identity.ErrOtherNode", err)
 	}
 	if now, err := os.ReadFile(store.Dir(c.DataDir).State()); err != nil || !bytes.Equal(now, state) {
-		t.Fatalf("what was refused has changed the state: %v", err)
+		t.Fatalf("a refused rebuild changed the state: %v", err)
 	}
 	r, err := offline.Rebuild(c.DataDir, "", old.ClusterID, func(r offline.Rebuilding) error {
 		if r.NodeID != "n1" || r.OldServerID != old.ServerID {
@@ -60,16 +60,16 @@ func TestRebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := offline.Rebuild(c.DataDir, "", "c", func(offline.Rebuilding) error { return nil }); !errors.Is(err, offline.ErrRefused) {
-		t.Errorf("without an identity: %v", err)
+		t.Errorf("without an identity: got %v, want offline.ErrRefused", err)
 	}
 	if r, err := offline.Rebuild(c.DataDir, "n7", "c", func(offline.Rebuilding) error { return nil }); err != nil || r.NodeID != "n7" {
 		t.Errorf("with the name given: %+v, %v", r, err)
 	}
 }
 
-// TestRepairedServes damages a member's state and identity, repairs it, and starts it: it is alone in a new cluster and has the
-// tasks that could be read.
-func TestRepairedServes(t *testing.T) {
+// TestRepairedMemberServes corrupts a member's state and identity, and repairs it. The member must start as the only member of a new
+// cluster, with the tasks that were readable.
+func TestRepairedMemberServes(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
 	propose(t, m.Node, enqueue("mail", 200))
@@ -87,10 +87,10 @@ func TestRepairedServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
-		t.Fatalf("a damaged identity is served with: %v, %v", n, err)
+		t.Fatalf("Open with a damaged identity: got %v, %v; want store.ErrCorrupt", n, err)
 	}
 	if _, _, err := offline.Repair(t.Context(), c.DataDir, "", old.Address, c.Logger); !errors.Is(err, offline.ErrRefused) {
-		t.Errorf("without a node ID: %v", err)
+		t.Errorf("without a node ID: got %v, want offline.ErrRefused", err)
 	}
 	report, r, err := offline.Repair(t.Context(), c.DataDir, "n1", old.Address, c.Logger)
 	if err != nil || len(report.Tasks) != 1 || report.LiveTasks != 199 || r.NewClusterID == old.ClusterID {
@@ -98,7 +98,7 @@ func TestRepairedServes(t *testing.T) {
 	}
 	c.Bootstrap = false
 	m = startReady(t, c)
-	eventually(t, "it leads", func() bool { return m.Serving() })
+	eventually(t, "the member leads", func() bool { return m.Serving() })
 	if st := m.Status(); st.ClusterID != r.NewClusterID || m.liveTasks() != 199 {
 		t.Errorf("%+v", st)
 	}

@@ -14,7 +14,7 @@ type relay struct {
 	delay  atomic.Int64 // nanoseconds before each write of responses
 	paused sync.RWMutex // responses wait while it is locked
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	blocked bool
 	conns   []net.Conn
 }

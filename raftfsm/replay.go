@@ -21,28 +21,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ReplayConfig is what Replay needs. Zero fields take the defaults of their comments.
+// ReplayConfig configures Replay. Fields with a zero value take their documented defaults.
 type ReplayConfig struct {
-	// Plan is what to replay, and Bucket where it lies.
+	// Plan selects the archives to replay, and Bucket holds them.
 	Plan   logarchive.Plan
 	Bucket bucket.Bucket
 	Keys   archive.Keys
-	// Dir is a directory that doesn't exist yet, or is empty. The state file is made there.
+	// Dir is the directory in which the state file is created. It must be empty or not exist.
 	Dir string
-	// SupportedLevel is the highest feature level that may be met. Default task.SupportedLevel.
+	// SupportedLevel is the highest feature level that the replay accepts. Default task.SupportedLevel.
 	SupportedLevel uint32
-	// Bytes of changes are kept in memory before they are written to the state file. Default 32 MiB, or 8 MiB with Pace.
+	// Bytes is the size of the changes that triggers a write to the state file. Default 32 MiB, or 8 MiB with Pace.
 	Bytes int
 	// Pace throttles a replay that runs inside a serving member; see replayPace. It may be nil.
 	Pace *disk.Pacer
-	// Unpacking is told how many bytes of the full backup are written here; nil: nobody is.
+	// Unpacking receives the progress of unpacking the full backup, in bytes. It may be nil.
 	Unpacking func(done, total int64)
-	// Progress is told now and then which entry has been executed; nil: nobody is.
+	// Progress periodically receives the index of the last applied entry. It may be nil.
 	Progress func(index uint64)
-	// Hashes are state hashes by entry, as manifests write them, that the replayed state must have on its way: those of later full
-	// backups.
+	// Hashes maps log indexes to the state hashes that the replay must reproduce, in manifest format. They come from later full backups.
 	Hashes map[uint64]string
-	// Check checks every invariant of the state at the end.
+	// Check enables a check of all invariants of the final state.
 	Check bool
 	// SetAside, if not nil, receives the commands that panic and the later commands that their omission affects, and the replay continues
 	// without them. Otherwise a panic ends the replay with a *setaside.PanicError.
@@ -51,37 +50,38 @@ type ReplayConfig struct {
 	Logger *slog.Logger
 }
 
-// Replayed is the state that a replay has made.
+// Replayed describes the state that a replay produced.
 type Replayed struct {
-	Path      string // of the state file
+	Path      string // path of the state file
 	Position  store.Position
 	StateTime time.Time
-	Hash      uint64 // of the state
+	Hash      uint64 // state hash
 	LiveTasks uint64
 	Level     uint32 // feature level
-	Entries   uint64 // how many were executed behind the full backup
-	// Verified is the last entry after which the state's hash is known to have been what a majority of the members had; 0: the
-	// log doesn't tell.
+	Entries   uint64 // number of entries applied after the full backup
+	// Verified is the last index at which the replayed state's hash matched the hash of the cluster's majority. It is 0 if the log had no
+	// such hash.
 	Verified uint64
 	// SetAside describes what was written to ReplayConfig.SetAside.
 	SetAside setaside.Summary
 }
 
 var (
-	// ErrReplay says that archives don't lead to the state that the cluster had.
+	// ErrReplay means that replaying the archives does not reproduce the cluster's state.
 	ErrReplay = errors.New("the replayed state differs from the cluster's")
-	// ErrTimelineEnds says that a restore has ended a timeline before the target. It is an ErrReplay.
+	// ErrTimelineEnds means that a restore ended the timeline before the target. It wraps ErrReplay.
 	ErrTimelineEnds = fmt.Errorf("%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
 )
 
-// Replay makes the state at a moment from a full backup and the log behind it, by executing the log's entries as a member
-// does. The hashes that the members compared, which are in the log, are held against the replayed state. The memory it
-// takes is that of a member with the state.
+// Replay reconstructs the state at a point in time. It unpacks a full backup and applies the archived log entries after it, as a member
+// would. It verifies the state against the hashes that the members recorded in the log. It needs as much memory as a member with that
+// state.
 //
-// With an error of the log, what was reached before it is returned as well, without a path: that state was had again.
+// If the log cannot be replayed to the target, Replay returns the error together with a description of the last good state, which has no
+// Path.
 //
-// Errors are those of the archives (archive.ErrDamaged and others), logarchive.ErrGap and ErrDiverged, ErrReplay,
-// store.ErrNotEmpty, task.ErrNewerLevel and those of writing. What is left in the directory then is of no use.
+// Errors include archive errors such as archive.ErrDamaged, logarchive.ErrGap, logarchive.ErrDiverged, ErrReplay, store.ErrNotEmpty,
+// task.ErrNewerLevel and write errors. After an error, the contents of the directory are unusable.
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	set(&c.SupportedLevel, task.SupportedLevel)
 	if c.Pace != nil {
@@ -119,7 +119,7 @@ func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, fil
 		return r, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	p := &player{config: c, store: s, target: c.Plan.Target, hashes: checksums{}, aside: aside, file: file}
+	p := &replayer{config: c, store: s, target: c.Plan.Target, hashes: checksums{}, aside: aside, file: file}
 	if err := p.load(); err != nil {
 		return r, err
 	}
@@ -129,19 +129,19 @@ func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, fil
 	return p.finish()
 }
 
-// emptyDir makes a directory, or takes one that is empty.
+// emptyDir creates dir if necessary, and returns an error unless it is empty.
 func emptyDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)
 	if err == nil && len(entries) > 0 {
-		err = fmt.Errorf("%w: %s: give a new one", store.ErrNotEmpty, dir)
+		err = fmt.Errorf("%w: %s: use an empty directory", store.ErrNotEmpty, dir)
 	}
 	return err
 }
 
-// unpackFull writes the full backup's state file, and verifies all of it.
+// unpackFull extracts the state file from the full backup and verifies it.
 func unpackFull(ctx context.Context, c ReplayConfig) (err error) {
 	o, err := c.Bucket.Open(ctx, c.Plan.Full.Name)
 	if err != nil {
@@ -159,14 +159,14 @@ func unpackFull(ctx context.Context, c ReplayConfig) (err error) {
 	}
 	p, err := store.PrepareImage(path)
 	if m := a.Manifest(); err == nil && (p.Index != m.Index || p.Term != m.Term) {
-		err = fmt.Errorf("%w: the state file is at entry %d of term %d, "+
-			"but its manifest says %d of term %d", ErrReplay, p.Index, p.Term, m.Index, m.Term)
+		err = fmt.Errorf("%w: the state file is at entry %d of term %d, but its manifest says %d of term %d",
+			ErrReplay, p.Index, p.Term, m.Index, m.Term)
 	}
 	return err
 }
 
-// player executes entries.
-type player struct {
+// replayer applies archived entries to a state machine.
+type replayer struct {
 	config   ReplayConfig
 	store    *store.Store
 	target   logarchive.Target
@@ -175,14 +175,14 @@ type player struct {
 	hashes   checksums
 	aside    *setaside.Replay // nil unless commands may be set aside
 	file     io.Writer        // receives those commands
-	made     Replayed
-	now      task.Time // of the state at the position
-	reached  bool      // the target
-	spoilt   bool      // the machine isn't the one of the position: an entry couldn't be executed
+	result   Replayed
+	now      task.Time // state time at position
+	reached  bool      // whether the target has been reached
+	failed   bool      // an entry failed, so machine no longer corresponds to position
 }
 
-// load begins with the full backup's state.
-func (p *player) load() (err error) {
+// load loads the full backup's state and verifies its hash.
+func (p *replayer) load() (err error) {
 	if p.machine, p.position, err = p.store.Load(); err != nil {
 		return err
 	}
@@ -195,8 +195,8 @@ func (p *player) load() (err error) {
 	return nil
 }
 
-// run executes the log up to the target.
-func (p *player) run(ctx context.Context) error {
+// run applies the log up to the target.
+func (p *replayer) run(ctx context.Context) error {
 	chain := logarchive.NewChain(p.config.Bucket, p.config.Plan.Segments, logarchive.LinkOf(p.config.Plan.Manifest), p.config.Keys)
 	pace := replayPace{pacer: p.config.Pace, start: time.Now(), from: p.now}
 	for !p.reached {
@@ -208,7 +208,7 @@ func (p *player) run(ctx context.Context) error {
 			return err
 		}
 		for _, e := range entries {
-			if p.behind(e) {
+			if p.pastTarget(e) {
 				p.reached = true
 				break
 			}
@@ -235,8 +235,8 @@ func (p *player) run(ctx context.Context) error {
 	return nil
 }
 
-// behind reports whether an entry is of a later time than the target's.
-func (p *player) behind(e logarchive.Entry) bool {
+// pastTarget reports whether an entry's timestamp is later than the target time.
+func (p *replayer) pastTarget(e logarchive.Entry) bool {
 	if p.target.Time.IsZero() || e.Type != raft.LogCommand {
 		return false
 	}
@@ -244,40 +244,40 @@ func (p *player) behind(e logarchive.Entry) bool {
 	return err == nil && h.Time > p.target.Time.UnixMicro()
 }
 
-// step executes an entry, and holds the state that it leaves against what is known of it. After an error the player is where it was
-// before.
-func (p *player) step(e logarchive.Entry) error {
+// step applies an entry, and verifies the resulting state if its hash is known. After an error, the position is unchanged but the machine
+// is unusable.
+func (p *replayer) step(e logarchive.Entry) error {
 	before := p.position
 	p.position.Index, p.position.Term = e.Index, e.Term
-	err := p.execute(e)
+	err := p.applyEntry(e)
 	if want, known := p.config.Hashes[e.Index]; err == nil && known {
 		if own := archive.HashText(p.machine.Hash()); own != want {
 			err = fmt.Errorf("%w: its hash is %s, but the full backup at that index has %s", ErrReplay, own, want)
 		}
 	}
 	if err != nil {
-		p.position, p.spoilt = before, true
+		p.position, p.failed = before, true
 		return err
 	}
-	p.made.Entries++
+	p.result.Entries++
 	p.now = p.machine.Now()
 	return nil
 }
 
-// execute executes an entry as a member does.
-func (p *player) execute(e logarchive.Entry) error {
+// applyEntry applies an entry of any type, as a member would.
+func (p *replayer) applyEntry(e logarchive.Entry) error {
 	switch e.Type {
 	case raft.LogConfiguration:
 		p.position.Configuration, p.position.ConfigurationIndex = e.Data, e.Index
 	case raft.LogCommand:
 		return p.apply(e)
-	default: // raft's own, which change nothing
+	default: // raft's internal entries do not change the state
 	}
 	return nil
 }
 
 // applyCommands applies a command entry to the machine.
-func (p *player) applyCommands(l *raft.Log) (effects task.Effects, err error) {
+func (p *replayer) applyCommands(l *raft.Log) (effects task.Effects, err error) {
 	if p.aside == nil {
 		_, effects, err = setaside.Apply(p.machine, l, false)
 		return effects, err
@@ -288,12 +288,12 @@ func (p *player) applyCommands(l *raft.Log) (effects task.Effects, err error) {
 	return effects, err
 }
 
-func (p *player) apply(e logarchive.Entry) error {
+func (p *replayer) apply(e logarchive.Entry) error {
 	effects, err := p.applyCommands(&raft.Log{Index: e.Index, Term: e.Term, Data: e.Data})
 	switch {
 	case errors.Is(err, task.ErrNewerLevel):
 		return err
-	case errors.Is(err, task.ErrRestored): // the members passed over it as well
+	case errors.Is(err, task.ErrRestored): // the members skipped this entry too
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrReplay, err)
@@ -301,7 +301,7 @@ func (p *player) apply(e logarchive.Entry) error {
 		return ErrTimelineEnds
 	}
 	if len(effects.Checksums) > 0 {
-		p.hashes.note(Checksum{Index: e.Index, Hash: p.machine.Hash()})
+		p.hashes.add(Checksum{Index: e.Index, Hash: p.machine.Hash()})
 	}
 	for _, verdict := range effects.Checksums {
 		own, known := hashAt(p.hashes.list(), verdict.Agreed)
@@ -311,7 +311,7 @@ func (p *player) apply(e logarchive.Entry) error {
 		if own != verdict.Hash {
 			return fmt.Errorf("%w: after entry %d its hash is %016x, the majority's was %016x", ErrReplay, verdict.Agreed, own, verdict.Hash)
 		}
-		p.made.Verified = verdict.Agreed
+		p.result.Verified = verdict.Agreed
 	}
 	if p.machine.DirtyBytes() < p.config.Bytes {
 		return nil
@@ -319,8 +319,8 @@ func (p *player) apply(e logarchive.Entry) error {
 	return p.checkpoint()
 }
 
-// checkpoint writes what has changed to the state file, and lets go of it.
-func (p *player) checkpoint() error {
+// checkpoint writes the changes to the state file and releases their memory.
+func (p *replayer) checkpoint() error {
 	p.machine.Freeze()
 	for !p.machine.Capture(captureStep) {
 	}
@@ -332,7 +332,7 @@ func (p *player) checkpoint() error {
 }
 
 // finish makes the state durable and describes it.
-func (p *player) finish() (Replayed, error) {
+func (p *replayer) finish() (Replayed, error) {
 	if p.config.Check {
 		if broken := p.machine.Check(1); len(broken) > 0 {
 			return p.reachedState(), fmt.Errorf("%w: an invariant is violated after entry %d: %s", ErrReplay, p.position.Index, broken[0])
@@ -346,11 +346,11 @@ func (p *player) finish() (Replayed, error) {
 	return r, nil
 }
 
-// reachedState describes the state after the last entry that was executed.
-func (p *player) reachedState() Replayed {
-	r := p.made
+// reachedState describes the state after the last entry that was applied successfully.
+func (p *replayer) reachedState() Replayed {
+	r := p.result
 	r.Position, r.StateTime = p.position, time.UnixMicro(p.now).UTC()
-	if !p.spoilt {
+	if !p.failed {
 		r.Hash, r.LiveTasks = p.machine.Hash(), p.machine.LiveTasks()
 	}
 	return r

@@ -11,26 +11,26 @@ import (
 const (
 	// replayStep is how many bytes of entries are applied between two pauses: about a millisecond of work.
 	replayStep = 32 << 10
-	// replaySpeedup is how many times faster than it was written a log is replayed at least. The log can grow faster than the pacer's
-	// rate, and each scheduled replay would then take longer than the one before.
+	// replaySpeedup is the minimum speed of a replay relative to the speed at which the log was written. The log can grow faster than the
+	// pacer's rate, and each scheduled replay would then take longer than the one before.
 	replaySpeedup = 4
 )
 
 // replayPace spreads a replay out, so that it does not occupy a core and the disk while the member serves requests.
 type replayPace struct {
-	pacer *disk.Pacer
-	start time.Time
-	from  task.Time // state time at the start
-	owed  int       // bytes applied since the last pause
+	pacer   *disk.Pacer
+	start   time.Time
+	from    task.Time // state time at the start
+	pending int       // bytes applied since the last pause
 }
 
 // wait is called after an entry of the given size has brought the state to the time now.
 func (p *replayPace) wait(ctx context.Context, size int, now task.Time) error {
-	if p.owed += size; p.owed < replayStep {
+	if p.pending += size; p.pending < replayStep {
 		return nil
 	}
-	bytes := p.owed
-	p.owed = 0
+	bytes := p.pending
+	p.pending = 0
 	replayed := time.UnixMicro(now).Sub(time.UnixMicro(p.from))
 	return p.pacer.WaitAtMost(ctx, bytes, replayed/replaySpeedup-time.Since(p.start))
 }

@@ -20,15 +20,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// moment is the state's hash after an entry.
-type moment struct {
+// stateSample is the state's time and hash after an entry.
+type stateSample struct {
 	index uint64
 	time  task.Time
 	hash  uint64
 }
 
-// watchStates takes the hash of the leader's state again and again until stop is closed.
-func watchStates(g *group, stop <-chan struct{}) (moments []moment) {
+// watchStates samples the leader's state until stop is closed.
+func watchStates(g *testCluster, stop <-chan struct{}) (moments []stateSample) {
 	seen := map[uint64]uint64{}
 	for {
 		select {
@@ -41,7 +41,7 @@ func watchStates(g *group, stop <-chan struct{}) (moments []moment) {
 				continue
 			}
 			m.replica.mu.Lock()
-			x := moment{index: m.replica.position.Index, time: m.replica.machine.Now(), hash: m.replica.machine.Hash()}
+			x := stateSample{index: m.replica.position.Index, time: m.replica.machine.Now(), hash: m.replica.machine.Hash()}
 			m.replica.mu.Unlock()
 			if known, ok := seen[x.index]; ok && known != x.hash {
 				g.t.Errorf("two members have different states after entry %d", x.index)
@@ -53,29 +53,29 @@ func watchStates(g *group, stop <-chan struct{}) (moments []moment) {
 	}
 }
 
-// history has a group live a while, with changes of the leader, and archives it; it returns what its states were.
-func history(t *testing.T, s *shelf) []moment {
+// recordHistory runs and archives a cluster under load, with leader changes. It returns samples of the cluster's state.
+func recordHistory(t *testing.T, s *testBucket) []stateSample {
 	t.Helper()
 	s.fail(errors.New("not yet"))
-	g := newGroup(t, 3, func(c *Config) { archiving(c); s.config(c) })
-	g.insist(enqueue("q", 1)) // the first full backup has a state to tell
+	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c) })
+	g.mustApply(enqueue("q", 1)) // give the first full backup some state
 	s.fail(nil)
 	s.archived(g)
 	stop := make(chan struct{})
 	var working, watching sync.WaitGroup
-	var moments []moment
+	var moments []stateSample
 	for i := range 3 {
-		working.Go(func() { someLoad(g, uint64(i+1), stop) })
+		working.Go(func() { runLoad(g, uint64(i+1), stop) })
 	}
 	watching.Go(func() { moments = watchStates(g, stop) })
 	pass := func(entries uint64) {
 		from := g.leader().Applied()
-		eventually(t, "the group works", func() bool { return g.leader().Applied() > from+entries })
+		eventually(t, "the cluster applies entries", func() bool { return g.leader().Applied() > from+entries })
 	}
 	pass(200)
 	g.handOver()
 	pass(200)
-	err := g.again("a full backup", func(l *member) error {
+	err := g.onLeader("a full backup", func(l *member) error {
 		_, err := l.saveFull(t.Context())
 		return err
 	})
@@ -84,30 +84,29 @@ func history(t *testing.T, s *shelf) []moment {
 	}
 	pass(200)
 	old := g.leader()
-	old.network.Close() // nobody hears of it any more
+	old.network.Close() // disconnect the leader
 	eventually(t, "another leader", func() bool { return old.raft.State() != raft.Leader })
 	pass(200)
 	close(stop)
 	working.Wait()
 	watching.Wait()
-	g.insist(&task.Tick{})
+	g.mustApply(&task.Tick{})
 	s.archived(g)
 	s.fail(errors.New("no more"))
 	for _, m := range g.running() {
 		m.close(t)
 	}
-	slices.SortFunc(moments, func(a, b moment) int { return cmp.Compare(a.index, b.index) })
+	slices.SortFunc(moments, func(a, b stateSample) int { return cmp.Compare(a.index, b.index) })
 	return moments
 }
 
-// TestReplayIsWhatWas: at whichever moment, the replayed state is the one that the group had, also across changes of the
-// leader.
-func TestReplayIsWhatWas(t *testing.T) {
+// TestReplayReproducesState checks that a replay to any sampled index reproduces the cluster's state at that index, across leader changes.
+func TestReplayReproducesState(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
-	moments := history(t, s)
+	s := newTestBucket(t)
+	moments := recordHistory(t, s)
 	first := s.line(t).Fulls[0].Index
-	moments = slices.DeleteFunc(moments, func(m moment) bool { return m.index < first })
+	moments = slices.DeleteFunc(moments, func(m stateSample) bool { return m.index < first })
 	if len(moments) < 20 {
 		t.Fatalf("only %d states are known", len(moments))
 	}
@@ -127,13 +126,13 @@ func TestReplayIsWhatWas(t *testing.T) {
 	if !verified {
 		t.Error("no hash of the members was compared")
 	}
-	byTime(t, s, first)
+	checkReplayByTime(t, s, first)
 }
 
-// byTime replays to times: of an entry, between two, before the first and behind the last.
-func byTime(t *testing.T, s *shelf, first uint64) {
+// checkReplayByTime replays to the time of an entry, a time between two entries, and targets outside the archive.
+func checkReplayByTime(t *testing.T, s *testBucket, first uint64) {
 	entries := s.entries(t)
-	times := map[uint64]task.Time{} // the state's, by entry
+	times := map[uint64]task.Time{} // state time by index
 	var now task.Time
 	for _, e := range entries {
 		if h, err := task.ReadHeader(e.Data); err == nil && e.Type == raft.LogCommand {
@@ -168,18 +167,18 @@ func byTime(t *testing.T, s *shelf, first uint64) {
 	}
 }
 
-// TestReplayRefusesAnotherState: where the replay's state isn't what the members agreed on, it ends.
-func TestReplayRefusesAnotherState(t *testing.T) {
+// TestReplayDetectsHashMismatch checks that a replay fails if its state differs from a verdict in the log.
+func TestReplayDetectsHashMismatch(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
-	g := newGroup(t, 3, s.config)
+	s := newTestBucket(t)
+	g := newCluster(t, 3, s.config)
 	s.archived(g)
 	for range 50 {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 	}
 	changed, _ := stateOf(g.leader().Node)
 	eventually(t, "a verdict in the archives on a later state", func() bool {
-		g.insist(enqueue("q", 1))
+		g.mustApply(enqueue("q", 1))
 		s.archived(g)
 		r, err := s.replay(t, logarchive.Target{})
 		if err != nil {
@@ -187,11 +186,11 @@ func TestReplayRefusesAnotherState(t *testing.T) {
 		}
 		return r.Verified > changed
 	})
-	for _, m := range g.running() { // nobody writes any more
+	for _, m := range g.running() { // stop all writes to the archive
 		m.close(t)
 	}
 	entries := s.entries(t)
-	for i, e := range entries { // one task more
+	for i, e := range entries { // add a task to one entry
 		if e.Type == raft.LogCommand && e.Index >= changed {
 			entries[i].Data = task.AppendCommand(slices.Clone(e.Data), enqueue("other", 1))
 			break
@@ -201,19 +200,19 @@ func TestReplayRefusesAnotherState(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(s.String(), l.ClusterID, archive.Log)); err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range l.Fulls[1:] { // a later leader's, which has the state behind the changed entry
+	for _, f := range l.Fulls[1:] { // a later full backup would let the replay skip the changed entry
 		if err := s.Remove(t.Context(), f.Name); err != nil {
 			t.Fatal(err)
 		}
 	}
 	putLog(t, s, logarchive.Link{Index: l.Fulls[0].Index}, entries)
 	if _, err := s.replay(t, logarchive.Target{}); !errors.Is(err, ErrReplay) {
-		t.Errorf("it replays: %v", err)
+		t.Errorf("Replay: got %v, want ErrReplay", err)
 	}
 }
 
-// putLog archives entries behind a link.
-func putLog(t *testing.T, s *shelf, base logarchive.Link, entries []logarchive.Entry) {
+// putLog writes an archive of entries that follows base.
+func putLog(t *testing.T, s *testBucket, base logarchive.Link, entries []logarchive.Entry) {
 	t.Helper()
 	b, err := logarchive.NewBatch(base, archive.Options{})
 	if err != nil {
@@ -233,14 +232,13 @@ func putLog(t *testing.T, s *shelf, base logarchive.Link, entries []logarchive.E
 	}
 }
 
-// TestReplayIsEqualOrRefused: with flipped bits in the archives a replay gives the same state, from another archive that has
-// the same entries, or none.
-func TestReplayIsEqualOrRefused(t *testing.T) {
+// TestReplayWithFlippedBits flips bits in the archives. Each replay must either fail or produce the correct state.
+func TestReplayWithFlippedBits(t *testing.T) {
 	t.Parallel()
-	s := newShelf(t)
-	g := newGroup(t, 1, s.config)
+	s := newTestBucket(t)
+	g := newCluster(t, 1, s.config)
 	for range 60 {
-		g.insist(enqueue("q", 3))
+		g.mustApply(enqueue("q", 3))
 	}
 	s.archived(g)
 	g.leader().close(t)
@@ -285,8 +283,8 @@ func TestReplayIsEqualOrRefused(t *testing.T) {
 	}
 }
 
-// TestReplayNeedsAnEmptyDirectory: what is there stays as it is.
-func TestReplayNeedsAnEmptyDirectory(t *testing.T) {
+// TestReplayRequiresEmptyDirectory checks that Replay rejects a directory that has files.
+func TestReplayRequiresEmptyDirectory(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "x"), nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -15,73 +15,75 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// replica is the machine with its place in the log.
+// replica holds the state machine and its position in the log.
 type replica struct {
-	mu       sync.RWMutex // guards the next three
-	machine  *task.Machine
-	position store.Position // of the last entry that was applied; raft's noops and barriers aren't seen here
-	leaving  bool           // an entry has been executed that puts another state in this one's place, which isn't there yet
+	mu        sync.RWMutex // guards machine, position and restoring
+	machine   *task.Machine
+	position  store.Position // last applied entry; normally excludes raft's no-ops and barriers
+	restoring bool           // a restore entry has been applied, but the restored state is not installed yet
 
-	applied   indexMark // the position's index, for those who wait for it
+	applied   indexMark // applied index, which callers can wait for
 	checksums *checksums
 	logger    *slog.Logger
-	events    int // how many the machine keeps
+	events    int // size of the machine's event buffer
 
-	timeline atomic.Uint64 // the machine's, for those who don't want the lock
-	featured atomic.Uint32 // its feature level, for the same: heartbeats are answered by it, however long the state is held
+	timeline     atomic.Uint64 // copy of the machine's timeline, readable without mu
+	featureLevel atomic.Uint32 // copy of the machine's feature level, so that heartbeats never wait for mu
 
-	footprint atomic.Uint64 // the total of the machine's, for admission
+	footprint atomic.Uint64 // copy of the machine's total memory footprint, for admission
 }
 
 func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *replica {
 	r := &replica{machine: m, position: p, checksums: c, events: max(events, 0)}
 	m.KeepEvents(r.events, p.Index)
 	r.timeline.Store(m.Timeline().ID)
-	r.featured.Store(m.FeatureLevel())
+	r.featureLevel.Store(m.FeatureLevel())
 	r.footprint.Store(m.MemoryFootprint().Total())
 	r.applied.advance(p.Index)
 	return r
 }
 
-// applied is what an entry of the log did.
-type applied struct {
+// applyResult is the outcome of applying one log entry.
+type applyResult struct {
 	results []task.Result
 	effects task.Effects
-	next    task.Time // of the machine's next timer
-	timer   bool      // whether there is one
+	next    task.Time // due time of the earliest timer
+	timer   bool      // whether next is valid
 	dirty   int       // bytes that the next checkpoint writes
 
 	nextSchedule task.Time // when the next tick of a schedule is due
-	schedule     bool      // whether there is one
-	newest       task.ID   // the bulk operation that was started last
+	schedule     bool      // whether nextSchedule is valid
+	newest       task.ID   // ID of the newest bulk operation
 }
 
-// apply executes an entry. After an error the machine is unchanged, and so is the position: but for task.ErrRestored, which passes
-// over the entry.
-func (r *replica) apply(l *raft.Log, want bool) (out applied, err error) {
+// apply applies a command entry. After an error, the machine and the position are unchanged. The exception is task.ErrRestored, which skips
+// the entry and so advances the position.
+func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if out.results, out.effects, err = setaside.Apply(r.machine, l, want); err != nil {
 		r.crashOnPanic(err)
 	}
-	r.featured.Store(r.machine.FeatureLevel())
+	r.featureLevel.Store(r.machine.FeatureLevel())
 	if errors.Is(err, task.ErrRestored) {
-		r.position = passed(r.position, l)
+		r.position = positionAfter(r.position, l)
 	}
 	if err != nil {
 		return out, err
 	}
-	if out.effects.Image.Timeline == 0 { // else no checkpoint may say that this is the state behind the entry: it is another
-		r.position = passed(r.position, l)
+	// A restore entry does not advance the position. The state after that entry is the restored one, and a checkpoint must not record the
+	// old state at its index.
+	if out.effects.Image.Timeline == 0 {
+		r.position = positionAfter(r.position, l)
 	}
-	r.leaving = out.effects.Image.Timeline != 0
+	r.restoring = out.effects.Image.Timeline != 0
 	out.next, out.timer = r.machine.NextTimer()
 	out.nextSchedule, out.schedule = r.machine.NextSchedule()
 	out.dirty = r.machine.DirtyBytes()
 	r.footprint.Store(r.machine.MemoryFootprint().Total())
 	out.newest = r.machine.NewestOperation()
-	if len(out.effects.Checksums) > 0 { // here, between this entry and the next, it is the same on all members
-		r.checksums.note(Checksum{Index: l.Index, Hash: r.machine.Hash()})
+	if len(out.effects.Checksums) > 0 { // hash before the next entry, so that all members hash the same state
+		r.checksums.add(Checksum{Index: l.Index, Hash: r.machine.Hash()})
 	}
 	return out, nil
 }
@@ -100,13 +102,13 @@ func (r *replica) crashOnPanic(err error) {
 	select {}
 }
 
-// passed is the position behind the next command.
-func passed(p store.Position, l *raft.Log) store.Position {
+// positionAfter returns position p advanced past the command entry l.
+func positionAfter(p store.Position, l *raft.Log) store.Position {
 	p.Index, p.Term, p.Epochs = l.Index, l.Term, p.Epochs.Pass(l.Index, l.Term, l.Data)
 	return p
 }
 
-// configure takes over a committed configuration of the cluster.
+// configure applies a committed configuration entry.
 func (r *replica) configure(l *raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,9 +120,9 @@ func (r *replica) configure(l *raft.Log) {
 func (r *replica) replace(m *task.Machine, p store.Position) {
 	m.KeepEvents(r.events, p.Index)
 	r.mu.Lock()
-	r.machine, r.position, r.leaving = m, p, false
+	r.machine, r.position, r.restoring = m, p, false
 	r.timeline.Store(m.Timeline().ID)
-	r.featured.Store(m.FeatureLevel())
+	r.featureLevel.Store(m.FeatureLevel())
 	r.footprint.Store(m.MemoryFootprint().Total())
 	r.checksums.clear()
 	r.mu.Unlock()
@@ -134,17 +136,17 @@ func (r *replica) read(fn func(m *task.Machine)) {
 	fn(r.machine)
 }
 
-// level is the cluster's feature level.
-func (r *replica) level() uint32 { return r.featured.Load() }
+// level returns the cluster's feature level.
+func (r *replica) level() uint32 { return r.featureLevel.Load() }
 
-// at returns the position.
+// at returns the position of the last applied entry.
 func (r *replica) at() store.Position {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.position
 }
 
-// indexMark is an index that only grows, and that others wait for.
+// indexMark is a monotonically increasing index that goroutines can wait for.
 type indexMark struct {
 	index   atomic.Uint64
 	waiting atomic.Int32
@@ -153,7 +155,7 @@ type indexMark struct {
 	changed chan struct{}
 }
 
-// advance raises the index.
+// advance raises the index and wakes the waiters. It ignores a lower index.
 func (m *indexMark) advance(index uint64) {
 	for {
 		old := m.index.Load()
@@ -175,12 +177,12 @@ func (m *indexMark) advance(index uint64) {
 	}
 }
 
-// wait returns when the index has been reached.
+// wait blocks until the mark reaches index or ctx is done.
 func (m *indexMark) wait(ctx context.Context, index uint64) error {
 	if m.index.Load() >= index {
 		return nil
 	}
-	m.waiting.Add(1) // before the look below: advance looks at it after its change
+	m.waiting.Add(1) // register before checking the index, or advance could miss this waiter
 	defer m.waiting.Add(-1)
 	for {
 		m.mu.Lock()

@@ -17,25 +17,25 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// OnlineRestore puts the state of a backup in the place of a running cluster's.
+// OnlineRestore describes a restore that replaces the state of a running cluster with a backup.
 //
-// The log carries it like any other change: an entry names a state file, and whoever executes the entry puts the file in the
-// place of its state. All members have the file, verified and prepared, before the entry is proposed. So the restore is executed
-// by all or by none, whoever dies or leads meanwhile.
+// The restore is replicated like any other change. A log entry names a state file, and each member replaces its state with that file when
+// it applies the entry. Every member has the verified file before the entry is proposed, so the restore takes effect on all members or on
+// none, despite crashes and elections.
 type OnlineRestore struct {
-	// Path is of the state file, as ReceiveImage returned it. Restore takes it over.
+	// Path is the state file that ReceiveImage returned. Restore takes ownership of it.
 	Path string
-	// Hash is what its state hash must be; nil: it isn't known.
+	// Hash is the expected state hash, or nil if it is unknown.
 	Hash *uint64
-	// Why is what the cluster says while it is suspended.
+	// Why is the reason that the cluster reports while it is suspended.
 	Why string
-	// Note says who restores, for the audit, which stays the cluster's own; nil: nobody is recorded.
+	// Note identifies the caller in the audit log, which the cluster keeps across the restore. If it is nil, no record is written.
 	Note *task.AuditNote
-	// DryRun verifies the state file, and ends before anything is changed.
+	// DryRun only verifies the state file, and changes nothing.
 	DryRun bool
 }
 
-// RestoreSummary says what a restore does.
+// RestoreSummary describes a restore.
 type RestoreSummary struct {
 	store.Restored
 	ClusterID string
@@ -43,24 +43,24 @@ type RestoreSummary struct {
 	Adopted bool
 }
 
-// restoring is a restore that this leader makes.
-type restoring struct{ sync.Mutex }
+// restoreLock is held while this leader performs a restore.
+type restoreLock struct{ sync.Mutex }
 
-// Restore restores, if this member leads. It returns when this member serves the restored state, which is suspended until
-// task.ResumeCluster. The cluster keeps its members and its cluster ID.
+// Restore replaces the cluster's state with a backup. It must be called on the leader, and returns once this member has the restored state.
+// The cluster keeps its members and its cluster ID, and is suspended until task.ResumeCluster.
 //
-// *NotLeaderError, ErrLevel, ErrRefused, ErrBadBackup, task.ErrNewerLevel, ErrNoSpace: the state is as it was.
-// ErrUnknownOutcome and the context's error: it may have been restored, or may yet be.
+// If the error is a *NotLeaderError, ErrLevel, ErrRefused, ErrBadBackup, task.ErrNewerLevel or ErrNoSpace, the state is unchanged. After
+// ErrUnknownOutcome or the context's error, the restore may have taken effect or may take effect later.
 func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummary, err error) {
 	defer func() { err = errors.Join(err, removeIfThere(r.Path)) }()
 	done.ClusterID = n.identity.ClusterID
 	if !n.leadership.serving() {
-		return done, n.refusal()
+		return done, n.leaderError()
 	}
-	if !n.restoring.TryLock() {
+	if !n.restoreMu.TryLock() {
 		return done, fmt.Errorf("%w: another restore is in progress", ErrRefused)
 	}
-	defer n.restoring.Unlock()
+	defer n.restoreMu.Unlock()
 	term := n.raft.CurrentTerm()
 	if err := n.awaitLevel(ctx); err != nil {
 		return done, err
@@ -80,25 +80,25 @@ func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummar
 	if err != nil || r.DryRun {
 		return done, err
 	}
-	sum, err := n.keepOwn(ctx, term, r.Path)
+	sum, err := n.stageImage(ctx, term, r.Path)
 	if err != nil {
 		return done, err
 	}
 	n.config.Logger.Warn("restoring: replacing the cluster's state with a backup", "timeline", done.Timeline.ID,
 		"backup_index", done.Was.Index, "live_tasks", done.LiveTasks, "adopts_tokens", done.Adopted)
-	// No member is taken in that hasn't got the file.
+	// Block joins, because a new member would not have the file.
 	err = n.leadership.leveler.exclude(func() error {
 		if err := n.distribute(ctx, term, sum); err != nil {
 			return err
 		}
-		n.leadership.archiver.settle(ctx)
+		n.leadership.archiver.flush(ctx)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		if n.replica.level() > done.Level {
 			return errLevelRose
 		}
-		// It can't be called back from here on, and as long as it may be on its way nobody is taken in.
+		// A proposal cannot be withdrawn, so ignore cancellation from here on. Joins must stay blocked while the entry is in flight.
 		var c task.Command = &task.InstallImage{SHA256: sum, Timeline: done.Timeline.ID, Term: term, Adopt: adopt}
 		if r.Note != nil && n.replica.level() >= task.LevelAudit {
 			c = &task.Audited{Note: *r.Note, Command: c}
@@ -111,7 +111,7 @@ func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummar
 	return done, n.awaitTimeline(ctx, done.Timeline.ID)
 }
 
-// levelTimeout is how long a restore waits for the feature level, which rises by itself soon after a cluster was founded.
+// levelTimeout is how long a restore waits for the required feature level. A new cluster reaches it shortly after bootstrap.
 const levelTimeout = 5 * time.Second
 
 func (n *Node) awaitLevel(ctx context.Context) error {
@@ -129,7 +129,7 @@ func (n *Node) awaitLevel(ctx context.Context) error {
 	return nil
 }
 
-// restoration is what a backup's state is given to take the place of this cluster's.
+// restoration returns the adjustments that the backup's state m needs in order to replace this cluster's state.
 func (n *Node) restoration(m *task.Machine, p store.Position, why string) (r task.Restoration, err error) {
 	n.replica.read(func(own *task.Machine) {
 		r = task.Restoration{
@@ -138,8 +138,7 @@ func (n *Node) restoration(m *task.Machine, p store.Position, why string) (r tas
 		}
 	})
 	if m.FeatureLevel() > r.Level {
-		return r, fmt.Errorf("%w: the backup is at feature level %d and the cluster at %d: "+
-			"upgrade all members first (rowlock cluster members)",
+		return r, fmt.Errorf("%w: the backup is at feature level %d and the cluster at %d: upgrade all members first (rowlock cluster members)",
 			ErrRefused, m.FeatureLevel(), r.Level)
 	}
 	return r, nil
@@ -160,13 +159,14 @@ func (n *Node) proposeImage(ctx context.Context, c task.Command) error {
 	return nil
 }
 
-// ReceiveImage reads a state file of a known size and digest into a file that Restore takes over. It is gone after a restart.
+// ReceiveImage stores a state file with the given digest and size in a temporary file, and returns its path for Restore. The file does not
+// survive a restart.
 //
-// ErrNoSpace: the disk hasn't room for it. ErrBadBackup: something else came.
+// It returns ErrNoSpace if the disk has no space for the file, and ErrBadBackup if the data does not match the digest or size.
 func (n *Node) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
 	if free, ok := n.checkpoints.free(); ok && free < size {
-		return "", fmt.Errorf("%w: the state file needs %d bytes, "+
-			"but member %s has only %d free", ErrNoSpace, size, n.identity.NodeID, free)
+		return "", fmt.Errorf("%w: the state file needs %d bytes, but member %s has only %d free",
+			ErrNoSpace, size, n.identity.NodeID, free)
 	}
 	path, err = n.store.ReceiveImage(sum, size, from)
 	if errors.Is(err, store.ErrCorrupt) {
@@ -175,7 +175,7 @@ func (n *Node) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) 
 	return path, err
 }
 
-// awaitTimeline returns when this member serves a timeline, or a later one.
+// awaitTimeline blocks until this member has reached timeline id or a later one and, if it is the leader, is serving again.
 func (n *Node) awaitTimeline(ctx context.Context, id uint64) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -191,7 +191,7 @@ func (n *Node) awaitTimeline(ctx context.Context, id uint64) error {
 		case <-n.fatal.done():
 			return ErrUnknownOutcome
 		case <-poll.C:
-			if at >= id && n.raft.State() != raft.Leader { // it is restored, and another member leads
+			if at >= id && n.raft.State() != raft.Leader { // the restore is complete, but leadership has moved
 				return nil
 			}
 		}
@@ -205,35 +205,35 @@ func removeIfThere(path string) error {
 	return nil
 }
 
-// ImageAnnouncement is what a leader says of the state file that it is about to have all members restore.
+// ImageAnnouncement describes a state file that the leader sends to all members before a restore.
 type ImageAnnouncement struct {
-	// Term is the leader's. A member that has heard of a later one takes no file of it.
+	// Term is the leader's term. A member that has seen a later term rejects the file.
 	Term uint64
-	// After is an entry: who has executed the log up to there executes none any more that names an earlier file.
+	// After is a log index. No entry after it refers to an earlier file, so a member that has applied it can delete such files.
 	After  uint64
 	SHA256 [sha256.Size]byte
 	Size   uint64 // in bytes
 }
 
-// errOtherLeader refuses what a leader began whose term is over: since then another one may have given out a file of its own, or
-// taken in members that have none.
+// errOtherLeader aborts a restore if the leader's term has ended. A later leader may have distributed another file, or added members that
+// do not have this one.
 var errOtherLeader = fmt.Errorf("%w: the leader has changed since the restore began: restore again", ErrRefused)
 
-// errOtherRestore refuses a restore that was prepared for the state of before another one.
+// errOtherRestore aborts a restore if another restore took effect after it was prepared.
 var errOtherRestore = fmt.Errorf("%w: another restore came first", ErrRefused)
 
-// errLevelRose refuses a restore whose state would take the cluster back to a lower feature level.
+// errLevelRose aborts a restore that would lower the cluster's feature level.
 var errLevelRose = fmt.Errorf("%w: the cluster's feature level has risen since the restore began: restore again", ErrRefused)
 
-// keptImages is held while the images that are kept are removed.
+// imagesLock is held while staged state files are removed.
 //
-// Invariant: an image that a leader has given out isn't removed by what a leader of an earlier term is still doing. That one looks
-// at the term and removes under this lock, and finds the later term, or is done before a later leader's file comes.
-type keptImages struct{ sync.Mutex }
+// A delayed request of a deposed leader must not remove a file that a later leader has distributed. dropImages therefore checks the term
+// and removes the files under this lock. Either it sees the later term, or it finishes before the later leader's file is stored.
+type imagesLock struct{ sync.Mutex }
 
-// keepOwn keeps the prepared file here. An earlier restore whose outcome nobody waited for comes to its end first: it needs its
-// own file until then.
-func (n *Node) keepOwn(ctx context.Context, term uint64, path string) (sum [sha256.Size]byte, err error) {
+// stageImage stages the prepared file on this member and returns its digest. It first commits a Tick as a barrier, because an earlier
+// restore may still be in flight and needs its own file until it is applied.
+func (n *Node) stageImage(ctx context.Context, term uint64, path string) (sum [sha256.Size]byte, err error) {
 	if _, err := n.Propose(ctx, &task.Tick{}); errors.Is(err, ErrRestored) {
 		return sum, errOtherRestore
 	} else if err != nil {
@@ -255,17 +255,17 @@ func (n *Node) keepOwn(ctx context.Context, term uint64, path string) (sum [sha2
 	return sum, n.store.AdoptImage(sum, path)
 }
 
-// dropImages removes the images that are kept, for one of a leader of the term.
+// dropImages removes the staged files to make way for a file from the leader of the given term. It fails if that term has ended.
 func (n *Node) dropImages(term uint64) error {
-	n.keptImages.Lock()
-	defer n.keptImages.Unlock()
+	n.imagesMu.Lock()
+	defer n.imagesMu.Unlock()
 	if n.raft.CurrentTerm() > term {
 		return errOtherLeader
 	}
 	return n.store.DropImages()
 }
 
-// distribute gives all other members the file.
+// distribute sends the staged file to all other members.
 func (n *Node) distribute(ctx context.Context, term uint64, sum [sha256.Size]byte) error {
 	d := n.peerMonitor.discoverer.Load()
 	servers := n.servers()
@@ -280,9 +280,8 @@ func (n *Node) distribute(ctx context.Context, term uint64, sum [sha256.Size]byt
 		}
 		wg.Go(func() {
 			if err := n.sendImage(ctx, *d, s, term, sum); err != nil {
-				errs[i] = fmt.Errorf("%w: every member must receive the restored state first, and the transfer to member %s failed: "+
-					"%w: fix it, or remove it from the cluster (rowlock cluster remove "+
-					"%s), and restore again", ErrRefused, identity.NodeOf(s.ID), err, identity.NodeOf(s.ID))
+				errs[i] = fmt.Errorf("%w: every member must receive the restored state first, and the transfer to member %s failed: %w: fix it, or remove it from the cluster (rowlock cluster remove %s), and restore again",
+					ErrRefused, identity.NodeOf(s.ID), err, identity.NodeOf(s.ID))
 			}
 		})
 	}
@@ -304,15 +303,15 @@ func (n *Node) sendImage(ctx context.Context, d Discoverer, to raft.Server, term
 	if err != nil {
 		return err
 	}
-	// It may have to execute an earlier restore first, whose image it needs until then.
+	// The recipient may not have applied an earlier restore yet, and must keep that restore's file until it has.
 	a := ImageAnnouncement{Term: term, After: n.replica.applied.index.Load(), SHA256: sum, Size: uint64(info.Size())}
 	return d.SendImage(ctx, string(to.Address), a, f)
 }
 
-// TakeImage keeps a state file that the leader is about to have all members restore, once this member has executed the log up to
-// an entry: no entry up to there needs another one.
+// TakeImage stages a state file that the leader is about to restore. It first waits until this member has applied the log up to a.After, so
+// that the previously staged files are no longer needed.
 //
-// ErrRefused: there is a later leader.
+// It returns ErrRefused if this member has seen a term later than a.Term.
 func (n *Node) TakeImage(ctx context.Context, a ImageAnnouncement, from io.Reader) error {
 	if err := n.AwaitPassed(ctx, a.After); err != nil {
 		return err
@@ -327,18 +326,18 @@ func (n *Node) TakeImage(ctx context.Context, a ImageAnnouncement, from io.Reade
 	return n.store.AdoptImage(a.SHA256, path)
 }
 
-// installImage executes a restore: the state file that the entry names takes the place of the state, at the entry's position.
+// installImage applies a restore entry. It replaces the state with the file that the entry names, at the entry's position.
 //
-// Invariant: a process that dies in it executes the entry again, or has the new state. Up to the swap of the file the old state
-// and the log are as they were; afterwards the file is at the entry's position. No checkpoint is taken in between: what the cluster keeps is
-// that of behind the entry, which must be executed once.
+// It is safe against crashes. Until the file is swapped in, the old state file and the log are unchanged, so a restarted member applies the
+// entry again. After the swap, the state file is at the entry's position. No checkpoint is allowed in between, because the records that the
+// cluster keeps already include the entry's effects, which must be applied only once.
 func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	path, err := f.store.KeptImage(c.SHA256)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoImage, err)
 	}
 	start := time.Now()
-	p := passed(f.replica.at(), l)
+	p := positionAfter(f.replica.at(), l)
 	var kept []task.Record
 	if c.Adopt == (task.Adoption{}) {
 		f.replica.read(func(m *task.Machine) { kept = m.Kept() })
@@ -350,8 +349,8 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	if err != nil {
 		return err
 	}
-	// From here on nothing is taken that the old state led to, until this member has begun anew to lead.
-	f.proposer.enter(c.Timeline)
+	// Reject proposals that are based on the old state, and accept no others until the leader-only state is rebuilt.
+	f.proposer.enterTimeline(c.Timeline)
 	if err := f.checkpoints.abandon(func() error { return f.install(&image{path: path, position: p, began: start}) }); err != nil {
 		return err
 	}
@@ -364,12 +363,12 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	return nil
 }
 
-// rebuild has this member, if it leads, begin anew what only a leader has: the state isn't the one that it was built from. It
-// is called by the goroutine that executes entries.
+// rebuild restarts the leader's components if this member is serving as leader, because they were built from a state that has been
+// replaced. It is called on the goroutine that applies entries.
 func (l *leadership) rebuild() {
-	l.replaced()
+	l.stateReplaced()
 	if !l.serves.Swap(false) {
-		return // nothing has been built yet, or it is being taken down
+		return // the components have not started yet, or are stopping
 	}
 	l.notify <- false
 	l.notify <- true

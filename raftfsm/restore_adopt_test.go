@@ -10,21 +10,21 @@ import (
 // TestRestoreAdoptsTokens restores one backup into clusters with different histories.
 func TestRestoreAdoptsTokens(t *testing.T) {
 	t.Parallel()
-	start := func(t *testing.T, size int, level uint32) *group {
-		g := newGroup(t, size, func(c *Config) { steadfast(c); supporting(level)(c) })
+	start := func(t *testing.T, size int, level uint32) *testCluster {
+		g := newCluster(t, size, func(c *Config) { stableLeader(c); supporting(level)(c) })
 		eventually(t, "the feature level has risen", func() bool { return g.leader().replica.level() == level })
 		return g
 	}
-	create := func(g *group, who, name string) {
+	create := func(g *testCluster, who, name string) {
 		put := &task.PutDocument{Space: task.SpaceToken, Name: name, Body: []byte(who), If: task.NoRevision}
-		g.insist(&task.Audited{Note: task.AuditNote{Who: who, Action: name}, Command: put})
+		g.mustApply(&task.Audited{Note: task.AuditNote{Who: who, Action: name}, Command: put})
 	}
-	revoke := func(g *group, names ...string) {
+	revoke := func(g *testCluster, names ...string) {
 		for _, name := range names {
-			g.insist(&task.DeleteDocument{Space: task.SpaceToken, Name: name})
+			g.mustApply(&task.DeleteDocument{Space: task.SpaceToken, Name: name})
 		}
 	}
-	expect := func(t *testing.T, g *group, timeline uint64, tokens, actions []string) {
+	expect := func(t *testing.T, g *testCluster, timeline uint64, tokens, actions []string) {
 		t.Helper()
 		g.awaitTimeline(timeline)
 		g.converge()
@@ -63,7 +63,7 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 	t.Run("cluster in use", func(t *testing.T) {
 		g := start(t, 1, task.SupportedLevel)
 		create(g, "new", "shared")
-		g.insist(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
+		g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
 		g.restore(b, OnlineRestore{})
 		expect(t, g, 1, []string{"shared"}, []string{"new: shared"})
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// names are those of a space's documents.
+// names returns the names of the documents in a space.
 func (m *member) names(space task.DocumentSpace) (names []string) {
 	m.Machine(func(x *task.Machine) {
 		for _, d := range x.Documents(space, "", 100) {
@@ -22,11 +22,11 @@ func (m *member) names(space task.DocumentSpace) (names []string) {
 	return names
 }
 
-// actions are what was done, by the audit.
+// actions returns the successful actions in the audit log.
 func (m *member) actions() (actions []string) {
 	m.Machine(func(x *task.Machine) {
 		for _, r := range x.Audit(0, 100) {
-			if r.Code == task.OK { // a restore is tried again when the lead moves
+			if r.Code == task.OK { // a restore may have been retried after a leader change
 				actions = append(actions, r.Who+": "+r.Action)
 			}
 		}
@@ -34,28 +34,28 @@ func (m *member) actions() (actions []string) {
 	return actions
 }
 
-// TestRestoreKeepsTokens: a restore brings no revoked token back, also none that is revoked while it is under way, locks nobody out, and
-// hides nothing from the audit. What else there is comes from the backup.
+// TestRestoreKeepsTokens checks that a restore keeps the cluster's tokens and audit log, including a revocation made during the restore.
+// Other documents must come from the backup.
 func TestRestoreKeepsTokens(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	eventually(t, "the group is at the level of documents", func() bool { return g.leader().replica.level() >= task.LevelCorrected })
+	g := newCluster(t, 3, nil)
+	eventually(t, "the cluster is at the level of documents", func() bool { return g.leader().replica.level() >= task.LevelCorrected })
 	change := func(space task.DocumentSpace, put []string, remove ...string) {
 		for _, name := range put {
-			g.insist(&task.PutDocument{Space: space, Name: name})
+			g.mustApply(&task.PutDocument{Space: space, Name: name})
 		}
 		for _, name := range remove {
-			g.insist(&task.DeleteDocument{Space: space, Name: name})
+			g.mustApply(&task.DeleteDocument{Space: space, Name: name})
 		}
 	}
 	change(task.SpaceToken, []string{"good", "leaked", "leaked later"})
 	change(task.SpaceAlert, []string{"of the backup"})
-	g.insist(&task.SetQueue{Queue: "q"})
+	g.mustApply(&task.SetQueue{Queue: "q"})
 	b := save(t, g.leader())
-	g.insist(&task.Audited{Note: task.AuditNote{Who: "eve", Action: "purge"}, Command: &task.PurgeQueue{Queue: "q"}})
+	g.mustApply(&task.Audited{Note: task.AuditNote{Who: "eve", Action: "purge"}, Command: &task.PurgeQueue{Queue: "q"}})
 	change(task.SpaceToken, []string{"new"}, "leaked")
 	change(task.SpaceAlert, []string{"new"}, "of the backup")
 	var once sync.Once
-	g.sent = func(*member) { once.Do(func() { change(task.SpaceToken, nil, "leaked later") }) }
+	g.onImage = func(*member) { once.Do(func() { change(task.SpaceToken, nil, "leaked later") }) }
 	g.restore(b, OnlineRestore{Note: &task.AuditNote{Who: "ada", Action: "restore"}})
 	check := func() {
 		t.Helper()
@@ -81,10 +81,10 @@ func TestRestoreKeepsTokens(t *testing.T) {
 	check()
 }
 
-// TestNoCheckpointInARestore: what an entry does beside its restore is executed once, so no checkpoint has it before the restored state is
-// there.
-func TestNoCheckpointInARestore(t *testing.T) {
-	g := newGroup(t, 1, nil)
+// TestNoCheckpointDuringRestore checks that no checkpoint is taken between a restore entry and the installation of its state. The entry's
+// other commands could otherwise be applied twice.
+func TestNoCheckpointDuringRestore(t *testing.T) {
+	g := newCluster(t, 1, nil)
 	m := g.leader()
 	r := newReplica(task.NewMachine(), m.replica.at(), m.replica.checksums, 0)
 	c := newCheckpointer(m.config.Checkpoints, r, m.store)
@@ -95,8 +95,8 @@ func TestNoCheckpointInARestore(t *testing.T) {
 	}
 	floor := r.at()
 	floor.Index++
-	if _, err := c.freeze(&floor, nil); !errors.Is(err, errLeaving) {
-		t.Errorf("a checkpoint in the midst of an entry: %v", err)
+	if _, err := c.freeze(&floor, nil); !errors.Is(err, errRestoring) {
+		t.Errorf("a checkpoint in the midst of an entry: got %v, want errRestoring", err)
 	}
 	r.replace(task.NewMachine(), r.at())
 	if _, err := c.freeze(nil, nil); err != nil {
@@ -104,12 +104,12 @@ func TestNoCheckpointInARestore(t *testing.T) {
 	}
 }
 
-// TestRestoreAfterTheLevelRose: a restore that was prepared at a lower feature level doesn't take the group back to it: a member could be
-// taken in that doesn't know what is in the state.
-func TestRestoreAfterTheLevelRose(t *testing.T) {
-	g := newGroup(t, 1, func(c *Config) { steadfast(c); supporting(task.LevelFeatures)(c) })
+// TestRestoreFailsIfLevelRises checks that a restore that was prepared at a lower feature level is aborted. It would lower the level, and
+// admit members that do not support the state.
+func TestRestoreFailsIfLevelRises(t *testing.T) {
+	g := newCluster(t, 1, func(c *Config) { stableLeader(c); supporting(task.LevelFeatures)(c) })
 	for i := 1; i < 3; i++ {
-		g.add(false, steadfast)
+		g.add(false, stableLeader)
 		g.join(i, true)
 	}
 	old, l := g.members[0], g.members[1]
@@ -117,12 +117,12 @@ func TestRestoreAfterTheLevelRose(t *testing.T) {
 	g.transfer(l)
 	b := save(t, l)
 	var sent atomic.Int32
-	g.sent = func(*member) {
+	g.onImage = func(*member) {
 		if sent.Add(1) == 2 {
-			g.insist(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
+			g.mustApply(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 		}
 	}
-	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, errLevelRose) && !moved(err) {
+	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, errLevelRose) && !leaderChanged(err) {
 		t.Errorf("restore: %v", err)
 	}
 	wait(t, old.done)

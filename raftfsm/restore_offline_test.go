@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// restoreOf restores a backup into new data directories for so many members.
+// restoreOf returns an offline restore of b into n new data directories.
 func restoreOf(t *testing.T, b backup, n int) *offline.Restore {
 	t.Helper()
 	r := &offline.Restore{
@@ -38,15 +38,15 @@ func restoreOf(t *testing.T, b backup, n int) *offline.Restore {
 	return r
 }
 
-// startRestored starts the members of a restored group.
-func startRestored(t *testing.T, r *offline.Restore) *group {
+// startRestored starts the members of a restored cluster.
+func startRestored(t *testing.T, r *offline.Restore) *testCluster {
 	t.Helper()
-	g := &group{t: t}
+	g := &testCluster{t: t}
 	for _, o := range r.Members {
 		c := testConfig(t, o.Dir)
 		c.NodeID, c.RaftAddr, c.Bootstrap, c.ClusterID = o.NodeID, o.Address, false, ""
 		if len(r.Members) > 1 {
-			steadily(&c.Raft)
+			relaxedTimeouts(&c.Raft)
 		}
 		g.configs = append(g.configs, c)
 		m := start(t, c)
@@ -61,21 +61,21 @@ func startRestored(t *testing.T, r *offline.Restore) *group {
 	return g
 }
 
-// aBackup is one of a group that has gone since.
-func aBackup(t *testing.T) (backup, task.Leased) {
+// backupOfStoppedCluster returns a backup of a cluster that has since stopped, and a lease that the cluster issued.
+func backupOfStoppedCluster(t *testing.T) (backup, task.Leased) {
 	t.Helper()
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 20))
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 20))
 	_, lease := g.leased()
 	b := save(t, g.leader())
 	g.members[0].close(t)
 	return b, lease
 }
 
-// TestRestoreOffline makes groups of a backup, of one and of three members.
+// TestRestoreOffline restores a backup into clusters of one and three members.
 func TestRestoreOffline(t *testing.T) {
 	t.Parallel()
-	b, lease := aBackup(t)
+	b, lease := backupOfStoppedCluster(t)
 	clusters := map[string]bool{"test": true}
 	for _, n := range []int{1, 3} {
 		r := restoreOf(t, b, n)
@@ -93,45 +93,46 @@ func TestRestoreOffline(t *testing.T) {
 		if got := g.leader().Status(); got.ClusterID != done.ClusterID || len(got.Members) != n {
 			t.Errorf("status %+v", got)
 		}
-		if r := g.insist(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
-			t.Errorf("an outcome of before: %+v", r)
+		if r := g.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
+			t.Errorf("outcome from before the restore: got %+v, want StaleToken", r)
 		}
 		if is, _ := g.suspended(g.leader()); !is {
-			t.Error("it isn't suspended")
+			t.Error("the cluster is not suspended")
 		}
-		g.insist(&task.ResumeCluster{})
-		g.insist(enqueue("q", 1))
+		g.mustApply(&task.ResumeCluster{})
+		g.mustApply(enqueue("q", 1))
 		if _, l := g.leased(); l.Token <= lease.Token {
 			t.Errorf("token %d was given out before", l.Token)
 		}
 		if _, err := r.Run(); !errors.Is(err, store.ErrLocked) {
-			t.Errorf("restore into a running member: %v", err)
+			t.Errorf("restore into a running member: got %v, want store.ErrLocked", err)
 		}
 		for i := range g.members {
 			g.members[i].close(t)
 		}
 		if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
-			t.Errorf("restore into what was used: %v", err)
+			t.Errorf("restore into a used directory: got %v, want store.ErrNotEmpty", err)
 		}
 	}
 }
 
-// TestRestoreOfflineUnfinished: no member starts from a directory into which a restore was begun, and the same restore ends it.
-func TestRestoreOfflineUnfinished(t *testing.T) {
+// TestInterruptedOfflineRestoreCanBeRepeated checks that no member starts from an interrupted restore, and that running the restore again
+// completes it.
+func TestInterruptedOfflineRestoreCanBeRepeated(t *testing.T) {
 	t.Parallel()
-	b, _ := aBackup(t)
+	b, _ := backupOfStoppedCluster(t)
 	r := restoreOf(t, b, 3)
 	if _, err := r.Run(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
-		t.Fatalf("restore into what has been restored: %v", err)
+		t.Fatalf("restore into a restored directory: got %v, want store.ErrNotEmpty", err)
 	}
 	id, _, err := store.LoadIdentity(r.Members[0].Dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// As if the process had died when one directory was complete, one marked, and one not begun.
+	// Simulate a crash with one directory complete, one marked as unfinished and one missing.
 	mark := filepath.Join(r.Members[1].Dir, "restoring")
 	if err := os.WriteFile(mark, []byte(`{"cluster_id":"`+id.ClusterID+`"}`), 0o600); err != nil {
 		t.Fatal(err)
@@ -142,10 +143,10 @@ func TestRestoreOfflineUnfinished(t *testing.T) {
 	c := testConfig(t, r.Members[1].Dir)
 	c.NodeID, c.Bootstrap, c.ClusterID = r.Members[1].NodeID, false, ""
 	if _, err := Open(c); !errors.Is(err, offline.ErrUnfinished) {
-		t.Fatalf("a member starts from an unfinished restore: %v", err)
+		t.Fatalf("a member starts from an unfinished restore: got %v, want offline.ErrUnfinished", err)
 	}
 	if err := offline.Recover(r.Members[1].Dir, "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrUnfinished) {
-		t.Errorf("recover from an unfinished restore: %v", err)
+		t.Errorf("recover from an unfinished restore: got %v, want offline.ErrUnfinished", err)
 	}
 	if _, err := r.Run(); err != nil {
 		t.Fatalf("run again: %v", err)
@@ -155,16 +156,16 @@ func TestRestoreOfflineUnfinished(t *testing.T) {
 	g.converge()
 }
 
-// TestRestoreOfflineRefused changes nothing.
-func TestRestoreOfflineRefused(t *testing.T) {
-	b, _ := aBackup(t)
+// TestFailedOfflineRestoreChangesNothing checks that a refused or failed restore leaves no state or temporary files.
+func TestFailedOfflineRestoreChangesNothing(t *testing.T) {
+	b, _ := backupOfStoppedCluster(t)
 	no := errors.New("no")
 	for name, x := range map[string]struct {
 		change func(r *offline.Restore)
 		want   error
 	}{
-		"not confirmed": {func(r *offline.Restore) { r.Confirm = func(offline.Summary) error { return no } }, no},
-		"another state": {func(r *offline.Restore) { *r.Hash ^= 1 }, store.ErrHash},
+		"not confirmed":                        {func(r *offline.Restore) { r.Confirm = func(offline.Summary) error { return no } }, no},
+		"the state changed across the restart": {func(r *offline.Restore) { *r.Hash ^= 1 }, store.ErrHash},
 		"broken off": {func(r *offline.Restore) {
 			fetch := r.Fetch
 			r.Fetch = func(to *os.File) error { return errors.Join(fetch(to), no) }
@@ -174,7 +175,7 @@ func TestRestoreOfflineRefused(t *testing.T) {
 			r.Fetch = func(to *os.File) error { return errors.Join(fetch(to), to.Truncate(64<<10)) }
 		}, store.ErrCorrupt},
 		"no members": {func(r *offline.Restore) { r.Members = nil }, offline.ErrRefused},
-		"a file of another": {func(r *offline.Restore) {
+		"unrelated file": {func(r *offline.Restore) {
 			if err := os.MkdirAll(r.Members[0].Dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -203,17 +204,18 @@ func TestRestoreOfflineRefused(t *testing.T) {
 	}
 }
 
-// TestRestoreOfflineByAWrongClock: a machine whose clock is far behind gives out nothing again of a state that was restored before.
-func TestRestoreOfflineByAWrongClock(t *testing.T) {
-	b, _ := aBackup(t)
+// TestOfflineRestoreWithSlowClock checks that a restore on a machine whose clock is far behind does not reuse the IDs and tokens of an
+// earlier restore.
+func TestOfflineRestoreWithSlowClock(t *testing.T) {
+	b, _ := backupOfStoppedCluster(t)
 	r := restoreOf(t, b, 1)
 	if _, err := r.Run(); err != nil {
 		t.Fatal(err)
 	}
 	g := startRestored(t, r)
-	g.insist(&task.ResumeCluster{})
+	g.mustApply(&task.ResumeCluster{})
 	b = save(t, g.leader())
-	lost := g.insist(enqueue("q", 1)).Items[0].ID
+	lost := g.mustApply(enqueue("q", 1)).Items[0].ID
 	_, lease := g.leased()
 	g.members[0].close(t)
 
@@ -223,18 +225,17 @@ func TestRestoreOfflineByAWrongClock(t *testing.T) {
 		t.Fatal(err)
 	}
 	g = startRestored(t, r)
-	g.insist(&task.ResumeCluster{})
-	if id := g.insist(enqueue("q", 1)).Items[0].ID; id <= lost {
-		t.Errorf("task %v came before: the last one was %v", id, lost)
+	g.mustApply(&task.ResumeCluster{})
+	if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id <= lost {
+		t.Errorf("got task ID %v, want one above %v", id, lost)
 	}
 	if _, l := g.leased(); l.Token <= lease.Token {
-		t.Errorf("token %d came before: the last one was %d", l.Token, lease.Token)
+		t.Errorf("got token %d, want one above %d", l.Token, lease.Token)
 	}
 }
 
-// TestNoCheckpointBeforeTheSwap: a member that has executed the entry of a restore, and hasn't swapped its file yet, is still
-// before the entry.
-func TestNoCheckpointBeforeTheSwap(t *testing.T) {
+// TestRestoreEntryDoesNotAdvancePosition checks that a member's position stays before a restore entry until the state file is swapped.
+func TestRestoreEntryDoesNotAdvancePosition(t *testing.T) {
 	m := task.NewMachine()
 	entry := func(c task.Command) []byte {
 		return task.AppendCommand(task.AppendHeader(nil, task.Header{Time: 1}), c)
@@ -248,6 +249,6 @@ func TestNoCheckpointBeforeTheSwap(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.at().Index; got != 8 || out.effects.Image.Timeline != 1 {
-		t.Errorf("the state is said to be that behind entry %d, and the image %+v", got, out.effects.Image)
+		t.Errorf("got position %d and image %+v, want 8 and timeline 1", got, out.effects.Image)
 	}
 }

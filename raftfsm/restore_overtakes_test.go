@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// gate is a dispatcher that holds up the goroutine that executes entries, behind the next one once it is armed.
+// gate is a dispatcher that, once armed, blocks the applying goroutine after the next entry.
 type gate struct {
 	armed   atomic.Bool
 	open    chan struct{}
@@ -39,8 +39,8 @@ func (g *gate) Applied(task.Effects) {
 	}
 }
 
-// flies reports whether a member has commands of a type in flight.
-func (m *member) flies(c task.Command) bool {
+// hasInFlight reports whether a member has a command of the same type as c in flight.
+func (m *member) hasInFlight(c task.Command) bool {
 	m.proposer.mu.Lock()
 	defer m.proposer.mu.Unlock()
 	for _, b := range m.proposer.inFlight {
@@ -51,7 +51,7 @@ func (m *member) flies(c task.Command) bool {
 	return false
 }
 
-// finished returns where a finished task is in a member's history.
+// finished returns the position of a finished task in a member's history.
 func (m *member) finished(t *testing.T, id task.ID) (ref task.FinishedRef, there bool) {
 	t.Helper()
 	err := m.Read(t.Context(), true, func(v *View) error {
@@ -65,9 +65,9 @@ func (m *member) finished(t *testing.T, id task.ID) (ref task.FinishedRef, there
 	return ref, there
 }
 
-// overtaken restores a backup, with commands in flight behind the restore, and returns what became of them; false: the leadership
-// moved meanwhile.
-func (g *group) overtaken(b backup, commands []task.Command) (answers []error, ok bool) {
+// restoreAheadOf restores a backup while commands are in flight after the restore entry, and returns their errors. ok is false if
+// leadership moved in the meantime.
+func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) (errs []error, ok bool) {
 	t := g.t
 	t.Helper()
 	l := g.leader()
@@ -76,13 +76,13 @@ func (g *group) overtaken(b backup, commands []task.Command) (answers []error, o
 	l.SetDispatcher(stop)
 	moves := func() bool { return !l.leadership.serving() }
 	var sent atomic.Int32
-	g.sent = func(*member) {
+	g.onImage = func(*member) {
 		if sent.Add(1) != 2 {
 			return
 		}
 		stop.armed.Store(true)
 		l.Submit([]task.Command{&task.Tick{}}, true, func([]task.Result, error) {})
-		eventually(t, "an entry is executed", func() bool { return !stop.armed.Load() || moves() })
+		eventually(t, "an entry is applied", func() bool { return !stop.armed.Load() || moves() })
 	}
 	restored := make(chan error, 1)
 	path := b.upload(t, l)
@@ -90,52 +90,52 @@ func (g *group) overtaken(b backup, commands []task.Command) (answers []error, o
 		_, err := l.Restore(t.Context(), OnlineRestore{Path: path})
 		restored <- err
 	}()
-	eventually(t, "the restore is in flight", func() bool { return l.flies(&task.InstallImage{}) || moves() })
+	eventually(t, "the restore is in flight", func() bool { return l.hasInFlight(&task.InstallImage{}) || moves() })
 	done := make(chan error, len(commands))
 	for _, c := range commands {
 		l.Submit([]task.Command{c}, true, func(_ []task.Result, err error) { done <- err })
 	}
 	for _, c := range commands {
-		eventually(t, "it is in flight behind the restore", func() bool { return l.flies(c) || moves() })
+		eventually(t, "the command is in flight after the restore", func() bool { return l.hasInFlight(c) || moves() })
 	}
 	ok = !moves()
 	stop.release()
 	for range commands {
 		err := take(t, done)
-		ok = ok && !moved(err)
-		answers = append(answers, err)
+		ok = ok && !leaderChanged(err)
+		errs = append(errs, err)
 	}
 	if err := take(t, restored); err != nil {
-		if ok && !moved(err) && !errors.Is(err, ErrRefused) {
+		if ok && !leaderChanged(err) && !errors.Is(err, ErrRefused) {
 			t.Error(err)
 		}
 		ok = false
 	}
-	return answers, ok
+	return errs, ok
 }
 
-// TestRestoreOvertakesCommands: what is in the log behind a restore, and was proposed before, changes nothing on any member, and its
-// callers know.
-func TestRestoreOvertakesCommands(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.Proposals.InFlight = maxInFlight })
-	ids := g.insist(enqueue("q", 5)).Items
+// TestRestoreInvalidatesCommandsInFlight checks that commands that are proposed before a restore but committed after it change nothing on
+// any member, and fail with ErrRestored.
+func TestRestoreInvalidatesCommandsInFlight(t *testing.T) {
+	g := newCluster(t, 3, func(c *Config) { c.Proposals.InFlight = maxInFlight })
+	ids := g.mustApply(enqueue("q", 5)).Items
 	done, live := ids[0].ID, ids[4].ID
-	g.insist(&task.Cancel{IDs: []task.ID{done}})
+	g.mustApply(&task.Cancel{IDs: []task.ID{done}})
 	l := g.leader()
 	b := save(t, l)
 	ref, there := l.finished(t, done)
 	if !there {
 		t.Fatal("the finished task isn't there")
 	}
-	g.insist(enqueue("q", 20))
+	g.mustApply(enqueue("q", 20))
 	commands := []task.Command{
 		&task.DeleteFinished{Refs: []task.FinishedRef{ref}}, &task.Cancel{IDs: []task.ID{live}}, enqueue("later", 3), &task.PurgeQueue{Queue: "q"},
 	}
-	eventually(t, "a restore with commands behind it", func() bool {
-		answers, ok := g.overtaken(b, commands)
-		for _, err := range answers {
+	eventually(t, "a restore with commands in flight", func() bool {
+		errs, ok := g.restoreAheadOf(b, commands)
+		for _, err := range errs {
 			if ok && !errors.Is(err, ErrRestored) {
-				t.Errorf("a command of before the restore: %v", err)
+				t.Errorf("command from before the restore: got %v, want ErrRestored", err)
 			}
 		}
 		return ok
@@ -159,7 +159,7 @@ func TestRestoreOvertakesCommands(t *testing.T) {
 		}
 	}
 	check()
-	for i := range g.members { // whoever executes the entries again passes over them again
+	for i := range g.members { // replay at startup must skip the entries too
 		g.members[i].close(t)
 		g.restart(i)
 	}
@@ -167,10 +167,10 @@ func TestRestoreOvertakesCommands(t *testing.T) {
 	check()
 }
 
-// TestProposedForAnotherTimeline: who has seen a state of before a restore proposes nothing for the one behind it.
-func TestProposedForAnotherTimeline(t *testing.T) {
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 5))
+// TestSubmitSeenRejectsOldTimeline checks that a command that is based on the state before a restore is rejected afterward.
+func TestSubmitSeenRejectsOldTimeline(t *testing.T) {
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 5))
 	l := g.leader()
 	b := save(t, l)
 	before := l.Timeline()
@@ -181,25 +181,25 @@ func TestProposedForAnotherTimeline(t *testing.T) {
 		return take(t, done)
 	}
 	if err := ask(before); !errors.Is(err, ErrRestored) {
-		t.Errorf("what was seen before: %v", err)
+		t.Errorf("old timeline: got %v, want ErrRestored", err)
 	}
 	if n := l.enqueued("q"); n != 5 {
 		t.Errorf("%d tasks were enqueued, want 5", n)
 	}
 	if err := ask(l.Timeline()); err != nil {
-		t.Errorf("what was seen behind it: %v", err)
+		t.Errorf("new timeline: %v", err)
 	}
 }
 
-// TestReplayPassesOver: a replay judges an entry of before a restore as the members did.
-func TestReplayPassesOver(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 1, s.config)
-	g.insist(enqueue("q", 5))
+// TestReplaySkipsEntryFromOldTimeline checks that a replay skips an entry from before a restore, as the members did.
+func TestReplaySkipsEntryFromOldTimeline(t *testing.T) {
+	s := newTestBucket(t)
+	g := newCluster(t, 1, s.config)
+	g.mustApply(enqueue("q", 5))
 	l := g.leader()
 	b := save(t, l)
 	g.restore(b, OnlineRestore{})
-	g.insist(&task.ResumeCluster{})
+	g.mustApply(&task.ResumeCluster{})
 	name := logarchive.TimelineName(1)
 	archived := func(what string, enough func(line logarchive.Line) bool) {
 		t.Helper()
@@ -211,12 +211,12 @@ func TestReplayPassesOver(t *testing.T) {
 	archived("a full backup of the timeline", func(line logarchive.Line) bool { return len(line.Fulls) > 0 })
 	outlived := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: l.config.Now().UnixMicro()}), enqueue("q", 3))
 	var f raft.ApplyFuture
-	eventually(t, "an entry of before the restore", func() bool {
+	eventually(t, "an entry of the old timeline is committed", func() bool {
 		f = l.raft.Apply(outlived, 0)
 		return f.Error() == nil
 	})
-	g.insist(enqueue("q", 1))
-	archived("all of it", func(line logarchive.Line) bool {
+	g.mustApply(enqueue("q", 1))
+	archived("all entries are archived", func(line logarchive.Line) bool {
 		return len(line.Segments) > 0 && line.Segments[len(line.Segments)-1].Last > f.Index()
 	})
 	if r := s.replayLine(t, name); r.LiveTasks != b.live+1 {
@@ -224,14 +224,14 @@ func TestReplayPassesOver(t *testing.T) {
 	}
 }
 
-// TestRecoverAfterRestore: what is put into the log of a stopped member is right in the timeline that it is in.
+// TestRecoverAfterRestore checks that the entries that Recover appends take effect in a restored timeline.
 func TestRecoverAfterRestore(t *testing.T) {
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 5))
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 5))
 	l := g.leader()
 	b := save(t, l)
 	g.restore(b, OnlineRestore{})
-	last := g.insist(enqueue("q", 1)).Items[0].ID
+	last := g.mustApply(enqueue("q", 1)).Items[0].ID
 	l.close(t)
 	if err := offline.Recover(g.configs[0].DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
 		t.Fatal(err)
@@ -239,8 +239,8 @@ func TestRecoverAfterRestore(t *testing.T) {
 	g.configs[0].ClusterID = ""
 	m := g.restart(0)
 	wait(t, m.Ready())
-	if id := g.insist(enqueue("q", 1)).Items[0].ID; id < last+task.SpareIDs {
-		t.Errorf("task %v, which the lost members may have given out: the last one here was %v", id, last)
+	if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id < last+task.SpareIDs {
+		t.Errorf("got task ID %v, want at least SpareIDs above %v", id, last)
 	}
 	if m.Timeline() != 1 {
 		t.Errorf("timeline %d, want 1", m.Timeline())

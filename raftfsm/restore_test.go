@@ -21,7 +21,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// backup is a state file with what a test knows of it.
+// backup is a copy of a state file, with its hash and number of live tasks.
 type backup struct {
 	path string
 	hash uint64
@@ -31,7 +31,7 @@ type backup struct {
 // save copies a member's state file, as a backup does.
 func save(t *testing.T, m *member) (b backup) {
 	t.Helper()
-	eventually(t, "a state file that has it all", func() bool {
+	eventually(t, "the state file is up to date", func() bool {
 		if err := m.checkpoints.take(nil); err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func save(t *testing.T, m *member) (b backup) {
 	return b
 }
 
-// upload puts a backup into a file of the member.
+// upload stores the backup on a member with ReceiveImage, and returns its path.
 func (b backup) upload(t testing.TB, m *member) string {
 	t.Helper()
 	content, err := os.ReadFile(b.path)
@@ -74,17 +74,17 @@ func (b backup) upload(t testing.TB, m *member) string {
 }
 
 // leased opens a session and leases a task to it.
-func (g *group) leased() (session uint64, l task.Leased) {
+func (g *testCluster) leased() (session uint64, l task.Leased) {
 	g.t.Helper()
-	session = uint64(g.insist(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
-	r := g.insist(&task.Lease{Session: session, Max: 1})
+	session = uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	r := g.mustApply(&task.Lease{Session: session, Max: 1})
 	if len(r.Leased) != 1 {
 		g.t.Fatalf("nothing to lease: %+v", r)
 	}
 	return session, r.Leased[0]
 }
 
-func (g *group) suspended(m *member) (is bool, timeline uint64) {
+func (g *testCluster) suspended(m *member) (is bool, timeline uint64) {
 	m.Machine(func(x *task.Machine) {
 		_, is = x.Suspended()
 		timeline = x.Timeline().ID
@@ -93,7 +93,7 @@ func (g *group) suspended(m *member) (is bool, timeline uint64) {
 }
 
 // awaitTimeline waits until all running members are in a timeline.
-func (g *group) awaitTimeline(id uint64) {
+func (g *testCluster) awaitTimeline(id uint64) {
 	g.t.Helper()
 	eventually(g.t, "all members are in the timeline", func() bool {
 		for _, m := range g.running() {
@@ -105,14 +105,14 @@ func (g *group) awaitTimeline(id uint64) {
 	})
 }
 
-// TestRestoreOnline puts a backup in the place of a running group's state: all members have it, nothing of before counts, and
-// the group goes on once it is resumed.
+// TestRestoreOnline restores a backup into a running cluster. All members must have the restored state, earlier leases and sessions must be
+// invalid, and dispatch must continue once the cluster is resumed.
 func TestRestoreOnline(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.ChecksumInterval = 20 * time.Millisecond })
-	kept := g.insist(enqueue("q", 5)).Items
+	g := newCluster(t, 3, func(c *Config) { c.ChecksumInterval = 20 * time.Millisecond })
+	kept := g.mustApply(enqueue("q", 5)).Items
 	session, lease := g.leased()
 	b := save(t, g.leader())
-	later := g.insist(enqueue("q", 300)).Items
+	later := g.mustApply(enqueue("q", 300)).Items
 	cluster := g.leader().Status().ClusterID
 
 	done, known := g.restore(b, OnlineRestore{Hash: &b.hash, Why: "a test"})
@@ -130,31 +130,31 @@ func TestRestoreOnline(t *testing.T) {
 				t.Errorf("%d live tasks, want %d", n, b.live)
 			}
 			if _, ok := x.Task(later[299].ID); ok {
-				t.Error("a task of after the backup is there")
+				t.Error("a task from after the backup exists")
 			}
 		})
 		if entries, err := os.ReadDir(filepath.Join(m.config.DataDir, "images")); err == nil && len(entries) > 0 {
 			t.Errorf("an image is left: %v", entries)
 		}
 	}
-	if r := g.insist(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
-		t.Errorf("an outcome of before: %+v", r)
+	if r := g.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
+		t.Errorf("outcome from before the restore: got %+v, want StaleToken", r)
 	}
-	if r := g.insist(&task.Lease{Session: session, Max: 1}); r.Code != task.UnknownSession {
-		t.Errorf("a session of before: %+v", r)
+	if r := g.mustApply(&task.Lease{Session: session, Max: 1}); r.Code != task.UnknownSession {
+		t.Errorf("session from before the restore: got %+v, want UnknownSession", r)
 	}
-	if r := g.insist(enqueue("q", 1)); r.Items[0].ID <= later[299].ID {
+	if r := g.mustApply(enqueue("q", 1)); r.Items[0].ID <= later[299].ID {
 		t.Errorf("task ID %v was given out before", r.Items[0].ID)
 	}
-	next := uint64(g.insist(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
-	if r := g.insist(&task.Lease{Session: next, Max: 1}); len(r.Leased) != 0 {
+	next := uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	if r := g.mustApply(&task.Lease{Session: next, Max: 1}); len(r.Leased) != 0 {
 		t.Errorf("leased while suspended: %+v", r)
 	}
-	g.insist(&task.ResumeCluster{})
-	if r := g.insist(&task.Lease{Session: next, Max: 1}); len(r.Leased) != 1 || r.Leased[0].Token <= lease.Token || r.Leased[0].ID != kept[0].ID {
+	g.mustApply(&task.ResumeCluster{})
+	if r := g.mustApply(&task.Lease{Session: next, Max: 1}); len(r.Leased) != 1 || r.Leased[0].Token <= lease.Token || r.Leased[0].ID != kept[0].ID {
 		t.Errorf("leased after it was resumed: %+v", r)
 	}
-	for i := range g.members { // all of it is durable
+	for i := range g.members { // the restore must survive restarts
 		g.members[i].close(t)
 		g.restart(i)
 	}
@@ -162,20 +162,20 @@ func TestRestoreOnline(t *testing.T) {
 	g.converge()
 }
 
-// TestRestoreSurvivesLeaders: a member that was down, or dies right behind the restore, has the restored state when it is back;
-// one that was far behind gets it by a snapshot.
-func TestRestoreSurvivesLeaders(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 5))
+// TestRestoreSurvivesMemberChanges checks that a leader that restarts after a restore keeps the restored state, and that a new member
+// receives it as a snapshot.
+func TestRestoreSurvivesMemberChanges(t *testing.T) {
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
-	g.insist(enqueue("q", 50))
+	g.mustApply(enqueue("q", 50))
 	g.restore(b, OnlineRestore{})
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	old := g.leader()
 	for i, m := range g.members {
 		if m == old {
 			old.close(t)
-			g.insist(enqueue("q", 1))
+			g.mustApply(enqueue("q", 1))
 			g.restart(i)
 		}
 	}
@@ -192,10 +192,10 @@ func TestRestoreSurvivesLeaders(t *testing.T) {
 	g.converge()
 }
 
-// TestRestoreRefused: what can't be restored by all changes nothing on any.
-func TestRestoreRefused(t *testing.T) {
-	g := newGroup(t, 3, steadfast)
-	g.insist(enqueue("q", 5))
+// TestRefusedRestoreChangesNothing checks that a dry run, or a restore that cannot succeed on all members, changes no member.
+func TestRefusedRestoreChangesNothing(t *testing.T) {
+	g := newCluster(t, 3, stableLeader)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
 	l := g.leader()
 	_, follower := g.follower()
@@ -210,7 +210,7 @@ func TestRestoreRefused(t *testing.T) {
 	}
 	wrong := b.hash + 1
 	if err := restore(l, func(r *OnlineRestore) { r.Hash = &wrong }); !errors.Is(err, ErrBadBackup) || !errors.Is(err, store.ErrHash) {
-		t.Errorf("another state than promised: %v", err)
+		t.Errorf("wrong hash: %v", err)
 	}
 	if err := restore(l, func(r *OnlineRestore) { flip(t, r.Path) }); !errors.Is(err, ErrBadBackup) || !errors.Is(err, store.ErrCorrupt) {
 		t.Errorf("a damaged backup: %v", err)
@@ -222,16 +222,16 @@ func TestRestoreRefused(t *testing.T) {
 	if err := restore(follower, func(*OnlineRestore) {}); !errors.As(err, &other) {
 		t.Errorf("a follower: %v", err)
 	}
-	g.hushed.Store(true)
+	g.unreachable.Store(true)
 	if err := restore(l, func(*OnlineRestore) {}); !errors.Is(err, ErrRefused) {
-		t.Errorf("members that can't be reached: %v", err)
+		t.Errorf("members that can't be reached: got %v, want ErrRefused", err)
 	}
-	g.hushed.Store(false)
+	g.unreachable.Store(false)
 	g.awaitTimeline(0)
 	g.converge()
 }
 
-// flip changes a bit of a task's payload.
+// flip flips a bit in a task's payload.
 func flip(t *testing.T, path string) {
 	t.Helper()
 	content, err := os.ReadFile(path)
@@ -248,17 +248,17 @@ func flip(t *testing.T, path string) {
 	}
 }
 
-// TestRestoreIsExecutedAgain: a member that ends between the entry and the swap of its file executes the entry when it is back.
-// A checkpoint in between must not say that the old state is that behind the entry.
-func TestRestoreIsExecutedAgain(t *testing.T) {
-	g := newGroup(t, 3, steadfast)
-	g.insist(enqueue("q", 5))
+// TestInterruptedRestoreEntryIsReapplied checks that a member that stops between a restore entry and the swap of its state file applies the
+// entry again after a restart. No checkpoint may record the old state at that entry's index.
+func TestInterruptedRestoreEntryIsReapplied(t *testing.T) {
+	g := newCluster(t, 3, stableLeader)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
-	g.insist(enqueue("q", 50))
-	var m *member // the first follower that has the file, but can't find it when it executes the entry
+	g.mustApply(enqueue("q", 50))
+	var m *member // the first follower to receive the file, which then loses it
 	var once sync.Once
 	aside := filepath.Join(t.TempDir(), "aside")
-	g.sent = func(to *member) {
+	g.onImage = func(to *member) {
 		once.Do(func() {
 			m = to
 			if err := os.Rename(filepath.Join(m.config.DataDir, "images"), aside); err != nil {
@@ -279,35 +279,35 @@ func TestRestoreIsExecutedAgain(t *testing.T) {
 	g.converge()
 }
 
-// reigns is a dispatcher that notes when its member begins and ends to lead.
-type reigns struct {
-	mu   sync.Mutex // guards told
-	told []bool
+// leadershipRecorder is a dispatcher that records the calls of Leadership.
+type leadershipRecorder struct {
+	mu    sync.Mutex // guards calls
+	calls []bool
 }
 
-func (*reigns) Companions([]task.Command) []Companion { return nil }
+func (*leadershipRecorder) Companions([]task.Command) []Companion { return nil }
 
-func (*reigns) Applied(task.Effects) {}
+func (*leadershipRecorder) Applied(task.Effects) {}
 
-func (r *reigns) Leadership(leads bool) {
+func (r *leadershipRecorder) Leadership(leads bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.told = append(r.told, leads)
+	r.calls = append(r.calls, leads)
 }
 
-func (r *reigns) all() []bool {
+func (r *leadershipRecorder) all() []bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Clone(r.told)
+	return slices.Clone(r.calls)
 }
 
-// TestRestoreRebuildsTheLeader: what the leader keeps besides the state is of the restored state.
-func TestRestoreRebuildsTheLeader(t *testing.T) {
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 5))
+// TestRestoreRebuildsLeaderState checks that a restore restarts the dispatcher and the session keeper.
+func TestRestoreRebuildsLeaderState(t *testing.T) {
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
 	l := g.leader()
-	var d reigns
+	var d leadershipRecorder
 	l.SetDispatcher(&d)
 	worker, _ := g.leased()
 	if err := l.Sessions().Renew(worker); err != nil {
@@ -315,29 +315,29 @@ func TestRestoreRebuildsTheLeader(t *testing.T) {
 	}
 	g.restore(b, OnlineRestore{})
 	if got := d.all(); !slices.Equal(got, []bool{true, false, true}) {
-		t.Errorf("the dispatcher was told %v", got)
+		t.Errorf("got Leadership calls %v, want [true false true]", got)
 	}
 	if err := l.Sessions().Renew(worker); !errors.Is(err, session.ErrUnknown) {
-		t.Errorf("renew a session of before: %v", err)
+		t.Errorf("renewing a session from before the restore: got %v, want session.ErrUnknown", err)
 	}
 }
 
-// transfer has another member lead.
-func (g *group) transfer(to *member) {
+// transfer makes the given member the leader.
+func (g *testCluster) transfer(to *member) {
 	g.t.Helper()
 	eventually(g.t, "the other member leads", func() bool {
 		if to.leadership.serving() {
 			return true
 		}
-		// A transfer that fails is tried again.
+		// A failed transfer is retried.
 		_ = g.leader().raft.LeadershipTransferToServer(identity.ServerID(to.identity), raft.ServerAddress(to.network.Addr().String())).Error()
 		return false
 	})
 }
 
-// TestStaleLeadersImage: what a leader of before is still sending takes nothing away that a later one has given out.
-func TestStaleLeadersImage(t *testing.T) {
-	g := newGroup(t, 3, steadfast)
+// TestStaleLeaderCannotReplaceImage checks that a deposed leader's image does not replace one that a later leader has distributed.
+func TestStaleLeaderCannotReplaceImage(t *testing.T) {
+	g := newCluster(t, 3, stableLeader)
 	_, f := g.follower()
 	give := func(content string, term uint64) ([sha256.Size]byte, error) {
 		sum := sha256.Sum256([]byte(content))
@@ -351,40 +351,40 @@ func TestStaleLeadersImage(t *testing.T) {
 	}
 	early, err := give("of the earlier leader", term-1)
 	if !errors.Is(err, ErrRefused) {
-		t.Errorf("an earlier leader's: %v", err)
+		t.Errorf("an earlier leader's: got %v, want ErrRefused", err)
 	}
 	if _, err := f.store.KeptImage(late); err != nil {
 		t.Errorf("the later leader's is gone: %v", err)
 	}
 	if _, err := f.store.KeptImage(early); !errors.Is(err, store.ErrNoImage) {
-		t.Errorf("the earlier leader's is kept: %v", err)
+		t.Errorf("the earlier leader's is kept: got %v, want store.ErrNoImage", err)
 	}
 	if err := f.dropImages(term - 1); !errors.Is(err, ErrRefused) {
-		t.Errorf("its own, of when it led: %v", err)
+		t.Errorf("dropImages in an old term: got %v, want ErrRefused", err)
 	}
 	if _, err := f.store.KeptImage(late); err != nil {
 		t.Errorf("the later leader's is gone: %v", err)
 	}
 }
 
-// TestRestoreEndsWithTheTerm: a leader that has lost the lead while it gave out the file, and leads again, doesn't restore: a
-// member that was taken in meanwhile hasn't got the file.
-func TestRestoreEndsWithTheTerm(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 5))
+// TestRestoreFailsAfterTermChange checks that a restore fails if the leader loses and regains leadership while distributing the file. A
+// member that joined in between does not have the file.
+func TestRestoreFailsAfterTermChange(t *testing.T) {
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
 	l := g.leader()
 	_, other := g.follower()
 	fresh := g.add(false, nil)
 	var once sync.Once
-	g.sent = func(*member) {
+	g.onImage = func(*member) {
 		once.Do(func() {
 			g.transfer(other)
 			g.join(3, true)
 			g.transfer(l)
 		})
 	}
-	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, ErrRefused) && !moved(err) {
+	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, ErrRefused) && !leaderChanged(err) {
 		t.Errorf("restore: %v", err)
 	}
 	wait(t, fresh.Ready())
@@ -395,16 +395,16 @@ func TestRestoreEndsWithTheTerm(t *testing.T) {
 	}
 }
 
-// TestRestoreCalledOff: who gives up before anything is proposed has changed nothing.
-func TestRestoreCalledOff(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 5))
+// TestCancelledRestoreChangesNothing cancels a restore before its entry is proposed.
+func TestCancelledRestoreChangesNothing(t *testing.T) {
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
-	err := g.again("an answer", func(l *member) error {
+	err := g.onLeader("a definite response", func(l *member) error {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var sent atomic.Int32
-		g.sent = func(*member) {
+		g.onImage = func(*member) {
 			if sent.Add(1) == 2 {
 				cancel()
 			}
@@ -413,18 +413,18 @@ func TestRestoreCalledOff(t *testing.T) {
 		return err
 	})
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("restore: %v", err)
+		t.Errorf("restore: got %v, want context.Canceled", err)
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	g.awaitTimeline(0)
 	g.converge()
 }
 
-// TestRestoreDiesBeforeTheLogIsCut: the entries up to a restore, its own but the last one, are gone after a start, as whoever is
-// behind must get the state: nobody has the file any more that the entry names.
-func TestRestoreDiesBeforeTheLogIsCut(t *testing.T) {
-	g := newGroup(t, 1, nil)
-	g.insist(enqueue("q", 5))
+// TestLogBeforeRestoreIsDroppedAtStartup simulates a crash between a restore and the deletion of the earlier entries, which startup must
+// then delete. A lagging member needs a snapshot instead of those entries, because the file that the restore entry names no longer exists.
+func TestLogBeforeRestoreIsDroppedAtStartup(t *testing.T) {
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("q", 5))
 	l := g.leader()
 	b := save(t, l)
 	g.restore(b, OnlineRestore{})
@@ -444,7 +444,7 @@ func TestRestoreDiesBeforeTheLogIsCut(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	// The state is where the entry left it.
+	// The state file is at the restore entry.
 	p := store.Position{Index: at, Term: 0}
 	editLog(t, l.config.DataDir, func(log *store.LogStore) {
 		var e raft.Log

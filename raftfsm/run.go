@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// stopTimeout is how long a stopping node waits for what is in flight, and for raft.
+	// stopTimeout is how long a stopping node waits for the entries in flight, and for raft to shut down.
 	stopTimeout = 3 * time.Second
-	// readyPoll is how often a follower looks whether it has caught up for the first time.
+	// readyPoll is the interval for polling conditions that have no notification, such as a follower catching up.
 	readyPoll = 20 * time.Millisecond
 )
 
-// Run runs the node until ctx is done, and then stops it in order: leadership is handed over, what is in flight ends,
-// the state file takes a last checkpoint, and raft and the files are closed. It returns nil, or the failure after which
-// the process must end. It is called once.
+// Run runs the node until ctx is done, and then shuts it down in order. It transfers leadership, waits for the entries in flight, writes a
+// final checkpoint, stops Raft and closes the files.
+//
+// Run returns nil after a normal shutdown. If it returns an error, the process must exit. It must be called only once.
 func (n *Node) Run(ctx context.Context) error {
-	p := &parts{}
+	p := &runGroups{}
 	p.flush, p.stopFlush = context.WithCancel(context.Background())
 	p.work, p.stopWork = context.WithCancel(context.Background())
 	p.lead, p.stopLead = context.WithCancel(context.Background())
@@ -31,44 +32,44 @@ func (n *Node) Run(ctx context.Context) error {
 	defer p.stopLead()
 	p.flushing.Go(func() { n.proposer.flush(p.flush) })
 	p.watching.Go(n.proposer.watch)
-	p.working.Go(func() { n.tendOutput(p.work) })
+	p.working.Go(func() { n.maintainOutput(p.work) })
 	p.working.Go(func() { n.checkpoints.run(p.work) })
 	p.working.Go(func() { n.awaitReady(p.work) })
 	p.working.Go(func() { n.peerMonitor.run(p.work) })
 	p.working.Go(func() { n.failover.run(p.work) })
-	p.working.Go(func() { n.vacuums(p.work) })
+	p.working.Go(func() { n.runVacuums(p.work) })
 	p.working.Go(func() { n.leaderHealth.run(p.work) })
-	p.working.Go(func() { n.reclaims(p.work) })
+	p.working.Go(func() { n.runReclaims(p.work) })
 	p.working.Go(func() { (&memoryMonitor{node: n}).run(p.work) })
 	p.leading.Go(func() { n.leadership.run(p.lead) })
 	select {
 	case <-ctx.Done():
 		n.config.Logger.Info("stopping")
-		n.wind(p)
+		n.drain(p)
 		n.stopping.Store(true)
-		within(2*stopTimeout, func() { n.shut(p) })
+		runWithTimeout(2*stopTimeout, func() { n.shutdown(p) })
 	case <-n.fatal.done():
 		n.config.Logger.Error("this member cannot continue", "error", n.fatal.get())
 		n.stopping.Store(true)
 		n.proposer.close(ErrStopped)
 		n.proposer.abandon()
-		// What hangs or has failed can't be closed in order: the process ends.
-		within(stopTimeout, func() { n.shut(p) })
+		// A stalled or failed component may prevent an orderly shutdown. The process exits regardless.
+		runWithTimeout(stopTimeout, func() { n.shutdown(p) })
 	}
 	n.metrics.unregister()
 	return n.fatal.get()
 }
 
-// parts are the goroutines of a running node.
-type parts struct {
-	flush, work, lead             context.Context // each is one group's, made and ended by Run
+// runGroups holds the goroutine groups of a running node, which are stopped separately.
+type runGroups struct {
+	flush, work, lead             context.Context // one context per group, created and cancelled by Run
 	stopFlush, stopWork, stopLead context.CancelFunc
 	flushing, watching            sync.WaitGroup
 	working, leading              sync.WaitGroup
 }
 
-// wind ends what a healthy node does: it hands over, finishes, and makes the state durable.
-func (n *Node) wind(p *parts) {
+// drain is the first phase of a graceful shutdown. It transfers leadership, waits for the entries in flight and writes a checkpoint.
+func (n *Node) drain(p *runGroups) {
 	n.stepDown()
 	n.stopping.Store(true)
 	p.stopLead()
@@ -85,9 +86,9 @@ func (n *Node) wind(p *parts) {
 	}
 }
 
-// shut stops raft, answers who still waits, and closes the files. Raft stops first: it writes the log, and its
-// snapshots write the state.
-func (n *Node) shut(p *parts) {
+// shutdown stops raft, fails the remaining proposals and closes the files. raft must stop first, because it writes the log and its
+// snapshots write the state file.
+func (n *Node) shutdown(p *runGroups) {
 	p.stopLead()
 	p.stopWork()
 	n.transfers.stop()
@@ -108,8 +109,8 @@ func (n *Node) shut(p *parts) {
 	p.watching.Wait()
 }
 
-// within runs fn, and returns when it has ended or the time is over.
-func within(d time.Duration, fn func()) {
+// runWithTimeout runs fn and waits at most d for it to return.
+func runWithTimeout(d time.Duration, fn func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -121,10 +122,10 @@ func within(d time.Duration, fn func()) {
 	}
 }
 
-// stepDown hands leadership to another voter, if this member leads and there is one. It returns when that has happened
-// or failed, after an election timeout or two.
+// stepDown transfers leadership to another voter, if this member is the leader and there is one. It returns when the transfer has succeeded
+// or failed, which takes at most about two election timeouts.
 func (n *Node) stepDown() {
-	if n.raft.State() != raft.Leader || aloneIn(n.raft, identity.ServerID(n.identity)) {
+	if n.raft.State() != raft.Leader || isOnlyVoter(n.raft, identity.ServerID(n.identity)) {
 		return
 	}
 	err := n.handOver(func() raft.Future { return n.raft.LeadershipTransfer() })
@@ -133,7 +134,7 @@ func (n *Node) stepDown() {
 	}
 }
 
-// awaitReady closes ready.
+// awaitReady closes n.ready once this member leads or has caught up with a leader.
 func (n *Node) awaitReady(ctx context.Context) {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -155,7 +156,7 @@ func (n *Node) awaitReady(ctx context.Context) {
 	}
 }
 
-// fatal is the first failure after which the node can't go on.
+// fatal records the first error that the node cannot recover from.
 type fatal struct {
 	once   sync.Once
 	failed chan struct{} // closed when err is set
@@ -164,7 +165,7 @@ type fatal struct {
 
 func newFatal() *fatal { return &fatal{failed: make(chan struct{})} }
 
-// fail ends the node. Only the first call counts. It never blocks: it is called from raft's goroutines.
+// fail records an error and makes Run stop the node. Only the first call has an effect. It never blocks, so raft's goroutines may call it.
 func (f *fatal) fail(what string, err error) {
 	f.once.Do(func() {
 		f.err = &fatalError{what: what, err: err}
@@ -172,7 +173,7 @@ func (f *fatal) fail(what string, err error) {
 	})
 }
 
-// done is closed by the first failure, after which get returns it.
+// done returns a channel that is closed by the first failure, which get then returns.
 func (f *fatal) done() <-chan struct{} { return f.failed }
 
 func (f *fatal) get() error {

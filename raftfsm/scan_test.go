@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// reader is for scans.
+// reader returns a Reader for linearizable scans.
 func (m *member) reader(t *testing.T) Reader {
 	return func(fn func(*View) error) error { return m.Read(t.Context(), false, fn) }
 }
@@ -29,19 +29,19 @@ func where(t *testing.T, text string) *filter.Filter {
 	return f
 }
 
-// free is a context that is done where somebody looks whether it is while the state can't be written.
-type free struct {
-	context.Context // it is one
-	replica         *replica
-	looks           atomic.Int64
-	held            atomic.Bool
+// lockCheckContext is a context whose Err method fails if it is called under the state lock.
+type lockCheckContext struct {
+	context.Context
+	replica *replica
+	calls   atomic.Int64
+	held    atomic.Bool
 }
 
 var errHeld = errors.New("a filter is evaluated while writes have to wait")
 
-func (f *free) Err() error {
-	f.looks.Add(1)
-	for begin := time.Now(); !f.replica.mu.TryLock(); runtime.Gosched() { // others have it for moments
+func (f *lockCheckContext) Err() error {
+	f.calls.Add(1)
+	for begin := time.Now(); !f.replica.mu.TryLock(); runtime.Gosched() { // other goroutines hold the lock briefly
 		if f.held.Load() || time.Since(begin) > 10*time.Second {
 			f.held.Store(true)
 			return errHeld
@@ -51,32 +51,32 @@ func (f *free) Err() error {
 	return f.Context.Err()
 }
 
-// scanned has tasks that wait, and others that ended.
-func scanned(t *testing.T, n int) *group {
-	g := newGroup(t, 1, patient)
+// clusterWithTasks returns a cluster with n pending and n cancelled tasks.
+func clusterWithTasks(t *testing.T, n int) *testCluster {
+	g := newCluster(t, 1, noExpiry)
 	c := &task.Enqueue{}
 	for i := range n {
 		c.Tasks = append(c.Tasks, task.NewTask{Queue: "q", Kind: fmt.Sprint("k", i%7), Priority: uint8(i % 10), Payload: fmt.Appendf(nil, `{"n":%d}`, i)})
 	}
-	g.insist(c)
+	g.mustApply(c)
 	gone := &task.Cancel{}
-	for _, item := range g.insist(enqueue("r", n)).Items {
+	for _, item := range g.mustApply(enqueue("r", n)).Items {
 		gone.IDs = append(gone.IDs, item.ID)
 	}
-	g.insist(gone)
+	g.mustApply(gone)
 	return g
 }
 
-// TestScanHoldsNobodyUp: whatever takes long is evaluated while the member goes on, of live tasks and of finished ones.
-func TestScanHoldsNobodyUp(t *testing.T) {
+// TestScanEvaluatesOutsideLock checks that expensive filters are evaluated outside the state lock, for live and finished tasks.
+func TestScanEvaluatesOutsideLock(t *testing.T) {
 	const n = 500
-	g := scanned(t, n)
+	g := clusterWithTasks(t, n)
 	m := g.leader()
 	for _, text := range []string{
 		`id.matches("[0-9A-Z]{13}")`, `[1, 2].exists(x, x == 2)`, `payload_bytes > 0 && [queue].exists(q, q.matches("q|r"))`, `queue.matches("^(q|r){900}$") || true == (priority < 10)`,
 	} {
 		for _, state := range []task.State{task.Pending, task.Cancelled} {
-			ctx := &free{Context: t.Context(), replica: m.replica}
+			ctx := &lockCheckContext{Context: t.Context(), replica: m.replica}
 			next := Scan{States: []task.State{state}, Filter: where(t, text)}
 			count, each := next, next
 			found, counted, shown := 0, uint64(0), 0
@@ -99,38 +99,38 @@ func TestScanHoldsNobodyUp(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if found != n || counted != n || shown != n || next.Visited != n || count.Visited != n || ctx.looks.Load() < n {
-				t.Errorf("%s, %s: found %d, counted %d, shown %d of %d; visited %d and %d, %d looks", text, state, found, counted, shown, n, next.Visited, count.Visited, ctx.looks.Load())
+			if found != n || counted != n || shown != n || next.Visited != n || count.Visited != n || ctx.calls.Load() < n {
+				t.Errorf("%s, %s: found %d, counted %d, shown %d of %d; visited %d and %d, %d context checks", text, state, found, counted, shown, n, next.Visited, count.Visited, ctx.calls.Load())
 			}
 		}
 	}
 }
 
-// TestEachPausesForOthers: without a filter all tasks are shown where they are, each once and with its last error, in portions between which the
-// member goes on.
-func TestEachPausesForOthers(t *testing.T) {
+// TestEachReleasesLockBetweenPortions checks that Each without a filter visits every task once, with its last error, and releases the state
+// lock between portions.
+func TestEachReleasesLockBetweenPortions(t *testing.T) {
 	const n = 300
-	g := newGroup(t, 1, patient)
-	f := newFailing(g, "q")
-	f.bury("q", n, "boom")
-	g.insist(enqueue("q", n)) // which aren't asked for
-	looks, shown := 0, map[task.ID]string{}
+	g := newCluster(t, 1, noExpiry)
+	f := newFailingWorker(g, "q")
+	f.deadLetters("q", n, "boom")
+	g.mustApply(enqueue("q", n)) // pending tasks, which the scan must skip
+	calls, shown := 0, map[task.ID]string{}
 	read := func(fn func(*View) error) error {
-		looks++
+		calls++
 		return g.leader().Read(t.Context(), false, fn)
 	}
 	s := Scan{States: []task.State{task.DeadLetter}}
 	for !s.End {
 		if err := s.Each(t.Context(), read, func(x *task.Task) {
-			for begin := time.Now(); time.Since(begin) < query.ScanTime/20; { // it is slow
+			for begin := time.Now(); time.Since(begin) < query.ScanTime/20; { // simulate a slow callback
 			}
 			shown[x.ID] += strings.Clone(filter.LastError(x))
 		}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(shown) != n || s.Visited != n || looks < 5 {
-		t.Errorf("shown are %d of %d, visited %d, in %d portions", len(shown), n, s.Visited, looks)
+	if len(shown) != n || s.Visited != n || calls < 5 {
+		t.Errorf("shown are %d of %d, visited %d, in %d portions", len(shown), n, s.Visited, calls)
 	}
 	for id, text := range shown {
 		if text != "boom" {
@@ -139,30 +139,30 @@ func TestEachPausesForOthers(t *testing.T) {
 	}
 }
 
-// leaving is a caller who goes away after some looks.
-type leaving struct {
-	context.Context // it is one
-	after           int64
-	looks           atomic.Int64
+// expiringContext is a context that is cancelled after a number of calls of Err.
+type expiringContext struct {
+	context.Context
+	after int64
+	calls atomic.Int64
 }
 
-func (l *leaving) Err() error {
-	if l.looks.Add(1) > l.after {
+func (l *expiringContext) Err() error {
+	if l.calls.Add(1) > l.after {
 		return context.Canceled
 	}
 	return nil
 }
 
-// TestScanEndsWithItsCaller: a scan stands before the task at which its caller went away, and goes on with it.
-func TestScanEndsWithItsCaller(t *testing.T) {
+// TestScanResumesAfterCancellation checks that a cancelled scan resumes at the task at which it stopped.
+func TestScanResumesAfterCancellation(t *testing.T) {
 	const n = 300
-	g := scanned(t, n)
+	g := clusterWithTasks(t, n)
 	for _, state := range []task.State{task.Pending, task.Cancelled} {
 		scan := Scan{States: []task.State{state}, Filter: where(t, `payload_bytes > 0 && [1].exists(x, x == 1)`)}
 		met := map[task.ID]bool{}
 		stopped := 0
-		for looks := int64(0); !scan.End; looks += 10 {
-			tasks, err := scan.Next(&leaving{Context: t.Context(), after: looks}, g.leader().reader(t), n)
+		for calls := int64(0); !scan.End; calls += 10 {
+			tasks, err := scan.Next(&expiringContext{Context: t.Context(), after: calls}, g.leader().reader(t), n)
 			if err != nil && !errors.Is(err, context.Canceled) {
 				t.Fatal(err)
 			}
@@ -171,7 +171,7 @@ func TestScanEndsWithItsCaller(t *testing.T) {
 			}
 			for i := range tasks {
 				if met[tasks[i].ID] {
-					t.Fatalf("task %s comes again", tasks[i].ID)
+					t.Fatalf("task %s was returned twice", tasks[i].ID)
 				}
 				met[tasks[i].ID] = true
 			}
@@ -182,9 +182,9 @@ func TestScanEndsWithItsCaller(t *testing.T) {
 	}
 }
 
-// TestScanShowsExamples: who counts tasks gets to see some of them without a second search.
-func TestScanShowsExamples(t *testing.T) {
-	g := scanned(t, 200)
+// TestCountCollectsExamples checks that Count returns example tasks without a second scan.
+func TestCountCollectsExamples(t *testing.T) {
+	g := clusterWithTasks(t, 200)
 	for _, text := range []string{`attempt == 0`, `payload.n >= 0`, `id.matches("0")`} {
 		scan := Scan{Queue: "q", Filter: where(t, text), Examples: 3}
 		n := uint64(0)

@@ -13,7 +13,7 @@ import (
 
 const usecond = task.Duration(1_000_000)
 
-// putSchedule is a schedule whose ticks begin now.
+// putSchedule returns a command for a schedule that starts at now.
 func putSchedule(name, expression string, now time.Time, policy task.SchedulePolicy) *task.PutSchedule {
 	spec := task.ScheduleSpec{Expression: expression}
 	parsed, err := cron.Stored(&spec)
@@ -27,10 +27,10 @@ func putSchedule(name, expression string, now time.Time, policy task.SchedulePol
 	}
 }
 
-// putAll proposes schedules, many in an entry.
-func (g *group) putAll(n int, expression string, policy task.SchedulePolicy) {
+// putAll creates n schedules concurrently, so that they share entries.
+func (g *testCluster) putAll(n int, expression string, policy task.SchedulePolicy) {
 	g.t.Helper()
-	g.insist(putSchedule("s0", expression, time.Now(), policy)) // until the feature level allows it
+	g.mustApply(putSchedule("s0", expression, time.Now(), policy)) // retries until the feature level allows schedules
 	type outcome struct {
 		c   task.Command
 		err error
@@ -41,8 +41,8 @@ func (g *group) putAll(n int, expression string, policy task.SchedulePolicy) {
 		g.leader().Submit([]task.Command{c}, false, func(_ []task.Result, err error) { results <- outcome{c, err} })
 	}
 	for i := 1; i < n; i++ {
-		if r := take(g.t, results); moved(r.err) {
-			g.insist(r.c)
+		if r := take(g.t, results); leaderChanged(r.err) {
+			g.mustApply(r.c)
 		} else if r.err != nil {
 			g.t.Fatal(r.err)
 		}
@@ -60,15 +60,15 @@ func fired(m *member, name string) (entries []task.LedgerEntry) {
 	return entries
 }
 
-// TestSchedulesSurviveFailover closes the leader while many schedules fire every second. Each tick makes exactly one task, and
-// none is left out, but for one that is due when its schedule is paused at the end.
+// TestSchedulesSurviveFailover stops the leader while many schedules fire every second. Each tick must create exactly one task, except a
+// tick that is due when its schedule is paused at the end.
 func TestSchedulesSurviveFailover(t *testing.T) {
 	t.Parallel()
 	n, seconds := 1000, 6
 	if testing.Short() {
 		n, seconds = 200, 4
 	}
-	g := newGroup(t, 3, nil)
+	g := newCluster(t, 3, nil)
 	g.putAll(n, "* * * * * *", task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * usecond, Ledger: 1000})
 	atLeast := func(entries int) {
 		t.Helper()
@@ -80,7 +80,7 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 	g.leader().close(t)
 	atLeast(seconds)
 	for i := range n {
-		g.insist(&task.SetSchedulePaused{Name: fmt.Sprintf("s%d", i), Paused: true})
+		g.mustApply(&task.SetSchedulePaused{Name: fmt.Sprintf("s%d", i), Paused: true})
 	}
 	g.converge()
 	made := map[string]task.ID{} // tasks by tick
@@ -100,12 +100,13 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 		entries := fired(g.leader(), name)
 		for j, e := range entries {
 			if j > 0 && e.Nominal != entries[j-1].Nominal+usecond || made[fmt.Sprint(name, e.Nominal)] != e.Task {
-				t.Fatalf("%s: entry %+v behind %+v, its task is %v", name, e, entries[max(0, j-1)], made[fmt.Sprint(name, e.Nominal)])
+				t.Fatalf("%s: entry %+v after %+v, its task is %v", name, e, entries[max(0, j-1)], made[fmt.Sprint(name, e.Nominal)])
 			}
 			switch {
 			case e.Outcome == task.TickFired && e.Task != 0:
 				ticks++
-			case e.Outcome == task.TickSkipped && e.Code == task.SchedulePaused && j == len(entries)-1: // it was due when the pause came
+			// The tick was due when the schedule was paused.
+			case e.Outcome == task.TickSkipped && e.Code == task.SchedulePaused && j == len(entries)-1:
 			default:
 				t.Fatalf("%s: entry %+v", name, e)
 			}
@@ -116,12 +117,12 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 	}
 }
 
-// TestSchedulesAndTheClock restarts a node under clocks that are set wrong: back, and no tick fires twice; far ahead, and the
-// misfire policy says what fires.
-func TestSchedulesAndTheClock(t *testing.T) {
+// TestSchedulesWithWrongClock restarts a node with a wrong clock. If the clock is behind, no tick may fire twice. If it is far ahead, the
+// misfire policy must decide which ticks fire.
+func TestSchedulesWithWrongClock(t *testing.T) {
 	t.Parallel()
 	dir, now := t.TempDir(), time.Now()
-	const grace = 60 * usecond // no busy machine keeps a tick waiting for so long
+	const grace = 60 * usecond // longer than a busy machine delays a tick
 	boot := func(offset time.Duration) *member {
 		c := testConfig(t, dir)
 		c.Now = func() time.Time { return time.Now().Add(offset) }
@@ -157,7 +158,7 @@ func TestSchedulesAndTheClock(t *testing.T) {
 	late, missed := 0, 0
 	for i, e := range entries {
 		if i > 0 && e.Nominal <= entries[i-1].Nominal {
-			t.Errorf("%+v behind %+v", e, entries[i-1])
+			t.Errorf("%+v after %+v", e, entries[i-1])
 		}
 		if e.Outcome == task.TickMissed {
 			missed++
@@ -170,14 +171,14 @@ func TestSchedulesAndTheClock(t *testing.T) {
 	}
 }
 
-// BenchmarkSchedulesAtOnce has 10,000 schedules due in the same second: how long it takes until all tasks are there, and how
-// long another's enqueue takes meanwhile, at worst.
+// BenchmarkSchedulesAtOnce makes 10,000 schedules due in the same second. It reports the time until all tasks exist, and the worst latency
+// of a concurrent enqueue.
 func BenchmarkSchedulesAtOnce(b *testing.B) {
 	const n = 10_000
-	g := newGroup(b, 3, func(c *Config) { c.Raft = RaftConfig{} }) // the defaults: a busy machine costs nobody leadership
+	g := newCluster(b, 3, func(c *Config) { c.Raft = RaftConfig{} }) // the default timeouts tolerate a busy machine
 	for range b.N {
 		at := time.Now().Add(20 * time.Second).Truncate(time.Second)
-		g.insist(putSchedule("s0", "@daily", time.Now(), task.SchedulePolicy{}))
+		g.mustApply(putSchedule("s0", "@daily", time.Now(), task.SchedulePolicy{}))
 		results := make(chan error, n)
 		for i := range n {
 			c := putSchedule(fmt.Sprintf("s%d", i), fmt.Sprintf("%d %d * * *", i%60, i%24), time.Now(), task.SchedulePolicy{Overlap: task.OverlapAllow})

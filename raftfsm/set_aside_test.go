@@ -15,16 +15,16 @@ import (
 
 // TestReplayPassesPanickingEntry restores an archive with a version that panics on an entry that the cluster applied.
 func TestReplayPassesPanickingEntry(t *testing.T) {
-	s := newShelf(t)
-	g := newGroup(t, 1, s.config)
-	g.insist(enqueue("q", 1))
+	s := newTestBucket(t)
+	g := newCluster(t, 1, s.config)
+	g.mustApply(enqueue("q", 1))
 	s.archived(g)
-	g.insist(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "panics-in-replay"}}})
-	g.insist(&task.Cancel{IDs: []task.ID{g.insist(enqueue("q", 3)).Items[2].ID}})
-	g.insist(&task.Checksum{})
+	g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "panics-in-replay"}}})
+	g.mustApply(&task.Cancel{IDs: []task.ID{g.mustApply(enqueue("q", 3)).Items[2].ID}})
+	g.mustApply(&task.Checksum{})
 	hashes := g.leader().Checksums()
 	agreed := hashes[len(hashes)-1]
-	g.insist(&task.Checksum{Agreed: agreed.Index, Hash: agreed.Hash})
+	g.mustApply(&task.Checksum{Agreed: agreed.Index, Hash: agreed.Hash})
 	s.archived(g)
 	g.leader().close(t)
 

@@ -16,10 +16,10 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// snapshots is raft's snapshot store. There is one snapshot, the state file: its index, term and configuration are
-// those of the file's position, so that raft and the file can't disagree about what the file holds.
+// snapshots implements raft.SnapshotStore. The only snapshot is the state file. Its index, term and configuration are read from the file's
+// position, so raft and the file cannot disagree about the file's contents.
 type snapshots struct {
-	sending     *atomic.Int32 // members that are being sent the state
+	sending     *atomic.Int32 // number of snapshots being sent
 	store       *store.Store
 	checkpoints *checkpointer
 	compactor   *compactor
@@ -27,7 +27,7 @@ type snapshots struct {
 	dir         string
 
 	mu       sync.Mutex // guards received
-	received *image     // from a leader, verified, not yet restored
+	received *image     // verified snapshot from the leader that is not installed yet
 }
 
 // image is a state file that was received from a leader.
@@ -35,13 +35,13 @@ type image struct {
 	id       string
 	path     string
 	position store.Position
-	began    time.Time // when its first byte came
+	began    time.Time // when the first byte arrived
 }
 
 var _ raft.SnapshotStore = (*snapshots)(nil)
 
-// meta describes the state file at a position.
-func meta(p store.Position) *raft.SnapshotMeta {
+// snapshotMeta returns the metadata of the state file at position p.
+func snapshotMeta(p store.Position) *raft.SnapshotMeta {
 	return &raft.SnapshotMeta{
 		Version: raft.SnapshotVersionMax,
 		ID:      fmt.Sprintf("state-%d-%d", p.Term, p.Index),
@@ -50,17 +50,17 @@ func meta(p store.Position) *raft.SnapshotMeta {
 	}
 }
 
-// List returns the one snapshot, or none while nothing has been checkpointed.
+// List returns the state file as the only snapshot, or no snapshot before the first checkpoint.
 func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	p := s.store.Position()
 	if p.Index == 0 || len(p.Configuration) == 0 {
 		return nil, nil
 	}
-	return []*raft.SnapshotMeta{meta(p)}, nil
+	return []*raft.SnapshotMeta{snapshotMeta(p)}, nil
 }
 
-// Open streams the state file as it is when the stream begins, which may be later than what List said; or an image that
-// was received.
+// Open opens the received snapshot if it has the given ID. Otherwise it opens the current state file, which may be newer than the snapshot
+// that List reported.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	received := s.received
@@ -70,7 +70,7 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		if err != nil {
 			return nil, nil, fmt.Errorf("open received state: %w", err)
 		}
-		return meta(received.position), f, nil
+		return snapshotMeta(received.position), f, nil
 	}
 	view, err := s.store.View()
 	if err != nil {
@@ -81,22 +81,24 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		view.Close()
 		return nil, nil, errors.New("nothing has been checkpointed yet")
 	}
-	m := meta(p)
+	m := snapshotMeta(p)
 	m.Size = view.Size()
 	return m, &snapshotStream{snapshots: s, view: view, release: s.compactor.hold(p.Index)}, nil
 }
 
-// snapshotStream sends the state file, and keeps the log behind it until the member that gets it has loaded it.
+// snapshotStream reads the state file for a follower. It pins the log entries after the snapshot, which the follower needs once it has
+// loaded the snapshot.
 type snapshotStream struct {
 	snapshots *snapshots
-	view      *store.View // until source takes over
+	view      *store.View // owned by the stream until source is set
 	source    io.ReadCloser
 	release   func(linger bool)
-	began     time.Time // of the first Read
+	began     time.Time // time of the first Read
 	sent      bool
 }
 
-// Read begins the copy: not Open, as raft opens the snapshot before it knows whether the member can be reached.
+// Read starts the copy on its first call. Open does not start it, because raft opens a snapshot before it knows whether the follower is
+// reachable.
 func (s *snapshotStream) Read(b []byte) (int, error) {
 	if s.source == nil {
 		s.began = time.Now()
@@ -127,14 +129,14 @@ func (s *snapshotStream) Close() error {
 	return s.source.Close()
 }
 
-// stream copies the file beside itself and sends the copy: a slow member mustn't keep a transaction open, which keeps
-// bbolt from using its free pages again. Where there is no room for a copy, it sends from the transaction. It takes the
-// view over, unless it fails.
+// stream copies the state file and returns a reader of the copy. A slow follower must not keep a read transaction open, because that
+// prevents bbolt from reusing free pages. Only if there is no space for a copy does stream read from the transaction. On success, it takes
+// ownership of view.
 func (s *snapshots) stream(view *store.View) (io.ReadCloser, error) {
-	if !roomFor(s.dir, view.Size()) {
+	if !hasSpaceFor(s.dir, view.Size()) {
 		return pipe(view), nil
 	}
-	image, err := s.store.ImageOf(context.Background(), view, nil) // raft ends a stream by closing it
+	image, err := s.store.ImageOf(context.Background(), view, nil) // raft cancels a stream by closing it
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +144,7 @@ func (s *snapshots) stream(view *store.View) (io.ReadCloser, error) {
 	return image, nil
 }
 
-// pipe reads what the view writes.
+// pipe returns a reader of the view's contents, and closes the view when it is done.
 func pipe(view *store.View) io.ReadCloser {
 	r, w := io.Pipe()
 	done := make(chan struct{})
@@ -167,14 +169,14 @@ func (p *viewPipe) Close() error {
 	return err
 }
 
-// roomFor reports whether the file system has room for a copy of so many bytes and four times as much besides.
-func roomFor(dir string, size int64) bool {
+// hasSpaceFor reports whether the file system of dir has more than five times size bytes free.
+func hasSpaceFor(dir string, size int64) bool {
 	free, _, err := disk.Space(dir)
 	return err == nil && free > 5*uint64(size)
 }
 
-// Create begins a snapshot: a local one, which Persist makes by a checkpoint, or one that a leader sends, which is
-// written to the sink.
+// Create returns a sink for a new snapshot. raft writes a snapshot from the leader to the sink. For a local snapshot, it calls
+// localSnapshot.Persist, which writes a checkpoint instead.
 func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &sink{snapshots: s, position: store.Position{
@@ -183,11 +185,11 @@ func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, configura
 	}}, nil
 }
 
-// sink takes a snapshot.
+// sink implements raft.SnapshotSink.
 type sink struct {
 	snapshots *snapshots
 	position  store.Position
-	file      *os.File // of a snapshot that is being received
+	file      *os.File // nil unless a snapshot is being received
 	began     time.Time
 }
 
@@ -206,7 +208,7 @@ func (s *sink) Write(b []byte) (int, error) {
 	return s.file.Write(b)
 }
 
-// Close verifies what was received, before raft takes any notice of it.
+// Close verifies a received snapshot before raft acts on it.
 func (s *sink) Close() error {
 	if s.file == nil {
 		return nil
@@ -226,7 +228,7 @@ func (s *sink) Close() error {
 	return nil
 }
 
-// Cancel drops what was received.
+// Cancel deletes a partly received snapshot.
 func (s *sink) Cancel() error {
 	if s.file == nil {
 		return nil
@@ -234,7 +236,7 @@ func (s *sink) Cancel() error {
 	return errors.Join(s.file.Close(), os.Remove(s.file.Name()))
 }
 
-// receive keeps an image until take; an older one that never was restored goes.
+// receive stores a snapshot for take, and deletes any earlier one that was never installed.
 func (s *snapshots) receive(i *image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +246,7 @@ func (s *snapshots) receive(i *image) {
 	s.received = i
 }
 
-// take hands out the received image.
+// take removes and returns the received snapshot, or returns nil if there is none.
 func (s *snapshots) take() *image {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -253,10 +255,10 @@ func (s *snapshots) take() *image {
 	return i
 }
 
-// localSnapshot is a snapshot that is yet to be made.
+// localSnapshot implements raft.FSMSnapshot. It holds no data, because Persist writes a checkpoint.
 type localSnapshot struct{ checkpoints *checkpointer }
 
-// Persist makes the state durable at the sink's position at least.
+// Persist writes a checkpoint at or after the sink's position.
 func (l localSnapshot) Persist(to raft.SnapshotSink) error {
 	s, ok := to.(*sink)
 	if !ok {
@@ -265,5 +267,5 @@ func (l localSnapshot) Persist(to raft.SnapshotSink) error {
 	return l.checkpoints.take(&s.position)
 }
 
-// Release does nothing: nothing is held.
+// Release does nothing, because the snapshot holds no resources.
 func (l localSnapshot) Release() {}

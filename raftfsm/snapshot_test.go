@@ -10,56 +10,56 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// puppet sends a follower what its leader might, when a test wants it to.
-type puppet struct {
+// scriptedLeader lets a test send a follower the requests that a leader would send.
+type scriptedLeader struct {
 	*transport
 	t      *testing.T
-	log    *raftLog // of a member that really leads, alone
+	log    *raftLog // log of a real single-member leader
 	to     *member
 	header raft.RPCHeader
 	term   uint64
 }
 
-func newPuppet(t *testing.T, lead, to *member) *puppet {
+func newScriptedLeader(t *testing.T, lead, to *member) *scriptedLeader {
 	tr := sender(t, "test")
-	return &puppet{transport: tr, t: t, log: lead.log, to: to, header: headerOf("n9~sender", tr), term: lead.raft.CurrentTerm()}
+	return &scriptedLeader{transport: tr, t: t, log: lead.log, to: to, header: headerOf("n9~sender", tr), term: lead.raft.CurrentTerm()}
 }
 
-func (p *puppet) target() (raft.ServerID, raft.ServerAddress) {
+func (p *scriptedLeader) target() (raft.ServerID, raft.ServerAddress) {
 	return identity.ServerID(p.to.identity), raft.ServerAddress(p.to.network.Addr().String())
 }
 
-// install sends a state file.
-func (p *puppet) install(at store.Position, file []byte) (done bool, err error) {
-	var answer raft.InstallSnapshotResponse
+// install sends a snapshot, and reports whether the follower accepted it.
+func (p *scriptedLeader) install(at store.Position, file []byte) (done bool, err error) {
+	var response raft.InstallSnapshotResponse
 	id, addr := p.target()
 	err = p.InstallSnapshot(id, addr, &raft.InstallSnapshotRequest{
 		RPCHeader: p.header, SnapshotVersion: 1, Term: p.term, LastLogIndex: at.Index, LastLogTerm: at.Term,
 		Configuration: at.Configuration, ConfigurationIndex: at.ConfigurationIndex, Size: int64(len(file)),
-	}, &answer, bytes.NewReader(file))
-	return answer.Success, err
+	}, &response, bytes.NewReader(file))
+	return response.Success, err
 }
 
-// send sends the entries behind a position, up to one, and what is committed.
-func (p *puppet) send(behind store.Position, to, commit uint64) (done bool) {
+// send sends the entries after prev up to index to, with the given commit index. It reports whether the follower accepted them.
+func (p *scriptedLeader) send(prev store.Position, to, commit uint64) (done bool) {
 	p.t.Helper()
-	q := &raft.AppendEntriesRequest{RPCHeader: p.header, Term: p.term, PrevLogEntry: behind.Index, PrevLogTerm: behind.Term, LeaderCommitIndex: commit}
-	for i := behind.Index + 1; i <= to; i++ {
+	q := &raft.AppendEntriesRequest{RPCHeader: p.header, Term: p.term, PrevLogEntry: prev.Index, PrevLogTerm: prev.Term, LeaderCommitIndex: commit}
+	for i := prev.Index + 1; i <= to; i++ {
 		var e raft.Log
 		if err := p.log.GetLog(i, &e); err != nil {
 			p.t.Fatal(err)
 		}
 		q.Entries = append(q.Entries, &e)
 	}
-	var answer raft.AppendEntriesResponse
+	var response raft.AppendEntriesResponse
 	id, addr := p.target()
-	if err := p.AppendEntries(id, addr, q, &answer); err != nil {
+	if err := p.AppendEntries(id, addr, q, &response); err != nil {
 		p.t.Fatal(err)
 	}
-	return answer.Success
+	return response.Success
 }
 
-// checkpoint returns a member's state file, of now.
+// checkpoint writes a checkpoint, and returns the position and contents of the state file.
 func checkpoint(t *testing.T, m *member) (store.Position, []byte) {
 	t.Helper()
 	if err := m.checkpoints.take(nil); err != nil {
@@ -81,13 +81,13 @@ func sameState(t *testing.T, a, b *member) {
 	t.Helper()
 	at, want := stateOf(a.Node)
 	if is, got := stateOf(b.Node); is != at || got != want {
-		t.Errorf("its state is of entry %d and has hash %x, the leader's of %d and %x", is, got, at, want)
+		t.Errorf("got index %d and hash %x, want the leader's %d and %x", is, got, at, want)
 	}
 }
 
-// TestBehindAnInstalledState: a follower whose log begins behind an installed state answers for what it has executed, and takes no state
-// that is older. Answers get lost, and what was answered is sent again.
-func TestBehindAnInstalledState(t *testing.T) {
+// TestRepeatedRequestsAfterSnapshot resends requests to a follower that has installed a snapshot, as a leader does after lost responses.
+// The follower must acknowledge entries that it has already applied, and must not install an older snapshot.
+func TestRepeatedRequestsAfterSnapshot(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.ClusterID = "test"
 	lead := startReady(t, c)
@@ -99,57 +99,57 @@ func TestBehindAnInstalledState(t *testing.T) {
 	propose(t, lead.Node, enqueue("q", 1))
 	last := lead.replica.at()
 
-	f := empty(t, nil)
-	p := newPuppet(t, lead, f)
+	f := startEmpty(t, nil)
+	p := newScriptedLeader(t, lead, f)
 	if done, err := p.install(first, file); err != nil || !done {
 		t.Fatalf("install: %t %v", done, err)
 	}
 	wrong := first
 	wrong.Term++
 	if p.send(wrong, last.Index, last.Index) {
-		t.Error("entries behind another's entry are taken")
+		t.Error("entries with a wrong previous term were accepted")
 	}
 	for range 2 {
 		if !p.send(first, last.Index, last.Index) {
-			t.Error("the entries behind the state are refused")
+			t.Error("the entries after the snapshot were rejected")
 		}
 	}
-	eventually(t, "executed", func() bool { return f.replica.at().Index == last.Index })
+	eventually(t, "the command is applied", func() bool { return f.replica.at().Index == last.Index })
 	if !p.send(store.Position{}, second.Index, last.Index) || !p.send(first, first.Index, last.Index) || !p.send(second, second.Index, last.Index) {
-		t.Error("what it has executed, or nothing, is refused")
+		t.Error("a request with no new entries was rejected")
 	}
 	if done, err := p.install(second, older); err != nil || !done {
-		t.Errorf("a state that it is ahead of is refused, and will be sent for ever: %t %v", done, err)
+		t.Errorf("redundant snapshot: got %t, %v; want success", done, err)
 	}
 	sameState(t, lead, f)
-	p.term++ // of another leader, whose state is the first that is heard of it
+	p.term++ // a new leader whose first request is a snapshot
 	if done, err := p.install(second, older); err == nil || done {
 		t.Error("a state that is older than this member's is installed")
 	}
 	if !p.send(second, last.Index, last.Index) {
-		t.Error("refused behind it")
+		t.Error("entries after the old snapshot were rejected")
 	}
 	sameState(t, lead, f)
-	if n := counted(f.metrics.installs); n != 1 {
+	if n := counterValue(f.metrics.installs); n != 1 {
 		t.Errorf("%v states were installed, want 1", n)
 	}
 	id := identity.ServerID(f.identity)
 	f.close(t)
 	f = start(t, f.config)
 	if identity.ServerID(f.identity) != id {
-		t.Fatal("it is another")
+		t.Fatal("the server ID changed")
 	}
 	p.to = f
 	if !p.send(first, last.Index, last.Index) {
 		t.Error("refused after a restart")
 	}
-	eventually(t, "executed again", func() bool { return f.replica.at().Index == last.Index })
+	eventually(t, "the entries are applied again", func() bool { return f.replica.at().Index == last.Index })
 	sameState(t, lead, f)
 }
 
-// TestCommitsCountForWhatCameWithThem: a follower has entries of a leader that lost. The next one's commit index reaches them before its own
-// entries do.
-func TestCommitsCountForWhatCameWithThem(t *testing.T) {
+// TestCommitIndexIsLimitedToRequest checks that a follower does not commit a deposed leader's entries when the new leader's commit index
+// arrives before the entries that replace them.
+func TestCommitIndexIsLimitedToRequest(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.ClusterID = "test"
 	lead := startReady(t, c)
@@ -157,17 +157,17 @@ func TestCommitsCountForWhatCameWithThem(t *testing.T) {
 	at := lead.replica.at()
 	propose(t, lead.Node, enqueue("lost", 1))
 	lost := lead.replica.at()
-	f := empty(t, nil)
-	p := newPuppet(t, lead, f)
+	f := startEmpty(t, nil)
+	p := newScriptedLeader(t, lead, f)
 	if !p.send(store.Position{}, lost.Index, at.Index) {
 		t.Fatal("refused")
 	}
-	eventually(t, "executed", func() bool { return f.replica.at().Index == at.Index })
+	eventually(t, "the command is applied", func() bool { return f.replica.at().Index == at.Index })
 	p.term++
 	if !p.send(at, at.Index, lost.Index) {
 		t.Error("refused")
 	}
 	if n := f.raft.CommitIndex(); n != at.Index {
-		t.Errorf("it holds entry %d for committed, and the leader hasn't sent any behind %d", n, at.Index)
+		t.Errorf("got commit index %d, want %d", n, at.Index)
 	}
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Status is what a member knows of itself and its cluster.
+// Status is a member's view of itself and its cluster.
 type Status struct {
 	NodeID        string
 	ServerID      string // node ID and incarnation
 	ClusterID     string
-	Address       string // Raft, as other members dial it
+	Address       string // Raft address, as other members dial it
 	State         string // follower, candidate, leader or shutdown
-	Serving       bool   // leads, and takes what only a leader takes
-	LeaderID      string // server ID; empty: nobody is known to lead
-	LeaderAddress string // Raft
+	Serving       bool   // whether this member is the leader and ready to serve
+	LeaderID      string // leader's server ID, or empty if no leader is known
+	LeaderAddress string // leader's Raft address
 	Term          uint64
-	LastIndex     uint64 // of the log
+	LastIndex     uint64 // last entry in the log
 	CommitIndex   uint64
 	AppliedIndex  uint64
-	DurableIndex  uint64 // of the state file
+	DurableIndex  uint64 // last entry in the state file
 	LogBytes      uint64
-	StateBytes    uint64 // of the state file, free pages included
+	StateBytes    uint64 // size of the state file, including free pages
 	Members       []Member
 	StateTime     task.Time
-	// FeatureLevel is the cluster's, as far as this member knows; SupportedLevel the highest that this member supports.
+	// FeatureLevel is the cluster's feature level as known to this member. SupportedLevel is the highest level that this member supports.
 	FeatureLevel, SupportedLevel uint32
-	// LastContact is when this member last heard of the leader; zero on the leader.
+	// LastContact is when this member last heard from the leader. It is zero on the leader.
 	LastContact time.Time
 	Condition
 }
@@ -46,7 +46,7 @@ type Member struct {
 	Leader   bool
 }
 
-// Status returns a snapshot of what this member knows. It doesn't block.
+// Status returns this member's current status. It does not wait for Raft or for other members.
 func (n *Node) Status() Status {
 	address, leader := n.raft.LeaderWithID()
 	s := Status{
@@ -71,10 +71,10 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// servers are the members of the cluster, as raft has them.
+// servers returns the members in the latest Raft configuration.
 func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }
 
-// votersOf returns those of the servers that vote.
+// votersOf returns the voters among servers.
 func votersOf(servers []raft.Server) []raft.Server {
 	var voters []raft.Server
 	for _, s := range servers {
@@ -85,16 +85,16 @@ func votersOf(servers []raft.Server) []raft.Server {
 	return voters
 }
 
-// clockAlarm is how far the leader's clock may be from the wall clock before it is called wrong.
+// clockAlarm is the offset between the leader's clock and the wall clock above which the member reports itself as degraded.
 const clockAlarm = time.Minute
 
-// degraded says what is wrong with a member that lags behind for so long, though it goes on.
+// degraded describes the non-fatal problems of this member, or returns "" if there are none. behind is the member's current lag.
 func (n *Node) degraded(behind time.Duration) string {
 	var problems []string
 	if p := n.checkpoints.degraded(); p != "" {
 		problems = append(problems, p)
 	}
-	if err := n.room.Short(); err != nil {
+	if err := n.space.Short(); err != nil {
 		problems = append(problems, err.Error())
 	}
 	if n.memory.refusal() != nil {
@@ -114,31 +114,31 @@ func (n *Node) degraded(behind time.Duration) string {
 	return strings.Join(problems, "; ")
 }
 
-// Condition is how a member does, as it tells itself.
+// Condition is a member's report of its own health.
 type Condition struct {
-	// Degraded says what is wrong though the member goes on; empty: nothing.
+	// Degraded describes problems that do not stop the member. It is empty if there are none.
 	Degraded string
-	// Unfit says why another member leads instead where one can; empty: this one can do a leader's job.
+	// Unfit is the reason why another member should lead if possible. It is empty if this member is fit to lead.
 	Unfit string
-	// Full means that it has no room for new tasks.
+	// Full reports that the member has no disk space for new tasks.
 	Full bool
-	// Follows means that it gets and executes what the leader does, or leads and has its entries committed and executed. Behind is for how long
-	// it has lacked something.
+	// Follows reports that the member keeps up with the leader or, on the leader, that its entries are committed and applied promptly.
+	// Behind is how long the member has been missing an entry.
 	Follows bool
 	Behind  time.Duration
-	// DiskFree, DiskSize and DiskReserve are of the data directory's file system, in bytes: new tasks are refused while less than the reserve
-	// is free.
+	// DiskFree, DiskSize and DiskReserve describe the data directory's file system, in bytes. New tasks are refused while less than the
+	// reserve is free.
 	DiskFree, DiskSize, DiskReserve uint64
 	// Memory is zero for a member of an older version.
 	Memory MemoryStatus
 }
 
-// condition tells how this member does.
+// condition returns this member's current health.
 func (n *Node) condition() Condition {
-	c := Condition{Full: n.checkpoints.flooded() || n.room.Short() != nil}
-	c.DiskFree, c.DiskSize, c.DiskReserve = n.room.Space()
+	c := Condition{Full: n.checkpoints.backlogged() || n.space.Short() != nil}
+	c.DiskFree, c.DiskSize, c.DiskReserve = n.space.Space()
 	c.Memory = n.memoryStatus()
-	c.Behind, c.Follows = n.peerMonitor.course(n.progress(), time.Now())
+	c.Behind, c.Follows = n.peerMonitor.ownLag(n.progress(), time.Now())
 	c.Degraded = n.degraded(c.Behind)
 	if why := n.leaderHealth.unfit.Load(); why != nil {
 		c.Unfit = *why

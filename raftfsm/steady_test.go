@@ -16,28 +16,29 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// On a busy machine a group can lose its leader at any time: a test that isn't about that must not mind. What is here keeps such
-// changes rare, and goes on behind one.
+// On a busy machine, a cluster can lose its leader at any time, and tests of other behavior must tolerate that. The helpers in this file
+// make such changes rare, and retry after them.
 
-// steadily has a member of several wait long enough for its peers that a busy machine costs nobody the leadership.
-func steadily(c *RaftConfig) {
+// relaxedTimeouts sets Raft timeouts that are long enough for a busy machine.
+func relaxedTimeouts(c *RaftConfig) {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = time.Second, time.Second, 900*time.Millisecond
 }
 
-// steadfast is for tests whose leader mustn't change by itself: a machine that stands still for seconds costs it nothing. Where the leader
-// dies, group.leader has another one elected soon.
-func steadfast(c *Config) {
-	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = steadfastTimeout, steadfastTimeout, 7*time.Second
-	c.Raft.stall, c.Raft.settle = patience, patience
+// stableLeader configures a cluster whose leader must not change by itself, even if the machine pauses for seconds. If the leader stops,
+// testCluster.leader triggers an election.
+func stableLeader(c *Config) {
+	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = stableLeaderTimeout, stableLeaderTimeout, 7*time.Second
+	c.Raft.stall, c.Raft.settle = testTimeout, testTimeout
 }
 
-const steadfastTimeout = 8 * time.Second
+const stableLeaderTimeout = 8 * time.Second
 
-// urge has a member stand for election where all are steadfast followers, who would wait for a leader for long: the one with the longest log.
-func (g *group) urge() {
+// triggerElection makes the voter with the longest log campaign if all members are followers with the timeouts of stableLeader. They would
+// otherwise wait a long time for an election.
+func (g *testCluster) triggerElection() {
 	var next *member
 	for _, m := range g.running() {
-		if m.config.Raft.HeartbeatTimeout != steadfastTimeout || m.raft.State() != raft.Follower {
+		if m.config.Raft.HeartbeatTimeout != stableLeaderTimeout || m.raft.State() != raft.Follower {
 			return
 		}
 		votes := slices.ContainsFunc(m.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
@@ -54,18 +55,18 @@ func (g *group) urge() {
 
 // campaign makes the member start an election without waiting for its timer.
 func (m *member) campaign() {
-	answer := make(chan raft.RPCResponse, 1)
+	response := make(chan raft.RPCResponse, 1)
 	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	select {
-	case m.transport.requests <- raft.RPC{Command: now, RespChan: answer}:
-		<-answer
+	case m.transport.requests <- raft.RPC{Command: now, RespChan: response}:
+		<-response
 	case <-m.done:
-	case <-time.After(100 * time.Millisecond): // it may lead by now
+	case <-time.After(100 * time.Millisecond): // it may be the leader by now
 	}
 }
 
-// freeAddr is an address that nobody listens at, and that nobody gets until the test ends, also while a member is down: its port is
-// none that the system gives out by itself, and a UDP socket reserves it among tests.
+// freeAddr returns an unused address that stays reserved until the test ends, even while its member is stopped. The port is outside the
+// ephemeral range, and a UDP socket on it reserves it among tests.
 func freeAddr(t testing.TB) string {
 	t.Helper()
 	for range 1000 {
@@ -84,23 +85,23 @@ func freeAddr(t testing.TB) string {
 	return ""
 }
 
-// moved reports whether a call failed because the leadership moved; what it was to do may have been done.
-func moved(err error) bool {
+// leaderChanged reports whether a call failed because leadership moved. The call may still have taken effect.
+func leaderChanged(err error) bool {
 	var other *NotLeaderError
-	return lost(err) || errors.As(err, &other) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errOtherLeader)
+	return lostLeadership(err) || errors.As(err, &other) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errOtherLeader)
 }
 
-// again calls until it isn't a move of the leadership that the call fails of, and returns its error.
-func (g *group) again(what string, call func(l *member) error) (err error) {
+// onLeader calls call with the current leader, retries it if leadership moves, and returns its error.
+func (g *testCluster) onLeader(what string, call func(l *member) error) (err error) {
 	g.t.Helper()
 	eventually(g.t, what, func() bool {
 		err = call(g.leader())
-		return !moved(err)
+		return !leaderChanged(err)
 	})
 	return err
 }
 
-// once is a command that is executed once, however often it is proposed.
+// once wraps c so that it is applied only once, however often it is proposed.
 func once(c task.Command) task.Command {
 	switch c := c.(type) {
 	case *task.Request, *task.Tick:
@@ -113,14 +114,14 @@ func once(c task.Command) task.Command {
 	return &task.Request{ID: rand.Text(), Command: c}
 }
 
-// handOver has another member lead, and returns it.
-func (g *group) handOver() *member {
+// handOver transfers leadership to another member, and returns that member.
+func (g *testCluster) handOver() *member {
 	g.t.Helper()
 	old := g.leader()
 	next := old
 	eventually(g.t, "another leader", func() bool {
 		if old.leadership.serving() {
-			_ = old.raft.LeadershipTransfer().Error() // it is tried again
+			_ = old.raft.LeadershipTransfer().Error() // retried on failure
 		}
 		next = g.leader()
 		return next != old
@@ -128,8 +129,8 @@ func (g *group) handOver() *member {
 	return next
 }
 
-// restore puts a backup in the place of the group's state. known is whether the leader that did it could say so.
-func (g *group) restore(b backup, r OnlineRestore) (done RestoreSummary, known bool) {
+// restore restores a backup into the cluster. known is false if the restore took effect but a leader change lost its summary.
+func (g *testCluster) restore(b backup, r OnlineRestore) (done RestoreSummary, known bool) {
 	g.t.Helper()
 	_, before := g.suspended(g.leader())
 	eventually(g.t, "restored", func() bool {
@@ -140,7 +141,7 @@ func (g *group) restore(b backup, r OnlineRestore) (done RestoreSummary, known b
 		attempt := r
 		attempt.Path = b.upload(g.t, l)
 		var err error
-		if done, err = l.Restore(g.t.Context(), attempt); err != nil && !moved(err) && !errors.Is(err, errLevelRose) {
+		if done, err = l.Restore(g.t.Context(), attempt); err != nil && !leaderChanged(err) && !errors.Is(err, errLevelRose) {
 			g.t.Fatal(err)
 		}
 		known = err == nil
@@ -149,7 +150,7 @@ func (g *group) restore(b backup, r OnlineRestore) (done RestoreSummary, known b
 	return done, known
 }
 
-// enqueued is how many tasks a queue of a member has had.
+// enqueued returns the total number of tasks that were enqueued in a queue.
 func (m *member) enqueued(queue string) (n uint64) {
 	m.Machine(func(x *task.Machine) {
 		q, _ := x.Queue(queue)
@@ -163,14 +164,14 @@ func (m *member) liveTasks() (n uint64) {
 	return n
 }
 
-// TestOnce: a command that is insisted on is executed once, also if its answer was lost.
-func TestOnce(t *testing.T) {
-	g := newGroup(t, 1, nil)
+// TestOnceDeduplicatesRetries checks that a command wrapped by once is applied only once if it is proposed twice.
+func TestOnceDeduplicatesRetries(t *testing.T) {
+	g := newCluster(t, 1, nil)
 	c := once(enqueue("q", 3))
-	if first, second := g.insist(c), g.insist(c); first.Items[0] != second.Items[0] {
+	if first, second := g.mustApply(c), g.mustApply(c); first.Items[0] != second.Items[0] {
 		t.Errorf("%+v, then %+v", first, second)
 	}
 	if n := g.leader().enqueued("q"); n != 3 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("got %d tasks, want 3", n)
 	}
 }

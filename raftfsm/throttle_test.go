@@ -9,27 +9,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestGiveWay: what the cluster does by itself pauses when the state file is behind, and only then.
-func TestGiveWay(t *testing.T) {
+// TestBackgroundProposalsAreThrottled checks that background proposals are delayed only while checkpoints are behind.
+func TestBackgroundProposalsAreThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCheckpointer(CheckpointConfig{Bytes: 100, HardBytes: 1000}, nil, nil)
-		var proposed atomic.Int32 // a timer proposes too
+		var proposed atomic.Int32 // also incremented on a timer's goroutine
 		submit := c.throttled(func([]task.Command, bool, func([]task.Result, error)) { proposed.Add(1) })
 		c.dirty.Store(499)
 		submit(nil, true, nil)
 		if proposed.Load() != 1 {
-			t.Error("it waits although little has changed")
+			t.Error("a proposal was delayed although little has changed")
 		}
 		c.dirty.Store(500)
 		submit(nil, true, nil)
 		synctest.Wait()
 		if proposed.Load() != 1 {
-			t.Error("it doesn't wait although the state file is behind")
+			t.Error("a proposal was not delayed although the state file is behind")
 		}
-		<-time.After(ownPause)
+		<-time.After(backgroundPause)
 		synctest.Wait()
 		if proposed.Load() != 2 {
-			t.Error("it waits for ever")
+			t.Error("the delayed proposal was never submitted")
 		}
 	})
 }

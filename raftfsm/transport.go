@@ -22,29 +22,29 @@ import (
 const (
 	// raftTimeout bounds the I/O of one Raft message.
 	raftTimeout = 10 * time.Second
-	// pooledConns is how many idle connections to another member are kept.
+	// pooledConns is the number of idle connections that are kept to each other member.
 	pooledConns = 3
 )
 
-// transport carries raft's messages, and sees to it that each is answered by the server that it is for.
+// transport carries Raft messages, and ensures that each response comes from the server that the request was meant for.
 //
-// raft knows whom it means by ID, but its own transport dials an address, and counts whoever answers there. A server whose
-// disk was lost comes back empty at its old address: asked as its old self, it would elect a leader without entries that the old
-// self has acknowledged. Therefore
+// raft identifies servers by ID, but its NetworkTransport dials an address and accepts a response from any server that listens there. A
+// server that lost its disk restarts at its old address with an empty log. If its vote counted for its previous incarnation, it could help
+// elect a leader that lacks entries which that incarnation had acknowledged, and committed writes would be lost. Two rules prevent this:
 //
-//   - a request says whom it is for, and another server refuses it. That is in Leader or Candidate, which raft only reads if the
-//     header has no address, as none has had since raft 1.3;
-//   - an answer says who gives it, in its header, and is an error if that is another server.
+//   - A request names its target server, and every other server rejects it. The target's ID travels in the deprecated Leader or Candidate
+//     field. raft reads those fields only if the RPC header has no address, and headers have had one since raft 1.3.
+//   - A response names its sender in the RPC header. A response from any server but the target is treated as an error.
 //
-// Members of a version before feature level 4 say neither whom they ask nor refuse anything. Their answers can be told all the same;
-// receiver says what becomes of their requests.
+// Versions that predate feature level 4 neither name a target nor check it. Their responses still name the sender, so the second rule
+// covers them. See receiver for how their requests are handled.
 type transport struct {
 	*raft.NetworkTransport
-	receiver *receiver
-	appended prometheus.Observer // how long others took for entries
-	inFlight atomic.Int64        // how many entries the proposer replicates at a time
+	receiver      *receiver
+	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
+	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
 
-	requests chan raft.RPC // for raft
+	requests chan raft.RPC // incoming requests for raft
 	closed   chan struct{}
 	closing  sync.Once
 	wg       sync.WaitGroup
@@ -53,7 +53,7 @@ type transport struct {
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]*peer
-	news  chan struct{} // a server has obeyed
+	acks  chan struct{} // signaled when a peer accepts an AppendEntries request
 }
 
 var (
@@ -62,55 +62,56 @@ var (
 	_ raft.WithClose   = (*transport)(nil)
 )
 
-// peer is what this server knows of another by its answers.
+// peer holds the information that this server has gathered from another server's responses.
 type peer struct {
-	accepted time.Time // when it accepted entries last
-	index    uint64    // up to which it has the log
-	term     uint64    // in which it obeyed last
-	asked    time.Time // when what it obeyed was sent
+	accepted    time.Time // when the peer last accepted a replication request or a snapshot
+	index       uint64    // last log index that the peer is known to have
+	term        uint64    // latest term in which the peer accepted this server as leader
+	ackedSentAt time.Time // send time of the latest request that the peer accepted in that term
 
-	responded time.Time // when it last responded to AppendEntries, in any term
+	responded time.Time // when the peer last responded to AppendEntries, in any term
 
-	question *question // that is to be sent once the one before is answered
-	asking   bool
+	nextProbe *leadershipProbe // sent after the outstanding probe returns; may be nil
+	probing   bool
 }
 
 var (
 	errOtherServer = errors.New("a different server responds at its address")
-	errHangs       = errors.New("the leader's disk is stalled; withholding heartbeats to trigger an election")
+	errDiskStalled = errors.New("the leader's disk is stalled; withholding heartbeats to trigger an election")
 )
 
-// newTransport puts raft's protocol on the stream layer.
+// newTransport returns a transport that runs the Raft protocol over the stream layer s.
 func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, logger *slog.Logger) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:          s,
 			MaxPool:         pooledConns,
-			MaxRPCsInFlight: maxPipelined + 2, // its queues hold two fewer, and must never fill; see pipeline
+			MaxRPCsInFlight: maxPipelined + 2, // raft's queues hold two fewer and must never fill; see pipeline
 			Timeout:         raftTimeout,
 			Logger:          newRaftLogger(logger),
 		}),
-		receiver: r,
-		appended: appended,
-		requests: make(chan raft.RPC),
-		closed:   make(chan struct{}),
-		peers:    map[raft.ServerID]*peer{},
-		news:     make(chan struct{}, 1),
+		receiver:      r,
+		appendSeconds: appended,
+		requests:      make(chan raft.RPC),
+		closed:        make(chan struct{}),
+		peers:         map[raft.ServerID]*peer{},
+		acks:          make(chan struct{}, 1),
 	}
 	t.wg.Go(t.receive)
 	return t
 }
 
-// forPrefix begins a field that names a server; an address, which older versions put there, has no space.
-const forPrefix = "for "
+// targetPrefix marks a field that holds the target's server ID. Older versions put an address in the field, and an address never contains a
+// space.
+const targetPrefix = "for "
 
-func naming(id raft.ServerID) []byte { return []byte(forPrefix + string(id)) }
+func encodeTarget(id raft.ServerID) []byte { return []byte(targetPrefix + string(id)) }
 
-// addressee is the field of a request that names whom it is for; nil: it has none.
-func addressee(request any) *[]byte {
+// targetField returns the field of request that names its target server, or nil if the request type has no such field.
+func targetField(request any) *[]byte {
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
-		return &q.Leader //nolint:staticcheck // raft doesn't use it any more, and older versions don't look at it
+		return &q.Leader //nolint:staticcheck // neither raft nor older versions read this deprecated field
 	case *raft.RequestVoteRequest:
 		return &q.Candidate //nolint:staticcheck // as above
 	case *raft.InstallSnapshotRequest:
@@ -119,14 +120,14 @@ func addressee(request any) *[]byte {
 	return nil
 }
 
-// named is the server that a field names; false: it names none.
-func named(field []byte) (raft.ServerID, bool) {
-	id, ok := strings.CutPrefix(string(field), forPrefix)
+// decodeTarget returns the server ID in field, and reports whether the field holds one.
+func decodeTarget(field []byte) (raft.ServerID, bool) {
+	id, ok := strings.CutPrefix(string(field), targetPrefix)
 	return raft.ServerID(id), ok
 }
 
-// given returns an error unless an answer's header names the server that was asked.
-func given(id raft.ServerID, h raft.RPCHeader) error {
+// checkResponder returns an error unless the response header h names the server id.
+func checkResponder(id raft.ServerID, h raft.RPCHeader) error {
 	if string(h.ID) != string(id) {
 		return fmt.Errorf("%w: %q, not %q", errOtherServer, h.ID, id)
 	}
@@ -156,30 +157,32 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return nil
 }
 
-// outgoing returns an AppendEntries request as it is sent, pipelined or not.
+// outgoing returns a copy of an AppendEntries request that is ready to send, pipelined or not. The copy names its target, and its commit
+// index covers only entries that are on this member's disk (see logTail).
 //
-// raft's heartbeats go on while a write to the leader's log hangs (raft#503): nobody else would lead.
+// It fails while a write to the leader's log is stalled. raft would continue to send heartbeats (raft#503), so the followers would never
+// elect a leader that can make progress.
 func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
 	if l := t.receiver.log; l != nil && l.speed.hangs() {
-		return nil, errHangs
+		return nil, errDiskStalled
 	}
 	request := *args
-	*addressee(&request) = naming(id)
+	*targetField(&request) = encodeTarget(id)
 	if l := t.receiver.log; l != nil {
-		request.LeaderCommitIndex = l.tail.sure(args.LeaderCommitIndex)
+		request.LeaderCommitIndex = l.tail.clampToWritten(args.LeaderCommitIndex)
 	}
 	return &request, nil
 }
 
 // incoming checks and records the response to an AppendEntries request, pipelined or not.
 func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) error {
-	if err := given(id, resp.RPCHeader); err != nil {
+	if err := checkResponder(id, resp.RPCHeader); err != nil {
 		return err
 	}
 	now, accepted := time.Now(), resp.Success && resp.Term == args.Term
 	t.mu.Lock()
 	p := t.peer(id)
-	p.responded = now // also for a rejection: raft learns of a follower's later term only from a replication request
+	p.responded = now // Record rejections too, because raft learns of a follower's later term only from a replication request.
 	if accepted {
 		p.acknowledge(args, sent, now)
 	}
@@ -188,10 +191,10 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 		return nil
 	}
 	if len(args.Entries) > 0 {
-		t.appended.Observe(now.Sub(sent).Seconds())
+		t.appendSeconds.Observe(now.Sub(sent).Seconds())
 	}
 	select {
-	case t.news <- struct{}{}:
+	case t.acks <- struct{}{}:
 	default:
 	}
 	return nil
@@ -200,80 +203,82 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	request := *args
-	*addressee(&request) = naming(id)
-	var answer raft.RequestVoteResponse
-	err := t.NetworkTransport.RequestVote(id, target, &request, &answer)
+	*targetField(&request) = encodeTarget(id)
+	var response raft.RequestVoteResponse
+	err := t.NetworkTransport.RequestVote(id, target, &request, &response)
 	if err == nil {
-		err = given(id, answer.RPCHeader)
+		err = checkResponder(id, response.RPCHeader)
 	}
 	if err != nil {
 		return err
 	}
-	*resp = answer
+	*resp = response
 	return nil
 }
 
-// RequestPreVote implements raft.WithPreVote. The request can't say whom it is for, but it changes nothing where it is answered.
+// RequestPreVote implements raft.WithPreVote. The request has no field for its target. That is safe because a pre-vote changes no state on
+// the server that receives it.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	var answer raft.RequestPreVoteResponse
-	err := t.NetworkTransport.RequestPreVote(id, target, args, &answer)
+	var response raft.RequestPreVoteResponse
+	err := t.NetworkTransport.RequestPreVote(id, target, args, &response)
 	if err == nil {
-		err = given(id, answer.RPCHeader)
+		err = checkResponder(id, response.RPCHeader)
 	}
 	if err != nil {
 		return err
 	}
-	*resp = answer
+	*resp = response
 	return nil
 }
 
 // InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.meet(id, target, args.RPCHeader); err != nil {
+	if err := t.verifyIdentity(id, target, args.RPCHeader); err != nil {
 		return err
 	}
 	request := *args
-	*addressee(&request) = naming(id)
+	*targetField(&request) = encodeTarget(id)
 	err := t.NetworkTransport.InstallSnapshot(id, target, &request, resp, data)
 	if err == nil && resp.Success {
-		t.follows(id, args.LastLogIndex)
+		t.recordSnapshot(id, args.LastLogIndex)
 	}
 	return err
 }
 
 // TimeoutNow implements raft.Transport.
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	if err := t.meet(id, target, args.RPCHeader); err != nil {
+	if err := t.verifyIdentity(id, target, args.RPCHeader); err != nil {
 		return err
 	}
 	return t.NetworkTransport.TimeoutNow(id, target, args, resp)
 }
 
-// meet asks who is there, before a message whose answer doesn't tell. A request of term 0 is answered by everybody and obeyed by
-// nobody.
-func (t *transport) meet(id raft.ServerID, target raft.ServerAddress, self raft.RPCHeader) error {
+// verifyIdentity checks that the server at target has the given ID. It precedes InstallSnapshot and TimeoutNow, whose responses cannot be
+// relied on to name their sender. It sends an AppendEntries request of term 0, which every server rejects as stale without changing its
+// state.
+func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, self raft.RPCHeader) error {
 	return t.AppendEntries(id, target, &raft.AppendEntriesRequest{RPCHeader: self}, &raft.AppendEntriesResponse{})
 }
 
 // acknowledge records that the peer has accepted this server as the leader of its term.
 func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
-	if q.Term > p.term || q.Term == p.term && sent.After(p.asked) {
-		p.term, p.asked = q.Term, sent
+	if q.Term > p.term || q.Term == p.term && sent.After(p.ackedSentAt) {
+		p.term, p.ackedSentAt = q.Term, sent
 	}
 	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
 		p.accepted, p.index = now, last
 	}
 }
 
-// follows notes that a server has taken this one's state.
-func (t *transport) follows(id raft.ServerID, index uint64) {
+// recordSnapshot records that a server has installed this member's snapshot at index.
+func (t *transport) recordSnapshot(id raft.ServerID, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.peer(id)
 	p.accepted, p.index = time.Now(), index
 }
 
-// peer is called with mu held.
+// peer returns the record for a server, and creates it if necessary. The caller must hold t.mu.
 func (t *transport) peer(id raft.ServerID) *peer {
 	p := t.peers[id]
 	if p == nil {
@@ -283,10 +288,12 @@ func (t *transport) peer(id raft.ServerID) *peer {
 	return p
 }
 
-// followed tells when a server last accepted entries from this one, or that there are none, and up to which it has the log. While this
-// member leads and the other follows, that was some commit timeouts ago at most. Heartbeats don't count: a member that can't
-// write answers them. False: it hasn't since this process began.
-func (t *transport) followed(id raft.ServerID) (at time.Time, index uint64, ok bool) {
+// lastAccepted returns when a server last accepted a replication request or a snapshot from this member, and the last log index that it is
+// known to have. ok is false if it has accepted neither since this process started.
+//
+// raft sends a replication request, with or without entries, every commit timeout, so the time for a healthy follower is at most a few
+// commit timeouts old. Heartbeats do not count, because a member that cannot write still responds to them.
+func (t *transport) lastAccepted(id raft.ServerID) (at time.Time, index uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.peers[id]
@@ -300,7 +307,7 @@ func (t *transport) followed(id raft.ServerID) (at time.Time, index uint64, ok b
 func (t *transport) Close() error {
 	var err error
 	t.closing.Do(func() {
-		t.mu.Lock() // whoever asks begins before or not at all
+		t.mu.Lock() // spawn and probe start goroutines under mu, so none starts after this
 		close(t.closed)
 		t.mu.Unlock()
 		err = t.NetworkTransport.Close()
@@ -322,10 +329,11 @@ func (t *transport) spawn(fn func()) bool {
 	}
 }
 
-// receiver decides what raft gets to see of other servers' requests, and answers the rest.
+// receiver filters the requests of other servers before raft sees them. It rejects requests that would be unsafe to handle, responds to
+// some itself, and adjusts AppendEntries requests. See transport for the hazard of requests that are meant for another server.
 type receiver struct {
 	self    raft.ServerID
-	founds  bool // whether it has agreed to found a cluster, whose votes are cast before its configuration is known here
+	founder bool // whether this process has agreed to bootstrap a cluster; see mayVoteUnaddressed
 	raft    *atomic.Pointer[raft.Raft]
 	replica *replica
 	log     *raftLog
@@ -334,21 +342,21 @@ type receiver struct {
 }
 
 var (
-	errUnnamed = errors.New("it does not identify its target server")
-	errFull    = errors.New("this member is waiting for its disk")
+	errNoTarget    = errors.New("it does not identify its target server")
+	errRaftBlocked = errors.New("this member is waiting for its disk")
 )
 
-// receive passes requests on to raft.
+// receive forwards incoming requests to raft, except those that the receiver intercepts. It returns when the transport is closed.
 func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
-			answer, err := t.receiver.look(rpc.Command)
-			if answer != nil || err != nil {
-				t.answer(rpc, answer, err)
+			response, err := t.receiver.intercept(rpc.Command)
+			if response != nil || err != nil {
+				t.respond(rpc, response, err)
 				continue
 			}
-			if !t.pass(rpc) {
+			if !t.forward(rpc) {
 				return
 			}
 		case <-t.closed:
@@ -357,9 +365,11 @@ func (t *transport) receive() {
 	}
 }
 
-// pass gives raft a request; false: the transport is closed. raft takes none while it waits for the disk. By the time that it does, who has
-// sent the request has given up, and sent others: they mustn't heap up.
-func (t *transport) pass(rpc raft.RPC) bool {
+// forward hands a request to raft. It returns false if the transport is closed.
+//
+// raft accepts no requests while it waits for the disk. After raftTimeout the sender has given up and sent another request, so forward
+// fails the old one instead of letting requests accumulate.
+func (t *transport) forward(rpc raft.RPC) bool {
 	select {
 	case t.requests <- rpc:
 		return true
@@ -370,7 +380,7 @@ func (t *transport) pass(rpc raft.RPC) bool {
 	select {
 	case t.requests <- rpc:
 	case <-late.C:
-		t.answer(rpc, nil, errFull)
+		t.respond(rpc, nil, errRaftBlocked)
 	case <-t.closed:
 		return false
 	}
@@ -388,35 +398,38 @@ func (t *transport) deliver(ctx context.Context, request any) bool {
 	return (<-response).Error == nil
 }
 
-// answer answers in raft's place, when the sender has sent all of it.
-func (t *transport) answer(rpc raft.RPC, answer any, err error) {
+// respond responds to a request in place of raft. If the request has a body, respond first discards all of it in the background.
+func (t *transport) respond(rpc raft.RPC, response any, err error) {
 	if rpc.Reader == nil {
-		rpc.Respond(answer, err)
+		rpc.Respond(response, err)
 		return
 	}
 	t.wg.Go(func() {
-		_, _ = io.Copy(io.Discard, rpc.Reader) // a sender that is gone gets no answer
-		rpc.Respond(answer, err)
+		_, _ = io.Copy(io.Discard, rpc.Reader) // a read error means that the sender has disconnected
+		rpc.Respond(response, err)
 	})
 }
 
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
-// SetHeartbeatHandler implements raft.Transport: heartbeats go past everything else, so that they are answered while raft waits for the disk.
+// SetHeartbeatHandler implements raft.Transport. Heartbeats bypass the request queue, so that a follower responds to them even while raft
+// waits for the disk.
 //
-// raft would handle one of a newer term beside its own goroutine, which may be writing entries as the leader of the term before: they would
-// get the new term, and two entries of one index and term are taken for the same. Such heartbeats wait for their turn.
+// raft handles such a heartbeat concurrently with its main goroutine, and a heartbeat of a newer term raises the current term. If the main
+// goroutine is still appending entries as the leader of the previous term, it stamps them with the new term. The new leader could then
+// write different entries with the same index and term, which Raft assumes to be identical. A heartbeat therefore bypasses the queue only
+// if this server is already a follower in the heartbeat's term.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if err := t.receiver.mine(rpc.Command); err != nil {
+		if err := t.receiver.checkTarget(rpc.Command); err != nil {
 			rpc.Respond(nil, err)
 			return
 		}
 		t.heartbeats.RLock()
-		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !t.receiver.follows(q.Term) {
+		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !t.receiver.isFollowerIn(q.Term) {
 			t.heartbeats.RUnlock()
-			t.pass(rpc) // a closed transport needs no answer
+			t.forward(rpc) // no response is needed if the transport is closed
 			return
 		}
 		defer t.heartbeats.RUnlock()
@@ -431,24 +444,27 @@ func (t *transport) awaitHeartbeats() {
 	defer t.heartbeats.Unlock()
 }
 
-// follows reports whether this server is a follower in a term.
-func (r *receiver) follows(term uint64) bool {
+// isFollowerIn reports whether this server is a follower in the given term.
+func (r *receiver) isFollowerIn(term uint64) bool {
 	node := r.raft.Load()
 	return node != nil && node.State() == raft.Follower && node.CurrentTerm() == term
 }
 
-// look returns the answer to a request that isn't raft's business; nils: it is.
-func (r *receiver) look(request any) (answer any, err error) {
-	if err := r.mine(request); err != nil {
+// intercept returns a response or an error if raft must not see the request. It returns nil, nil if the request should be forwarded to
+// raft, and may have modified the request in that case.
+func (r *receiver) intercept(request any) (reply any, err error) {
+	if err := r.checkTarget(request); err != nil {
 		return nil, err
 	}
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
-		// Of the time when it led: raft would accept what it has. What it takes from now on, if it leads still, the sender can't know.
-		if err := r.log.tail.settle(r.log.tail.last(), false); err != nil {
+		// Flush entries left from this member's leadership. Otherwise raft could acknowledge entries that are only in memory, and the
+		// sender would count them as durable. If this member still leads, it may append more entries after the flush. Those need no flush,
+		// because the sender built its request before they existed.
+		if err := r.log.tail.waitWritten(r.log.tail.lastUnwritten(), false); err != nil {
 			return nil, err
 		}
-		r.narrow(q)
+		r.clampAppend(q)
 	case *raft.RequestPreVoteRequest:
 		if f := r.failover.Load(); f != nil {
 			if response := f.respond(q); response != nil {
@@ -456,54 +472,63 @@ func (r *receiver) look(request any) (answer any, err error) {
 			}
 		}
 	case *raft.RequestVoteRequest:
-		if _, ok := named(*addressee(q)); !ok && !r.votes(q.Term) {
-			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errUnnamed)
+		if _, ok := decodeTarget(*targetField(q)); !ok && !r.mayVoteUnaddressed(q.Term) {
+			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errNoTarget)
 		}
 	case *raft.InstallSnapshotRequest:
-		if node := r.raft.Load(); node != nil && q.Term == node.CurrentTerm() && r.has(q.LastLogIndex, q.LastLogTerm) {
+		if node := r.raft.Load(); node != nil && q.Term == node.CurrentTerm() && r.hasEntry(q.LastLogIndex, q.LastLogTerm) {
 			return &raft.InstallSnapshotResponse{Term: q.Term, Success: true}, nil
 		}
 	}
 	return nil, nil
 }
 
-// mine returns an error if a request is for another server. One from a version that doesn't say so may be for this one, until the
-// cluster's feature level tells that it has no such members.
-func (r *receiver) mine(request any) error {
-	field := addressee(request)
+// checkTarget returns an error if a request is meant for another server. Older versions do not name a target, so a request without one is
+// accepted until the cluster's feature level guarantees that no member runs such a version.
+func (r *receiver) checkTarget(request any) error {
+	field := targetField(request)
 	if field == nil {
-		return nil // it changes nothing, or who sent it has asked who is here
+		return nil // a pre-vote changes no state, and the sender of TimeoutNow has called verifyIdentity
 	}
-	id, ok := named(*field)
+	id, ok := decodeTarget(*field)
 	switch {
 	case ok && id != r.self:
 		return fmt.Errorf("%w: %s, not %s", errOtherServer, r.self, id)
 	case !ok && r.replica.level() >= task.LevelAddressedRaft:
-		return errUnnamed
+		return errNoTarget
 	}
 	return nil
 }
 
-// votes reports whether this server may vote, in a term, for a candidate that doesn't say whom it asks: one whose disk was lost may be
-// asked as its old self, which the candidate knows under another ID.
+// mayVoteUnaddressed reports whether this server may handle a vote request of the given term that names no target.
 //
-// Once this server's own ID is in its configuration, its old self's has left the cluster, and a majority knows: in a later term no
-// candidate that doesn't know is elected, whomever this one votes for. In the same term some may have voted before they knew.
-func (r *receiver) votes(term uint64) bool {
+// Such a request comes from an older version, which does not check who responds. If this server has lost its disk, the request may be meant
+// for its previous incarnation. The vote would count for that incarnation, and could elect a candidate that lacks entries which it had
+// acknowledged.
+//
+// The server therefore votes only if its own ID is in its configuration and the term is later than its current term. The previous
+// incarnation is removed before the new one is added, so a majority has stored the removal by then. In a later term, that majority rejects
+// any candidate whose log lacks the removal, however this server votes. The current term is not safe, because some voters may have voted in
+// it before they stored the removal.
+//
+// A server without a configuration votes only if it has agreed to bootstrap a cluster, because the first election takes place before the
+// configuration reaches it.
+func (r *receiver) mayVoteUnaddressed(term uint64) bool {
 	node := r.raft.Load()
 	if node == nil {
 		return false
 	}
 	members := node.GetConfiguration().Configuration().Servers
 	if len(members) == 0 {
-		return r.founds
+		return r.founder
 	}
 	return term > node.CurrentTerm() && slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == r.self })
 }
 
-// has reports whether this member has all up to a committed entry: then an installed state would bring nothing, and might lose what is
-// behind it.
-func (r *receiver) has(index, term uint64) bool {
+// hasEntry reports whether this member has the log up to the committed entry with the given index and term. Installing a snapshot at that
+// entry would add nothing, and could discard later entries that this member has acknowledged, so intercept reports success without
+// installing it.
+func (r *receiver) hasEntry(index, term uint64) bool {
 	if index <= r.replica.at().Index {
 		return true
 	}
@@ -511,13 +536,16 @@ func (r *receiver) has(index, term uint64) bool {
 	return r.log.GetLog(index, &entry) == nil && entry.Term == term
 }
 
-// narrow fits a leader's entries to what raft does with them.
+// clampAppend adjusts an AppendEntries request to work around two problems in raft:
 //
-//   - The commit index that comes with them counts up to the last of them only (Raft paper, figure 2): what this member has
-//     behind it may be of a leader that lost.
-//   - What this member has executed it needn't compare, nor can it where its log begins behind an installed state. raft would
-//     refuse, and the leader go back to its log's beginning and send its state anew.
-func (r *receiver) narrow(q *raft.AppendEntriesRequest) {
+//   - raft limits the leader's commit index only by the end of the local log. Local entries beyond the end of the request may come from a
+//     deposed leader, and must not be committed. clampAppend limits the commit index to the last entry of the request, as figure 2 of the
+//     Raft paper requires.
+//   - After a snapshot is installed, the log may no longer hold the entry that precedes the request. raft would reject the request, and the
+//     leader would back up to the start of its log and send another snapshot. Applied entries are committed and need no consistency check,
+//     so clampAppend removes them from the request and disables the check. It leaves the entries unchanged if the request contradicts the
+//     term of the last applied entry.
+func (r *receiver) clampAppend(q *raft.AppendEntriesRequest) {
 	last := q.PrevLogEntry + uint64(len(q.Entries))
 	q.LeaderCommitIndex = min(q.LeaderCommitIndex, last)
 	if last == 0 || q.PrevLogEntry > r.replica.applied.index.Load() {
@@ -525,19 +553,19 @@ func (r *receiver) narrow(q *raft.AppendEntriesRequest) {
 	}
 	first, err := r.log.FirstIndex()
 	if err != nil || first > 0 && first <= max(q.PrevLogEntry, 1) {
-		return // raft finds what it compares
+		return // the log has the preceding entry, so raft can check it
 	}
 	p := r.replica.at()
 	if q.PrevLogEntry > p.Index {
 		return
 	}
-	known := p.Index - q.PrevLogEntry // so many of the entries have been executed
+	applied := p.Index - q.PrevLogEntry // number of entries after PrevLogEntry that are already applied
 	switch {
-	case known == 0 && q.PrevLogTerm != p.Term:
+	case applied == 0 && q.PrevLogTerm != p.Term:
 		return
-	case known > 0 && known <= uint64(len(q.Entries)) && q.Entries[known-1].Term != p.Term:
+	case applied > 0 && applied <= uint64(len(q.Entries)) && q.Entries[applied-1].Term != p.Term:
 		return
 	}
-	q.Entries = q.Entries[min(known, uint64(len(q.Entries))):]
+	q.Entries = q.Entries[min(applied, uint64(len(q.Entries))):]
 	q.PrevLogEntry, q.PrevLogTerm = 0, 0
 }

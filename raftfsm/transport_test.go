@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// rpcs is what a server of some version sends others.
-type rpcs interface {
+// voteTransport is the interface that the current and the legacy transport share.
+type voteTransport interface {
 	raft.Transport
 	raft.WithPreVote
 }
@@ -30,7 +30,7 @@ func listenTest(t *testing.T, cluster string) *stream.Layer {
 	return s
 }
 
-// sender is another server that only asks.
+// sender returns the transport of a server that only sends requests.
 func sender(t *testing.T, cluster string) *transport {
 	t.Helper()
 	tr := newTransport(listenTest(t, cluster), &receiver{self: "n9~sender"}, newMetrics(nil).appendSeconds, testLogger(t))
@@ -38,8 +38,8 @@ func sender(t *testing.T, cluster string) *transport {
 	return tr
 }
 
-// released is what a version before feature level 4 has for a transport: it names nobody, and believes every answer.
-func released(t *testing.T, cluster string) *raft.NetworkTransport {
+// legacyTransport returns the transport of a version before feature level 4, which neither names a target nor checks the responder.
+func legacyTransport(t *testing.T, cluster string) *raft.NetworkTransport {
 	t.Helper()
 	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: listenTest(t, cluster), MaxPool: pooledConns, MaxRPCsInFlight: 2, Timeout: raftTimeout, Logger: newRaftLogger(testLogger(t)),
@@ -53,25 +53,25 @@ func headerOf(id string, tr raft.Transport) raft.RPCHeader {
 }
 
 // vote asks a server for its vote in a term.
-func vote(tr rpcs, as string, m *member, id raft.ServerID, term uint64) (granted bool, err error) {
-	var answer raft.RequestVoteResponse
+func vote(tr voteTransport, as string, m *member, id raft.ServerID, term uint64) (granted bool, err error) {
+	var response raft.RequestVoteResponse
 	err = tr.RequestVote(id, raft.ServerAddress(m.network.Addr().String()), &raft.RequestVoteRequest{
 		RPCHeader: headerOf(as, tr), Candidate: []byte(tr.LocalAddr()), Term: term, LastLogIndex: 1 << 40, LastLogTerm: term, //nolint:staticcheck // as older versions fill it
-	}, &answer)
-	return answer.Granted, err
+	}, &response)
+	return response.Granted, err
 }
 
-// empty starts a member without state, as one that joins a group.
-func empty(t *testing.T, form func(Forming) (Founding, error)) *member {
+// startEmpty starts a member without state, like a server that is about to join.
+func startEmpty(t *testing.T, form func(Forming) (Founding, error)) *member {
 	t.Helper()
 	c := testConfig(t, t.TempDir())
 	c.NodeID, c.ClusterID, c.Bootstrap, c.Form = "b", "test", false, form
 	return start(t, c)
 }
 
-// TestMessagesForAnotherServer: whoever answers at an address refuses what is for another, and has done nothing.
-func TestMessagesForAnotherServer(t *testing.T) {
-	m, tr := empty(t, nil), sender(t, "test")
+// TestRequestsForAnotherServerAreRejected checks that every request for another server ID fails and changes no state.
+func TestRequestsForAnotherServerAreRejected(t *testing.T) {
+	m, tr := startEmpty(t, nil), sender(t, "test")
 	id, addr, header := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String()), headerOf("n9~sender", tr)
 	old := raft.ServerID("b~0ld")
 	entries := &raft.AppendEntriesRequest{RPCHeader: header, Term: 5, Entries: []*raft.Log{{Index: 1, Term: 5, Type: raft.LogNoop}}}
@@ -99,19 +99,20 @@ func TestMessagesForAnotherServer(t *testing.T) {
 		}
 	}
 	if last, term := m.raft.LastIndex(), m.raft.CurrentTerm(); last > 0 || term > 0 || m.raft.State() != raft.Follower {
-		t.Errorf("it obeyed: it is a %s in term %d, and has %d entries", m.raft.State(), term, last)
+		t.Errorf("got a %s in term %d with %d entries, want an empty follower", m.raft.State(), term, last)
 	}
 	if granted, err := vote(tr, "n9~sender", m, id, 5); err != nil || !granted {
-		t.Errorf("asked as itself, an empty server doesn't vote: %t %v", granted, err)
+		t.Errorf("vote request for the right ID: got %t, %v; want a vote", granted, err)
 	}
 	if err := tr.AppendEntries(id, addr, entries, &raft.AppendEntriesResponse{}); err != nil || m.raft.LastIndex() != 1 {
 		t.Errorf("entries for itself: %v", err)
 	}
 }
 
-// TestAnswersOfAnotherServer: a released version answers whatever it is asked, whoever was meant.
-func TestAnswersOfAnotherServer(t *testing.T) {
-	their := released(t, "test")
+// TestResponsesFromAnotherServerAreRejected checks that an older version's vote does not count for another server ID. Such a version
+// responds to any request.
+func TestResponsesFromAnotherServerAreRejected(t *testing.T) {
+	their := legacyTransport(t, "test")
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = "b~new", newRaftLogger(testLogger(t))
 	log := raft.NewInmemStore()
@@ -125,10 +126,10 @@ func TestAnswersOfAnotherServer(t *testing.T) {
 		return tr.RequestVote(id, their.LocalAddr(), &raft.RequestVoteRequest{RPCHeader: headerOf("n9~sender", tr), Term: term}, &raft.RequestVoteResponse{})
 	}
 	if err := ask("b~old", 5); !errors.Is(err, errOtherServer) {
-		t.Errorf("its vote counts as another's: %v", err)
+		t.Errorf("vote for the old incarnation: got %v, want errOtherServer", err)
 	}
 	if err := ask("b~new", 6); err != nil {
-		t.Errorf("its own vote: %v", err)
+		t.Errorf("vote for the new incarnation: %v", err)
 	}
 }
 
@@ -140,18 +141,18 @@ func (*noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New(
 
 func (*noMachine) Restore(r io.ReadCloser) error { return r.Close() }
 
-// TestVotesForReleasedVersions: a candidate that doesn't say whom it asks gets the vote of a member, and of a founder, but not of an
-// empty server, which it may take for another; and nothing once the group has no such version.
-func TestVotesForReleasedVersions(t *testing.T) {
-	tr := released(t, "test")
+// TestVotesForUnaddressedRequests covers vote requests that name no target. A member and a founder must handle them. An empty server must
+// not, because it may be mistaken for its previous incarnation, and neither must a cluster whose feature level excludes older versions.
+func TestVotesForUnaddressedRequests(t *testing.T) {
+	tr := legacyTransport(t, "test")
 	ask := func(m *member) bool {
 		granted, _ := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
 		return granted
 	}
-	if ask(empty(t, nil)) {
+	if ask(startEmpty(t, nil)) {
 		t.Error("an empty server votes")
 	}
-	founder := empty(t, func(f Forming) (Founding, error) { return Founding{ClusterID: "test"}, f.Promise("test") })
+	founder := startEmpty(t, func(f Forming) (Founding, error) { return Founding{ClusterID: "test"}, f.Promise("test") })
 	if !ask(founder) {
 		t.Error("a founder doesn't vote")
 	}
@@ -159,31 +160,31 @@ func TestVotesForReleasedVersions(t *testing.T) {
 	c.ClusterID, c.SupportedLevel = "test", task.LevelCorrected-1
 	m := startReady(t, c)
 	if _, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1); err != nil {
-		t.Errorf("a member refuses to be asked by a released version: %v", err)
+		t.Errorf("a member rejected an older version's vote request: %v", err)
 	}
 	c = testConfig(t, t.TempDir())
 	c.ClusterID = "test"
 	m = startReady(t, c)
 	eventually(t, "the level rises", func() bool { return m.replica.level() >= task.LevelCorrected })
 	_, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
-	if err == nil || !strings.Contains(err.Error(), errUnnamed.Error()) {
-		t.Errorf("a group without released versions obeys one: %v", err)
+	if err == nil || !strings.Contains(err.Error(), errNoTarget.Error()) {
+		t.Errorf("unaddressed request at a high feature level: got %v, want errNoTarget", err)
 	}
 }
 
-// TestFollowed: the leader knows up to where each member has the log, and who doesn't follow.
-func TestFollowed(t *testing.T) {
-	g := newGroup(t, 3, nil)
+// TestLeaderTracksFollowerIndexes checks that the leader knows each follower's last index, and that a stopped follower falls behind.
+func TestLeaderTracksFollowerIndexes(t *testing.T) {
+	g := newCluster(t, 3, nil)
 	follows := func(m *member) bool {
 		l := g.leader()
-		at, index, ok := l.transport.followed(identity.ServerID(m.identity))
+		at, index, ok := l.transport.lastAccepted(identity.ServerID(m.identity))
 		return m == l || ok && index == l.raft.LastIndex() && time.Since(at) < time.Minute
 	}
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	eventually(t, "all follow", func() bool { return follows(g.members[0]) && follows(g.members[1]) && follows(g.members[2]) })
 	_, b, c := g.roles()
 	g.members[b].close(t)
-	g.insist(enqueue("q", 1))
+	g.mustApply(enqueue("q", 1))
 	eventually(t, "the other follows", func() bool { return follows(g.members[c]) })
 	if follows(g.members[b]) {
 		t.Error("a member that is gone follows")

@@ -22,7 +22,7 @@ func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntri
 	}
 	since := time.Now()
 	for pause := readyPoll; t.replicatesTo(follower.ID, failed.Term); pause = min(2*pause, longestProbePause) {
-		t.ask(question{follower, failed.Term})
+		t.probe(leadershipProbe{follower, failed.Term})
 		select {
 		case <-time.After(pause):
 		case <-t.closed:

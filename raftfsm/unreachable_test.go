@@ -13,9 +13,9 @@ import (
 // Each failure doubles raft's pause, so a request to an unreachable follower must not fail until a retry can succeed.
 func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(t *testing.T, g *group, leader *member, follower int){
-		"follower returns": func(_ *testing.T, g *group, _ *member, follower int) { g.restart(follower) },
-		"follower returns in a later term": func(t *testing.T, g *group, leader *member, follower int) {
+	for name, end := range map[string]func(t *testing.T, g *testCluster, leader *member, follower int){
+		"follower returns": func(_ *testing.T, g *testCluster, _ *member, follower int) { g.restart(follower) },
+		"follower returns in a later term": func(t *testing.T, g *testCluster, leader *member, follower int) {
 			editLog(t, g.configs[follower].DataDir, func(log *store.LogStore) {
 				if err := log.SetUint64([]byte("CurrentTerm"), leader.raft.CurrentTerm()+1); err != nil {
 					t.Fatal(err)
@@ -23,21 +23,21 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 			})
 			g.restart(follower)
 		},
-		"follower is removed": func(t *testing.T, g *group, leader *member, follower int) {
+		"follower is removed": func(t *testing.T, g *testCluster, leader *member, follower int) {
 			if err := leader.raft.RemoveServer(identity.ServerID(g.members[follower].identity), 0, 0).Error(); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"leader stops": func(t *testing.T, _ *group, leader *member, _ int) { leader.close(t) },
+		"leader stops": func(t *testing.T, _ *testCluster, leader *member, _ int) { leader.close(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newGroup(t, 3, steadfast)
+			g := newCluster(t, 3, stableLeader)
 			l, f, _ := g.roles()
 			leader, follower := g.members[l], g.members[f]
 			id, addr := identity.ServerID(follower.identity), raft.ServerAddress(follower.network.Addr().String())
 			follower.close(t)
-			follower.gone(t)
+			follower.awaitUnlocked(t)
 			send := func(previous uint64) error {
 				q := &raft.AppendEntriesRequest{Term: leader.raft.CurrentTerm(), PrevLogEntry: previous}
 				return leader.transport.AppendEntries(id, addr, q, &raft.AppendEntriesResponse{})

@@ -15,13 +15,13 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// What a vacuum is given and tells is the store's.
+// These types are aliases for the store's vacuum types.
 type (
-	// VacuumOptions say how it shares the disk.
+	// VacuumOptions limits the disk usage of a vacuum.
 	VacuumOptions = store.VacuumOptions
-	// VacuumProgress is how far it is.
+	// VacuumProgress reports the progress of a vacuum.
 	VacuumProgress = store.VacuumProgress
-	// VacuumResult is what it came to.
+	// VacuumResult is the result of a vacuum.
 	VacuumResult = store.VacuumResult
 )
 
@@ -31,20 +31,20 @@ const (
 	LogFile   = "log"
 )
 
-// VacuumConfig says when a member vacuums its files by itself.
+// VacuumConfig configures when a member vacuums its files automatically.
 type VacuumConfig struct {
-	// FreePercent is how much of a file must be free pages. Default 50, at most 99; negative: never.
+	// FreePercent is the share of free pages at which a file is vacuumed. Default 50, at most 99. A negative value disables automatic
+	// vacuums.
 	FreePercent int
-	// MinBytes is how large a file must be. Default 256 MiB.
+	// MinBytes is the size of the smallest file that is vacuumed. Default 256 MiB.
 	MinBytes uint64
-	// Every is the least time between two. Default 6 h.
+	// Every is the minimum time between two vacuums of a file. Default 6 h.
 	Every time.Duration
-	// BytesPerSecond bounds how fast it copies; 0: store.DefaultVacuumRate.
+	// BytesPerSecond limits the copy rate. Default store.DefaultVacuumRate.
 	BytesPerSecond int64
 }
 
-// Vacuum gives the free pages of a file, StateFile or LogFile, back to the file system while the member works; see
-// store.Store.Vacuum.
+// Vacuum returns the free pages of StateFile or LogFile to the file system while the member keeps running. See store.Store.Vacuum.
 func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (VacuumResult, error) {
 	o.MinFree = n.config.MinFree
 	vacuum := n.store.Vacuum
@@ -53,10 +53,10 @@ func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (Vacuum
 	}
 	n.config.Logger.Info("vacuum started", "file", file)
 	r, err := vacuum(ctx, o)
-	if errors.Is(err, store.ErrNoSpace) && file == StateFile { // there is a way without a copy
+	if errors.Is(err, store.ErrNoSpace) && file == StateFile { // Reclaim needs no space for a copy
 		before := n.store.Allocated()
-		if given, failed := n.store.Reclaim(ctx); failed == nil && given > 0 {
-			r, err = VacuumResult{Before: before, After: before - given}, nil
+		if reclaimed, failed := n.store.Reclaim(ctx); failed == nil && reclaimed > 0 {
+			r, err = VacuumResult{Before: before, After: before - reclaimed}, nil
 		}
 	}
 	if err != nil {
@@ -71,7 +71,7 @@ func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (Vacuum
 	return r, nil
 }
 
-// vacuumError gives the store's refusals this package's name.
+// vacuumError translates the store's errors to ErrRefused and ErrStopped.
 func vacuumError(err error) error {
 	for _, refusal := range []error{store.ErrVacuumRuns, store.ErrVacuumBehind, store.ErrVacuumReplaced} {
 		if errors.Is(err, refusal) {
@@ -85,19 +85,18 @@ func vacuumError(err error) error {
 }
 
 const (
-	// vacuumLook is how often a member looks whether a vacuum is due, and vacuumSlot for how long it is the only one whose turn
-	// it is.
-	vacuumLook = time.Minute
-	vacuumSlot = 15 * time.Minute
+	// vacuumCheckInterval is how often a member checks whether a vacuum is due. vacuumSlot is the length of each member's turn.
+	vacuumCheckInterval = time.Minute
+	vacuumSlot          = 15 * time.Minute
 )
 
-// vacuums runs those that are due, until ctx is done.
-func (n *Node) vacuums(ctx context.Context) {
+// runVacuums runs automatic vacuums until ctx is done.
+func (n *Node) runVacuums(ctx context.Context) {
 	if n.config.Vacuum.FreePercent < 0 {
 		return
 	}
 	last := map[string]time.Time{}
-	tick := time.NewTicker(vacuumLook)
+	tick := time.NewTicker(vacuumCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -108,32 +107,32 @@ func (n *Node) vacuums(ctx context.Context) {
 				continue
 			}
 			for _, file := range []string{StateFile, LogFile} {
-				if size, free := n.pages(file); now.Sub(last[file]) < n.config.Vacuum.Every || !n.config.Vacuum.due(size, free) {
+				if size, free := n.fileUsage(file); now.Sub(last[file]) < n.config.Vacuum.Every || !n.config.Vacuum.due(size, free) {
 					continue
 				}
 				last[file] = now
-				// An error has been logged and counted, and the next turn tries again.
+				// Vacuum logs and counts errors, and a later turn retries.
 				_, _ = n.Vacuum(ctx, file, VacuumOptions{BytesPerSecond: n.config.Vacuum.BytesPerSecond})
 			}
 		}
 	}
 }
 
-// pages tells the size of a file and how much of it is free.
-func (n *Node) pages(file string) (size, free uint64) {
+// fileUsage returns the size of a file and its free space, in bytes.
+func (n *Node) fileUsage(file string) (size, free uint64) {
 	if file == LogFile {
 		return n.log.FileBytes(), n.log.FreeBytes()
 	}
 	return n.store.Bytes(), uint64(n.store.Stats().FreeAlloc)
 }
 
-// due reports whether a file has so much free that a vacuum is worth it.
+// due reports whether a file is large enough, and has enough free space, to be vacuumed.
 func (c VacuumConfig) due(size, free uint64) bool {
 	return size >= c.MinBytes && size > 0 && free*100/size >= uint64(c.FreePercent)
 }
 
-// vacuumTurn reports whether it is a member's turn: by the clock each has one, so that no two vacuum at a time as long as their
-// clocks agree and a vacuum takes less than a turn.
+// vacuumTurn reports whether it is the turn of self to vacuum. Members take turns by the wall clock, so no two vacuum at the same time if
+// their clocks agree and each vacuum ends within its turn.
 func vacuumTurn(servers []raft.Server, self raft.ServerID, now time.Time) bool {
 	servers = slices.Clone(servers)
 	slices.SortFunc(servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
@@ -141,7 +140,7 @@ func vacuumTurn(servers []raft.Server, self raft.ServerID, now time.Time) bool {
 	return at >= 0 && now.UnixNano()/int64(vacuumSlot)%int64(len(servers)) == int64(at)
 }
 
-// vacuumMetrics are those of vacuums, by file.
+// vacuumMetrics holds the vacuum metrics, labeled by file.
 type vacuumMetrics struct {
 	vacuumHeld  *prometheus.HistogramVec
 	vacuumFails *prometheus.CounterVec
@@ -165,18 +164,18 @@ func newVacuumMetrics(m *metrics) (v vacuumMetrics) {
 }
 
 const (
-	// reclaimLook is how often a member whose disk lacks room looks whether its state file has some to give.
-	reclaimLook = 10 * time.Second
-	// reclaimLeast is how much that must be.
-	reclaimLeast = 1 << 20
+	// reclaimCheckInterval is how often a member that is short of disk space checks its state file for free pages.
+	reclaimCheckInterval = 10 * time.Second
+	// minReclaim is the smallest number of free bytes that is worth reclaiming.
+	minReclaim = 1 << 20
 )
 
-// reclaims gives the free pages of the state file back while new tasks are refused for lack of room, until ctx is done. So shorter
-// retention helps on a full disk, where no vacuum has room for its copy.
-func (n *Node) reclaims(ctx context.Context) {
-	tick := time.NewTicker(reclaimLook)
+// runReclaims returns the state file's free pages to the file system while new tasks are refused for lack of space, until ctx is done. This
+// lets a shorter retention free space on a full disk, where a vacuum has no space for its copy.
+func (n *Node) runReclaims(ctx context.Context) {
+	tick := time.NewTicker(reclaimCheckInterval)
 	defer tick.Stop()
-	last := 0 // free pages that have been given back
+	last := 0 // bytes of free pages that are already reclaimed
 	for {
 		select {
 		case <-ctx.Done():
@@ -184,15 +183,15 @@ func (n *Node) reclaims(ctx context.Context) {
 		case <-tick.C:
 		}
 		free := n.store.Stats().FreeAlloc
-		if n.room.Short() == nil || free < last+reclaimLeast {
+		if n.space.Short() == nil || free < last+minReclaim {
 			last = min(last, free)
 			continue
 		}
-		given, err := n.store.Reclaim(ctx)
+		reclaimed, err := n.store.Reclaim(ctx)
 		switch {
 		case err == nil:
 			last = free
-			n.config.Logger.Info("released the state file's free pages because disk space is low", "bytes", given)
+			n.config.Logger.Info("released the state file's free pages because disk space is low", "bytes", reclaimed)
 		case !errors.Is(err, store.ErrPinned) && ctx.Err() == nil:
 			n.config.Logger.Warn("cannot release the state file's free pages", "error", err)
 		}

@@ -12,9 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// BenchmarkVacuum vacuums a state file of ROWLOCK_BENCH_VACUUM_MB (64) megabytes, of which half is free, and the log, while 8
-// callers enqueue one task of 200 bytes each at a time, and reports how long an acknowledged write took at most, and at the 99th
-// percentile, without and with the vacuum:
+// BenchmarkVacuum vacuums the log and a half-empty state file of ROWLOCK_BENCH_VACUUM_MB megabytes (default 64), while 8 callers enqueue
+// single 200-byte tasks. It reports the maximum and 99th percentile write latency, with and without the vacuum:
 //
 //	ROWLOCK_BENCH_VACUUM_MB=1024 go test ./raftfsm -run '^$' -bench BenchmarkVacuum -benchtime 1x -timeout 20m
 func BenchmarkVacuum(b *testing.B) {
@@ -28,7 +27,7 @@ func BenchmarkVacuum(b *testing.B) {
 	}
 	for b.Loop() {
 		c := testConfig(b, b.TempDir())
-		c.Raft.HungDisk = 10 * time.Minute // to fill the file, a shared machine may take its time
+		c.Raft.HungDisk = 10 * time.Minute // filling the file can be slow on a shared machine
 		m := startReady(b, c)
 		fillState(b, m, megabytes)
 		b.ReportMetric(float64(m.Status().StateBytes)/(1<<20), "MiB-before")
@@ -64,7 +63,7 @@ func report(b *testing.B, name string, took []time.Duration) {
 	b.ReportMetric(float64(took[len(took)-1].Microseconds())/1000, "ms-max-"+name)
 }
 
-// fillState enqueues so many megabytes of tasks and deletes every other one.
+// fillState enqueues about the given number of megabytes of tasks, and deletes every other task.
 func fillState(b *testing.B, m *member, megabytes int) {
 	payload := make([]byte, 1000)
 	var gone []task.ID

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestVacuumWhileWriting vacuums both files while tasks are enqueued: all of them are there, also after a restart.
+// TestVacuumWhileWriting vacuums both files while tasks are enqueued, and checks that all tasks exist after a restart.
 func TestVacuumWhileWriting(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
@@ -53,7 +53,7 @@ func TestVacuumDue(t *testing.T) {
 	}
 }
 
-// TestVacuumTurn: at each time it is just one member's turn, and each has one.
+// TestVacuumTurn checks that exactly one member has the turn at any time, and that turns are shared equally.
 func TestVacuumTurn(t *testing.T) {
 	servers := []raft.Server{{ID: "c"}, {ID: "a"}, {ID: "b"}}
 	turns := map[raft.ServerID]int{}
@@ -67,7 +67,7 @@ func TestVacuumTurn(t *testing.T) {
 			}
 		}
 		if at != 1 {
-			t.Errorf("it is the turn of %d members", at)
+			t.Errorf("got %d members with the turn, want 1", at)
 		}
 	}
 	if turns["a"] != 4 || turns["b"] != 4 || turns["c"] != 4 || vacuumTurn(servers, "gone", time.Now()) {

@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestDeletedHistoryIsNotServed: a finished task that was deleted is gone for readers at once, whether its history is in
-// memory, on disk, or its deletion is being written.
+// TestDeletedHistoryIsNotServed checks that a deleted finished task is invisible to readers before, during and after the checkpoint that
+// writes the deletion.
 func TestDeletedHistoryIsNotServed(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.Checkpoints.Interval = time.Hour

@@ -15,30 +15,30 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// lines counts the lines of a log that have a text.
-type lines struct {
+// logCounter counts the log lines that contain text.
+type logCounter struct {
 	text string
 	n    atomic.Int32
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logCounter) Write(b []byte) (int, error) {
 	if bytes.Contains(b, []byte(l.text)) {
 		l.n.Add(1)
 	}
 	return len(b), nil
 }
 
-func (l *lines) logger() *slog.Logger {
+func (l *logCounter) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// briskly has a member look soon for another leader.
-func briskly(c *Config) {
+// fastElections configures short election timeouts.
+func fastElections(c *Config) {
 	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 200*time.Millisecond
 }
 
-// roles are the indexes of the leader and of the two others of a group of three.
-func (g *group) roles() (leader, b, c int) {
+// roles returns the indexes of the leader and the two followers in a cluster of three.
+func (g *testCluster) roles() (leader, b, c int) {
 	g.t.Helper()
 	l := g.leader()
 	for i, m := range g.members {
@@ -49,38 +49,39 @@ func (g *group) roles() (leader, b, c int) {
 	return leader, (leader + 1) % 3, (leader + 2) % 3
 }
 
-// TestWipedMemberDoesNotVote: A and B have acknowledged a task that C lacks. B's disk is lost, and A is away: C asks the empty server at
-// B's address, and must not be elected, or the task would be gone.
+// TestWipedMemberDoesNotVote covers a task that members A and B have acknowledged and C lacks. B loses its disk while A is down. C must not
+// be elected with the vote of the empty server at B's address, or the task would be lost.
 func TestWipedMemberDoesNotVote(t *testing.T) {
 	t.Parallel()
-	g := newGroup(t, 3, briskly)
-	g.insist(enqueue("before", 1))
+	g := newCluster(t, 3, fastElections)
+	g.mustApply(enqueue("before", 1))
 	g.converge()
 	a, b, c := g.roles()
 	g.members[c].close(t)
-	g.insist(enqueue("acknowledged", 1))
+	g.mustApply(enqueue("acknowledged", 1))
 	g.members[a].close(t)
 	g.members[b].close(t)
 	g.configs[b].DataDir = t.TempDir()
 	g.restart(b)
-	refused := &lines{text: errOtherServer.Error()}
+	refused := &logCounter{text: errOtherServer.Error()}
 	g.configs[c].Logger = refused.logger()
 	m := g.restart(c)
-	eventually(t, "C has asked in vain, or leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
+	eventually(t, "C's vote requests fail, or C leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
 	if m.raft.State() == raft.Leader {
-		t.Error("C is elected with the vote of an empty server, which was asked as another")
+		t.Error("C was elected with a vote that was meant for B's previous incarnation")
 	}
 	g.restart(a)
-	g.insist(enqueue("later", 1))
+	g.mustApply(enqueue("later", 1))
 	if n := g.leader().enqueued("acknowledged"); n != 1 {
-		t.Errorf("%d of 1 acknowledged tasks are there", n)
+		t.Errorf("got %d acknowledged tasks, want 1", n)
 	}
 }
 
-// TestMemberWithoutItsLog: whose log is gone, with its votes and what it acknowledged, isn't who it was, or doesn't start.
-func TestMemberWithoutItsLog(t *testing.T) {
-	g := newGroup(t, 3, nil)
-	g.insist(enqueue("q", 1))
+// TestMemberWithoutLogLosesIdentity checks that a member that has lost its log and votes refuses to start if it still has a state, and
+// otherwise gets a new incarnation.
+func TestMemberWithoutLogLosesIdentity(t *testing.T) {
+	g := newCluster(t, 3, nil)
+	g.mustApply(enqueue("q", 1))
 	g.converge()
 	_, b, _ := g.roles()
 	m := g.members[b]
@@ -90,13 +91,13 @@ func TestMemberWithoutItsLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(g.configs[b]); !errors.Is(err, store.ErrCorrupt) {
-		t.Errorf("it starts from its state: %v", err)
+		t.Errorf("Open without the log: got %v, want store.ErrCorrupt", err)
 	}
 	if err := errors.Join(os.Remove(dir.State()), os.RemoveAll(dir.Segments())); err != nil {
 		t.Fatal(err)
 	}
 	m = g.restart(b)
 	if again := identity.ServerID(m.identity); again == id || identity.NodeOf(again) != identity.NodeOf(id) {
-		t.Errorf("without any data it is %s, and was %s", again, id)
+		t.Errorf("got server ID %s, want a new incarnation of %s", again, id)
 	}
 }
