@@ -1,0 +1,61 @@
+package raftfsm
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm/identity"
+)
+
+// Description is the status that a member reports to other members.
+type Description struct {
+	NodeID, ServerID, ClusterID string
+	// Address is the Raft address, and API is the address for clients.
+	Address, API string
+	Version      string
+	// FeatureLevel is the highest feature level that the member supports.
+	FeatureLevel uint32
+	// LastIndex and LastTerm identify the end of the member's log. AppliedIndex is the last entry that it has applied.
+	LastIndex, LastTerm, AppliedIndex uint64
+	// LastContact is the time since the member last heard from the leader. It is 0 on the leader, and negative if there has been no
+	// contact.
+	LastContact time.Duration
+	// Held reports that the member asks to remain a standby.
+	Held bool
+	// Checksums are the member's most recent state hashes.
+	Checksums []Checksum
+	// Condition is nil if the member runs an older version that does not report it.
+	Condition *Condition
+}
+
+// Discoverer sends requests to other members, which are identified by their Raft address.
+type Discoverer interface {
+	Describe(ctx context.Context, address string) (Description, error)
+	// SetStandby calls Node.SetStandby on a member.
+	SetStandby(ctx context.Context, address string, standby bool) error
+	// SendImage sends a prepared state file to a member. See Node.TakeImage.
+	SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error
+	// ReadIndex calls Node.ReadIndex on the leader.
+	ReadIndex(ctx context.Context, address string) (uint64, error)
+	// Judge calls Node.Judge on the leader.
+	Judge(ctx context.Context, address string) error
+}
+
+// SetDiscoverer sets the client for requests to other members. Until then, no other member is considered healthy. It must be called only
+// once.
+func (n *Node) SetDiscoverer(d Discoverer) { n.peerMonitor.discoverer.Store(&d) }
+
+// Describe returns this member's status. The caller must fill in API and Version, which the node does not know.
+func (n *Node) Describe() Description {
+	d := Description{
+		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
+		Address: n.network.Addr().String(), LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(),
+		AppliedIndex: n.replica.applied.index.Load(), Held: n.heldStandby.Load(), Checksums: n.Checksums(),
+		FeatureLevel: n.config.SupportedLevel,
+	}
+	_, d.LastContact = n.Lag()
+	c := n.condition()
+	d.Condition = &c
+	return d
+}

@@ -1,0 +1,63 @@
+package raftfsm
+
+import (
+	"errors"
+	"log/slog"
+
+	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
+)
+
+// unreadableDelay is how long a task with an unreadable payload waits before it is leased again. Without a delay, a single-member cluster,
+// which cannot change its leader, would lease the task in a tight loop.
+const unreadableDelay = task.Duration(60_000_000)
+
+// hydrator reads the payloads of leased tasks that have been evicted from memory.
+type hydrator struct {
+	store   *store.Store
+	replica *replica
+	submit  func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	damaged func(err error) // called after reading corrupt data, to give up leadership
+	logger  *slog.Logger
+}
+
+// hydrate fills in the on-disk data of the leased tasks in results. A task whose data cannot be read is never delivered, and its lease is
+// released without counting an attempt. If the data is corrupt, this member also transfers leadership if it can.
+func (h *hydrator) hydrate(results []task.Result) {
+	disk := leaseReader{store: h.store}
+	defer disk.close()
+	for i := range results {
+		leased := results[i].Leased
+		kept := leased[:0]
+		for _, l := range leased {
+			if err := disk.complete(&l); err != nil {
+				h.releaseLease(l, err)
+				continue
+			}
+			kept = append(kept, l)
+		}
+		results[i].Leased = kept
+	}
+}
+
+func (h *hydrator) releaseLease(l task.Leased, err error) {
+	held := false
+	h.replica.read(func(m *task.Machine) {
+		_, token, ok := m.LeaseOf(l.ID)
+		held = ok && token == l.Token
+	})
+	if !held {
+		return // the lease ended in the same entry
+	}
+	h.logger.Error("cannot read a task's payload; releasing its lease", "task", l.ID, "error", err)
+	back := &task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeSnooze, Delay: unreadableDelay}}}
+	h.submit([]task.Command{back}, true, func(_ []task.Result, err error) {
+		if err != nil {
+			h.logger.Error("cannot release the lease of a task with an unreadable payload; it expires with its session",
+				"task", l.ID, "error", err)
+		}
+	})
+	if errors.Is(err, store.ErrCorrupt) {
+		h.damaged(err)
+	}
+}

@@ -1,0 +1,256 @@
+package raftfsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// receiver filters the requests of other servers before raft sees them. It rejects requests that would be unsafe to handle, responds to
+// some itself, and adjusts AppendEntries requests. See transport for the hazard of requests that are meant for another server.
+type receiver struct {
+	self    raft.ServerID
+	founder bool // whether this process has agreed to bootstrap a cluster; see mayVoteUnaddressed
+	raft    *atomic.Pointer[raft.Raft]
+	replica *replica
+	log     *raftLog
+
+	failover atomic.Pointer[failover] // nil until raft has started
+}
+
+var (
+	errNoTarget    = errors.New("it does not identify its target server")
+	errRaftBlocked = errors.New("this member is waiting for its disk")
+)
+
+// receive forwards incoming requests to raft, except those that the receiver intercepts. It returns when the transport is closed.
+func (t *transport) receive() {
+	for {
+		select {
+		case rpc := <-t.NetworkTransport.Consumer():
+			response, err := t.receiver.intercept(rpc.Command)
+			if response != nil || err != nil {
+				t.respond(rpc, response, err)
+				continue
+			}
+			if !t.forward(rpc) {
+				return
+			}
+		case <-t.closed:
+			return
+		}
+	}
+}
+
+// forward hands a request to raft. It returns false if the transport is closed.
+//
+// raft accepts no requests while it waits for the disk. After raftTimeout the sender has given up and sent another request, so forward
+// fails the old one instead of letting requests accumulate.
+func (t *transport) forward(rpc raft.RPC) bool {
+	select {
+	case t.requests <- rpc:
+		return true
+	default:
+	}
+	late := time.NewTimer(raftTimeout)
+	defer late.Stop()
+	select {
+	case t.requests <- rpc:
+	case <-late.C:
+		t.respond(rpc, nil, errRaftBlocked)
+	case <-t.closed:
+		return false
+	}
+	return true
+}
+
+// deliver gives raft a request from this member itself, and reports whether raft handled it before ctx was done.
+func (t *transport) deliver(ctx context.Context, request any) bool {
+	response := make(chan raft.RPCResponse, 1)
+	select {
+	case t.requests <- raft.RPC{Command: request, RespChan: response}:
+	case <-ctx.Done():
+		return false
+	}
+	return (<-response).Error == nil
+}
+
+// respond responds to a request in place of raft. If the request has a body, respond first discards all of it in the background.
+func (t *transport) respond(rpc raft.RPC, response any, err error) {
+	if rpc.Reader == nil {
+		rpc.Respond(response, err)
+		return
+	}
+	t.wg.Go(func() {
+		_, _ = io.Copy(io.Discard, rpc.Reader) // a read error means that the sender has disconnected
+		rpc.Respond(response, err)
+	})
+}
+
+// Consumer implements raft.Transport.
+func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
+
+// SetHeartbeatHandler implements raft.Transport. Heartbeats bypass the request queue, so that a follower responds to them even while raft
+// waits for the disk.
+//
+// raft handles such a heartbeat concurrently with its main goroutine, and a heartbeat of a newer term raises the current term. If the main
+// goroutine is still appending entries as the leader of the previous term, it stamps them with the new term. The new leader could then
+// write different entries with the same index and term, which Raft assumes to be identical. A heartbeat therefore bypasses the queue only
+// if this server is already a follower in the heartbeat's term.
+func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if err := t.receiver.checkTarget(rpc.Command); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
+		t.heartbeats.RLock()
+		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !t.receiver.isFollowerIn(q.Term) {
+			t.heartbeats.RUnlock()
+			t.forward(rpc) // no response is needed if the transport is closed
+			return
+		}
+		defer t.heartbeats.RUnlock()
+		handle(rpc)
+	})
+}
+
+// awaitHeartbeats waits for the heartbeats that raft is handling. They run on the transport's goroutines, so raft.Shutdown does not wait
+// for them, and one that sees the shutdown as a change of state writes the term. Raft ignores heartbeats that begin after its shutdown.
+func (t *transport) awaitHeartbeats() {
+	t.heartbeats.Lock()
+	defer t.heartbeats.Unlock()
+}
+
+// isFollowerIn reports whether this server is a follower in the given term.
+func (r *receiver) isFollowerIn(term uint64) bool {
+	node := r.raft.Load()
+	return node != nil && node.State() == raft.Follower && node.CurrentTerm() == term
+}
+
+// intercept returns a response or an error if raft must not see the request. It returns nil, nil if the request should be forwarded to
+// raft, and may have modified the request in that case.
+func (r *receiver) intercept(request any) (reply any, err error) {
+	if err := r.checkTarget(request); err != nil {
+		return nil, err
+	}
+	switch q := request.(type) {
+	case *raft.AppendEntriesRequest:
+		// Flush entries left from this member's leadership. Otherwise raft could acknowledge entries that are only in memory, and the
+		// sender would count them as durable. If this member still leads, it may append more entries after the flush. Those need no flush,
+		// because the sender built its request before they existed.
+		if err := r.log.tail.waitWritten(r.log.tail.lastUnwritten(), false); err != nil {
+			return nil, err
+		}
+		r.clampAppend(q)
+	case *raft.RequestPreVoteRequest:
+		if f := r.failover.Load(); f != nil {
+			if response := f.respond(q); response != nil {
+				return response, nil
+			}
+		}
+	case *raft.RequestVoteRequest:
+		if _, ok := decodeTarget(*targetField(q)); !ok && !r.mayVoteUnaddressed(q.Term) {
+			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errNoTarget)
+		}
+	case *raft.InstallSnapshotRequest:
+		if node := r.raft.Load(); node != nil && q.Term == node.CurrentTerm() && r.hasEntry(q.LastLogIndex, q.LastLogTerm) {
+			return &raft.InstallSnapshotResponse{Term: q.Term, Success: true}, nil
+		}
+	}
+	return nil, nil
+}
+
+// checkTarget returns an error if a request is meant for another server. Older versions do not name a target, so a request without one is
+// accepted until the cluster's feature level guarantees that no member runs such a version.
+func (r *receiver) checkTarget(request any) error {
+	field := targetField(request)
+	if field == nil {
+		return nil // a pre-vote changes no state, and the sender of TimeoutNow has called verifyIdentity
+	}
+	id, ok := decodeTarget(*field)
+	switch {
+	case ok && id != r.self:
+		return fmt.Errorf("%w: %s, not %s", errOtherServer, r.self, id)
+	case !ok && r.replica.level() >= task.LevelAddressedRaft:
+		return errNoTarget
+	}
+	return nil
+}
+
+// mayVoteUnaddressed reports whether this server may handle a vote request of the given term that names no target.
+//
+// Such a request comes from an older version, which does not check who responds. If this server has lost its disk, the request may be meant
+// for its previous incarnation. The vote would count for that incarnation, and could elect a candidate that lacks entries which it had
+// acknowledged.
+//
+// The server therefore votes only if its own ID is in its configuration and the term is later than its current term. The previous
+// incarnation is removed before the new one is added, so a majority has stored the removal by then. In a later term, that majority rejects
+// any candidate whose log lacks the removal, however this server votes. The current term is not safe, because some voters may have voted in
+// it before they stored the removal.
+//
+// A server without a configuration votes only if it has agreed to bootstrap a cluster, because the first election takes place before the
+// configuration reaches it.
+func (r *receiver) mayVoteUnaddressed(term uint64) bool {
+	node := r.raft.Load()
+	if node == nil {
+		return false
+	}
+	members := node.GetConfiguration().Configuration().Servers
+	if len(members) == 0 {
+		return r.founder
+	}
+	return term > node.CurrentTerm() && slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == r.self })
+}
+
+// hasEntry reports whether this member has the log up to the committed entry with the given index and term. Installing a snapshot at that
+// entry would add nothing, and could discard later entries that this member has acknowledged, so intercept reports success without
+// installing it.
+func (r *receiver) hasEntry(index, term uint64) bool {
+	if index <= r.replica.at().Index {
+		return true
+	}
+	var entry raft.Log
+	return r.log.GetLog(index, &entry) == nil && entry.Term == term
+}
+
+// clampAppend adjusts an AppendEntries request to work around two problems in raft:
+//
+//   - raft limits the leader's commit index only by the end of the local log. Local entries beyond the end of the request may come from a
+//     deposed leader, and must not be committed. clampAppend limits the commit index to the last entry of the request, as figure 2 of the
+//     Raft paper requires.
+//   - After a snapshot is installed, the log may no longer hold the entry that precedes the request. raft would reject the request, and the
+//     leader would back up to the start of its log and send another snapshot. Applied entries are committed and need no consistency check,
+//     so clampAppend removes them from the request and disables the check. It leaves the entries unchanged if the request contradicts the
+//     term of the last applied entry.
+func (r *receiver) clampAppend(q *raft.AppendEntriesRequest) {
+	last := q.PrevLogEntry + uint64(len(q.Entries))
+	q.LeaderCommitIndex = min(q.LeaderCommitIndex, last)
+	if last == 0 || q.PrevLogEntry > r.replica.applied.index.Load() {
+		return
+	}
+	first, err := r.log.FirstIndex()
+	if err != nil || first > 0 && first <= max(q.PrevLogEntry, 1) {
+		return // the log has the preceding entry, so raft can check it
+	}
+	p := r.replica.at()
+	if q.PrevLogEntry > p.Index {
+		return
+	}
+	applied := p.Index - q.PrevLogEntry // number of entries after PrevLogEntry that are already applied
+	switch {
+	case applied == 0 && q.PrevLogTerm != p.Term:
+		return
+	case applied > 0 && applied <= uint64(len(q.Entries)) && q.Entries[applied-1].Term != p.Term:
+		return
+	}
+	q.Entries = q.Entries[min(applied, uint64(len(q.Entries))):]
+	q.PrevLogEntry, q.PrevLogTerm = 0, 0
+}
