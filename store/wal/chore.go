@@ -11,147 +11,152 @@ import (
 )
 
 const (
-	// spareName is the file of a segment that is gone. The next one that is made takes it.
+	// spareName is the name of an obsolete segment file that is kept for reuse. New segments are also built under this name.
 	spareName = "spare"
-	// zeroStep is how many zeros are made durable at a time beside the writes, which share the disk.
+	// zeroStep is the number of bytes that preallocation writes per sync. Small steps limit the delay for appends, which share the disk.
 	zeroStep = 256 << 10
 )
 
-// chore is what is done to the directory beside the writes, as each file that comes or goes takes several fsyncs: segments that have no entry
-// any more are taken away, the oldest first, and the next one gets its file.
+// segmentMaintenance is one round of work on the log's directory: it removes obsolete segments, oldest first, and then prepares the next
+// segment. It normally runs in the background, because creating or removing a file takes several fsyncs.
 //
-// Whoever dies in it leaves a segment behind the last one that nothing was written to, or a spare file.
-type chore struct {
-	drive  *drive
-	dir    string
-	spare  bool // there is a spare file
-	old    []*segment
-	number uint64 // of the segment to make; 0: none
-	size   int64  // that it has at least, in bytes
+// A crash during segmentMaintenance can leave an empty trailing segment or a spare file. Open accepts both.
+type segmentMaintenance struct {
+	ops      *fileOps
+	dir      string
+	hasSpare bool // whether the spare file exists
+	obsolete []*segment
+	number   uint64 // number of the segment to create, or 0 for none
+	size     int64  // minimum size of the new segment in bytes
 
-	made *segment
-	err  error
+	created *segment
+	err     error
 }
 
-func (c *chore) run() {
-	for _, s := range c.old {
-		if c.err = errors.Join(c.err, s.file.Close()); c.err == nil { // else no later one may go: there would be a gap
-			c.err = c.takeAway(s.path, s.room)
+func (c *segmentMaintenance) run() {
+	// Remove no further segments after an error. That would leave a gap in the numbers, which Open rejects as corruption.
+	for _, s := range c.obsolete {
+		if c.err = errors.Join(c.err, s.file.Close()); c.err == nil {
+			c.err = c.recycle(s.path, s.size)
 		}
 	}
 	if c.err == nil && c.number > 0 {
-		c.made, c.err = c.make()
+		c.created, c.err = c.createSegment()
 	}
 }
 
-// takeAway takes the file of a segment away. One of them stays, as the spare.
-func (c *chore) takeAway(path string, room int64) error {
-	if c.spare || room > 2*segmentSize {
-		return c.drive.remove(c.dir, path)
+// recycle turns a segment file into the spare file. It removes the file instead if a spare already exists, if the file is oversized, or if
+// the disk is too full for the rename.
+func (c *segmentMaintenance) recycle(path string, room int64) error {
+	if c.hasSpare || room > 2*segmentSize {
+		return c.ops.remove(c.dir, path)
 	}
-	err := c.drive.move(path, filepath.Join(c.dir, spareName))
+	err := c.ops.move(path, filepath.Join(c.dir, spareName))
 	if errors.Is(err, disk.ErrNoSpace) {
-		return c.drive.remove(c.dir, path)
+		return c.ops.remove(c.dir, path)
 	}
-	c.spare = err == nil
+	c.hasSpare = err == nil
 	return err
 }
 
-// make makes a segment, of the spare file if there is one, and puts it in its place when it is complete. What its head says of the segment
-// before is written when that has come to its end.
-func (c *chore) make() (*segment, error) {
+// createSegment prepares a segment, reusing the spare file if there is one. The file gets its final name only when it is complete and
+// synced, so a crash never leaves a partial segment. The next index in the header is not known yet; roll writes it.
+func (c *segmentMaintenance) createSegment() (*segment, error) {
 	spare, path := filepath.Join(c.dir, spareName), filepath.Join(c.dir, segmentName(c.number))
 	f, err := os.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, disk.NoSpace(err))
 	}
-	s := &segment{title: title{number: c.number, salt: rand.Uint32()}, path: path, file: f, end: headSize}
-	if err = c.fill(s); err == nil {
-		err = c.drive.move(spare, path)
+	s := &segment{segmentHeader: segmentHeader{number: c.number, salt: rand.Uint32()}, path: path, file: f, end: headerSize}
+	if err = c.preallocate(s); err == nil {
+		err = c.ops.move(spare, path)
 	}
-	c.spare = false
+	c.hasSpare = false
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), os.RemoveAll(spare)) // others need the room
+		return nil, errors.Join(err, f.Close(), os.RemoveAll(spare)) // free the space for other files
 	}
 	return s, nil
 }
 
-// fill gives a segment its bytes.
-func (c *chore) fill(s *segment) error {
+// preallocate extends the file of s to at least c.size bytes and writes a provisional header.
+func (c *segmentMaintenance) preallocate(s *segment) error {
 	info, err := s.file.Stat()
 	if err != nil {
-		return fmt.Errorf("look at %s: %w", s.path, err)
+		return fmt.Errorf("stat %s: %w", s.path, err)
 	}
-	for s.room = info.Size(); s.room < c.size; {
-		if err := errors.Join(s.grow(c.drive, min(s.room+zeroStep, c.size)), c.drive.sync(s)); err != nil {
+	for s.size = info.Size(); s.size < c.size; {
+		if err := errors.Join(s.grow(c.ops, min(s.size+zeroStep, c.size)), c.ops.sync(s)); err != nil {
 			return err
 		}
 	}
-	s.title.room = uint32(min(s.room, maxBatch))
-	return s.begin(c.drive, 0)
+	s.segmentHeader.initialSize = uint32(min(s.size, maxBatch))
+	return s.writeHeader(c.ops, 0)
 }
 
-// begin writes a segment's head: next is the index that is to follow.
-func (s *segment) begin(d *drive, next uint64) error {
+// writeHeader durably writes the header of s. next is the index after the log's last entry, or 0 if the log is empty.
+func (s *segment) writeHeader(d *fileOps, next uint64) error {
 	s.next = next
-	return errors.Join(d.write(s, s.title.encode(), 0), d.sync(s))
+	return errors.Join(d.write(s, s.segmentHeader.encode(), 0), d.sync(s))
 }
 
-// tend has done beside the writes what is due; now: the next segment is needed at once. One chore runs at a time.
-func (l *Log) tend(now bool) {
+// startMaintenance starts background maintenance if there are obsolete segments or the next segment is due. If now is true, the next
+// segment is due however empty the active one is. It does nothing until finishMaintenance has collected the previous round.
+func (l *Log) startMaintenance(now bool) {
 	s := l.active()
-	due := l.ahead == nil && (now || s.end >= s.due)
-	if l.chore != nil || !due && len(l.old) == 0 {
+	due := l.prepared == nil && (now || s.end >= s.prepareAt)
+	if l.maintenance != nil || !due && len(l.obsolete) == 0 {
 		return
 	}
-	c := &chore{drive: &l.beside, dir: l.dir, spare: l.spare, old: l.old}
+	c := &segmentMaintenance{ops: &l.backgroundOps, dir: l.dir, hasSpare: l.hasSpare, obsolete: l.obsolete}
 	if due {
-		c.number, c.size = s.number+1, l.nextSize(s.room)
+		c.number, c.size = s.number+1, l.nextSize(s.size)
 	}
-	done := make(chan *chore, 1)
-	l.old, l.chore = nil, done
+	done := make(chan *segmentMaintenance, 1)
+	l.obsolete, l.maintenance = nil, done
 	go func() {
 		c.run()
 		done <- c
 	}()
 }
 
-// nextSize is how many bytes the segment behind one of a size gets: a small log has small files, and no file takes the last room of a disk.
+// nextSize returns the size of the segment that follows one of the given size. Sizes quadruple up to the normal segment size, so a small
+// log has small files. A segment takes at most a quarter of the free disk space, but at least one growth step.
 func (l *Log) nextSize(size int64) int64 {
-	size = min(4*size, l.full)
+	size = min(4*size, l.targetSize)
 	if free, _, err := disk.Space(l.dir); err == nil {
 		size = min(size, int64(free/4))
 	}
-	return max(size, l.step)
+	return max(size, l.growStep)
 }
 
-// hurry waits for the next segment to be ready. disk.ErrNoSpace: there is no room for it.
-func (l *Log) hurry() error {
-	if err := l.collect(true); err != nil {
+// waitForNextSegment blocks until the next segment is ready. It returns disk.ErrNoSpace if the disk has no space for it.
+func (l *Log) waitForNextSegment() error {
+	if err := l.finishMaintenance(true); err != nil {
 		return err
 	}
-	l.tend(true)
-	if err := l.collect(true); err != nil {
+	l.startMaintenance(true)
+	if err := l.finishMaintenance(true); err != nil {
 		return err
 	}
-	if l.ahead == nil {
-		return fmt.Errorf("begin a segment in %s: %w", l.dir, disk.ErrNoSpace)
+	if l.prepared == nil {
+		return fmt.Errorf("create a segment in %s: %w", l.dir, disk.ErrNoSpace)
 	}
 	return nil
 }
 
-// collect takes over what was done beside the writes, if it is done; wait: as soon as it is.
-func (l *Log) collect(wait bool) error {
-	if l.chore == nil || !wait && len(l.chore) == 0 {
+// finishMaintenance collects the result of background maintenance. If maintenance is still running, it blocks if wait is true and otherwise
+// does nothing. A full disk is not an error; it only postpones the next segment.
+func (l *Log) finishMaintenance(wait bool) error {
+	if l.maintenance == nil || !wait && len(l.maintenance) == 0 {
 		return nil
 	}
-	c := <-l.chore
-	l.chore, l.spare = nil, c.spare
-	if c.made != nil {
-		l.ahead = c.made
+	c := <-l.maintenance
+	l.maintenance, l.hasSpare = nil, c.hasSpare
+	if c.created != nil {
+		l.prepared = c.created
 	}
 	if errors.Is(c.err, disk.ErrNoSpace) {
-		l.active().due = l.active().end + l.step // there may be room then
+		l.active().prepareAt = l.active().end + l.growStep // retry after the log has grown by another step
 		return nil
 	}
 	return c.err

@@ -12,19 +12,19 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// writeOne appends an entry behind the last one, or the first.
+// writeOne appends one entry to the log.
 func writeOne(l *Log) error {
 	next := l.Last() + 1
 	return l.Append(next, 1, func(_ int, b []byte) []byte { return append(b, text(next, byte(next))...) })
 }
 
-// TestWhatWritesWaitFor counts what each of many writes does to the disk while segments come and go: one write and one sync and, where a segment
-// begins, two more of each. No file grows, comes or goes meanwhile.
-func TestWhatWritesWaitFor(t *testing.T) {
+// TestAppendDoesNotWaitForMaintenance counts the disk operations of each append while segments are created and removed. An append must take
+// one write and one sync, or three of each when it switches segments. It must never grow, create or remove a file.
+func TestAppendDoesNotWaitForMaintenance(t *testing.T) {
 	l, err := create(filepath.Join(t.TempDir(), "log"), 16<<10, 8<<10)
 	must(t, err)
 	steps := map[string]int{}
-	l.drive.before = func(step string) { steps[step]++ }
+	l.ops.before = func(step string) { steps[step]++ }
 	begun := uint64(1)
 	for range 120 {
 		clear(steps)
@@ -39,7 +39,7 @@ func TestWhatWritesWaitFor(t *testing.T) {
 		if steps["write"] != want || steps["sync"] != want || len(steps) != 2 {
 			t.Errorf("the write of entry %d in segment %d waited for %v, want %d writes and syncs", l.Last(), begun, steps, want)
 		}
-		must(t, l.collect(true)) // the disk is faster than the writes
+		must(t, l.finishMaintenance(true)) // simulate a disk that keeps up with the appends
 	}
 	if begun < 5 {
 		t.Errorf("only %d segments were begun", begun)
@@ -47,10 +47,10 @@ func TestWhatWritesWaitFor(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestDiedAnywhere stops a log before each change of the disk, while the next segment is made and others are taken away beside the writes, and
-// opens what is there then, as after a kill: what was acknowledged is there.
-func TestDiedAnywhere(t *testing.T) {
-	memory, _ := disktest.Small(t, 64<<20) // a kill leaves what was written, synced or not
+// TestKillAtAnyStep copies the log's directory before each disk operation of the writer and of background maintenance, and opens the copy
+// as if the process had been killed. All acknowledged entries must be present.
+func TestKillAtAnyStep(t *testing.T) {
+	memory, _ := disktest.Small(t, 64<<20) // a kill loses no writes, synced or not
 	dir, died := filepath.Join(memory, "log"), filepath.Join(memory, "died")
 	l, err := create(dir, 8<<10, 4<<10)
 	must(t, err)
@@ -70,17 +70,17 @@ func TestDiedAnywhere(t *testing.T) {
 	}
 	must(t, writeOne(l))
 	asks, goes := make(chan bool), make(chan bool)
-	l.drive.before = func(string) { check(l.Last(), l.Last()+1) }
-	l.beside.before = func(string) { asks <- true; <-goes }
+	l.ops.before = func(string) { check(l.Last(), l.Last()+1) }
+	l.backgroundOps.before = func(string) { asks <- true; <-goes }
 	var waits bool
-	step := func() { // lets what is done beside the writes make its next step, to its end
+	step := func() { // lets background maintenance run one more disk operation
 		if waits {
 			goes <- true
 		}
 		select {
 		case waits = <-asks:
-		case c := <-l.chore:
-			l.chore <- c
+		case c := <-l.maintenance:
+			l.maintenance <- c
 			waits = false
 		}
 	}
@@ -90,7 +90,7 @@ func TestDiedAnywhere(t *testing.T) {
 			deleted = last - 8
 			must(t, l.DeleteFront(deleted))
 		}
-		if l.chore != nil && len(l.chore) == 0 {
+		if l.maintenance != nil && len(l.maintenance) == 0 {
 			step()
 			check(l.Last(), l.Last())
 		}
@@ -101,25 +101,26 @@ func TestDiedAnywhere(t *testing.T) {
 	for waits {
 		step()
 	}
-	l.beside.before = nil
+	l.backgroundOps.before = nil
 	must(t, l.Close())
 }
 
-// TestLateSegment holds up what is done beside the writes: they go on in the last segment, which grows, and then in the next one.
-func TestLateSegment(t *testing.T) {
+// TestSegmentGrowsWhileNextIsLate blocks background maintenance. Appends must continue in the active segment, and switch to the next one
+// once it is ready.
+func TestSegmentGrowsWhileNextIsLate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	l, err := create(dir, 16<<10, 8<<10)
 	must(t, err)
 	held := make(chan bool)
-	l.beside.before = func(string) { <-held }
-	for l.active().number == 1 && l.active().end < 2*l.full {
+	l.backgroundOps.before = func(string) { <-held }
+	for l.active().number == 1 && l.active().end < 2*l.targetSize {
 		must(t, writeOne(l))
 	}
 	if l.active().number != 1 {
 		t.Errorf("segment %d was begun", l.active().number)
 	}
 	close(held)
-	must(t, l.collect(true))
+	must(t, l.finishMaintenance(true))
 	for l.active().number == 1 {
 		must(t, writeOne(l))
 	}
@@ -131,8 +132,8 @@ func TestLateSegment(t *testing.T) {
 	}
 }
 
-// TestFullDisk fills the disk while there is no file for the next segment yet: what has room in the last one is written, and what hasn't is
-// refused and changes nothing. When there is room again, the log goes on.
+// TestFullDisk fills the disk before the next segment is prepared. Appends must succeed while they fit in the active segment, then fail
+// without changing the log, and resume when there is space.
 func TestFullDisk(t *testing.T) {
 	const size = 8 << 20
 	dir, resize := disktest.Small(t, size)
@@ -140,25 +141,25 @@ func TestFullDisk(t *testing.T) {
 	l, err := create(path, 256<<10, 64<<10)
 	must(t, err)
 	for l.active().number < 3 {
-		must(t, errors.Join(writeOne(l), l.collect(true)))
+		must(t, errors.Join(writeOne(l), l.finishMaintenance(true)))
 	}
 	must(t, l.Trim())
 	free, _, err := disk.Space(dir)
 	must(t, err)
 	resize(size - int(free))
-	room := l.active().room
+	room := l.active().size
 	for err == nil {
 		if err = writeOne(l); err == nil {
-			err = l.collect(true)
+			err = l.finishMaintenance(true)
 		}
 	}
-	if !errors.Is(err, disk.ErrNoSpace) || l.active().room != room || l.active().holds(8<<10) {
+	if !errors.Is(err, disk.ErrNoSpace) || l.active().size != room || l.active().fits(8<<10) {
 		t.Errorf("of %d bytes %d are written: %v", room, l.active().end, err)
 	}
 	last := l.Last()
 	resize(size)
 	for l.active().number == 3 {
-		must(t, errors.Join(writeOne(l), l.collect(true)))
+		must(t, errors.Join(writeOne(l), l.finishMaintenance(true)))
 	}
 	if l.Last() <= last {
 		t.Errorf("the last entry is %d, and was %d", l.Last(), last)
@@ -170,18 +171,18 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFullDirectory leaves no room for another name in the log's directory: what has room in the last segment is written, and when there is room for
-// the next one's name the log goes on.
+// TestFullDirectory leaves no space for another name in the log's directory. Appends must succeed while they fit in the active segment, and
+// resume when the next segment can be named.
 func TestFullDirectory(t *testing.T) {
 	dir := filepath.Join(disktest.New(t, 8<<20).Dir, "log")
 	l, err := create(dir, 16<<10, 8<<10)
 	must(t, err)
-	for l.ahead != nil || !l.spare { // the next segment's file is there, and waits for its name
+	for l.prepared != nil || !l.hasSpare { // until the next segment only needs a rename of the spare file
 		must(t, writeOne(l))
 		if last := l.Last(); last > 10 {
 			must(t, l.DeleteFront(last-10))
 		}
-		must(t, l.collect(true))
+		must(t, l.finishMaintenance(true))
 	}
 	ballast := filepath.Join(dir, "ballast")
 	f, err := os.Create(ballast)
@@ -191,7 +192,7 @@ func TestFullDirectory(t *testing.T) {
 	}
 	must(t, f.Close())
 	var names []string
-	for _, form := range []string{"%020d", "%05d"} { // as long as a segment's name, and as the spare file's
+	for _, form := range []string{"%020d", "%05d"} { // the lengths of a segment's name and of the spare file's
 		for err = nil; err == nil; {
 			names = append(names, filepath.Join(dir, fmt.Sprintf(form, len(names))))
 			err = os.Link(ballast, names[len(names)-1])
@@ -203,7 +204,7 @@ func TestFullDirectory(t *testing.T) {
 	number, last := l.active().number, l.Last()
 	for err = nil; err == nil; {
 		if err = writeOne(l); err == nil {
-			err = l.collect(true)
+			err = l.finishMaintenance(true)
 		}
 	}
 	if !errors.Is(err, disk.ErrNoSpace) || l.Last() == last || l.active().number != number {
@@ -213,7 +214,7 @@ func TestFullDirectory(t *testing.T) {
 		_ = os.Remove(name)
 	}
 	for l.active().number == number {
-		must(t, errors.Join(writeOne(l), l.collect(true)))
+		must(t, errors.Join(writeOne(l), l.finishMaintenance(true)))
 	}
 	last = l.Last()
 	must(t, l.Close())
@@ -222,21 +223,22 @@ func TestFullDirectory(t *testing.T) {
 	}
 }
 
-// TestFailedChore can't take the first of two segments away: the second one stays, as there would be a gap, and the files of both are closed.
-func TestFailedChore(t *testing.T) {
-	c := &chore{drive: &drive{}, dir: t.TempDir()}
+// TestFailedRemovalLeavesNoGap makes the removal of the first of two obsolete segments fail. The second must not be removed, and both files
+// must be closed.
+func TestFailedRemovalLeavesNoGap(t *testing.T) {
+	c := &segmentMaintenance{ops: &fileOps{}, dir: t.TempDir()}
 	for _, number := range []uint64{1, 2} {
 		s := &segment{path: filepath.Join(c.dir, segmentName(number))}
 		f, err := os.Create(s.path)
 		must(t, err)
-		s.file, c.old = f, append(c.old, s)
+		s.file, c.obsolete = f, append(c.obsolete, s)
 	}
-	must(t, os.Remove(c.old[0].path))
+	must(t, os.Remove(c.obsolete[0].path))
 	c.run()
-	if _, err := os.Stat(c.old[1].path); c.err == nil || err != nil {
-		t.Errorf("the chore says %v, and of the second segment %v", c.err, err)
+	if _, err := os.Stat(c.obsolete[1].path); c.err == nil || err != nil {
+		t.Errorf("maintenance returned %v, want an error; stat of the second segment returned %v, want nil", c.err, err)
 	}
-	for _, s := range c.old {
+	for _, s := range c.obsolete {
 		if err := s.file.Close(); !errors.Is(err, os.ErrClosed) {
 			t.Errorf("%s was left open", s.path)
 		}

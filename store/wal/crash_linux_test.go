@@ -10,9 +10,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestSealThatWasNotSynced kills the process while it seals a segment, starts it again, and cuts the power after the next append: the seal is
-// durable then, as the entries behind it are.
-func TestSealThatWasNotSynced(t *testing.T) {
+// TestOpenSyncsUnsyncedSeal simulates a kill between the write and the sync of a seal, reopens the log, and cuts the power after the next
+// append. The seal and the entry after it must both survive.
+func TestOpenSyncsUnsyncedSeal(t *testing.T) {
 	disk := disktest.New(t, 64<<20)
 	dir := filepath.Join(disk.Dir, "log")
 	l, err := create(dir, 8<<10, 4<<10)
@@ -22,16 +22,16 @@ func TestSealThatWasNotSynced(t *testing.T) {
 		must(t, l.Append(next, 1, func(_ int, b []byte) []byte { return append(b, text(next, byte(next))...) }))
 		next++
 	}
-	for l.active().end < l.full/2 {
+	for l.active().end < l.targetSize/2 {
 		write(l)
 	}
-	// As roll does, but for the fsync.
-	must(t, l.hurry())
-	must(t, l.ahead.begin(&l.drive, l.next()))
+	// Do what roll does, except for the last fsync.
+	must(t, l.waitForNextSegment())
+	must(t, l.prepared.writeHeader(&l.ops, l.next()))
 	w := &batch{}
 	w.record(kindSeal, l.next(), nil)
 	w.finish(l.active())
-	must(t, errors.Join(l.drive.write(l.active(), w.bytes, l.active().end), l.closeFiles()))
+	must(t, errors.Join(l.ops.write(l.active(), w.bytes, l.active().end), l.closeFiles()))
 
 	l, err = Open(dir)
 	must(t, err)
@@ -44,8 +44,8 @@ func TestSealThatWasNotSynced(t *testing.T) {
 	}
 }
 
-// TestDiedWhileDropping opens a log whose process died when it had taken the first of two segments away that have no entry any more.
-func TestDiedWhileDropping(t *testing.T) {
+// TestCrashWhileRemovingSegments opens a log whose process crashed after removing the first of two obsolete segments.
+func TestCrashWhileRemovingSegments(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	l, err := create(dir, 8<<10, 4<<10)
 	must(t, err)
@@ -61,20 +61,20 @@ func TestDiedWhileDropping(t *testing.T) {
 	for range 3 {
 		write()
 	}
-	must(t, errors.Join(l.DeleteBack(second), l.hurry(), l.roll()))
-	for next = second; next < second+3; { // in a third
+	must(t, errors.Join(l.DeleteBack(second), l.waitForNextSegment(), l.roll()))
+	for next = second; next < second+3; { // these go in the third segment
 		write()
 	}
 	must(t, l.closeFiles())
-	must(t, os.Rename(filepath.Join(dir, segmentName(1)), filepath.Join(dir, spareName))) // as DeleteFront(second-1) begins
+	must(t, os.Rename(filepath.Join(dir, segmentName(1)), filepath.Join(dir, spareName))) // the first step after DeleteFront(second-1)
 	if last, err := read(dir); err != nil || last != next-1 {
 		t.Errorf("the last entry is %d, %v; want %d", last, err, next-1)
 	}
 }
 
-// TestTornTwice cuts the power in an append, and again in the next one, which has other entries of the same sizes: what is left of the first
-// isn't taken for the end of the second.
-func TestTornTwice(t *testing.T) {
+// TestTwoTornAppendsDoNotCombine tears an append, and then tears the next one, which has different entries of the same sizes. The remains
+// of the first must not complete the second.
+func TestTwoTornAppendsDoNotCombine(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	l, err := create(dir, 64<<10, 64<<10)
 	must(t, err)
@@ -83,12 +83,12 @@ func TestTornTwice(t *testing.T) {
 	}
 	write(l, 1, "a")
 	path, begin := filepath.Join(dir, segmentName(1)), l.active().end
-	half := begin + (l.active().end-headSize)/2 // where the second entry of the next append is
+	half := begin + (l.active().end-headerSize)/2 // offset of the second entry of the next append
 	contents := func() []byte { b, err := os.ReadFile(path); must(t, err); return b }
 	before := contents()
 	write(l, 3, "b")
 	must(t, l.closeFiles())
-	must(t, os.WriteFile(path, append(before[:half:half], contents()[half:]...), 0o600)) // only the second half came to the disk
+	must(t, os.WriteFile(path, append(before[:half:half], contents()[half:]...), 0o600)) // only the second half reached the disk
 
 	l, err = Open(dir)
 	must(t, err)
@@ -98,7 +98,7 @@ func TestTornTwice(t *testing.T) {
 	before = contents()
 	write(l, 3, "c")
 	must(t, l.closeFiles())
-	must(t, os.WriteFile(path, append(contents()[:half:half], before[half:]...), 0o600)) // only the first half
+	must(t, os.WriteFile(path, append(contents()[:half:half], before[half:]...), 0o600)) // only the first half reached the disk
 
 	l, err = Open(dir)
 	must(t, err)

@@ -10,15 +10,17 @@
 //
 // A segment is a header followed by big-endian records, each aligned to 8 bytes:
 //
-//	salt(4) kind(1) last(1) 0(2) index(8) size(4) batch(4) CRC-32C of the body(4) CRC-32C of the record's offset and all before(4) body
+//	salt(4) kind(1) last(1) 0(2) index(8) size(4) batch(4) body CRC(4) header CRC(4) body
+//
+// Both checksums are CRC-32C. The header CRC covers the record's offset in the file and the preceding header fields.
 //
 // Each segment has its own salt, so stale data in a recycled file is not mistaken for records. batch is the offset of the first record of
 // the same append, and last marks the final record of that append.
 //
-// The header has the segment's number, the file's initial size, and the next index at the time when the segment was started.
+// The segment header holds the segment's number and salt, the file's initial size, and the log's next index when the segment was started.
 //
-// Nothing is overwritten except the header of a segment that is not yet part of the log. A deletion is also a record, and segments are read
-// in order.
+// Acknowledged records are never modified, and a segment header changes only before the segment is part of the log. A deletion is also a
+// record, so Open replays the segments in order.
 //
 // # Crash recovery
 //

@@ -9,18 +9,19 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// drive is what changes the disk, for the writer or beside it.
-type drive struct {
-	before func(step string) // is called before each step, in tests; nil: nothing is
+// fileOps performs the operations that modify the log's files, so that tests can intercept them. The writer and background maintenance each
+// have their own.
+type fileOps struct {
+	before func(step string) // test hook, called before each operation; may be nil
 }
 
-func (d *drive) step(what string) {
+func (d *fileOps) step(what string) {
 	if d.before != nil {
 		d.before(what)
 	}
 }
 
-func (d *drive) write(s *segment, b []byte, at int64) error {
+func (d *fileOps) write(s *segment, b []byte, at int64) error {
 	d.step("write")
 	if _, err := s.file.WriteAt(b, at); err != nil {
 		return fmt.Errorf("write %s: %w", s.path, disk.NoSpace(err))
@@ -28,8 +29,8 @@ func (d *drive) write(s *segment, b []byte, at int64) error {
 	return nil
 }
 
-// sync makes what was written to a segment durable, and of its file's metadata what reading it needs.
-func (d *drive) sync(s *segment) error {
+// sync flushes the data of s to disk, together with the metadata that is needed to read it back.
+func (d *fileOps) sync(s *segment) error {
 	d.step("sync")
 	if err := datasync(s.file); err != nil {
 		return fmt.Errorf("sync %s: %w", s.path, disk.NoSpace(err))
@@ -38,13 +39,13 @@ func (d *drive) sync(s *segment) error {
 }
 
 // move renames a file durably.
-func (d *drive) move(from, to string) error {
+func (d *fileOps) move(from, to string) error {
 	d.step("move")
 	return disk.MoveDurably(from, to)
 }
 
-// remove removes a file of a directory durably.
-func (d *drive) remove(dir, path string) error {
+// remove durably removes the file at path, which is in dir. A missing file is not an error.
+func (d *fileOps) remove(dir, path string) error {
 	d.step("remove")
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove a segment: %w", err)

@@ -51,7 +51,7 @@ func TestDamagedLastBlockAfterCleanClose(t *testing.T) {
 
 // TestDamagedLastBlockAfterCrash verifies the bound in docs/GUARANTEES.md: exactly the appends that overlap the block are lost.
 func TestDamagedLastBlockAfterCrash(t *testing.T) {
-	const written = (2*blockSize - headSize) / smallRecord
+	const written = (2*blockSize - headerSize) / smallRecord
 	dir := t.TempDir()
 	l, err := Create(dir)
 	must(t, err)
@@ -71,7 +71,7 @@ func TestOpenWithoutCurrentEndMarker(t *testing.T) {
 	for name, change := range map[string]func(path string) error{
 		"missing": os.Remove,
 		"stale": func(path string) error {
-			return os.WriteFile(path, endMarker{1, headSize + smallRecord}.encode(), 0o600)
+			return os.WriteFile(path, endMarker{1, headerSize + smallRecord}.encode(), 0o600)
 		},
 		"damaged": func(path string) error { return os.WriteFile(path, []byte("twenty damaged bytes"), 0o600) },
 	} {

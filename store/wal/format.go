@@ -8,37 +8,37 @@ import (
 	"github.com/rowlock/rowlock/store/pages"
 )
 
-// ErrCorrupt means that the files aren't what was written.
+// ErrCorrupt means that the log's files differ from what was written.
 var ErrCorrupt = pages.ErrCorrupt
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// The kinds of records.
+// Record kinds. The values are part of the file format.
 const (
-	kindEntry = 1 + iota
-	kindCutBack
-	kindCutFront // the log begins at the index
-	kindSeal     // the segment's end: there is a next one
-	kindClose    // says nothing but that what is before it is whole
+	kindEntry    = 1 + iota // an entry of the log
+	kindCutBack             // deletes the entries at and after the record's index
+	kindCutFront            // deletes the entries before the record's index
+	kindSeal                // ends the segment; the log continues in the next one
+	kindClose               // written by Close to show that the preceding batch is complete
 )
 
-// headSize is the size of a record's head, and of a segment's.
-const headSize = 32
+// headerSize is the size in bytes of both a record header and a segment header.
+const headerSize = 32
 
-// head is the head of a record.
-type head struct {
+// recordHeader is the decoded header of a record. The package comment describes the encoding.
+type recordHeader struct {
 	kind  byte
-	last  bool // of its batch
+	last  bool // whether this is the last record of its batch
 	index uint64
-	size  uint32 // of the body
+	size  uint32 // size of the body in bytes
 	batch uint32 // offset of the batch's first record
-	sum   uint32 // of the body
+	sum   uint32 // CRC-32C of the body
 }
 
-// length is what the record takes in the file.
-func (h *head) length() int { return headSize + (int(h.size)+7)&^7 }
+// length returns the size of the record in the file, including its header and padding.
+func (h *recordHeader) length() int { return headerSize + (int(h.size)+7)&^7 }
 
-func (h *head) encode(b []byte, salt, offset uint32) {
+func (h *recordHeader) encode(b []byte, salt, offset uint32) {
 	binary.BigEndian.PutUint32(b, salt)
 	b[4], b[5], b[6], b[7] = h.kind, 0, 0, 0
 	if h.last {
@@ -48,21 +48,22 @@ func (h *head) encode(b []byte, salt, offset uint32) {
 	binary.BigEndian.PutUint32(b[16:], h.size)
 	binary.BigEndian.PutUint32(b[20:], h.batch)
 	binary.BigEndian.PutUint32(b[24:], h.sum)
-	binary.BigEndian.PutUint32(b[28:], headSum(b, offset))
+	binary.BigEndian.PutUint32(b[28:], headerChecksum(b, offset))
 }
 
-// decodeHead reads the head at an offset of a segment; false: there is none.
-func decodeHead(b []byte, salt, offset uint32) (h head, ok bool) {
-	if len(b) < headSize || binary.BigEndian.Uint32(b) != salt || binary.BigEndian.Uint32(b[28:]) != headSum(b, offset) {
+// decodeRecordHeader decodes the header at the start of b, which was read at the given offset of a segment. It reports false unless b holds
+// a header that was written at that offset with that salt.
+func decodeRecordHeader(b []byte, salt, offset uint32) (h recordHeader, ok bool) {
+	if len(b) < headerSize || binary.BigEndian.Uint32(b) != salt || binary.BigEndian.Uint32(b[28:]) != headerChecksum(b, offset) {
 		return h, false
 	}
-	return head{
+	return recordHeader{
 		kind: b[4], last: b[5] == 1, index: binary.BigEndian.Uint64(b[8:]), size: binary.BigEndian.Uint32(b[16:]),
 		batch: binary.BigEndian.Uint32(b[20:]), sum: binary.BigEndian.Uint32(b[24:]),
 	}, true
 }
 
-func headSum(b []byte, offset uint32) uint32 {
+func headerChecksum(b []byte, offset uint32) uint32 {
 	var at [4]byte
 	binary.BigEndian.PutUint32(at[:], offset)
 	return crc32.Update(crc32.Checksum(at[:], castagnoli), castagnoli, b[:28])
@@ -71,40 +72,40 @@ func headSum(b []byte, offset uint32) uint32 {
 // magic begins each segment and names the format's version.
 const magic = "rwl\x01"
 
-// title is the head of a segment.
-type title struct {
-	room   uint32 // bytes that the file had when it was made: it never has less
-	number uint64
-	next   uint64 // index behind the last entry's when the segment began; 0: there was none
-	salt   uint32
+// segmentHeader is the decoded header of a segment.
+type segmentHeader struct {
+	initialSize uint32 // file size at creation; a shorter file has been truncated
+	number      uint64
+	next        uint64 // index after the log's last entry when the segment was started, or 0 if the log was empty
+	salt        uint32
 }
 
-func (t *title) encode() []byte {
-	b := append(make([]byte, 0, headSize), magic...)
-	b = binary.BigEndian.AppendUint32(b, t.room)
+func (t *segmentHeader) encode() []byte {
+	b := append(make([]byte, 0, headerSize), magic...)
+	b = binary.BigEndian.AppendUint32(b, t.initialSize)
 	b = binary.BigEndian.AppendUint64(b, t.number)
 	b = binary.BigEndian.AppendUint64(b, t.next)
 	b = binary.BigEndian.AppendUint32(b, t.salt)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// saltOf is the salt in a segment's head, which may be damaged otherwise.
+// saltOf returns the salt from the segment header in b, without verifying the header.
 func saltOf(b []byte) uint32 { return binary.BigEndian.Uint32(b[24:]) }
 
-// decodeTitle reads the head of the file with a segment's number.
-func decodeTitle(b []byte, number uint64) (t title, err error) {
-	if len(b) < headSize || crc32.Checksum(b[:28], castagnoli) != binary.BigEndian.Uint32(b[28:]) {
+// decodeSegmentHeader decodes and verifies the header of segment number. b must hold the whole file.
+func decodeSegmentHeader(b []byte, number uint64) (t segmentHeader, err error) {
+	if len(b) < headerSize || crc32.Checksum(b[:28], castagnoli) != binary.BigEndian.Uint32(b[28:]) {
 		return t, fmt.Errorf("%w: its header is damaged", ErrCorrupt)
 	}
 	if string(b[:4]) != magic {
 		return t, fmt.Errorf("%w: it has an unknown format, possibly from a newer version", ErrCorrupt)
 	}
-	t = title{binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), saltOf(b)}
+	t = segmentHeader{binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), saltOf(b)}
 	if t.number != number {
 		return t, fmt.Errorf("%w: it is segment %d", ErrCorrupt, t.number)
 	}
-	if len(b) < int(t.room) {
-		return t, fmt.Errorf("%w: it is truncated: it has %d bytes, but had %d", ErrCorrupt, len(b), t.room)
+	if len(b) < int(t.initialSize) {
+		return t, fmt.Errorf("%w: it is truncated: it has %d bytes, but had %d", ErrCorrupt, len(b), t.initialSize)
 	}
 	return t, nil
 }

@@ -13,85 +13,90 @@ import (
 )
 
 const (
-	// segmentSize is how many bytes a segment has, but the first ones of a log, which have less. It has more if the next one wasn't ready in
-	// time, or if an append needs it.
+	// segmentSize is the normal size of a segment in bytes. The first segments of a log are smaller. A segment grows beyond this size if
+	// the next one is not ready in time, or if an append needs more space.
 	segmentSize = 16 << 20
-	// lateness is how many times its size a segment may have before a write waits for the next one.
-	lateness = 4
-	// growth is by how many bytes a segment grows at least.
-	growth = 1 << 20
-	// maxBatch bounds an append, in bytes.
-	maxBatch = math.MaxUint32 - 2*lateness*segmentSize
-	// keptBuffer is how large a buffer is kept for the next append.
-	keptBuffer = 1 << 20
+	// maxOvergrowth is the multiple of segmentSize at which a segment stops growing and appends wait for the next segment.
+	maxOvergrowth = 4
+	// growthStep is the number of bytes by which a segment grows at a time, and the size of the first segment.
+	growthStep = 1 << 20
+	// maxBatch is the size limit of an append in bytes. It leaves a margin for the earlier contents of the segment, because offsets have 32
+	// bits.
+	maxBatch = math.MaxUint32 - 2*maxOvergrowth*segmentSize
+	// maxKeptBuffer is the capacity in bytes of the largest write buffer that is reused for the next append.
+	maxKeptBuffer = 1 << 20
 )
 
 // ErrClosed is returned by calls after Close.
 var ErrClosed = errors.New("log is closed")
 
-// Log is an open log. One goroutine at a time writes; reads may go on meanwhile.
+// Log is an open write-ahead log. Only one goroutine at a time, the writer, may call the methods that modify it. Reads may run concurrently
+// with the writer.
 type Log struct {
-	dir      string
-	readOnly bool
-	full     int64 // segmentSize, but in tests
-	step     int64 // growth, but in tests
+	dir        string
+	readOnly   bool
+	targetSize int64 // segmentSize, except in tests
+	growStep   int64 // growthStep, except in tests
 
-	// These are the writer's.
-	drive  drive
-	buffer []byte      // what the next append writes
-	front  uint64      // first index after a DeleteFront that isn't on disk yet; 0: all are
-	closed bool        // the last record is of kindClose
-	old    []*segment  // have no entry any more, and are to be taken away
-	ahead  *segment    // the next one; nil: it isn't ready
-	spare  bool        // there is a spare file
-	chore  chan *chore // gets what is being done beside the writes; nil: nothing is
-	beside drive       // the chore's
+	// Only the writer accesses these fields.
+	ops           fileOps
+	buffer        []byte                   // reused to encode each batch
+	pendingFront  uint64                   // new first index that DeleteFront has yet to persist, or 0
+	endsWithClose bool                     // whether the last record is kindClose
+	obsolete      []*segment               // segments without live entries, waiting to be removed
+	prepared      *segment                 // the next segment, or nil if it is not ready
+	hasSpare      bool                     // whether the spare file exists
+	maintenance   chan *segmentMaintenance // delivers the result; nil if no maintenance is pending
+	backgroundOps fileOps                  // used by background maintenance
 
-	mu       sync.RWMutex // guards the rest; the writer reads it without
-	segments []*segment   // by number; the last is written. Empty: closed
-	first    uint64       // of places
-	places   []place      // of the entries
-	passed   int          // places before those, in the same memory
+	mu        sync.RWMutex // guards the fields below; the writer reads them without locking
+	segments  []*segment   // in ascending order, ending with the active segment; empty after Close
+	first     uint64       // index of the entry at locations[0]
+	locations []location   // one per entry, in index order
+	dropped   int          // deleted elements that precede locations in its backing array
 }
 
-// segment is an open file.
+// segment is an open segment file.
 type segment struct {
-	title
-	path string
-	file *os.File
-	last int64 // where the last batch begins that was read
-	end  int64 // of what is acknowledged
-	room int64 // bytes that the file has now
-	due  int64 // from this end on the next segment is made
-	live int   // entries whose place it is
+	segmentHeader
+	path      string
+	file      *os.File
+	lastBatch int64 // offset of the last batch that replay found
+	end       int64 // offset at which the acknowledged records end
+	size      int64 // current file size in bytes
+	prepareAt int64 // value of end at which to start preparing the next segment
+	live      int   // number of entries in the segment that have not been deleted
 }
 
-// place is where an entry is. It has no pointer: there are many.
-type place struct {
-	segment uint32 // lower half of its number
+// location is the position of an entry on disk. It contains no pointers, so the garbage collector need not scan the millions that a log can
+// hold.
+type location struct {
+	segment uint32 // low 32 bits of the segment number
 	offset  uint32
-	size    uint32 // of the entry
+	size    uint32 // size of the entry's body in bytes
 }
 
-// of returns the segment of a place.
-func (l *Log) of(p place) *segment { return l.segments[p.segment-uint32(l.segments[0].number)] }
+// segmentOf returns the segment that contains p.
+func (l *Log) segmentOf(p location) *segment {
+	return l.segments[p.segment-uint32(l.segments[0].number)]
+}
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x.wal", number) }
 
-// Create makes an empty log in a directory that doesn't exist, or is empty. Nothing is durable but what is appended: the directory's entry in
-// its parent is the caller's.
-func Create(dir string) (*Log, error) { return create(dir, segmentSize, growth) }
+// Create creates an empty log in dir, which must be empty or not exist. It does not sync the parent of dir. The caller must do so, or a
+// crash can lose the whole directory.
+func Create(dir string) (*Log, error) { return create(dir, segmentSize, growthStep) }
 
 func create(dir string, full, step int64) (*Log, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create log: %w", disk.NoSpace(err))
 	}
-	l := &Log{dir: dir, full: full, step: step}
-	c := &chore{drive: &l.drive, dir: dir, number: 1, size: step}
+	l := &Log{dir: dir, targetSize: full, growStep: step}
+	c := &segmentMaintenance{ops: &l.ops, dir: dir, number: 1, size: step}
 	if c.run(); c.err != nil {
 		return nil, c.err
 	}
-	l.enter(c.made)
+	l.activate(c.created)
 	return l, nil
 }
 
@@ -101,9 +106,9 @@ func (l *Log) Close() (err error) {
 	if len(l.segments) == 0 {
 		return nil
 	}
-	if !l.readOnly && (!l.closed || l.front > 0) {
+	if !l.readOnly && (!l.endsWithClose || l.pendingFront > 0) {
 		err = l.append(func(w *batch) { w.record(kindClose, 0, nil) })
-		if errors.Is(err, disk.ErrNoSpace) { // it does no harm where it is missing
+		if errors.Is(err, disk.ErrNoSpace) { // The log is valid without the close record.
 			err = nil
 		}
 	}
@@ -117,80 +122,82 @@ func (l *Log) Close() (err error) {
 	return errors.Join(err, l.closeFiles())
 }
 
-// First is the index of the oldest entry; 0: none.
+// First returns the index of the oldest entry, or 0 if the log is empty.
 func (l *Log) First() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.places) == 0 {
+	if len(l.locations) == 0 {
 		return 0
 	}
 	return l.first
 }
 
-// Last is the index of the newest entry; 0: none.
+// Last returns the index of the newest entry, or 0 if the log is empty.
 func (l *Log) Last() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.places) == 0 {
+	if len(l.locations) == 0 {
 		return 0
 	}
 	return l.next() - 1
 }
 
-// next is the index behind the last entry's; 0: there is none.
+// next returns the index after the last entry, or 0 if the log is empty.
 func (l *Log) next() uint64 {
-	if len(l.places) == 0 {
+	if len(l.locations) == 0 {
 		return 0
 	}
-	return l.first + uint64(len(l.places))
+	return l.first + uint64(len(l.locations))
 }
 
-// Read returns an entry; nil: there is none. ErrCorrupt: it isn't what was written.
+// Read returns the entry at index, or nil if there is no such entry. It returns ErrCorrupt if the entry is damaged.
 func (l *Log) Read(index uint64) ([]byte, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if len(l.segments) == 0 {
 		return nil, ErrClosed
 	}
-	if len(l.places) == 0 || index < l.first || index >= l.next() {
+	if len(l.locations) == 0 || index < l.first || index >= l.next() {
 		return nil, nil
 	}
-	p := l.places[index-l.first]
-	return l.of(p).read(p, index)
+	p := l.locations[index-l.first]
+	return l.segmentOf(p).read(p, index)
 }
 
-func (s *segment) read(p place, index uint64) ([]byte, error) {
-	b := make([]byte, headSize+int(p.size))
+func (s *segment) read(p location, index uint64) ([]byte, error) {
+	b := make([]byte, headerSize+int(p.size))
 	if _, err := s.file.ReadAt(b, int64(p.offset)); err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
-	h, ok := decodeHead(b, s.salt, p.offset)
-	body := b[headSize:]
+	h, ok := decodeRecordHeader(b, s.salt, p.offset)
+	body := b[headerSize:]
 	if !ok || h.kind != kindEntry || h.index != index || h.size != p.size || crc32.Checksum(body, castagnoli) != h.sum {
-		return nil, fmt.Errorf("%w: %s: the record at %d is not entry %d as it was written", ErrCorrupt, s.path, p.offset, index)
+		return nil, fmt.Errorf("%w: %s: the record at offset %d is not an intact copy of entry %d", ErrCorrupt, s.path, p.offset, index)
 	}
 	return body, nil
 }
 
-// Sizes calls fn with the size of each entry, in their order.
+// Sizes calls fn with the index and size of each entry, in index order.
 func (l *Log) Sizes(fn func(index uint64, size int)) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for i, p := range l.places {
+	for i, p := range l.locations {
 		fn(l.first+uint64(i), int(p.size))
 	}
 }
 
-// Append writes n entries from an index on durably, all or none; body appends what the i-th says. The first must follow the log's last entry,
-// unless the log is empty, or take the place of one: those behind the last are written once more.
+// Append atomically and durably writes n entries, starting at index. It calls body to append the contents of the i-th entry to b.
 //
-// disk.ErrNoSpace changed nothing. After any other error the state of the disk is unknown.
+// Unless the log is empty, index must directly follow the last entry or be the index of an existing entry. Existing entries in the range
+// are replaced. Entries after the range are preserved by writing them again in the same batch.
+//
+// If Append returns disk.ErrNoSpace, the log is unchanged. After any other write error, the state of the disk is unknown.
 func (l *Log) Append(index uint64, n int, body func(i int, b []byte) []byte) error {
 	var behind [][]byte
 	replaces := false
-	if next := l.next(); len(l.places) > 0 {
+	if next := l.next(); len(l.locations) > 0 {
 		if index < l.first || index > next {
-			return fmt.Errorf("entry %d doesn't adjoin those from %d to %d", index, l.first, next-1)
+			return fmt.Errorf("cannot append entry %d to a log with entries %d to %d", index, l.first, next-1)
 		}
 		replaces = index < next
 		for i := index + uint64(n); i < next; i++ {
@@ -201,7 +208,7 @@ func (l *Log) Append(index uint64, n int, body func(i int, b []byte) []byte) err
 			behind = append(behind, b)
 		}
 	}
-	defer l.tend(false)
+	defer l.startMaintenance(false)
 	return l.append(func(w *batch) {
 		if replaces {
 			w.record(kindCutBack, index, nil)
@@ -215,53 +222,55 @@ func (l *Log) Append(index uint64, n int, body func(i int, b []byte) []byte) err
 	})
 }
 
-// DeleteBack deletes the entries from an index on, durably.
+// DeleteBack durably deletes all entries with an index of at least from.
 func (l *Log) DeleteBack(from uint64) error {
-	if len(l.places) == 0 || from >= l.next() {
+	if len(l.locations) == 0 || from >= l.next() {
 		return nil
 	}
-	defer l.tend(false)
+	defer l.startMaintenance(false)
 	return l.append(func(w *batch) { w.record(kindCutBack, max(from, l.first), nil) })
 }
 
-// DeleteFront deletes the entries up to an index, but not the last one. After a crash they may be there again.
+// DeleteFront deletes all entries with an index of at most to. It returns an error if that would include the last entry. The deletion is
+// written with the next batch, so the entries may reappear after a crash.
 func (l *Log) DeleteFront(to uint64) error {
-	if len(l.places) == 0 || to < l.first {
+	if len(l.locations) == 0 || to < l.first {
 		return nil
 	}
 	if to >= l.next()-1 {
-		return fmt.Errorf("the last entry, %d, can't be deleted with those before it", l.next()-1)
+		return fmt.Errorf("cannot delete the last entry, %d, from the front of the log", l.next()-1)
 	}
-	l.front = to + 1
+	l.pendingFront = to + 1
 	l.mu.Lock()
 	l.cutFront(to + 1)
 	l.retire()
 	l.mu.Unlock()
-	l.tend(false)
+	l.startMaintenance(false)
 	return nil
 }
 
-// batch is what one append writes.
+// batch holds the records of one atomic write.
 type batch struct {
 	bytes   []byte
-	records []head
+	records []recordHeader
 }
 
-// record adds a record.
+// record adds a record to the batch, leaving space for the header that finish encodes. body may be nil.
 func (w *batch) record(kind byte, index uint64, body func([]byte) []byte) {
 	at := len(w.bytes)
-	w.bytes = append(w.bytes, make([]byte, headSize)...)
+	w.bytes = append(w.bytes, make([]byte, headerSize)...)
 	if body != nil {
 		w.bytes = body(w.bytes)
 	}
-	text := w.bytes[at+headSize:]
-	w.records = append(w.records, head{kind: kind, index: index, size: uint32(len(text)), sum: crc32.Checksum(text, castagnoli)})
+	text := w.bytes[at+headerSize:]
+	w.records = append(w.records, recordHeader{kind: kind, index: index, size: uint32(len(text)), sum: crc32.Checksum(text, castagnoli)})
 	for len(w.bytes)%8 != 0 {
 		w.bytes = append(w.bytes, 0)
 	}
 }
 
-// finish makes the heads, for the end of a segment.
+// finish marks the last record and encodes the headers for a write at the end of s. This cannot be done earlier, because the headers depend
+// on the segment's salt and on their offsets.
 func (w *batch) finish(s *segment) {
 	w.records[len(w.records)-1].last = true
 	at := 0
@@ -273,17 +282,17 @@ func (w *batch) finish(s *segment) {
 	}
 }
 
-// append writes a batch, with the deletion at the front that is due, and makes it count.
+// append durably writes and applies the batch that fill builds. The batch also persists any pending DeleteFront.
 func (l *Log) append(fill func(*batch)) error {
 	if len(l.segments) == 0 {
 		return ErrClosed
 	}
-	if err := l.collect(false); err != nil {
+	if err := l.finishMaintenance(false); err != nil {
 		return err
 	}
 	w := &batch{bytes: l.buffer[:0]}
-	if l.front > 0 {
-		w.record(kindCutFront, l.front, nil)
+	if l.pendingFront > 0 {
+		w.record(kindCutFront, l.pendingFront, nil)
 	}
 	fill(w)
 	if len(w.records) == 0 {
@@ -292,27 +301,28 @@ func (l *Log) append(fill func(*batch)) error {
 	if int64(len(w.bytes)) > maxBatch {
 		return fmt.Errorf("an append of %d bytes is out of bounds", len(w.bytes))
 	}
-	s, err := l.fit(int64(len(w.bytes)))
+	s, err := l.segmentFor(int64(len(w.bytes)))
 	if err != nil {
 		return err
 	}
 	if err := l.write(s, w); err != nil {
 		return err
 	}
-	if l.buffer = w.bytes; cap(l.buffer) > keptBuffer {
+	if l.buffer = w.bytes; cap(l.buffer) > maxKeptBuffer {
 		l.buffer = nil
 	}
-	l.front = 0
+	l.pendingFront = 0
 	return nil
 }
 
-// write writes a batch at a segment's end, where it fits, and makes it count when it is durable.
+// write writes w at the end of s, which must have space for it. It applies the records only after the sync, so readers never see an entry
+// that a crash could lose.
 func (l *Log) write(s *segment, w *batch) error {
 	w.finish(s)
-	if err := l.drive.write(s, w.bytes, s.end); err != nil {
+	if err := l.ops.write(s, w.bytes, s.end); err != nil {
 		return err
 	}
-	if err := l.drive.sync(s); err != nil {
+	if err := l.ops.sync(s); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -331,44 +341,49 @@ func (l *Log) write(s *segment, w *batch) error {
 
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 
-// fit returns the segment that an append of n bytes goes to. It doesn't wait for the next one: until that is ready, the last one grows.
-func (l *Log) fit(n int64) (*segment, error) {
+// segmentFor returns a segment with space for an append of n bytes, switching to the next segment if necessary. If the next segment is not
+// ready, it grows the active one instead of waiting, unless the active one has reached maxOvergrowth or the disk is full.
+func (l *Log) segmentFor(n int64) (*segment, error) {
 	s := l.active()
-	if s.holds(n) {
+	if s.fits(n) {
 		return s, nil
 	}
-	if s.end >= lateness*l.full {
-		if err := l.hurry(); err != nil {
+	if s.end >= maxOvergrowth*l.targetSize {
+		if err := l.waitForNextSegment(); err != nil {
 			return nil, err
 		}
 	}
-	if next := l.ahead; next != nil && (next.holds(n) || s.end >= l.full) {
+	if next := l.prepared; next != nil && (next.fits(n) || s.end >= l.targetSize) {
 		if err := l.roll(); err != nil {
 			return nil, err
 		}
-		if s = next; s.holds(n) {
+		if s = next; s.fits(n) {
 			return s, nil
 		}
 	}
-	err := s.growFor(&l.drive, n, l.step)
+	err := s.growFor(&l.ops, n, l.growStep)
 	if !errors.Is(err, disk.ErrNoSpace) {
 		return s, err
 	}
-	// Of a full disk the next segment may have room already.
-	if late := l.hurry(); late != nil {
+	// The disk is too full to grow this segment, but the next one may already have its space allocated.
+	if late := l.waitForNextSegment(); late != nil {
 		return nil, late
 	}
-	if !l.ahead.holds(n) {
+	if !l.prepared.fits(n) {
 		return nil, err
 	}
 	err = l.roll()
 	return l.active(), err
 }
 
-// roll goes on in the next segment. Its head is durable before the last one is sealed: a segment that isn't sealed has no next one that counts.
+// roll seals the active segment and switches to the prepared one.
+//
+// The order of the writes matters. The seal makes the next segment part of the log, and Open rejects the log if that segment's header is
+// torn or names the wrong next index. The header is therefore synced before the seal is written. After a crash between the two writes, Open
+// finds no seal and discards the prepared segment.
 func (l *Log) roll() error {
-	s := l.ahead
-	if err := s.begin(&l.drive, l.next()); err != nil {
+	s := l.prepared
+	if err := s.writeHeader(&l.ops, l.next()); err != nil {
 		return err
 	}
 	w := &batch{}
@@ -376,28 +391,30 @@ func (l *Log) roll() error {
 	if err := l.write(l.active(), w); err != nil {
 		return err
 	}
-	l.ahead = nil
-	l.enter(s)
+	l.prepared = nil
+	l.activate(s)
 	return nil
 }
 
-// enter makes a segment the one that is written.
-func (l *Log) enter(s *segment) {
-	s.due = s.room / 2
+// activate makes s the segment that receives appends.
+func (l *Log) activate(s *segment) {
+	s.prepareAt = s.size / 2
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.segments = append(l.segments, s)
 }
 
-// zeros are written where a segment grows.
+// zeros is the source buffer for extending segment files.
 var zeros [64 << 10]byte
 
-// holds reports whether an append of n bytes has room in the file, and a seal behind it.
-func (s *segment) holds(n int64) bool { return s.end+n+headSize <= s.room }
+// fits reports whether the file has space for an append of n bytes followed by a seal. Reserving space for the seal allows the log to
+// switch segments on a full disk.
+func (s *segment) fits(n int64) bool { return s.end+n+headerSize <= s.size }
 
-// growFor makes the file hold an append of n bytes. It grows by steps, or by just what is missing where there is no room for more.
-func (s *segment) growFor(d *drive, n, step int64) error {
-	need := s.end + n + headSize
+// growFor extends the file to fit an append of n bytes. It rounds the size up to a multiple of step. If that fails, as on a nearly full
+// disk, it adds only the bytes that are needed.
+func (s *segment) growFor(d *fileOps, n, step int64) error {
+	need := s.end + n + headerSize
 	err := s.grow(d, (need+step-1)/step*step)
 	if err != nil {
 		err = s.grow(d, need)
@@ -405,20 +422,20 @@ func (s *segment) growFor(d *drive, n, step int64) error {
 	return err
 }
 
-// grow writes zeros behind what the segment has. They become durable with what is written next.
-func (s *segment) grow(d *drive, to int64) error {
-	for at := s.room; at < to; at += int64(len(zeros)) {
+// grow extends the file with zeros to the given size. It does not sync; the zeros become durable with the next synced write.
+func (s *segment) grow(d *fileOps, to int64) error {
+	for at := s.size; at < to; at += int64(len(zeros)) {
 		if err := d.write(s, zeros[:min(int64(len(zeros)), to-at)], at); err != nil {
 			return err
 		}
 	}
-	s.room = max(s.room, to)
+	s.size = max(s.size, to)
 	return nil
 }
 
-// apply makes a record of a segment count.
-func (l *Log) apply(s *segment, offset uint32, h *head) error {
-	l.closed = h.kind == kindClose
+// apply updates the in-memory index for the record at the given offset of s.
+func (l *Log) apply(s *segment, offset uint32, h *recordHeader) error {
+	l.endsWithClose = h.kind == kindClose
 	switch h.kind {
 	case kindEntry:
 		return l.put(s, offset, h)
@@ -430,14 +447,14 @@ func (l *Log) apply(s *segment, offset uint32, h *head) error {
 	return nil
 }
 
-// put notes the place of an entry.
-func (l *Log) put(s *segment, offset uint32, h *head) error {
-	if len(l.places) == 0 {
+// put records the location of an entry, which must directly follow the last entry.
+func (l *Log) put(s *segment, offset uint32, h *recordHeader) error {
+	if len(l.locations) == 0 {
 		l.first = h.index
 	} else if next := l.next(); h.index != next {
-		return fmt.Errorf("%w: entry %d follows those from %d to %d", ErrCorrupt, h.index, l.first, next-1)
+		return fmt.Errorf("%w: entry %d does not directly follow entries %d to %d", ErrCorrupt, h.index, l.first, next-1)
 	}
-	l.places = append(l.places, place{uint32(s.number), offset, h.size})
+	l.locations = append(l.locations, location{uint32(s.number), offset, h.size})
 	s.live++
 	return nil
 }
@@ -447,55 +464,57 @@ func (l *Log) cutBack(from uint64) {
 		return
 	}
 	n := max(from, l.first) - l.first
-	l.release(l.places[n:])
-	l.places = l.places[:n]
+	l.release(l.locations[n:])
+	l.locations = l.locations[:n]
 }
 
 func (l *Log) cutFront(first uint64) {
-	if first <= l.first || len(l.places) == 0 {
+	if first <= l.first || len(l.locations) == 0 {
 		return
 	}
-	n := min(first-l.first, uint64(len(l.places)))
-	l.release(l.places[:n])
-	l.places = l.places[n:]
+	n := min(first-l.first, uint64(len(l.locations)))
+	l.release(l.locations[:n])
+	l.locations = l.locations[n:]
 	l.first = first
-	// Entries are deleted a few at a time, however many there are: copying the rest each time would take minutes where there are millions.
-	if l.passed += int(n); l.passed > len(l.places) {
-		l.places, l.passed = append(make([]place, 0, len(l.places)+1024), l.places...), 0
+	// Release the memory of deleted locations only when they outnumber the live ones. Entries are deleted a few at a time, and copying
+	// millions of locations for each deletion would take minutes.
+	if l.dropped += int(n); l.dropped > len(l.locations) {
+		l.locations, l.dropped = append(make([]location, 0, len(l.locations)+1024), l.locations...), 0
 	}
 }
 
-func (l *Log) release(places []place) {
+func (l *Log) release(places []location) {
 	for _, p := range places {
-		l.of(p).live--
+		l.segmentOf(p).live--
 	}
 }
 
-// retire puts the oldest segments aside that have no entry any more. It is called with mu held.
+// retire moves the leading segments that have no live entries to l.obsolete. It never retires the active segment. The caller must hold l.mu
+// if readers can access the log.
 func (l *Log) retire() {
 	for len(l.segments) > 1 && l.segments[0].live == 0 {
-		l.old = append(l.old, l.segments[0])
+		l.obsolete = append(l.obsolete, l.segments[0])
 		l.segments = l.segments[1:]
 	}
 }
 
-// Trim gives what is kept for the next segments back to the file system.
+// Trim frees disk space by removing obsolete segments, the prepared segment and the spare file.
 func (l *Log) Trim() error {
-	if err := l.collect(true); err != nil {
+	if err := l.finishMaintenance(true); err != nil {
 		return err
 	}
-	c := &chore{drive: &l.drive, dir: l.dir, spare: true, old: l.old} // so that no other stays
-	if l.ahead != nil {
-		c.old = append(c.old, l.ahead)
+	c := &segmentMaintenance{ops: &l.ops, dir: l.dir, hasSpare: true, obsolete: l.obsolete} // hasSpare prevents recycling
+	if l.prepared != nil {
+		c.obsolete = append(c.obsolete, l.prepared)
 	}
-	l.old, l.ahead, l.spare = nil, nil, false
+	l.obsolete, l.prepared, l.hasSpare = nil, nil, false
 	if c.run(); c.err != nil {
 		return c.err
 	}
-	return l.drive.remove(l.dir, filepath.Join(l.dir, spareName))
+	return l.ops.remove(l.dir, filepath.Join(l.dir, spareName))
 }
 
-// Size is how many bytes the files have; 0 where that can't be seen.
+// Size returns the total size of the log's files in bytes, or 0 if the directory cannot be read.
 func (l *Log) Size() (n int64) {
 	names, err := os.ReadDir(l.dir)
 	if err != nil {

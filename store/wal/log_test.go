@@ -12,12 +12,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// text is what version v of an entry says.
+// text returns the contents of version v of an entry.
 func text(index uint64, v byte) []byte {
 	return append(fmt.Appendf(nil, "entry %d ", index), bytes.Repeat([]byte{v}, int(v)*20)...)
 }
 
-// model is what a log must hold.
+// model is a simple in-memory model of a log.
 type model struct {
 	first    uint64
 	versions []byte
@@ -49,7 +49,7 @@ func (m *model) compare(l *Log) error {
 	return nil
 }
 
-// change draws a change of the log, and makes it.
+// change draws a random change and applies it to both m and l.
 func (m *model) change(t *rapid.T, l *Log) error {
 	kind := rapid.SampledFrom([]string{"append", "append", "append", "append", "replace", "front", "front", "back", "clear"}).Draw(t, "change")
 	switch n := len(m.versions); {
@@ -99,7 +99,8 @@ func inDir(t *rapid.T, fn func(dir string) error) {
 	}
 }
 
-// TestModel changes a log at random, and opens it again and again, with segments so small that many come and go. It has what was written each time.
+// TestModel changes and reopens a log at random, and compares it with the model after each step. The segments are small, so that many are
+// created and removed.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		inDir(t, func(dir string) error {
@@ -109,7 +110,7 @@ func TestModel(t *testing.T) {
 			}
 			m := &model{}
 			for range rapid.IntRange(1, 60).Draw(t, "changes") {
-				l.full, l.step = 20<<10, 4<<10
+				l.targetSize, l.growStep = 20<<10, 4<<10
 				if rapid.IntRange(0, 9).Draw(t, "open") == 0 {
 					if err := l.Close(); err != nil {
 						return err
@@ -151,7 +152,7 @@ func TestDeleteBackOfTheLastBatch(t *testing.T) {
 	must(t, errors.Join(want.compare(l), l.Close()))
 }
 
-// filled makes a log of some batches in several segments, and returns how many entries each left behind it. It isn't closed in order.
+// filled creates a log with several segments, and returns the last index of each batch. It does not close the log cleanly.
 func filled(t testing.TB, dir string) (ends []uint64) {
 	t.Helper()
 	l, err := create(dir, 8<<10, 4<<10)
@@ -162,7 +163,7 @@ func filled(t testing.TB, dir string) (ends []uint64) {
 		must(t, l.Append(next, n, func(i int, b []byte) []byte { return append(b, text(next+uint64(i), byte(next+uint64(i)))...) }))
 		next += uint64(n)
 		ends = append(ends, next-1)
-		must(t, l.collect(true)) // else it depends on the disk how many segments there are
+		must(t, l.finishMaintenance(true)) // make the number of segments independent of timing
 	}
 	must(t, errors.Join(l.Trim(), l.closeFiles()))
 	return ends
@@ -175,7 +176,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// read opens a log and reads all of it; it returns the last index.
+// read opens a log, verifies all its entries, and returns the last index.
 func read(dir string) (last uint64, err error) { return readBy(Open, dir) }
 
 func readBy(open func(string) (*Log, error), dir string) (last uint64, err error) {
@@ -199,7 +200,7 @@ func readBy(open func(string) (*Log, error), dir string) (last uint64, err error
 	return last, nil
 }
 
-// newest is the file of the newest segment.
+// newest returns the path of the newest segment.
 func newest(t testing.TB, dir string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
@@ -207,8 +208,9 @@ func newest(t testing.TB, dir string) string {
 	return names[len(names)-1]
 }
 
-// TestTornAppend tears the last append at each of its 8 bytes, with and without what came after: the log ends before it, and goes on.
-func TestTornAppend(t *testing.T) {
+// TestTornAppendIsDropped tears the last append at many offsets, with and without the data after the tear. The log must end before that
+// append, and accept new ones.
+func TestTornAppendIsDropped(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	ends := filled(t, dir)
 	whole, before := ends[len(ends)-1], ends[len(ends)-2]
@@ -217,10 +219,10 @@ func TestTornAppend(t *testing.T) {
 	must(t, err)
 	l, err := OpenReadOnly(dir)
 	must(t, err)
-	from, to := l.active().last, l.active().end
+	from, to := l.active().lastBatch, l.active().end
 	must(t, l.Close())
 	for at := from; at < to; at += 24 {
-		for _, end := range []int64{at + 8, to} { // a lost block, or all that follows
+		for _, end := range []int64{at + 8, to} { // lose one word, or everything from it on
 			torn := bytes.Clone(good)
 			clear(torn[at:end])
 			must(t, os.WriteFile(path, torn, 0o600))
@@ -243,15 +245,15 @@ func TestTornAppend(t *testing.T) {
 	}
 }
 
-// TestFlippedBits flips bits all over the files: whatever was acknowledged is read as it was written, or refused. Only after a crash may the
-// last append be missing instead.
-func TestFlippedBits(t *testing.T) {
+// TestFlippedBitsAreDetected flips bits throughout the segments. Reading must return the acknowledged entries unchanged, or ErrCorrupt.
+// Only after a crash may the last append be missing instead.
+func TestFlippedBitsAreDetected(t *testing.T) {
 	for _, crashed := range []bool{false, true} {
-		t.Run(fmt.Sprintf("crashed=%t", crashed), func(t *testing.T) { testFlippedBits(t, crashed) })
+		t.Run(fmt.Sprintf("crashed=%t", crashed), func(t *testing.T) { testFlippedBitsAreDetected(t, crashed) })
 	}
 }
 
-func testFlippedBits(t *testing.T, crashed bool) {
+func testFlippedBitsAreDetected(t *testing.T, crashed bool) {
 	dir := filepath.Join(t.TempDir(), "log")
 	ends := filled(t, dir)
 	whole, before := ends[len(ends)-1], ends[len(ends)-2]
@@ -276,7 +278,7 @@ func testFlippedBits(t *testing.T, crashed bool) {
 			bad := bytes.Clone(good)
 			bad[at] ^= 1 << (at % 8)
 			must(t, os.WriteFile(path, bad, 0o600))
-			last, err := readBy(OpenReadOnly, dir) // without an fsync each time
+			last, err := readBy(OpenReadOnly, dir) // read-only, to avoid an fsync per flip
 			switch {
 			case errors.Is(err, ErrCorrupt):
 				refused++
@@ -287,12 +289,13 @@ func testFlippedBits(t *testing.T, crashed bool) {
 		must(t, os.WriteFile(path, good, 0o600))
 	}
 	if refused == 0 {
-		t.Error("no flip shows")
+		t.Error("no flip was detected")
 	}
 }
 
-// TestMissingSegment removes one file after the other: only the oldest, whose entries are then not there, isn't missed.
-func TestMissingSegment(t *testing.T) {
+// TestMissingSegmentIsDetected removes each segment in turn. Open must reject the log unless the segment is the oldest, which looks like a
+// deletion at the front.
+func TestMissingSegmentIsDetected(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	filled(t, dir)
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
@@ -313,37 +316,38 @@ func TestMissingSegment(t *testing.T) {
 		must(t, os.Rename(away, path))
 	}
 	if _, err := Open(filepath.Join(dir, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("no log: %v", err)
+		t.Errorf("no log: got %v, want fs.ErrNotExist", err)
 	}
 }
 
-// TestCutShort cuts the files of a log short: a power loss never does.
-func TestCutShort(t *testing.T) {
+// TestTruncatedSegmentIsRejected checks that truncation is reported as corruption, because a power failure cannot cause it.
+func TestTruncatedSegmentIsRejected(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	filled(t, dir)
 	path := newest(t, dir)
 	for _, size := range []int64{0, 20, 40, 4000} {
 		must(t, os.Truncate(path, size))
 		if _, err := Open(dir); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("cut to %d bytes: %v", size, err)
+			t.Errorf("cut to %d bytes: got %v, want ErrCorrupt", size, err)
 		}
 	}
 }
 
-// TestUnbornSegment opens a log whose process died between the making of a segment and the sealing of the one before.
-func TestUnbornSegment(t *testing.T) {
+// TestUnusedSegmentIsDiscarded opens a log whose process crashed after preparing a segment and before sealing the previous one.
+func TestUnusedSegmentIsDiscarded(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	ends := filled(t, dir)
 	l, err := Open(dir)
 	must(t, err)
-	must(t, errors.Join(l.hurry(), l.closeFiles()))
+	must(t, errors.Join(l.waitForNextSegment(), l.closeFiles()))
 	if last, err := read(dir); err != nil || last != ends[len(ends)-1] {
 		t.Errorf("the last entry is %d, %v", last, err)
 	}
 }
 
-// TestFilesAreUsedAgain lets entries come and go: the files stay few, and what they held before doesn't come back.
-func TestFilesAreUsedAgain(t *testing.T) {
+// TestSegmentFilesAreRecycled appends and deletes many entries. The number of files must stay small, and the old contents of a recycled
+// file must not reappear.
+func TestSegmentFilesAreRecycled(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "log")
 	l, err := create(dir, 8<<10, 4<<10)
 	must(t, err)
@@ -353,15 +357,16 @@ func TestFilesAreUsedAgain(t *testing.T) {
 			must(t, l.DeleteFront(i-5))
 		}
 		if i%10 == 0 {
-			must(t, l.collect(true)) // else it depends on the disk how many segments are begun
+			must(t, l.finishMaintenance(true)) // make the number of segments independent of timing
 		}
 	}
-	for l.chore != nil || len(l.old) > 0 {
-		must(t, l.collect(true))
-		l.tend(false)
+	for l.maintenance != nil || len(l.obsolete) > 0 {
+		must(t, l.finishMaintenance(true))
+		l.startMaintenance(false)
 	}
 	files := func() int { names, err := os.ReadDir(dir); must(t, err); return len(names) }
-	if n, needed := files(), len(l.segments); n > needed+2 || needed > 5 || l.active().number < 20 { // with the next one, and a spare file
+	// Plus the prepared segment and the spare file.
+	if n, needed := files(), len(l.segments); n > needed+2 || needed > 5 || l.active().number < 20 {
 		t.Errorf("there are %d files for %d segments, and %d were begun", n, needed, l.active().number)
 	}
 	must(t, l.Trim())

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestPowerLoss cuts the power of a small disk while a log on it is written, deleted at both ends and opened again: what was acknowledged is
-// there each time, and what was deleted at the end isn't.
+// TestPowerLoss repeatedly cuts the power while entries are appended and deleted at both ends. After each recovery, all acknowledged
+// entries must be present, and entries deleted from the back must be absent.
 func TestPowerLoss(t *testing.T) {
 	disk := disktest.New(t, 64<<20)
 	rounds := 100
@@ -49,7 +49,7 @@ func TestPowerLoss(t *testing.T) {
 		if l, err = Open(path); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		l.full, l.step = 256<<10, 64<<10
+		l.targetSize, l.growStep = 256<<10, 64<<10
 		w.compare(t, l)
 		if t.Failed() {
 			t.Fatalf("in round %d", round)
@@ -61,21 +61,21 @@ func TestPowerLoss(t *testing.T) {
 	must(t, l.Close())
 }
 
-// witness knows what a log has acknowledged, and what it was doing when it failed.
+// witness records what a log has acknowledged, and which change was in progress when it failed.
 type witness struct {
-	first, last uint64 // entries; first is the most that was deleted before
-	doubtful    uint64 // lowest index that the change that failed may have touched
-	until       uint64 // highest index that it may have made
+	first, last uint64 // acknowledged entries; earlier ones may or may not be present
+	doubtful    uint64 // lowest index that the failed change may have affected
+	until       uint64 // highest index that the failed change may have written
 
-	err   error         // that ended the writing
-	steps chan struct{} // tells of changes that were acknowledged; some are left out
+	err   error         // the error that stopped the writer
+	steps chan struct{} // signals acknowledged changes; some signals are dropped
 
-	// cut is set when the power is about to go: nobody hears of what is acknowledged from then on. ext4 may say so of an fsync that its
-	// shutdown has overtaken.
+	// cut is set just before the power is cut. Later acknowledgements are ignored, because ext4 can report success for an fsync that raced
+	// with its shutdown.
 	cut atomic.Bool
 }
 
-// writeUntilItFails writes entries, and deletes some at both ends now and then.
+// writeUntilItFails appends entries, and sometimes deletes entries at either end.
 func (w *witness) writeUntilItFails(l *Log) {
 	for {
 		next := w.last + 1
@@ -114,15 +114,15 @@ func (w *witness) compare(t *testing.T, l *Log) {
 	}
 	for i := first; i <= last && i > 0; i++ {
 		if got, err := l.Read(i); err != nil || !bytes.Equal(got, text(i, byte(i))) {
-			t.Error(errors.Join(err, errors.New("an entry isn't what was written")))
+			t.Error(errors.Join(err, errors.New("an entry differs from what was written")))
 			return
 		}
 	}
 	w.last = last
 }
 
-// TestPowerLossAtAnyStep cuts the power before any step of any change, or of what is done beside it: the log has what it had before the change, or
-// after it.
+// TestPowerLossAtAnyStep cuts the power before a random disk operation of a change or of background maintenance. The log must hold its
+// contents from either before or after the change.
 func TestPowerLossAtAnyStep(t *testing.T) {
 	disk := disktest.New(t, 32<<20)
 	path := filepath.Join(disk.Dir, "log")
@@ -130,7 +130,7 @@ func TestPowerLossAtAnyStep(t *testing.T) {
 		must(t, os.RemoveAll(path))
 		l, err := create(path, 32<<10, 8<<10)
 		must(t, err)
-		defer func() { _ = l.closeFiles() }() // also where a draw ends the attempt
+		defer func() { _ = l.closeFiles() }() // rapid may end the attempt at any draw
 		var steps atomic.Int64
 		steps.Store(rapid.Int64Range(1, 100).Draw(r, "steps"))
 		step := func(string) {
@@ -138,7 +138,7 @@ func TestPowerLossAtAnyStep(t *testing.T) {
 				disk.CutPower(t)
 			}
 		}
-		l.drive.before, l.beside.before = step, step
+		l.ops.before, l.backgroundOps.before = step, step
 		before, m := model{}, model{}
 		for err = nil; err == nil && steps.Load() > 0; {
 			before = model{m.first, slices.Clone(m.versions)}
@@ -161,7 +161,7 @@ func TestPowerLossAtAnyStep(t *testing.T) {
 	})
 }
 
-// compareEnd is compare, but for what was deleted at the beginning, which may be there again.
+// compareEnd is like compare, but allows entries that were deleted from the front to have reappeared.
 func (m *model) compareEnd(l *Log) error {
 	if first := l.First(); len(m.versions) > 0 && first > 0 && first < m.first && l.Last() >= m.first {
 		if err := l.DeleteFront(m.first - 1); err != nil {

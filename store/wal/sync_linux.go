@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// datasync makes what was written to a file durable, and of its metadata what reading it needs.
+// datasync flushes the data of f to disk, together with the metadata that is needed to read it back.
 func datasync(f *os.File) error {
 	for {
 		if err := syscall.Fdatasync(int(f.Fd())); !errors.Is(err, syscall.EINTR) {
