@@ -2,22 +2,22 @@ package store
 
 import "sync"
 
-// arenaSlab is the size of an arena's pieces in bytes.
+// arenaSlab is the size of a slab in bytes.
 const arenaSlab = 1 << 20
 
 type slab [arenaSlab]byte
 
-// spareSlabs are for the next commit, unless the memory is wanted back before.
+// spareSlabs holds slabs for reuse by later commits. The garbage collector may free them.
 var spareSlabs = sync.Pool{New: func() any { return new(slab) }}
 
-// arena hands out the memory of one transaction's values: bbolt keeps pointers to them until the commit, after which
-// all are given back at once.
+// arena allocates memory for the values of one transaction. bbolt references the values until the transaction ends, and then they are all
+// released at once.
 type arena struct {
 	slabs []*slab // the last one is being filled
-	used  int     // bytes of it
+	used  int     // bytes allocated from the last slab
 }
 
-// make returns n bytes of undefined content.
+// make returns n bytes, which are not zeroed.
 func (a *arena) make(n int) []byte {
 	if n > arenaSlab/4 {
 		return make([]byte, n)
@@ -30,7 +30,7 @@ func (a *arena) make(n int) []byte {
 	return b
 }
 
-// reset takes all memory back.
+// reset releases all allocations. The slices that make returned must no longer be used.
 func (a *arena) reset() {
 	for _, s := range a.slabs {
 		spareSlabs.Put(s)

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Hold takes the lock of a data directory until the returned function is called: ErrLocked while a member has it.
+// Hold locks a data directory until release is called. It returns ErrLocked if another process, such as a running member, holds the lock.
 func Hold(dir string) (release func() error, err error) {
 	lock, err := lockDir(Dir(dir))
 	if err != nil {
@@ -21,18 +21,18 @@ func Hold(dir string) (release func() error, err error) {
 	return lock.Close, nil
 }
 
-// asideMark is the mark of a directory whose files are being set aside, which tells where.
+// asideMark matches the divergence marker of an unfinished SetAside, and captures the name of the destination directory.
 var asideMark = regexp.MustCompile(`^its files were being set aside in (aside-[0-9TZ.]+) when the process died: repeat 'rowlock cluster rebuild'$`)
 
-// SettingAside reports whether a SetAside of the directory was begun that hasn't come to its end, so that its state may be gone
-// from its place: it is to be repeated.
+// SettingAside reports whether a SetAside of dir was interrupted. If so, the state file may already have been moved, and SetAside must be
+// repeated.
 func SettingAside(dir string) (bool, error) {
-	aside, err := begunAside(dir)
+	aside, err := unfinishedAside(dir)
 	return aside != "", err
 }
 
-// begunAside is where the files of the directory are being set aside; empty: nowhere.
-func begunAside(dir string) (string, error) {
+// unfinishedAside returns the destination directory of an interrupted SetAside, or "" if there is none.
+func unfinishedAside(dir string) (string, error) {
 	text, marked, err := Divergence(dir)
 	if err != nil || !marked {
 		return "", err
@@ -44,18 +44,20 @@ func begunAside(dir string) (string, error) {
 	return filepath.Join(dir, m[1]), nil
 }
 
-// SetAside moves the files of a stopped member, whose lock the caller holds, to a directory beside them, and leaves an empty
-// member of another identity. It returns that directory's path.
+// SetAside moves the state file and log of a stopped member into a new subdirectory of dir, and returns the subdirectory's path. It leaves
+// dir as an empty member with the identity id. The caller must hold the directory's lock.
 //
-// A crash in the middle leaves a directory that is marked as diverged, and so isn't served from, and that still says who its member
-// is: a repeated call goes on where it was, with the same directory.
+// The files cannot be moved atomically, and a member must not start with only some of them. SetAside therefore marks dir as diverged before
+// the first move, and removes the marker last. After a crash, the server refuses the directory, which still has an identity, and another
+// call continues with the same subdirectory.
 func SetAside(dir string, id Identity, now time.Time) (string, error) {
 	d := Dir(dir)
 	aside, err := beginAside(dir, now)
 	if err != nil {
 		return "", err
 	}
-	// The identity is copied rather than moved, so that there always is one. What is there already is of an earlier call.
+	// Copy the identity instead of moving it, so that dir always has one. Keep the copy from an interrupted call, because that call may
+	// already have replaced the original.
 	kept := filepath.Join(aside, filepath.Base(d.Identity()))
 	if _, err := os.Lstat(kept); errors.Is(err, fs.ErrNotExist) {
 		if err := copyDurably(d.Identity(), kept); err != nil {
@@ -80,9 +82,10 @@ func SetAside(dir string, id Identity, now time.Time) (string, error) {
 	return aside, disk.Sync(dir)
 }
 
-// beginAside makes the directory for the files and marks the data directory, or finds both made.
+// beginAside creates the destination directory and marks dir as diverged. If an interrupted call has already done both, it returns that
+// call's destination.
 func beginAside(dir string, now time.Time) (string, error) {
-	aside, err := begunAside(dir)
+	aside, err := unfinishedAside(dir)
 	if err != nil || aside != "" {
 		return aside, err
 	}
@@ -90,11 +93,12 @@ func beginAside(dir string, now time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, path := range empty { // of a call that died before it marked the directory; one that holds files stays
+	// Remove directories left by calls that crashed before writing the marker. Remove fails for directories that contain files.
+	for _, path := range empty {
 		_ = os.Remove(path)
 	}
 	name := ""
-	for err = fs.ErrExist; errors.Is(err, fs.ErrExist); now = now.Add(time.Millisecond) { // another call's of the same moment
+	for err = fs.ErrExist; errors.Is(err, fs.ErrExist); now = now.Add(time.Millisecond) { // find an unused name
 		name = "aside-" + now.UTC().Format("20060102T150405.000Z")
 		aside = filepath.Join(dir, name)
 		err = os.Mkdir(aside, 0o700)
@@ -105,7 +109,7 @@ func beginAside(dir string, now time.Time) (string, error) {
 	return aside, MarkDiverged(dir, "its files were being set aside in "+name+" when the process died: repeat 'rowlock cluster rebuild'")
 }
 
-// copyDurably copies a small file, if it is there.
+// copyDurably copies a small file durably. It does nothing if the source does not exist.
 func copyDurably(from, to string) error {
 	data, err := os.ReadFile(from)
 	if errors.Is(err, fs.ErrNotExist) {

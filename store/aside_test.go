@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestSetAsideAgain sets files aside again after a crash behind each step: all are in one place in the end, and the directory says
-// at each moment who its member is.
-func TestSetAsideAgain(t *testing.T) {
+// TestSetAsideResumesAfterCrash simulates a crash after each step of SetAside and then calls it again. The data directory must always have
+// an identity, and all files must end up in one subdirectory.
+func TestSetAsideResumesAfterCrash(t *testing.T) {
 	old := Identity{NodeID: "a", Incarnation: "1", ClusterID: "c"}
 	fresh := Identity{NodeID: "a", Incarnation: "2", ClusterID: "c"}
 	now := time.Date(2026, 5, 4, 10, 15, 0, 0, time.UTC)
@@ -46,7 +46,7 @@ func TestSetAsideAgain(t *testing.T) {
 		must(t, err)
 		all, err := filepath.Glob(filepath.Join(string(d), "aside-*"))
 		if err != nil || len(all) != 1 || all[0] != aside {
-			t.Errorf("after step %d: set aside in %q, told %q, %v", crash, all, aside, err)
+			t.Errorf("after step %d: found directories %q, want only %q, %v", crash, all, aside, err)
 		}
 		for name, want := range map[string]string{"state.db": "state", "raft.db": "log", "raft-log/entries": "entries"} {
 			if got, err := os.ReadFile(filepath.Join(aside, name)); string(got) != want || err != nil {
@@ -60,13 +60,13 @@ func TestSetAsideAgain(t *testing.T) {
 			t.Errorf("after step %d: the new identity is %+v, %v", crash, id, err)
 		}
 		if _, marked, err := Divergence(string(d)); marked || err != nil {
-			t.Errorf("after step %d: it is marked still, %v", crash, err)
+			t.Errorf("after step %d: the directory is still marked as diverged, %v", crash, err)
 		}
 	}
 }
 
-// TestSetAsideInOneMoment: what is set aside twice in a millisecond lies in two directories.
-func TestSetAsideInOneMoment(t *testing.T) {
+// TestSetAsideUsesUniqueDirectories checks that two calls in the same millisecond use different directories.
+func TestSetAsideUsesUniqueDirectories(t *testing.T) {
 	d := Dir(t.TempDir())
 	now := time.Date(2026, 5, 4, 10, 15, 0, 0, time.UTC)
 	for _, state := range []string{"first", "second"} {

@@ -19,7 +19,7 @@ import (
 
 const benchBatch = 100_000
 
-// newTasks is a checkpoint of n new tasks of about 250 bytes, 200 of them payload, from the ID on.
+// newTasks returns a checkpoint of n new tasks with IDs from first. Each has about 250 bytes, of which 200 are payload.
 func newTasks(first task.ID, n int) *task.Checkpoint {
 	record, payload := bytes.Repeat([]byte{1}, 50), bytes.Repeat([]byte{2}, 200)
 	cp := &task.Checkpoint{Tasks: make([]task.TaskChange, n)}
@@ -29,8 +29,7 @@ func newTasks(first task.ID, n int) *task.Checkpoint {
 	return cp
 }
 
-// finishTasks is a checkpoint in which the n tasks from the ID on finish, in the order given by stride, payloads on
-// disk.
+// finishTasks returns a checkpoint in which n tasks with IDs from first finish, in the order given by stride. Their payloads are on disk.
 func finishTasks(first task.ID, n int, sequence uint64, stride int) *task.Checkpoint {
 	record := bytes.Repeat([]byte{3}, 80)
 	run := task.HistoryChunk{Queue: 1, Tasks: make([]task.Finished, n)}
@@ -46,8 +45,8 @@ func finishTasks(first task.ID, n int, sequence uint64, stride int) *task.Checkp
 	return cp
 }
 
-// stopwatch sums up the process's CPU time over the measured parts of a benchmark: on a busy machine it says more than
-// the wall clock.
+// stopwatch accumulates the process's CPU time over the measured parts of a benchmark. On a busy machine, it is more reliable than
+// wall-clock time.
 type stopwatch struct {
 	b     *testing.B
 	began time.Duration
@@ -70,7 +69,7 @@ func (w *stopwatch) stop() {
 	w.sum += cpuTime(w.b) - w.began
 }
 
-// perTask reports the figures of n tasks in each round.
+// perTask reports per-task metrics for a benchmark that processes n tasks per iteration.
 func (w *stopwatch) perTask(n int) {
 	per := float64(w.b.N) * float64(n)
 	w.b.ReportMetric(float64(w.b.Elapsed().Nanoseconds())/per, "ns/task")
@@ -146,8 +145,8 @@ func BenchmarkCommitChanged(b *testing.B) {
 	w.perTask(changed)
 }
 
-// BenchmarkSteady is a second's work of 50,000 lifecycles with a backlog and a history that is trimmed: file growth
-// shows fragmentation.
+// BenchmarkSteady commits one second of work at 50,000 tasks per second, with a backlog and a trimmed history. Growth of the file indicates
+// fragmentation.
 func BenchmarkSteady(b *testing.B) {
 	s := benchStore(b)
 	const n, backlog, keep = 50_000, 4, 20
@@ -177,7 +176,7 @@ func million(b *testing.B, s *Store) {
 	}
 }
 
-// counter is the cheapest loader: what is measured is the store.
+// counter is a loader that only counts tasks, so that the benchmark measures the store alone.
 type counter struct{ tasks int }
 
 func (c *counter) Record(task.Kind, []byte, []byte) error { return nil }
@@ -266,8 +265,8 @@ func BenchmarkChecksumOfAnEntry(b *testing.B) {
 	}
 }
 
-// BenchmarkLoadMillion starts a member with a million pending tasks: opening the file, and loading the machine. Cold,
-// the file isn't in the page cache.
+// BenchmarkLoadMillion opens a state file with a million pending tasks and loads the state machine. In the cold case, the file is not in
+// the page cache.
 func BenchmarkLoadMillion(b *testing.B) {
 	o := testOptions(b.TempDir())
 	o.Reserve = 0
@@ -317,7 +316,7 @@ func evictFile(b *testing.B, path string) {
 	must(b, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
-// BenchmarkRaftBolt is raft-boltdb alone, to compare BenchmarkStoreLogs with.
+// BenchmarkRaftBolt measures raft-boltdb alone, as a baseline for BenchmarkStoreLogs.
 func BenchmarkRaftBolt(b *testing.B) {
 	bolt, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(b.TempDir(), "raft.db"), BoltOptions: boltOptions(1 << 30)})
 	must(b, err)

@@ -19,7 +19,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The names of the buckets, part of the format.
+// Bucket names. They are part of the file format.
 const (
 	bucketMeta           = "meta"
 	bucketTask           = "task"
@@ -30,17 +30,17 @@ const (
 	bucketHistoryDeleted = "history_deleted"
 )
 
-// bucketOf is the bucket of a kind of records.
+// bucketOf returns the name of the bucket for records of kind k.
 func bucketOf(k task.Kind) string { return fmt.Sprintf("record_%d", k) }
 
-// lastBaseKind is the last of the kinds whose buckets every state file has. A later kind's is made by the first commit that
-// writes a record of it: a file of an older version lacks it.
+// lastBaseKind is the last record kind whose bucket exists in every state file. The bucket of a later kind is created by the first commit
+// that writes such a record, so it may be missing, as it is in files from older versions.
 const lastBaseKind = task.KindUnique
 
-// dataBuckets are all buckets that a state file may have, but bucketMeta.
+// dataBuckets returns the names of all buckets that a state file can have, except bucketMeta.
 func dataBuckets() []string { return bucketsUpTo(task.Kinds[len(task.Kinds)-1]) }
 
-// baseBuckets are those of them that every state file has.
+// baseBuckets returns the names of the data buckets that every state file has.
 func baseBuckets() []string { return bucketsUpTo(lastBaseKind) }
 
 func bucketsUpTo(last task.Kind) []string {
@@ -53,12 +53,12 @@ func bucketsUpTo(last task.Kind) []string {
 	return names
 }
 
-// statePage is the page size in bytes of a new state file. A checkpoint touches many neighbours at once, so pages larger
-// than the system's mean fewer of them to walk, split and write.
+// statePage is the page size in bytes of a new state file. A checkpoint changes many adjacent keys, so pages larger than the system's leave
+// fewer pages to traverse, split and write.
 const statePage = 16 << 10
 
-// boltOptions are those of both files. The freelist isn't written with each commit but found anew at the start, which
-// walks the tree once.
+// boltOptions returns the bbolt options for the state file and raft.db. Commits do not write the freelist. Instead, bbolt rebuilds it with
+// one traversal of the tree when it opens the file.
 func boltOptions(reserve int) *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:         time.Second,
@@ -97,7 +97,7 @@ func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error)
 	return db, pos, nil
 }
 
-// openError gives bbolt's errors of opening our names.
+// openError translates an error from opening a bbolt file into this package's errors.
 func openError(path string, err error) error {
 	switch {
 	case err == nil:
@@ -112,8 +112,8 @@ func openError(path string, err error) error {
 	return fmt.Errorf("open %s: %w", path, disk.NoSpace(err))
 }
 
-// createBolt makes a file in one step: it is built beside its place and moved there when complete and durable, so that
-// a file in its place is never half made.
+// createBolt creates the file at path unless it exists. It calls build on a temporary path, syncs the result and renames it, so a crash
+// never leaves a partial file at path.
 func createBolt(d Dir, path string, build func(tmp string) error) error {
 	there, err := exists(path)
 	if err != nil || there {
@@ -134,21 +134,21 @@ func createBolt(d Dir, path string, build func(tmp string) error) error {
 	return disk.MoveDurably(file, path)
 }
 
-// handle is an open state file, shared by the store and its views. It closes when it is retired and the last view is
-// closed, so that replacing the file needn't wait for a reader.
+// handle is a reference-counted open state file, shared by the store and its views. The file is closed once the handle is retired and its
+// last user has released it, so replacing the state file does not wait for readers.
 type handle struct {
 	db     *bbolt.DB
-	closed chan struct{} // closed when db is
-	err    error         // of closing; valid once closed is
+	closed chan struct{} // closed after db is closed
+	err    error         // result of closing db; valid once closed is closed
 
-	mu      sync.Mutex // guards the rest
+	mu      sync.Mutex // guards the fields below
 	users   int
 	retired bool
 }
 
 func newHandle(db *bbolt.DB) *handle { return &handle{db: db, closed: make(chan struct{})} }
 
-// acquire counts a user in; false: the handle is retired.
+// acquire adds a user. It reports false if the handle is retired.
 func (h *handle) acquire() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -169,7 +169,7 @@ func (h *handle) release() {
 	}
 }
 
-// retire closes the file now or with its last user. It is called once.
+// retire rejects new users, and closes the file as soon as it has none. It must be called only once.
 func (h *handle) retire() {
 	h.mu.Lock()
 	h.retired = true
@@ -185,26 +185,29 @@ func (h *handle) close() {
 	close(h.closed)
 }
 
-// boltEar is the logger of one of bbolt's files. It hears one thing: that a write has failed. What bbolt does then, before it returns the
-// error, is no I/O that could hang: it looks through the whole file for free pages, which takes long where the file is large. The watchdog
-// mustn't take a full disk for a hanging one over that. Its zero value is ready.
-type boltEar struct {
-	*bbolt.DefaultLogger // discards; options sets it
+// boltErrorLogger is a bbolt logger that stops the watchdog timer of a write as soon as the write fails.
+//
+// After a failed write, bbolt scans the whole file for free pages before it returns the error. The scan is slow for a large file, but is
+// not I/O that could hang. If the timer kept running, the watchdog would mistake a full disk for a hung one. The zero value is ready to
+// use.
+type boltErrorLogger struct {
+	*bbolt.DefaultLogger // discards all messages; set by options
 
-	stop  atomic.Pointer[func()]
-	heard atomic.Uint64 // writes whose watch it has ended
+	stop    atomic.Pointer[func()]
+	stopped atomic.Uint64 // number of timers that Errorf has stopped
 }
 
-// Errorf is called on the goroutine that writes, before anything is undone.
-func (e *boltEar) Errorf(string, ...any) {
+// Errorf stops the timer of the current write. bbolt calls it on the writing goroutine, before it rolls back.
+func (e *boltErrorLogger) Errorf(string, ...any) {
 	if stop := e.stop.Swap(nil); stop != nil {
 		(*stop)()
-		e.heard.Add(1)
+		e.stopped.Add(1)
 	}
 }
 
-// during has a write's watch end when the write fails; the returned function ends it in any case.
-func (e *boltEar) during(stop func()) (end func()) {
+// stopOnError arranges for stop to be called if bbolt logs an error. The caller must call end when the write returns. end also calls stop,
+// so stop must be idempotent.
+func (e *boltErrorLogger) stopOnError(stop func()) (end func()) {
 	e.stop.Store(&stop)
 	return func() {
 		e.stop.Store(nil)
@@ -212,8 +215,8 @@ func (e *boltEar) during(stop func()) (end func()) {
 	}
 }
 
-// options are those of a file that it listens to.
-func (e *boltEar) options(reserve int) *bbolt.Options {
+// options returns boltOptions with e as the logger.
+func (e *boltErrorLogger) options(reserve int) *bbolt.Options {
 	o := boltOptions(reserve)
 	if e.DefaultLogger == nil {
 		e.DefaultLogger = &bbolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}

@@ -9,15 +9,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Catalog goes through the tasks of a view without building a machine, so that it takes little memory, however many tasks there
-// are. It is valid as long as its view is open.
+// Catalog iterates over the tasks of a View without building a state machine, so its memory use does not depend on the number of tasks. It
+// is valid until the view is closed.
 type Catalog struct {
 	view    *View
-	queues  []task.Queue // by number, from 1 on
+	queues  []task.Queue // indexed by queue number, which starts at 1
 	workers map[uint64]string
 }
 
-// Catalog reads what the records of tasks refer to.
+// Catalog returns a Catalog of v. It loads the queues and sessions, which task records refer to.
 func (v *View) Catalog() (*Catalog, error) {
 	c := &Catalog{view: v, queues: make([]task.Queue, 1), workers: map[uint64]string{}}
 	if err := c.records(task.KindQueue, c.queue); err != nil {
@@ -26,7 +26,7 @@ func (v *View) Catalog() (*Catalog, error) {
 	return c, c.records(task.KindSession, c.session)
 }
 
-// records gives fn the records of a kind whose keys are numbers.
+// records calls fn for each record of a kind whose keys are 64-bit numbers.
 func (c *Catalog) records(kind task.Kind, fn func(key uint64, value []byte) error) error {
 	bucket := bucketOf(kind)
 	var key uint64
@@ -56,9 +56,9 @@ func (c *Catalog) session(id uint64, value []byte) (err error) {
 	return err
 }
 
-// Queues are all queues, by number.
+// Queues returns all queues, ordered by number.
 func (c *Catalog) Queues() []task.Queue {
-	return slices.DeleteFunc(slices.Clone(c.queues[1:]), func(q task.Queue) bool { return q.Name == "" }) // deleted
+	return slices.DeleteFunc(slices.Clone(c.queues[1:]), func(q task.Queue) bool { return q.Name == "" }) // skip deleted queues
 }
 
 func (c *Catalog) queueName(number uint32) string {
@@ -68,7 +68,8 @@ func (c *Catalog) queueName(number uint32) string {
 	return ""
 }
 
-// Live gives fn the live tasks by ascending ID, and stops with its error. Payloads are left out: PayloadOnDisk; see Hydrate.
+// Live calls fn for each live task in ID order, and stops at the first error. The tasks have PayloadOnDisk set instead of a payload; use
+// Hydrate to read it.
 func (c *Catalog) Live(fn func(t *task.Task) error) error {
 	var id task.ID
 	var stored taskValue
@@ -107,7 +108,7 @@ func (c *Catalog) decode(id task.ID, record []byte) (task.Task, error) {
 	return t, nil
 }
 
-// Hydrate reads the payload of a live task, and the whole journal of any task.
+// Hydrate loads the whole journal of t, and its payload if that is still on disk.
 func (c *Catalog) Hydrate(t *task.Task) (err error) {
 	t.Journal = t.ReadJournal(0, math.MaxInt)
 	if err := c.view.JournalValues(t.ID, t.Journal.Entries); err != nil {
@@ -120,11 +121,11 @@ func (c *Catalog) Hydrate(t *task.Task) (err error) {
 	return err
 }
 
-// catalogStep is how many finished tasks are read at a time.
+// catalogStep is the number of finished tasks that Finished reads at a time.
 const catalogStep = 256
 
-// Finished gives fn the tasks of the history with their payloads, queue by queue in the order in which they finished, and stops with
-// its error.
+// Finished calls fn for each task in the history, including its payload, and stops at the first error. It visits one queue at a time, and
+// each queue's tasks in the order in which they finished.
 func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 	for _, q := range c.queues[1:] {
 		for from := q.History.First; from < q.History.Next; {
@@ -132,7 +133,7 @@ func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 			if err != nil {
 				return err
 			}
-			if len(tasks) == 0 { // the rest was deleted
+			if len(tasks) == 0 { // the remaining tasks were deleted
 				break
 			}
 			for i := range tasks {
@@ -146,7 +147,7 @@ func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 	return nil
 }
 
-// Task returns one task, live or finished, with its payload; false: there is none.
+// Task returns the live or finished task with the given ID, including its payload. It reports false if there is no such task.
 func (c *Catalog) Task(id task.ID) (task.Task, bool, error) {
 	var stored taskValue
 	found := false

@@ -18,27 +18,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Finding is something in a member's files that isn't as it was written, or that doesn't go together.
+// Finding describes damage or an inconsistency in a member's files.
 type Finding struct {
-	File  string    `json:"file"`            // state.db, raft.db, identity.json, diverged
-	Part  string    `json:"part"`            // of the file: a bucket, or a part of the state
-	Tasks []task.ID `json:"tasks,omitempty"` // that it concerns, where that is known; 100 at most
+	File  string    `json:"file"`            // state.db, raft.db, identity.json or diverged
+	Part  string    `json:"part"`            // a bucket, or another part of the file or state
+	Tasks []task.ID `json:"tasks,omitempty"` // the affected tasks, if known; at most 100
 	Text  string    `json:"text"`
-	// Grave means that the member must not serve with it: what it has can't be trusted. Else some task is lost or damaged, and
-	// refused when it is asked for.
+	// Grave means that the member's data cannot be trusted, so the member must not serve. Otherwise the damage is limited, for example to
+	// individual tasks, and reading the damaged data returns an error.
 	Grave bool `json:"grave"`
 }
 
-// String says it in one line.
+// String formats the finding as one line.
 func (f Finding) String() string { return f.File + ": " + f.Part + ": " + f.Text }
 
-// CheckOptions bound a check.
+// CheckOptions configures a check.
 type CheckOptions struct {
-	// SupportedLevel is the feature level above which a state is refused; 0: task.SupportedLevel.
+	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
-	// Most is how many findings are reported; 0: 1,000. All are counted.
+	// Most is the maximum number of findings to report. Zero means 1,000. Further findings are only counted.
 	Most int
-	// Progress is told what is looked at; nil: nobody is.
+	// Progress is called at the start of each phase. It may be nil.
 	Progress func(phase string)
 	// Replay, if set, applies each command entry after the state file's position to the loaded state, until it returns false or an error.
 	// The error becomes a finding of the part PartReplay, except that task.ErrNewerLevel ends the check.
@@ -48,29 +48,29 @@ type CheckOptions struct {
 // PartReplay is the Finding.Part of a log entry that is intact but cannot be applied.
 const PartReplay = "replay"
 
-// CheckReport is what a check found.
+// CheckReport is the result of a check.
 type CheckReport struct {
 	Position   Position
-	Hash       uint64 // of the state; 0: it can't be loaded
+	Hash       uint64 // state hash, or 0 if the state cannot be loaded
 	Loaded     bool
 	LiveTasks  uint64
-	Records    uint64 // of the state file
+	Records    uint64 // number of records in the state file
 	LogEntries uint64
-	LaterTasks uint64 // that entries of the log enqueue which the state file doesn't have yet: LiveTasks is without them
+	LaterTasks uint64 // tasks enqueued by log entries after Position; not included in LiveTasks
 	Findings   []Finding
-	Total      int // findings, those that aren't reported too
+	Total      int // number of findings, including those omitted from Findings
 }
 
-// Sound reports whether nothing was found.
+// Sound reports whether the check found no problems.
 func (r *CheckReport) Sound() bool { return r.Total == 0 }
 
-// check is one run.
+// check holds the state of one check.
 type check struct {
 	CheckOptions
 	CheckReport
 
-	ctx    context.Context // a check is one call
-	chunks map[uint32]span // of the history, by queue
+	ctx    context.Context // context of the call that runs the check
+	chunks map[uint32]span // range of the history chunks seen so far, by queue number
 	loaded *task.Machine   // nil if the state cannot be loaded
 }
 
@@ -89,10 +89,11 @@ func (c *check) add(f Finding) {
 	}
 }
 
-// CheckDir verifies all files of a stopped member, and changes none: every page and checksum, every index against the tasks,
-// every invariant of the machine, the log, and that they go together.
+// CheckDir verifies the files of a stopped member without changing them. It checks every page and checksum, the indexes against the tasks,
+// the state machine's invariants, the log, and that the log continues from the state file.
 //
-// An error means that it couldn't look, such as ErrLocked: the member runs. What is wrong with the files is in the report.
+// Problems with the files are returned in the report. An error means that the check could not run; for example, ErrLocked means that the
+// member is running.
 func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, error) {
 	d := Dir(dir)
 	lock, err := lockDir(d)
@@ -111,7 +112,7 @@ func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, er
 	return &c.CheckReport, nil
 }
 
-// CheckImage verifies all of a copy of a state file, as CheckDir does that of a stopped member.
+// CheckImage runs the state file checks of CheckDir on the image at path.
 func CheckImage(ctx context.Context, path string, o CheckOptions) (*CheckReport, error) {
 	c := newCheck(ctx, o)
 	if err := c.state("state.db", path); err != nil {
@@ -133,8 +134,7 @@ func (c *check) identity(dir string) {
 		text, marked = err.Error(), true
 	}
 	if marked {
-		c.add(Finding{File: "diverged", Part: "state", Text: "the state differs from the one that the " +
-			"cluster agreed on: " + text, Grave: true})
+		c.add(Finding{File: "diverged", Part: "state", Text: "the state differs from the one that the cluster agreed on: " + text, Grave: true})
 	}
 }
 
@@ -180,7 +180,7 @@ func (c *check) state(file, path string) error {
 	return c.machine(file, &View{handle: h, tx: tx, position: c.Position})
 }
 
-// structural notes what makes a file unreadable; other errors than damage come back.
+// structural records err as a finding if it means that the file is damaged, missing or in an unknown format. It returns any other error.
 func (c *check) structural(file string, err error) error {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.Is(err, os.ErrNotExist) {
 		c.add(Finding{File: file, Part: "structure", Text: err.Error(), Grave: true})
@@ -189,7 +189,7 @@ func (c *check) structural(file string, err error) error {
 	return err
 }
 
-// machine loads the state, works out anew what is derived in it, and holds it against the history.
+// machine loads the state machine, verifies its invariants and derived data, and checks each queue against its stored history.
 func (c *check) machine(file string, v *View) error {
 	l := task.NewLoader(cmp.Or(c.SupportedLevel, task.SupportedLevel))
 	var m *task.Machine
@@ -226,7 +226,7 @@ func (c *check) machine(file string, v *View) error {
 	}
 }
 
-// history checks that a queue's history is there as far as the state says.
+// history checks that the stored chunks cover the history range that the state records for q.
 func (c *check) history(file string, q *task.Queue) {
 	first, next := q.History.First, q.History.Next
 	if s := c.chunks[q.Number]; first < next && (s.first > first || s.next < next) {
@@ -235,11 +235,11 @@ func (c *check) history(file string, q *task.Queue) {
 	}
 }
 
-// records verifies every record of a state file by itself, and the history and its index against each other.
+// records verifies each record of a state file, and checks the history and its index against each other.
 func (c *check) records(file string, tx *bbolt.Tx) error {
 	for _, name := range append(dataBuckets(), bucketMeta) {
 		bucket := tx.Bucket([]byte(name))
-		if bucket == nil { // of a kind of which nothing has been written yet
+		if bucket == nil { // no record of this kind has been written
 			continue
 		}
 		var previous chunk
@@ -268,7 +268,7 @@ func (c *check) records(file string, tx *bbolt.Tx) error {
 	return nil
 }
 
-// verifyRecord checks one record's checksums. It returns the tasks that a damaged one concerns, as far as that can be told.
+// verifyRecord verifies the checksums of one record. It also returns the IDs of the tasks in the record, if they can be determined.
 func verifyRecord(tx *bbolt.Tx, bucket string, k, v []byte) ([]task.ID, error) {
 	switch bucket {
 	case bucketTask:
@@ -294,10 +294,10 @@ func verifyRecord(tx *bbolt.Tx, bucket string, k, v []byte) ([]task.ID, error) {
 	return nil, err
 }
 
-// maxNamed is how many tasks a finding names.
+// maxNamed is the maximum number of tasks listed in a finding.
 const maxNamed = 100
 
-// chunkIDs are the tasks of a chunk, if it can be read that far.
+// chunkIDs returns the IDs of up to maxNamed tasks of a chunk, or nil if the chunk cannot be decoded.
 func chunkIDs(k, v []byte) (ids []task.ID) {
 	c, err := decodeChunk(k, v)
 	if err != nil {
@@ -309,7 +309,8 @@ func chunkIDs(k, v []byte) (ids []task.ID) {
 	return ids
 }
 
-// verifyIndex checks that places of the index lead to tasks.
+// verifyIndex checks that the last location in an index value refers to a chunk of the same run and to a task of the same ID group.
+// Trimming depends on this invariant; see index.go.
 func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 	x, err := decodeIndex(k, v)
 	if err != nil {
@@ -328,10 +329,10 @@ func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 	return nil
 }
 
-// span is from which to which sequence a queue's chunks reach.
+// span is the half-open range of sequence numbers that a queue's chunks cover.
 type span struct{ first, next uint64 }
 
-// chunk checks that chunks of a queue adjoin, and that the index finds their tasks.
+// chunk checks that a chunk directly follows the previous chunk of its queue, and that its tasks are indexed. It updates previous.
 func (c *check) chunk(tx *bbolt.Tx, previous *chunk, k, v []byte) ([]task.ID, error) {
 	x, err := decodeChunk(k, v)
 	if err != nil {
@@ -351,7 +352,7 @@ func (c *check) chunk(tx *bbolt.Tx, previous *chunk, k, v []byte) ([]task.ID, er
 	return c.indexed(tx, x)
 }
 
-// indexed looks each task of a chunk up in the index, but those that were trimmed or deleted.
+// indexed checks that the index contains each task of x that has not been trimmed or deleted. It returns the missing tasks.
 func (c *check) indexed(tx *bbolt.Tx, x chunk) ([]task.ID, error) {
 	v := &View{tx: tx}
 	mark, err := v.mark(x.queue)
@@ -384,17 +385,16 @@ func (c *check) indexed(tx *bbolt.Tx, x chunk) ([]task.ID, error) {
 
 const logFile = "raft.db"
 
-// log checks the log of a stopped member: its pages, each entry, and that it goes on where the state file ends.
+// log checks the log of a stopped member: its pages, each entry, and that there is no gap between the state file and the log.
 func (c *check) log(d Dir) error {
 	c.Progress("log")
 	l, err := readLogFiles(d)
 	if errors.Is(err, fs.ErrNotExist) && l == nil {
-		c.add(Finding{File: logFile, Part: "structure", Grave: true, Text: "there is no log: this is normal for a restored directory " +
-			"that has never been started, which needs no repair; otherwise votes and entries are lost"})
+		c.add(Finding{File: logFile, Part: "structure", Grave: true, Text: "there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost"})
 		return nil
 	}
 	if l != nil {
-		defer func() { _ = l.closeFiles() }() // nothing was written
+		defer func() { _ = l.closeFiles() }() // opened read-only
 	}
 	if err != nil {
 		return c.structural(logFile, err)
@@ -419,8 +419,7 @@ func (c *check) log(d Dir) error {
 			continue
 		}
 		if entry.Term < term {
-			c.add(Finding{File: logFile, Part: "entries", Text: fmt.Sprintf("entry %d has term %d, "+
-				"but the previous entry has term %d", i, entry.Term, term), Grave: true})
+			c.add(Finding{File: logFile, Part: "entries", Text: fmt.Sprintf("entry %d has term %d, but the previous entry has term %d", i, entry.Term, term), Grave: true})
 		}
 		term = entry.Term
 		if i > c.Position.Index && entry.Type == raft.LogCommand {
@@ -453,10 +452,10 @@ func (c *check) replay(l *LogStore) error {
 	return c.ctx.Err()
 }
 
-// readLogFiles opens the files of a stopped member's log, to read what they have.
+// readLogFiles opens the log of a stopped member read-only.
 //
-// fs.ErrNotExist, and no log: there is none. ErrCorrupt: the files aren't sound. A log that comes with it has what can be read, from its
-// beginning to the damage.
+// It returns fs.ErrNotExist if there is no log, and ErrCorrupt if the files are damaged. With ErrCorrupt it may also return a LogStore that
+// holds the entries before the damage. The caller must close the files of any non-nil LogStore.
 func readLogFiles(d Dir) (*LogStore, error) {
 	l := &LogStore{dir: d, conf: map[string]struct{}{}}
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}

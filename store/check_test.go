@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// flips is how many bits TestFlippedBitsOfADirectory flips; `make flips` asks for 10,000 by the environment.
+// flips returns the number of bits that TestFlippedBitsOfADirectory flips. `make flips` sets it to 10,000 through the environment.
 func flips(t *testing.T) int {
 	if s := os.Getenv("ROWLOCK_TEST_FLIPS"); s != "" {
 		n, err := strconv.Atoi(s)
@@ -31,12 +31,12 @@ func flips(t *testing.T) int {
 	return 300
 }
 
-// memberDir makes the files of a stopped member with tasks of all lives.
+// memberDir creates the data directory of a stopped member with pending, running and finished tasks.
 func memberDir(t *testing.T, kind LogKind) string {
 	t.Helper()
 	dir := t.TempDir()
 	o := converted(dir, kind)
-	o.Reserve = 1 // files that don't grow by much at a time
+	o.Reserve = 1 // keep the files small
 	s, err := Open(o)
 	must(t, err)
 	must(t, SaveIdentity(dir, Identity{NodeID: "n1", Incarnation: "0011", ClusterID: "c"}))
@@ -69,7 +69,7 @@ func memberDir(t *testing.T, kind LogKind) string {
 	return dir
 }
 
-// readDir reads all that a member of the directory could ever tell anybody.
+// readDir reads all data that a member could serve from dir.
 func readDir(dir string) (all []any, err error) {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {
@@ -140,8 +140,8 @@ func entriesOf(dir string) (all []any, err error) {
 	return append(all, term), err
 }
 
-// TestFlippedBitsOfADirectory flips one bit of a member's files at a time. Whoever reads everything gets what was written, or
-// an error; and what the check finds sound reads as what was written.
+// TestFlippedBitsOfADirectory flips one bit at a time in a member's files. Reading everything must return either the original data or an
+// error. If CheckDir finds no problem, it must return the original data.
 func TestFlippedBitsOfADirectory(t *testing.T) { eachKind(t, testFlippedBitsOfADirectory) }
 
 func testFlippedBitsOfADirectory(t *testing.T, kind LogKind) {
@@ -189,12 +189,12 @@ func testFlippedBitsOfADirectory(t *testing.T, kind LogKind) {
 		case err != nil:
 			refused++
 		case !reflect.DeepEqual(got, want):
-			t.Errorf("byte %d of %s, bit %d: something else is read in silence", at, filepath.Base(name), bit)
+			t.Errorf("byte %d of %s, bit %d: read different data without an error", at, filepath.Base(name), bit)
 		}
 		if !report.Sound() {
 			found++
 		} else if err != nil {
-			t.Errorf("byte %d of %s, bit %d: the check finds nothing, and reading says %v", at, filepath.Base(name), bit, err)
+			t.Errorf("byte %d of %s, bit %d: the check found nothing, but reading failed: %v", at, filepath.Base(name), bit, err)
 		}
 		for name, data := range files {
 			must(t, os.WriteFile(name, data, 0o600))
@@ -289,6 +289,6 @@ func testCheckDir(t *testing.T, kind LogKind) {
 	}
 	openTest(t, dir)
 	if _, err := CheckDir(t.Context(), dir, CheckOptions{}); !errors.Is(err, ErrLocked) {
-		t.Errorf("while a member has the directory: %v", err)
+		t.Errorf("while a member has the directory: got %v, want ErrLocked", err)
 	}
 }

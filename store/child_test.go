@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// The environment of a child process: what it does, and where.
+// Environment variables that give a child process its role and data directory.
 const (
 	childRole = "ROWLOCK_STORE_TEST_CHILD"
 	childDir  = "ROWLOCK_STORE_TEST_DIR"
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runChild is what another process does until it is killed, or its parent is gone.
+// runChild runs a child process in the given role, until it is killed or its parent exits.
 func runChild(role, dir string) error {
 	if role == "limited" {
 		limit := syscall.Rlimit{Cur: 4 << 30, Max: 4 << 30}
@@ -78,17 +78,17 @@ func runChild(role, dir string) error {
 	}
 }
 
-// vacuumForever vacuums one time after the other, until the process is killed.
+// vacuumForever vacuums s repeatedly until the process is killed.
 func vacuumForever(s *Store) {
 	for {
-		if _, err := s.Vacuum(context.Background(), unhurried(nil)); err != nil {
+		if _, err := s.Vacuum(context.Background(), unthrottled(nil)); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 	}
 }
 
-// child is a process of this test's binary.
+// child is a subprocess that runs the test binary.
 type child struct {
 	cmd   *exec.Cmd
 	stdin io.Closer
@@ -109,16 +109,16 @@ func startChild(t *testing.T, role, dir string) *child {
 	return c
 }
 
-// line waits for the next line of its output.
+// line returns the next line of the child's output.
 func (c *child) line(t *testing.T) string {
 	t.Helper()
 	if !c.lines.Scan() {
-		t.Fatalf("the child says nothing more: %v", c.lines.Err())
+		t.Fatalf("the child's output ended: %v", c.lines.Err())
 	}
 	return c.lines.Text()
 }
 
-// kill ends it with SIGKILL, and returns what it had said in between.
+// kill sends SIGKILL to the child, and returns its unread output.
 func (c *child) kill(t *testing.T) []string {
 	t.Helper()
 	must(t, c.cmd.Process.Kill())
@@ -127,7 +127,7 @@ func (c *child) kill(t *testing.T) []string {
 		lines = append(lines, c.lines.Text())
 	}
 	if err := c.cmd.Wait(); err == nil {
-		t.Error("the child ended by itself")
+		t.Error("the child exited before it was killed")
 	}
 	return lines
 }

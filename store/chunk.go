@@ -8,26 +8,26 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A chunk is a run of adjoining finished tasks of one queue under one key of the bucket history: the queue and the
-// first task's sequence. Its value, after its own checksum (which covers all but the payloads):
+// A chunk stores consecutive finished tasks of one queue under one key of the history bucket. The key is the queue number and the sequence
+// number of the first task. The value starts with a checksum that covers everything except the payloads, followed by:
 //
-//	run(8)      the first sequence of the run that it was written with; see index.go
+//	run(8)       the first sequence number of the run that the chunk belongs to; see index.go
 //	count(4)
 //	count times: ID(8), end of its record(4), end of its payload(4), payload crc(4)
-//	the records, one after the other
-//	the payloads, one after the other
+//	the records, concatenated
+//	the payloads, concatenated
 //
-// Ends count from the beginning of the records, or of the payloads.
+// Each end is an offset from the start of the records or of the payloads, respectively.
 const (
 	chunkHead  = crcSize + 8 + 4
 	chunkEntry = 8 + 4 + 4 + 4
 
-	// chunkTasks and chunkBytes bound a chunk, except that it holds one task whatever its size.
+	// chunkTasks and chunkBytes limit the size of a chunk. A task that is larger than chunkBytes gets its own chunk.
 	chunkTasks = 4096
 	chunkBytes = 64 << 10
 )
 
-// historyKey is a chunk's key, and a tombstone's.
+// historyKey returns the key of a chunk or tombstone.
 func historyKey(queue uint32, sequence uint64) [12]byte {
 	var k [12]byte
 	binary.BigEndian.PutUint32(k[:], queue)
@@ -35,17 +35,17 @@ func historyKey(queue uint32, sequence uint64) [12]byte {
 	return k
 }
 
-// chunk reads a chunk's value.
+// chunk is a decoded chunk. Its slices point into the stored value.
 type chunk struct {
 	queue    uint32
-	first    uint64 // sequence
+	first    uint64 // sequence number of the first task
 	run      uint64
 	entries  []byte
 	records  []byte
 	payloads []byte
 }
 
-// decodeChunk verifies everything of a chunk but its payloads.
+// decodeChunk decodes a chunk and verifies everything except its payloads.
 func decodeChunk(key, b []byte) (chunk, error) {
 	bad := func(what string) (chunk, error) { return chunk{}, corrupt(bucketHistory, key, what) }
 	if len(key) != 12 || len(b) < chunkHead {
@@ -70,14 +70,13 @@ func decodeChunk(key, b []byte) (chunk, error) {
 	if binary.BigEndian.Uint32(b) != checksum(key, b[crcSize:len(b)-len(c.payloads)]) {
 		return bad("checksum doesn't match")
 	}
-	// What a right checksum covers was written by encode, so that its ends ascend and its run isn't after it; a crafted
-	// image must not make this panic all the same.
+	// A chunk from encodeChunk always passes the following checks. They prevent a panic on a crafted image with valid checksums.
 	if c.run > c.first || c.first+count < c.first {
 		return bad("chunk's sequences are out of bounds")
 	}
 	for i := 1; i < c.count(); i++ {
 		if c.recordEnd(i) < c.recordEnd(i-1) || c.payloadEnd(i) < c.payloadEnd(i-1) {
-			return bad("chunk's ends don't ascend")
+			return bad("chunk's offsets are out of order")
 		}
 	}
 	return c, nil
@@ -117,7 +116,7 @@ func (c chunk) unverifiedPayload(i int) []byte {
 	return c.payloads[start:c.payloadEnd(i)]
 }
 
-// payload returns the verified payload of a task; it points into the chunk.
+// payload verifies and returns the payload of the i-th task. The result points into the chunk.
 func (c chunk) payload(i int) ([]byte, error) {
 	p := c.unverifiedPayload(i)
 	if checksum(c.entry(i)[:8], p) != c.payloadCRC(i) { // an entry starts with the task's key
@@ -127,7 +126,7 @@ func (c chunk) payload(i int) ([]byte, error) {
 	return p, nil
 }
 
-// chunkTask is a task on its way into a chunk.
+// chunkTask is a task to be encoded in a chunk.
 type chunkTask struct {
 	id         task.ID
 	record     []byte
@@ -137,7 +136,7 @@ type chunkTask struct {
 
 func (t chunkTask) size() int { return chunkEntry + len(t.record) + len(t.payload) }
 
-// cutChunk returns how many of the tasks make up the next chunk.
+// cutChunk returns the number of leading tasks that fit in one chunk.
 func cutChunk(tasks []chunkTask) int {
 	size := 0
 	for i, t := range tasks {
@@ -148,7 +147,7 @@ func cutChunk(tasks []chunkTask) int {
 	return len(tasks)
 }
 
-// encodeChunk writes the chunk of these tasks.
+// encodeChunk returns the value of a chunk that contains tasks.
 func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
 	records, payloads := 0, 0
 	for _, t := range tasks {
@@ -173,7 +172,7 @@ func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
 	return b
 }
 
-// historyCursor walks the chunks of one queue.
+// historyCursor iterates over the chunks of one queue.
 type historyCursor struct {
 	queue  uint32
 	cursor *bbolt.Cursor
@@ -197,7 +196,7 @@ func (h historyCursor) atOrBefore(sequence uint64) (chunk, bool, error) {
 	return h.decode(k, b)
 }
 
-// at returns the chunk that holds the sequence, or the first one behind it.
+// at returns the chunk that contains sequence or, if there is none, the first chunk after it.
 func (h historyCursor) at(sequence uint64) (chunk, bool, error) {
 	c, ok, err := h.atOrBefore(sequence)
 	if err != nil || (ok && c.has(sequence)) {

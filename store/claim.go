@@ -11,28 +11,31 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// ErrNotEmpty refuses to make a state in a directory that holds something already.
+// ErrNotEmpty means that a directory cannot be restored into, because it already contains other data.
 var ErrNotEmpty = errors.New("the directory isn't empty")
 
-// Claim is a data directory that a restore is to fill, and its lock. What Begin and Finish leave behind when the process dies
-// between them is refused by whoever opens the directory to serve from it (Unfinished), and taken by a repeated restore.
+// Claim is a locked data directory that an offline restore is about to fill.
+//
+// A restore writes several files, so a crash can leave it incomplete. Begin therefore writes a marker, which Finish removes. A server
+// refuses to start from a marked directory (see Unfinished), and a repeated restore overwrites it.
 type Claim struct {
 	Dir  Dir
 	lock *os.File
-	// unfinished is the cluster ID of a restore that was begun here and didn't end; settled that of one that ended here and
-	// from which no member has been started.
-	unfinished, settled string
+	// unfinished is the cluster ID of an interrupted restore into the directory. finished is the cluster ID of a completed restore from
+	// which no member has been started.
+	unfinished, finished string
 }
 
-// restoringFile is what the mark of an unfinished restore says.
+// restoringFile is the content of the marker of an unfinished restore.
 type restoringFile struct {
 	ClusterID string `json:"cluster_id"`
 }
 
-// ClaimForRestore takes data directories that are empty, or were left by the same restore before it had ended; they are made if
-// they don't exist. Close gives them back.
+// ClaimForRestore locks data directories for a restore, creating them if necessary. The caller must close each Claim.
 //
-// ErrNotEmpty: one holds something else. ErrLocked: another process has one.
+// Each directory must be empty or left over from an interrupted restore. A directory that was restored completely, but never started, is
+// accepted only if the same restore is unfinished in another of the directories. ClaimForRestore returns ErrNotEmpty for any other
+// contents, and ErrLocked if another process is using a directory.
 func ClaimForRestore(dirs []string) (claims []*Claim, err error) {
 	defer func() {
 		if err != nil {
@@ -52,8 +55,8 @@ func ClaimForRestore(dirs []string) (claims []*Claim, err error) {
 		unfinished[c.unfinished] = true
 	}
 	for _, c := range claims {
-		if c.settled != "" && !unfinished[c.settled] {
-			return claims, fmt.Errorf("%w: %s holds the state of cluster %s: restore into another directory, or remove this one", ErrNotEmpty, c.Dir, c.settled)
+		if c.finished != "" && !unfinished[c.finished] {
+			return claims, fmt.Errorf("%w: %s holds the state of cluster %s: restore into another directory, or remove this one", ErrNotEmpty, c.Dir, c.finished)
 		}
 	}
 	return claims, nil
@@ -68,7 +71,7 @@ func claim(d Dir) (*Claim, error) {
 		return nil, err
 	}
 	c := &Claim{Dir: d, lock: lock}
-	if err := c.look(); err != nil {
+	if err := c.inspect(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	if err := d.clean(); err != nil {
@@ -77,8 +80,8 @@ func claim(d Dir) (*Claim, error) {
 	return c, nil
 }
 
-// look finds out what the directory holds.
-func (c *Claim) look() error {
+// inspect sets c.unfinished or c.finished from the directory's contents. It returns ErrNotEmpty if a restore cannot have left them.
+func (c *Claim) inspect() error {
 	mark, marked, err := Unfinished(string(c.Dir))
 	if err != nil {
 		return err
@@ -94,8 +97,8 @@ func (c *Claim) look() error {
 	state, identity := false, false
 	for _, e := range entries {
 		switch filepath.Join(string(c.Dir), e.Name()) {
-		case c.Dir.Restoring() + disk.New: // a restore died before its mark was there
-		case c.Dir.Lock(), c.Dir.Incoming(), filepath.Join(string(c.Dir), "lost+found"): // of a file system of its own
+		case c.Dir.Restoring() + disk.New: // a restore crashed while writing its marker
+		case c.Dir.Lock(), c.Dir.Incoming(), filepath.Join(string(c.Dir), "lost+found"): // lost+found exists at a mount point
 		case c.Dir.State():
 			state = true
 		case c.Dir.Identity():
@@ -111,11 +114,11 @@ func (c *Claim) look() error {
 	if err != nil || !ok || !state || id.ClusterID == "" {
 		return fmt.Errorf("%w: %s has a member's files: restore into another directory, or empty this one", ErrNotEmpty, c.Dir)
 	}
-	c.settled = id.ClusterID
+	c.finished = id.ClusterID
 	return nil
 }
 
-// CreateImage makes an empty file in the directory, for the state file.
+// CreateImage creates an empty temporary file in the directory, to receive the state file.
 func (c *Claim) CreateImage() (*os.File, error) {
 	f, err := os.CreateTemp(c.Dir.Incoming(), "image")
 	if err != nil {
@@ -124,7 +127,7 @@ func (c *Claim) CreateImage() (*os.File, error) {
 	return f, nil
 }
 
-// Begin marks the directory durably as one of a restore that hasn't ended, and removes what an earlier try has left.
+// Begin durably marks the directory as being restored, and then removes the files of any earlier attempt.
 func (c *Claim) Begin(clusterID string) error {
 	b, err := json.Marshal(restoringFile{clusterID})
 	if err != nil {
@@ -144,7 +147,7 @@ func (c *Claim) Begin(clusterID string) error {
 	return disk.Sync(string(c.Dir))
 }
 
-// Fill puts a prepared state file and the member's identity into the directory.
+// Fill durably moves a prepared state file into the directory and writes the member's identity.
 func (c *Claim) Fill(image string, id Identity) error {
 	if err := disk.Sync(image); err != nil {
 		return err
@@ -155,7 +158,7 @@ func (c *Claim) Fill(image string, id Identity) error {
 	return SaveIdentity(string(c.Dir), id)
 }
 
-// Finish takes the mark away: from now on a member may be started from the directory.
+// Finish durably removes the marker, which allows a member to start from the directory.
 func (c *Claim) Finish() error {
 	if err := os.Remove(c.Dir.Restoring()); err != nil {
 		return fmt.Errorf("mark the restore as finished: %w", err)
@@ -163,21 +166,22 @@ func (c *Claim) Finish() error {
 	return disk.Sync(string(c.Dir))
 }
 
-// Close removes unfinished files, and gives the directory back.
+// Close removes temporary files and unlocks the directory.
 func (c *Claim) Close() error { return errors.Join(c.Dir.clean(), c.lock.Close()) }
 
-// Unfinished returns the ID of the cluster that a restore into the directory was to make, and didn't; false: there was none.
+// Unfinished reports whether dir has the marker of an interrupted restore, and returns the ID of the cluster that the restore was creating.
+// The ID is empty if the marker is damaged.
 func Unfinished(dir string) (clusterID string, marked bool, err error) {
 	b, err := os.ReadFile(Dir(dir).Restoring())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}
 	if err != nil {
-		return "", true, fmt.Errorf("read the mark of an unfinished restore: %w", err)
+		return "", true, fmt.Errorf("read the marker of an unfinished restore: %w", err)
 	}
 	var f restoringFile
 	if json.Unmarshal(b, &f) == nil {
 		clusterID = f.ClusterID
 	}
-	return clusterID, true, nil // a mark that can't be read is there all the same
+	return clusterID, true, nil // a damaged marker still counts
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// TestClaimAfterADeath claims what a restore has left that died at any of its steps, and nothing that is somebody else's.
-func TestClaimAfterADeath(t *testing.T) {
+// TestClaimAfterCrashedRestore checks that the leftovers of each step of a restore can be claimed, but a directory with unrelated files
+// cannot.
+func TestClaimAfterCrashedRestore(t *testing.T) {
 	claims := func(dirs ...string) error {
 		t.Helper()
 		claims, err := ClaimForRestore(dirs)
@@ -35,6 +36,6 @@ func TestClaimAfterADeath(t *testing.T) {
 		}
 	}
 	if err := claims(left(mark+disk.New), left("notes.txt")); !errors.Is(err, ErrNotEmpty) {
-		t.Errorf("somebody's notes: %v", err)
+		t.Errorf("directory with an unrelated file: got %v, want ErrNotEmpty", err)
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Commit brings the file to the checkpoint's state and position, in one fsynced transaction.
+// Commit writes a checkpoint and its log position to the state file in one fsynced transaction.
 //
-// ErrNoSpace: nothing was changed, and the same commit may be repeated. After any other error the state of the disk is
+// If Commit returns ErrNoSpace, nothing was changed and the call can be retried. After any other write error, the state of the disk is
 // unknown: every later commit returns the same error, and the process must exit.
 func (s *Store) Commit(cp *task.Checkpoint, p Position) error {
 	s.commit.Lock()
@@ -51,10 +51,10 @@ func (s *Store) Commit(cp *task.Checkpoint, p Position) error {
 	return nil
 }
 
-// write runs the transaction. It returns the trims that are left to do once it is committed.
+// write runs the checkpoint's transaction under the watchdog. It returns the trims that remain for later commits.
 func (s *Store) write(db *bbolt.DB, cp *task.Checkpoint, p Position) (left trims, err error) {
 	watched := s.options.Watchdog.Watch("commit checkpoint")
-	defer s.ear.during(watched.Stop)()
+	defer s.boltLogger.stopOnError(watched.Stop)()
 	err = watched.Compute(func() error {
 		return guard(func() (err error) {
 			left, err = s.transact(db, cp, p, watched.Progress)
@@ -64,15 +64,15 @@ func (s *Store) write(db *bbolt.DB, cp *task.Checkpoint, p Position) (left trims
 	return left, err
 }
 
-// transact is write without the watchdog, whom progress tells that the disk doesn't hang.
+// transact runs the checkpoint's transaction. It calls progress periodically to show the watchdog that the disk has not hung.
 func (s *Store) transact(db *bbolt.DB, cp *task.Checkpoint, p Position, progress func()) (left trims, err error) {
 	tx, err := db.Begin(true)
 	if err != nil {
 		return left, err
 	}
-	// After a commit, whatever its outcome, this does nothing; after an error or panic it gives bbolt's lock back.
+	// Release bbolt's write lock after an error or panic. Rollback does nothing after Commit, even if Commit failed.
 	defer func() { _ = tx.Rollback() }()
-	w, err := newWriter(tx, &s.scratch, s.options.Logger, s.touched)
+	w, err := newWriter(tx, &s.scratch, s.options.Logger, s.changed)
 	if err != nil {
 		return left, err
 	}
@@ -89,36 +89,36 @@ func (s *Store) transact(db *bbolt.DB, cp *task.Checkpoint, p Position, progress
 	return left, disk.NoSpace(tx.Commit())
 }
 
-// scratch is memory that one commit leaves to the next.
+// scratch holds buffers that are reused between commits.
 type scratch struct {
-	arena  arena
-	live   liveTasks
-	tasks  []chunkTask
-	places []place
+	arena     arena
+	live      liveTasks
+	tasks     []chunkTask
+	locations []location
 }
 
-// scratchTasks is for how many tasks memory is kept: 128 bytes each.
+// scratchTasks is the number of tasks, at 128 bytes each, above which the buffers are freed instead of reused.
 const scratchTasks = 128 << 10
 
-// reset gives the memory back, and lets go of what it points to.
+// reset empties the buffers and clears their references to the checkpoint and the transaction.
 func (s *scratch) reset() {
 	s.arena.reset()
 	s.live.reset()
-	if max(cap(s.live.values), cap(s.tasks), cap(s.places)) > scratchTasks {
+	if max(cap(s.live.values), cap(s.tasks), cap(s.locations)) > scratchTasks {
 		*s = scratch{arena: s.arena}
 		return
 	}
 	clear(s.tasks[:cap(s.tasks)])
-	s.tasks, s.places = s.tasks[:0], s.places[:0]
+	s.tasks, s.locations = s.tasks[:0], s.locations[:0]
 }
 
 // writer is one transaction that writes a checkpoint.
 type writer struct {
 	*scratch
 	logger  *slog.Logger
-	touched *touched // of the vacuum that runs; nil: none does
-	// progress tells the watchdog that the disk doesn't hang: a checkpoint of millions of tasks takes longer than it waits.
-	// nil: nobody waits, as where a restored state gets its place in the log.
+	changed *changedKeys // collects changed keys for a running vacuum; may be nil
+	// progress restarts the watchdog's timer, because a checkpoint of millions of tasks takes longer than the timeout. It is nil if the
+	// write is not watched, as in moveImage.
 	progress func()
 
 	tx                         *bbolt.Tx
@@ -127,17 +127,18 @@ type writer struct {
 	history, historyID         *table
 	historyMark, historyDelete *table
 
-	lastTask    task.ID // the largest ID of the bucket task before this transaction
-	hasPayloads bool    // there was something in the bucket payload before it
+	lastTask    task.ID // largest ID in the task bucket before this transaction
+	hasPayloads bool    // whether the payload bucket had any keys before this transaction
 
 	historyAdded int // chunks and tombstones that this transaction has written
 }
 
-// appendFill is how full bbolt leaves the pages of buckets whose keys mostly ascend, which it splits when they overflow.
+// appendFill is the fill factor at which bbolt splits pages in buckets whose keys mostly ascend. It is high because few keys are later
+// inserted into those pages.
 const appendFill = 0.95
 
-func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *touched) (*writer, error) {
-	w := &writer{scratch: memory, logger: logger, tx: tx, touched: changes}
+func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *changedKeys) (*writer, error) {
+	w := &writer{scratch: memory, logger: logger, tx: tx, changed: changes}
 	for _, open := range []struct {
 		table **table
 		name  string
@@ -165,7 +166,7 @@ func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *touc
 	return w, nil
 }
 
-// table opens a bucket for writing. That of a later kind is made when it is first needed.
+// table opens a bucket for writing. It creates the bucket of a kind after lastBaseKind on first use.
 func (w *writer) table(name string) (*table, error) {
 	if w.tx.Bucket([]byte(name)) == nil && slices.Contains(dataBuckets(), name) {
 		if err := createBucket(w.tx, &w.arena, name); err != nil {
@@ -174,13 +175,13 @@ func (w *writer) table(name string) (*table, error) {
 	}
 	t, err := newTable(w.tx, name)
 	if err == nil {
-		t.touched = w.touched
+		t.changed = w.changed
 		w.tables = append(w.tables, t)
 	}
 	return t, err
 }
 
-// finish writes the position, and the digests of what has changed.
+// finish writes the position and the digests of the changed buckets.
 func (w *writer) finish(p Position) error {
 	meta := w.tx.Bucket([]byte(bucketMeta))
 	for _, t := range w.tables {
@@ -195,8 +196,8 @@ func (w *writer) finish(p Position) error {
 	return putPosition(meta, &w.arena, p)
 }
 
-// checkpoint writes all but the trims. The history comes before the tasks: it takes payloads from live tasks that are
-// deleted then.
+// checkpoint writes everything in cp except its trims. The history must be written before the tasks, because it copies payloads from live
+// tasks that writeTasks then deletes.
 func (w *writer) checkpoint(cp *task.Checkpoint) error {
 	if err := w.writeRecords(cp.Records); err != nil {
 		return err
@@ -237,18 +238,18 @@ func (w *writer) writeRecords(records []task.Record) error {
 	return nil
 }
 
-// recordKey puts the kind before the machine's key, which may be empty where bbolt's may not.
+// recordKey prefixes the state machine's key with its kind. The state machine allows an empty key, but bbolt does not.
 func recordKey(k task.Kind, key []byte) []byte {
 	return append(append(make([]byte, 0, 1+len(key)), byte(k)), key...)
 }
 
 func taskID(key []byte) task.ID { return task.ID(binary.BigEndian.Uint64(key)) }
 
-// progressEvery is how many records are written between two signs of progress.
+// progressEvery is the number of records between calls of writer.progress.
 const progressEvery = 1024
 
-// step comes before the i-th record of many. It leaves others the processor no more often than they get it anyway: the checkpoint would fall
-// behind, and then everybody waits for it.
+// step reports progress periodically. It is called before the i-th record of a loop. It deliberately does not yield the processor: a slower
+// checkpoint would fall behind, and all writes would then have to wait for it.
 func (w *writer) step(i int) {
 	if i%progressEvery == 0 && w.progress != nil {
 		w.progress()
@@ -314,7 +315,7 @@ func (w *writer) deleteTask(id task.ID, key, old []byte) error {
 	return w.task.remove(key, old)
 }
 
-// oldPayload is what the bucket payload has under a task's key.
+// oldPayload returns the value of a task in the payload bucket, or nil. It skips the lookup if the task cannot have one.
 func (w *writer) oldPayload(id task.ID, key []byte) []byte {
 	if !w.hasPayloads || id > w.lastTask {
 		return nil
@@ -322,15 +323,15 @@ func (w *writer) oldPayload(id task.ID, key []byte) []byte {
 	return w.payload.get(key)
 }
 
-// decodeStoredTask takes a live task apart that must be there.
+// decodeStoredTask decodes the value of a live task that must exist. It returns ErrCorrupt if b is nil.
 func decodeStoredTask(key, b []byte) (taskValue, error) {
 	if b == nil {
-		return taskValue{}, corrupt(bucketTask, key, "task whose payload is to be kept is missing")
+		return taskValue{}, corrupt(bucketTask, key, "the task is missing, but its stored payload is needed")
 	}
 	return decodeTaskValue(key, b)
 }
 
-// storedPayload reads the payload of a live task with the checksum that travels with it, which it doesn't verify.
+// storedPayload returns the payload of a live task and its stored checksum, without verifying the payload.
 func (w *writer) storedPayload(id task.ID, key []byte) (payload []byte, crc uint32, err error) {
 	v, err := decodeStoredTask(key, w.live.find(id))
 	if err != nil {
@@ -346,18 +347,18 @@ func (w *writer) storedPayload(id task.ID, key []byte) (payload []byte, crc uint
 	return framed[crcSize:], v.payloadCRC, nil
 }
 
-// liveTasks are the values on disk of the tasks that a checkpoint changes, read in one walk before anything is written.
-// Looking each up by itself, once for its payload and once for its digest, took a quarter of a commit.
+// liveTasks holds the stored values of the tasks that a checkpoint changes, read in one cursor pass before any task is written. Separate
+// lookups for each task's payload and digest would take a quarter of the commit time.
 type liveTasks struct {
 	changes []task.TaskChange
-	values  [][]byte // of the first changes; nil: not on disk. Those behind are new
-	next    int      // where the next look-up is expected
+	values  [][]byte // parallel to a prefix of changes; nil or absent if the task is not on disk
+	next    int      // index at which find expects the next task
 }
 
-// maxSteps is how many keys a walk passes over before it is cheaper to look the next one up.
+// maxSteps is the number of keys to skip with a cursor before a seek becomes cheaper.
 const maxSteps = 16
 
-// read fills values for the changes up to the last task on disk.
+// read loads the stored values for changes, which must be sorted by ID. It stops after last, the largest ID on disk.
 func (l *liveTasks) read(c *bbolt.Cursor, changes []task.TaskChange, last task.ID) {
 	l.changes, l.values, l.next = changes, slices.Grow(l.values[:0], len(changes)), 0
 	var k, v []byte
@@ -384,7 +385,7 @@ func (l *liveTasks) read(c *bbolt.Cursor, changes []task.TaskChange, last task.I
 	}
 }
 
-// at is the value on disk of the i-th change; nil: none.
+// at returns the stored value for the i-th change, or nil if the task is not on disk.
 func (l *liveTasks) at(i int) []byte {
 	if i >= len(l.values) {
 		return nil
@@ -392,7 +393,8 @@ func (l *liveTasks) at(i int) []byte {
 	return l.values[i]
 }
 
-// find is the value on disk of a task that is among the changes. Tasks finish in about the order of their IDs.
+// find returns the stored value of a changed task, or nil. It first tries the position after the previous match, because tasks finish
+// roughly in ID order.
 func (l *liveTasks) find(id task.ID) []byte {
 	i := l.next
 	if i >= len(l.values) || l.changes[i].ID != id {
@@ -405,7 +407,7 @@ func (l *liveTasks) find(id task.ID) []byte {
 	return l.values[i]
 }
 
-// reset lets go of the values, which are the transaction's.
+// reset drops the values, which are valid only during their transaction.
 func (l *liveTasks) reset() {
 	clear(l.values)
 	l.changes, l.values = nil, l.values[:0]

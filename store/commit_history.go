@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// writeHistory adds finished tasks to the history, and their places to the index.
+// writeHistory adds finished tasks to the history, and their locations to the index.
 func (w *writer) writeHistory(runs []task.HistoryChunk) error {
 	for i := range runs {
 		if len(runs[i].Tasks) == 0 {
@@ -21,14 +21,14 @@ func (w *writer) writeHistory(runs []task.HistoryChunk) error {
 			return fmt.Errorf("history of queue %d: %w", runs[i].Queue, err)
 		}
 	}
-	return w.writeIndex(w.places)
+	return w.writeIndex(w.locations)
 }
 
 // writeRun writes one queue's finished tasks as chunks.
 func (w *writer) writeRun(run *task.HistoryChunk) error {
 	first := run.Tasks[0].Sequence
 	w.tasks = slices.Grow(w.tasks[:0], len(run.Tasks))
-	w.places = slices.Grow(w.places, len(run.Tasks))
+	w.locations = slices.Grow(w.locations, len(run.Tasks))
 	for i := range run.Tasks {
 		w.step(i)
 		f := &run.Tasks[i]
@@ -40,7 +40,7 @@ func (w *writer) writeRun(run *task.HistoryChunk) error {
 			return fmt.Errorf("task %s: %w", f.ID, err)
 		}
 		w.tasks = append(w.tasks, t)
-		w.places = append(w.places, place{id: f.ID, queue: run.Queue, run: first, distance: uint32(i)})
+		w.locations = append(w.locations, location{id: f.ID, queue: run.Queue, run: first, distance: uint32(i)})
 	}
 	tasks := w.tasks
 	for sequence := first; len(tasks) > 0; {
@@ -67,9 +67,9 @@ func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
 	return t, err
 }
 
-func (w *writer) writeIndex(places []place) error {
-	sortPlaces(places)
-	places = lastPlaces(places)
+func (w *writer) writeIndex(places []location) error {
+	sortLocations(places)
+	places = latestLocations(places)
 	for len(places) > 0 {
 		n := 1
 		for n < len(places) && sameIndexKey(places[0], places[n]) {
@@ -84,7 +84,7 @@ func (w *writer) writeIndex(places []place) error {
 	return nil
 }
 
-// writeDeleted leaves tombstones for finished tasks that were deleted, until their chunks are trimmed.
+// writeDeleted writes a tombstone for each deleted task of the history. The task stays in its chunk until the chunk is trimmed.
 func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 	for _, r := range refs {
 		key, id := historyKey(r.Queue, r.Sequence), taskKey(r.ID)
@@ -100,10 +100,10 @@ func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 // load. Later commits delete the rest, which readers do not see because they honour the watermark.
 const trimBudget = 2048
 
-// trims are the queues whose history may still hold chunks below the watermark, with the watermark.
+// trims maps a queue number to its watermark, for queues that may still have chunks below the watermark.
 type trims map[uint32]uint64
 
-// with returns a copy that includes further ones.
+// with returns a copy of t that also includes more.
 func (t trims) with(more []task.HistoryTrim) trims {
 	sum := maps.Clone(t)
 	if sum == nil {
@@ -115,7 +115,7 @@ func (t trims) with(more []task.HistoryTrim) trims {
 	return sum
 }
 
-// readTrims returns all watermarks: what is below them may not all be deleted yet.
+// readTrims returns the watermarks of all queues. The file does not record which trims are complete, so all are treated as pending.
 func readTrims(tx *bbolt.Tx) (trims, error) {
 	t := trims{}
 	err := tx.Bucket([]byte(bucketHistoryMark)).ForEach(func(k, v []byte) error {
@@ -145,7 +145,8 @@ func decodeMark(key, framed []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// trim moves the watermarks and deletes what is below them, as far as the budget goes. It returns what is left.
+// trim writes the watermarks that moved, and deletes as much history below the watermarks in todo as the budget allows. It returns the
+// unfinished trims.
 func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 	for _, m := range moved {
 		key := markKey(m.Queue)
@@ -169,7 +170,7 @@ func (w *writer) trim(todo trims, moved []task.HistoryTrim) (trims, error) {
 	return todo, nil
 }
 
-// trimQueue deletes up to budget chunks and tombstones of a queue, and says how many.
+// trimQueue deletes up to budget chunks and tombstones of a queue, and returns the number deleted.
 func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error) {
 	keys, err := w.trimChunks(queue, before, budget)
 	if err != nil {
@@ -189,7 +190,7 @@ func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error)
 	return len(keys) + len(stones), nil
 }
 
-// trimChunks returns the keys of chunks that lie wholly below the watermark, and deletes their places from the index.
+// trimChunks returns the keys of up to budget chunks that are entirely below the watermark, and deletes their index values.
 func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, error) {
 	var keys [][]byte
 	start := historyKey(queue, 0)
@@ -205,10 +206,12 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 				return nil, err
 			}
 		case !belowMark(next, queue, before+1):
-			// A damaged chunk doesn't tell where it ends, and no other one begins up to the watermark.
+			// The end of a damaged chunk is unknown. No other chunk starts at or before the watermark, so this one may contain retained
+			// tasks. Keep it.
 			return keys, nil
 		default:
-			// Its time has come; its places in the index lead nowhere then, which readers take for not found.
+			// The damaged chunk is entirely below the watermark. Its index values remain, but readers treat locations below the watermark
+			// as not found.
 			w.logger.Warn("dropping a damaged chunk of the history, which is past its retention", "error", err)
 		}
 		keys = append(keys, k)
@@ -217,7 +220,7 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 	return keys, nil
 }
 
-// trimIndex deletes the places whose last one is in the chunk.
+// trimIndex deletes the index values whose last location is in c.
 func (w *writer) trimIndex(c chunk) error {
 	for i := range c.count() {
 		group := uint64(c.id(i) >> groupBits)
@@ -252,7 +255,7 @@ func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]by
 	return keys
 }
 
-// belowMark reports whether a key of history or history_deleted is the queue's and begins below the watermark.
+// belowMark reports whether key, from the history or history_deleted bucket, belongs to queue and has a sequence number below before.
 func belowMark(key []byte, queue uint32, before uint64) bool {
 	return len(key) == 12 && binary.BigEndian.Uint32(key) == queue && binary.BigEndian.Uint64(key[4:]) < before
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestConcurrent reads in all ways while commits and replacements go on: each reader sees one commit, whole.
-func TestConcurrent(t *testing.T) {
+// TestViewsAreIsolatedFromCommits reads concurrently with commits and replacements. Each view must see exactly one commit.
+func TestViewsAreIsolatedFromCommits(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	// Commit n writes the index n into every task.
 	commit := func(n uint64) error {
@@ -74,8 +74,8 @@ func readOne(s *Store) error {
 	return err
 }
 
-// TestReadRewrittenEntry reads an entry of many pieces while it is deleted and written anew: it is there, whole, or it
-// isn't.
+// TestReadRewrittenEntry reads an entry of many pieces while it is repeatedly deleted and rewritten. Each read must return a complete entry
+// or none.
 func TestReadRewrittenEntry(t *testing.T) { eachKind(t, testReadRewrittenEntry) }
 
 func testReadRewrittenEntry(t *testing.T, kind LogKind) {
@@ -86,7 +86,7 @@ func testReadRewrittenEntry(t *testing.T, kind LogKind) {
 		for read := 0; ; {
 			select {
 			case <-done:
-				if read > 0 { // the last entry stays, so one succeeds
+				if read > 0 { // the last entry remains, so a read eventually succeeds
 					return
 				}
 			default:
@@ -115,14 +115,14 @@ func testReadRewrittenEntry(t *testing.T, kind LogKind) {
 	reader.Wait()
 }
 
-func TestImage(t *testing.T) {
+func TestImageIsAConsistentCopy(t *testing.T) {
 	from, to := openTest(t, t.TempDir()), openTest(t, t.TempDir())
 	want := fill(t, from, 3)
 	image, err := from.Image()
 	must(t, err)
 	defer image.Close()
 	cp, pos := want.clone().sampleCheckpoint(3)
-	must(t, from.Commit(cp, pos)) // isn't in the image
+	must(t, from.Commit(cp, pos)) // not part of the image
 	f, err := to.CreateImage()
 	must(t, err)
 	n, err := io.Copy(f, image)
@@ -136,8 +136,8 @@ func TestImage(t *testing.T) {
 	must(t, want.compare(to))
 }
 
-// TestMetrics registers the metrics, and gives them back so that the same process can open the directory again.
-func TestMetrics(t *testing.T) {
+// TestMetricsAreUnregisteredOnClose checks the metrics, and that the directory can be reopened with the same registry.
+func TestMetricsAreUnregisteredOnClose(t *testing.T) {
 	r := prometheus.NewRegistry()
 	o := testOptions(t.TempDir())
 	o.Registerer = r
@@ -164,7 +164,7 @@ func TestMetrics(t *testing.T) {
 			}
 		}
 		if _, err := Open(o); !errors.Is(err, ErrLocked) {
-			t.Errorf("opened twice: %v", err)
+			t.Errorf("opened twice: got %v, want ErrLocked", err)
 		}
 		must(t, errors.Join(l.Close(), s.Close()))
 	}

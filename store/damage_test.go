@@ -17,8 +17,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sample is a small state file with all kinds of content, and the models of its last two commits: with a damaged meta
-// page bbolt falls back to the commit before, which is whole and says its position.
+// sample is a small state file with every kind of content, and the models of its last two commits. Both are needed because bbolt falls back
+// to the previous commit if a meta page is damaged.
 type sample struct {
 	dir, path string
 	before    *model
@@ -58,8 +58,8 @@ func (m *model) clone() *model {
 	return c
 }
 
-// sampleCheckpoint changes a little of everything: 40 new tasks each time, of which the next time some finish, some
-// change and one is deleted.
+// sampleCheckpoint returns a checkpoint with every kind of change, and applies it to m. Each step adds 40 tasks, and finishes or changes
+// some earlier ones. Step 2 also trims the history and deletes a finished task.
 func (m *model) sampleCheckpoint(step uint64) (*task.Checkpoint, Position) {
 	cp := &task.Checkpoint{}
 	for _, kind := range task.Kinds {
@@ -122,7 +122,7 @@ func addFinished(runs []task.HistoryChunk, q uint32, f task.Finished) []task.His
 	return append(runs, task.HistoryChunk{Queue: q, Tasks: []task.Finished{f}})
 }
 
-// read opens the copy and compares all of it.
+// read opens the copy and compares all its contents with the last commit.
 func (p *sample) read() error {
 	s := &Store{options: testOptions(p.dir), dir: Dir(p.dir)}
 	h, pos, trims, err := s.openFile(p.path)
@@ -134,18 +134,18 @@ func (p *sample) read() error {
 	return p.last.compare(s)
 }
 
-// isBefore reports whether the copy is, in all, the commit before the last.
+// isBefore reports whether the copy equals the previous commit.
 func (p *sample) isBefore() bool {
 	b := *p
 	b.last = p.before
 	return b.read() == nil
 }
 
-// layout is where bbolt has its pages in a file.
+// layout describes the pages of a bbolt file.
 type layout struct {
 	pageSize int
-	used     int   // bytes of the file, from its beginning on
-	pages    []int // where each page that is in use begins, but the meta pages
+	used     int   // size of the used prefix of the file in bytes
+	pages    []int // offsets of the pages in use, except the meta pages
 }
 
 func layoutOf(t testing.TB, path string) (l layout) {
@@ -170,9 +170,9 @@ func layoutOf(t testing.TB, path string) (l layout) {
 	return l
 }
 
-// TestFlippedBits flips bits all over a file: what is read is what was written, or is refused. A damaged meta page
-// leads to the commit before.
-func TestFlippedBits(t *testing.T) {
+// TestFlippedBitsOfTheStateFile flips bits throughout a state file. Reading must return the original data or an error, except that a
+// damaged meta page may select the previous commit.
+func TestFlippedBitsOfTheStateFile(t *testing.T) {
 	p := newSample(t)
 	must(t, os.WriteFile(p.path, p.data, 0o600))
 	must(t, p.read())
@@ -186,7 +186,7 @@ func TestFlippedBits(t *testing.T) {
 		step = 149
 	}
 	for at := range p.data {
-		meta := at < 2*statePage && at%statePage < 80 // what bbolt uses of its meta pages
+		meta := at < 2*statePage && at%statePage < 80 // the used part of a meta page
 		if at%step != 0 && (!meta || at%7 != 0) {
 			continue
 		}
@@ -207,13 +207,13 @@ func TestFlippedBits(t *testing.T) {
 	}
 	t.Logf("%d refused, %d equal, %d the commit before", refused, equal, older)
 	if refused == 0 || equal == 0 || older == 0 {
-		t.Error("a flip must sometimes show, sometimes not, and sometimes lead to the commit before")
+		t.Error("want at least one flip each that is rejected, is harmless, and selects the previous commit")
 	}
 }
 
-// TestFlippedHeaders flips each bit of the header of each page in use: all are refused, also those that no reader would
-// meet, such as the number of pages, for the next commit would.
-func TestFlippedHeaders(t *testing.T) {
+// TestFlippedPageHeadersAreRejected flips every header bit of every page in use. Even fields that readers ignore, such as the overflow
+// count, must be checked, because the next commit would use them.
+func TestFlippedPageHeadersAreRejected(t *testing.T) {
 	p := newSample(t)
 	must(t, os.WriteFile(p.path, p.data, 0o600))
 	inUse := layoutOf(t, p.path).pages
@@ -226,11 +226,11 @@ func TestFlippedHeaders(t *testing.T) {
 			_, err := f.WriteAt([]byte{p.data[at+bit/8] ^ 1<<(bit%8)}, int64(at+bit/8))
 			must(t, err)
 			err = pages.Check(p.path, nil)
-			if err == nil { // a count of zero makes a sound page of an empty bucket, but not its digest
+			if err == nil { // a count of zero gives a valid empty page, which only the digest detects
 				err = p.read()
 			}
 			if !errors.Is(err, ErrCorrupt) {
-				t.Errorf("page at %d, bit %d: %v", at, bit, err)
+				t.Errorf("page at %d, bit %d: got %v, want ErrCorrupt", at, bit, err)
 			}
 			_, err = f.WriteAt(p.data[at+bit/8:at+bit/8+1], int64(at+bit/8))
 			must(t, err)
@@ -241,19 +241,19 @@ func TestFlippedHeaders(t *testing.T) {
 	}
 }
 
-// TestTruncated cuts a file short at each page and inside of pages: opening it refuses it, without a fault.
-func TestTruncated(t *testing.T) {
+// TestTruncatedStateFileIsRejected truncates a file at and between page boundaries. Opening it must return ErrCorrupt and not crash.
+func TestTruncatedStateFileIsRejected(t *testing.T) {
 	p := newSample(t)
 	page := statePage
 	for size := 0; size < len(p.data); size += page / 2 {
 		must(t, os.WriteFile(p.path, p.data[:size], 0o600))
 		if err := p.read(); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("cut to %d bytes: %v", size, err)
+			t.Errorf("cut to %d bytes: got %v, want ErrCorrupt", size, err)
 		}
 	}
 }
 
-// TestTruncatedWhileOpen cuts the file under its mapping, where reading faults.
+// TestTruncatedWhileOpen truncates a mapped file. The resulting memory faults must be reported as ErrCorrupt.
 func TestTruncatedWhileOpen(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
@@ -265,21 +265,21 @@ func TestTruncatedWhileOpen(t *testing.T) {
 	v := viewTest(t, s)
 	must(t, os.Truncate(Dir(dir).State(), 2*statePage))
 	if _, err := v.Payload(m.nextID); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("payload: %v", err)
+		t.Errorf("payload: got %v, want ErrCorrupt", err)
 	}
 	if _, _, err := s.Load(); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("load: %v", err)
+		t.Errorf("load: got %v, want ErrCorrupt", err)
 	}
 	cp, pos := m.sampleCheckpoint(3)
 	if err := s.Commit(cp, pos); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("commit: %v", err)
+		t.Errorf("commit: got %v, want ErrCorrupt", err)
 	}
 	if err := s.Commit(cp, pos); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("commit after a fatal one: %v", err)
+		t.Errorf("commit after a fatal one: got %v, want ErrCorrupt", err)
 	}
 }
 
-// TestTruncatedValue cuts the file so that a value's head is there and the rest of it isn't: reading it faults.
+// TestTruncatedValue truncates a mapped file in the middle of a value. The memory fault must be reported as ErrCorrupt.
 func TestTruncatedValue(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	page := statePage
@@ -288,7 +288,7 @@ func TestTruncatedValue(t *testing.T) {
 	must(t, pages.Check(s.dir.State(), nil))
 	data, err := os.ReadFile(s.dir.State())
 	must(t, err)
-	for id := 2; id*page < len(data); id++ { // the leaf with an overflow
+	for id := 2; id*page < len(data); id++ { // find the leaf with overflow pages
 		if binary.NativeEndian.Uint64(data[id*page:]) == uint64(id) && binary.NativeEndian.Uint32(data[id*page+12:]) > 4 {
 			at, end = id, id+int(binary.NativeEndian.Uint32(data[id*page+12:]))
 		}
@@ -298,15 +298,15 @@ func TestTruncatedValue(t *testing.T) {
 	}
 	must(t, os.Truncate(s.dir.State(), int64((at+2)*page)))
 	if _, _, err := s.Load(); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("load: %v", err)
+		t.Errorf("load: got %v, want ErrCorrupt", err)
 	}
 	if _, err := s.Payload(1); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("payload: %v", err)
+		t.Errorf("payload: got %v, want ErrCorrupt", err)
 	}
 }
 
-// TestGarbage opens files that aren't bbolt's, or not ours.
-func TestGarbage(t *testing.T) {
+// TestOpenRejectsForeignFiles checks that Open rejects files that are not state files, and leaves them unchanged.
+func TestOpenRejectsForeignFiles(t *testing.T) {
 	for name, content := range map[string][]byte{
 		"empty":   {},
 		"text":    []byte("to be or not to be"),
@@ -318,7 +318,7 @@ func TestGarbage(t *testing.T) {
 			dir := t.TempDir()
 			must(t, os.WriteFile(Dir(dir).State(), content, 0o600))
 			if _, err := Open(testOptions(dir)); !errors.Is(err, ErrCorrupt) {
-				t.Errorf("open: %v", err)
+				t.Errorf("open: got %v, want ErrCorrupt", err)
 			}
 			after, err := os.ReadFile(Dir(dir).State())
 			must(t, err)
@@ -329,7 +329,7 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// foreignFile is a sound bbolt file that isn't a state file.
+// foreignFile returns a valid bbolt file that is not a state file.
 func foreignFile(t *testing.T) []byte {
 	dir := t.TempDir()
 	openTest(t, dir)

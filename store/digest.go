@@ -10,15 +10,16 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// digest stands for the set of keys and values of a bucket, whatever their order: their number and the sum of their
-// hashes. Every commit keeps the digests of what it changed beside the position; opening the file compares them with
-// what is there. So a record that is lost, came back or is an older one is found, which its own checksum can't tell.
+// digest is an order-independent summary of a bucket: the number of records and the sum of their hashes.
+//
+// A record's own checksum cannot reveal that a record is missing, has reappeared after deletion, or is an older version. Every commit
+// therefore stores the digests of the changed buckets in the meta bucket, and opening the file compares them with the buckets' contents.
 type digest struct {
 	count uint64
 	sum   uint64
 }
 
-// hashOf is a key's and its value's part of a digest. The value counts by the checksum that it begins with.
+// hashOf returns the contribution of one record to a digest. It hashes the key and the checksum at the start of the value.
 func hashOf(key, value []byte) uint64 {
 	var b [64]byte
 	return xxhash.Sum64(append(append(b[:0], key...), value[:min(crcSize, len(value))]...))
@@ -34,7 +35,7 @@ func (d *digest) remove(key, value []byte) {
 	d.sum -= hashOf(key, value)
 }
 
-// digestKey is the key in the bucket meta of another bucket's digest.
+// digestKey returns the key under which the meta bucket stores the digest of bucket.
 func digestKey(bucket string) []byte { return []byte("digest " + bucket) }
 
 func encodeDigest(a *arena, key []byte, d digest) []byte {
@@ -57,7 +58,7 @@ func readDigest(tx *bbolt.Tx, bucket string) (digest, error) {
 	return digest{count: binary.BigEndian.Uint64(v), sum: binary.BigEndian.Uint64(v[8:])}, nil
 }
 
-// digests are those of a file's buckets, as a walk over its pages finds them.
+// digests is a pages.Visitor that computes the digest of each bucket.
 type digests map[string]*digest
 
 func (d digests) Bucket(name string) (int, error) {
@@ -70,11 +71,11 @@ func (d digests) Leaf(bucket string, key, head []byte, _ int) error {
 	return nil
 }
 
-// compare checks the digests that the walk found against those that were kept.
+// compare checks the computed digests against the stored ones.
 func (d digests) compare(tx *bbolt.Tx) error {
 	for _, bucket := range dataBuckets() {
 		if d[bucket] == nil && !slices.Contains(baseBuckets(), bucket) && tx.Bucket([]byte(bucketMeta)).Get(digestKey(bucket)) == nil {
-			continue // nothing of that kind has been written yet
+			continue // no record of this kind has been written
 		}
 		want, err := readDigest(tx, bucket)
 		if err != nil {
@@ -85,22 +86,21 @@ func (d digests) compare(tx *bbolt.Tx) error {
 			got = *found
 		}
 		if got != want {
-			return fmt.Errorf("%w: bucket %s differs from what was written: it has %d records, "+
-				"and %d were written", ErrCorrupt, bucket, got.count, want.count)
+			return fmt.Errorf("%w: bucket %s differs from what was written: it has %d records, and %d were written", ErrCorrupt, bucket, got.count, want.count)
 		}
 	}
 	return nil
 }
 
-// table is a bucket that is written, with its digest.
+// table is a bucket opened for writing. Its put and remove methods keep the digest up to date.
 type table struct {
 	*bbolt.Bucket
 	name   string
 	digest digest
 	before digest
-	reader *bbolt.Cursor // get's own: a Get of bbolt's makes a new one each time
+	reader *bbolt.Cursor // reused by get, because Bucket.Get allocates a cursor for each call
 
-	touched *touched // is told of what changes; may be nil
+	changed *changedKeys // collects changed keys for a running vacuum; may be nil
 }
 
 func newTable(tx *bbolt.Tx, name string) (*table, error) {
@@ -112,7 +112,7 @@ func newTable(tx *bbolt.Tx, name string) (*table, error) {
 	return &table{Bucket: b, name: name, digest: d, before: d, reader: b.Cursor()}, err
 }
 
-// get is Get.
+// get is like Bucket.Get, but reuses a cursor.
 func (t *table) get(key []byte) []byte {
 	k, v := t.reader.Seek(key)
 	if !bytes.Equal(k, key) {
@@ -121,22 +121,22 @@ func (t *table) get(key []byte) []byte {
 	return v
 }
 
-// put writes a value in place of the old one, which must be what get returns; nil: there is none.
+// put stores value under key. To keep the digest correct, old must be the current value as returned by get.
 func (t *table) put(key, old, value []byte) error {
 	if old != nil {
 		t.digest.remove(key, old)
 	}
 	t.digest.add(key, value)
-	t.touched.note(t.name, key)
+	t.changed.add(t.name, key)
 	return t.Put(key, value)
 }
 
-// remove deletes a key with the value that get returns; nil: there is none.
+// remove deletes key. To keep the digest correct, old must be the current value as returned by get.
 func (t *table) remove(key, old []byte) error {
 	if old == nil {
 		return nil
 	}
 	t.digest.remove(key, old)
-	t.touched.note(t.name, key)
+	t.changed.add(t.name, key)
 	return t.Delete(key)
 }

@@ -17,38 +17,38 @@ import (
 // Dir is the path of a data directory.
 type Dir string
 
-// State is the path of the state file.
+// State returns the path of the state file.
 func (d Dir) State() string { return filepath.Join(string(d), "state.db") }
 
-// Log is the path of the Raft log.
+// Log returns the path of raft.db, which holds the Raft terms and votes and, with LogBolt, the entries.
 func (d Dir) Log() string { return filepath.Join(string(d), "raft.db") }
 
-// Segments is the directory of the Raft log's entries, where they aren't in the file of Log; see package wal.
+// Segments returns the directory that holds the Raft log's entries with LogWAL. See package wal.
 func (d Dir) Segments() string { return filepath.Join(string(d), "raft-log") }
 
-// Lock is the path of the file whose lock says that the directory is in use.
+// Lock returns the path of the file that a process locks while it uses the directory.
 func (d Dir) Lock() string { return filepath.Join(string(d), "lock") }
 
-// Identity is the path of the identity file.
+// Identity returns the path of the identity file.
 func (d Dir) Identity() string { return filepath.Join(string(d), "identity.json") }
 
-// Diverged is the path of the file that says that the state here differs from the one that the cluster agreed on.
+// Diverged returns the path of the marker that MarkDiverged writes.
 func (d Dir) Diverged() string { return filepath.Join(string(d), "diverged") }
 
-// Restoring is the path of the file that says that a restore into the directory hasn't come to its end.
+// Restoring returns the path of the marker of an unfinished offline restore.
 func (d Dir) Restoring() string { return filepath.Join(string(d), "restoring") }
 
-// Images is the directory of the prepared state files that an entry of the log is to put in the state's place. They outlive a
-// restart, as the entry may be executed after it.
+// Images returns the directory of the state files that are staged for an online restore. They survive a restart, because the log entry that
+// installs one may be applied after the restart.
 func (d Dir) Images() string { return filepath.Join(string(d), "images") }
 
-// Output is the directory of what attempts of tasks wrote; see package output.
+// Output returns the directory of task output. See package output.
 func (d Dir) Output() string { return filepath.Join(string(d), "output") }
 
-// Activity is the path of the activity history, from which the dashboard draws its charts.
+// Activity returns the path of the activity history, from which the dashboard draws its charts.
 func (d Dir) Activity() string { return filepath.Join(string(d), "activity.log") }
 
-// Incoming is the directory of unfinished files: images on their way in or out, files being made. Open empties it.
+// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open empties it.
 func (d Dir) Incoming() string { return filepath.Join(string(d), "incoming") }
 
 // create makes the directory if it doesn't exist.
@@ -59,7 +59,7 @@ func (d Dir) create() error {
 	return nil
 }
 
-// clean empties Incoming. It needs the directory's lock.
+// clean empties Incoming. The caller must hold the directory's lock.
 func (d Dir) clean() error {
 	if err := os.RemoveAll(d.Incoming()); err != nil {
 		return fmt.Errorf("remove unfinished files: %w", err)
@@ -70,7 +70,7 @@ func (d Dir) clean() error {
 	return nil
 }
 
-// exists reports whether there is something at path.
+// exists reports whether path exists.
 func exists(path string) (bool, error) {
 	_, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +79,7 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// lockDir takes the directory for this process. The lock ends with the file's closing, at the latest with the process.
+// lockDir locks the directory for this process. The lock is released when the returned file is closed or the process exits.
 func lockDir(d Dir) (*os.File, error) {
 	f, err := os.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -92,14 +92,14 @@ func lockDir(d Dir) (*os.File, error) {
 		}
 		return nil, fmt.Errorf("lock data directory %s: %w", d, err)
 	}
-	// Who has it is only told in messages: a full disk must not keep a member from starting.
+	// The process ID is used only in error messages. Ignore write errors, so that a member can start on a full disk.
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
 	return f, nil
 }
 
-// lockOwner reads what the owner wrote: " (pid N)", or nothing.
+// lockOwner returns " (pid N)" for the process ID in the lock file, or "" if the file has none.
 func lockOwner(f *os.File) string {
 	b, err := io.ReadAll(io.LimitReader(f, 32))
 	if err != nil {
@@ -112,11 +112,11 @@ func lockOwner(f *os.File) string {
 	return fmt.Sprintf(" (pid %d)", pid)
 }
 
-// maxDivergence bounds the text of a divergence in bytes.
+// maxDivergence is the size limit of the divergence marker's text in bytes.
 const maxDivergence = 4096
 
-// MarkDiverged notes durably that the state in the directory differs from the one that the cluster agreed on: whoever
-// opens the directory for serving refuses it. The text says where. The caller holds the directory through an open Store.
+// MarkDiverged durably records that the state in dir differs from the cluster's. A server refuses to start from a marked directory. text
+// describes the difference. The caller must hold the directory's lock, for example through an open Store.
 func MarkDiverged(dir, text string) error {
 	text = text[:min(len(text), maxDivergence)]
 	if err := disk.WriteDurably(Dir(dir).Diverged(), []byte(text+"\n")); err != nil {
@@ -125,19 +125,19 @@ func MarkDiverged(dir, text string) error {
 	return nil
 }
 
-// Divergence returns the text of MarkDiverged; false: the directory isn't marked.
+// Divergence reports whether dir is marked as diverged, and returns the text that was passed to MarkDiverged.
 func Divergence(dir string) (string, bool, error) {
 	f, err := os.Open(Dir(dir).Diverged())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}
 	if err != nil {
-		return "", false, fmt.Errorf("look for the mark of a diverged state: %w", err)
+		return "", false, fmt.Errorf("open the divergence marker: %w", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxDivergence))
 	if err != nil {
-		return "", true, fmt.Errorf("read the mark of a diverged state: %w", err)
+		return "", true, fmt.Errorf("read the divergence marker: %w", err)
 	}
 	return strings.TrimSpace(string(b)), true, nil
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDivergence(t *testing.T) {
+func TestDivergenceMarkerRoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	if text, marked, err := Divergence(dir); marked || err != nil {
 		t.Errorf("an empty directory: %q, %v", text, err)
@@ -18,6 +18,6 @@ func TestDivergence(t *testing.T) {
 		}
 	}
 	if err := MarkDiverged(dir+"/missing", ""); err == nil {
-		t.Error("no error though nothing could be written")
+		t.Error("MarkDiverged succeeded in a missing directory, want an error")
 	}
 }

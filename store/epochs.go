@@ -9,28 +9,28 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Epoch is a part of the log that one leader wrote, known by the first command in it. Commands carry the time and their proposer, so that
-// no two are the same: a copy of a data directory that goes on by itself begins an epoch that no other history has.
+// Epoch is the part of the log that one leader wrote, identified by its first command. Commands contain a timestamp and their proposer, so
+// no two are equal. If a copy of a data directory is run separately, it therefore starts an epoch that no other history has.
 type Epoch struct {
 	Term  uint64
-	First uint64 // the index of that command; 0: the epochs up to this term began before any was noted
+	First uint64 // index of the first command, or 0 if the epochs up to and including Term are unknown
 	Sum   EpochSum
 }
 
-// EpochSum is of an epoch's first command.
+// EpochSum is the truncated SHA-256 of an epoch's first command.
 type EpochSum [16]byte
 
-// known reports whether it is known how the epoch began.
+// known reports whether the epoch's first command was recorded.
 func (e Epoch) known() bool { return e.First != 0 }
 
-// Epochs are those of a log, by term: they tell one history from another whose indexes and terms are the same, long after the entries
-// themselves have gone. They are never changed in place.
+// Epochs lists the epochs of a log in term order. It distinguishes histories that have the same indexes and terms, even after the entries
+// have been deleted. An Epochs value is never modified in place.
 type Epochs []Epoch
 
-// maxEpochs bounds how many are kept, in the state file too: with 32 bytes each.
+// maxEpochs is the maximum number of epochs kept in memory and in the state file. Each takes 32 bytes.
 const maxEpochs = 512
 
-// Pass takes the next command of the log into account.
+// Pass returns the epochs after the next command of the log. The first command of a term starts a new epoch.
 func (e Epochs) Pass(index, term uint64, data []byte) Epochs {
 	if n := len(e); n > 0 && e[n-1].Term >= term {
 		return e
@@ -46,7 +46,7 @@ func (e Epochs) Pass(index, term uint64, data []byte) Epochs {
 	return e
 }
 
-// Of is the epoch of an entry that was executed; false: it isn't known.
+// Of returns the epoch of an applied entry. It reports false if the epoch is unknown.
 func (e Epochs) Of(index uint64) (Epoch, bool) {
 	for _, one := range slices.Backward(e) {
 		if !one.known() {
@@ -59,17 +59,20 @@ func (e Epochs) Of(index uint64) (Epoch, bool) {
 	return Epoch{}, false
 }
 
-// Kinship is what epochs tell of an entry of some history.
+// Kinship describes whether a log entry belongs to this history.
 type Kinship int
 
-// The entry is of this history, of another one, or that isn't known.
+// The results of Epochs.Judge.
 const (
+	// Unknown means that the recorded epochs are not sufficient to decide.
 	Unknown Kinship = iota
+	// Ours means that the entry is part of this history.
 	Ours
+	// Foreign means that the entry belongs to another history, or has not been applied in this one.
 	Foreign
 )
 
-// Judge tells whose an entry is: its index and its epoch are of some history, and this one has been executed up to applied.
+// Judge determines whether the entry with the given index and epoch belongs to the history e, which has been applied up to index applied.
 func (e Epochs) Judge(index uint64, of Epoch, applied uint64) Kinship {
 	if !of.known() {
 		return Unknown
@@ -94,12 +97,12 @@ func (e Epochs) Judge(index uint64, of Epoch, applied uint64) Kinship {
 	return Foreign
 }
 
-// keyEpochs is where the state file has them, beside the position. Files of before have none.
+// keyEpochs is the key of the epochs in the meta bucket. Files from older versions do not have it.
 var keyEpochs = []byte("epochs")
 
 const epochBytes = 8 + 8 + len(EpochSum{})
 
-// putEpochs writes them if they have changed.
+// putEpochs writes e to the meta bucket, unless it is already stored.
 func putEpochs(meta *bbolt.Bucket, a *arena, e Epochs) error {
 	if len(e) == 0 {
 		return meta.Delete(keyEpochs)
@@ -118,7 +121,8 @@ func putEpochs(meta *bbolt.Bucket, a *arena, e Epochs) error {
 	return meta.Put(keyEpochs, b)
 }
 
-// readEpochs reads those that lead to a position. What a version that knows none has executed meanwhile isn't known.
+// readEpochs reads the epochs up to position p. If p has a later term than the stored epochs, as when a version without epochs has applied
+// entries, it appends an unknown epoch.
 func readEpochs(meta *bbolt.Bucket, p Position) (e Epochs, err error) {
 	if b := meta.Get(keyEpochs); b != nil {
 		v, err := unframe(bucketMeta, keyEpochs, b)

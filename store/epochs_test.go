@@ -5,13 +5,14 @@ import (
 	"testing"
 )
 
-// TestEpochs: an entry of another history is told by its epoch, though its index and term are the same, also when the entry has long gone.
-func TestEpochs(t *testing.T) {
+// TestEpochsDistinguishHistories checks that epochs identify an entry of another history with the same index and term, without access to
+// the entry.
+func TestEpochsDistinguishHistories(t *testing.T) {
 	command := func(who string, term uint64) []byte {
 		return fmt.Appendf(nil, "%s's first command of term %d", who, term)
 	}
 	pass := func(e Epochs, who string, first, term uint64) Epochs {
-		for i := range uint64(10) { // the others change nothing
+		for i := range uint64(10) { // only the first command of a term counts
 			e = e.Pass(first+i, term, append(command(who, term), byte(i)))
 		}
 		return e
@@ -27,7 +28,8 @@ func TestEpochs(t *testing.T) {
 	if len(ours) != 3 || len(common) != 2 {
 		t.Fatalf("%d and %d epochs", len(ours), len(common))
 	}
-	late := Epochs{{Term: 3}}.Pass(50, 4, append(command("ours", 4), 0)) // since an upgrade in term 3, and later than the others
+	// A member that has recorded epochs only since an upgrade in term 3.
+	late := Epochs{{Term: 3}}.Pass(50, 4, append(command("ours", 4), 0))
 	late[1] = ours[2]
 	for name, c := range map[string]struct {
 		index   uint64
@@ -36,32 +38,32 @@ func TestEpochs(t *testing.T) {
 		applied uint64
 		want    Kinship
 	}{
-		"the past of both":            {25, of(common, 25), ours, 60, Ours},
-		"our end":                     {60, of(ours, 60), ours, 60, Ours},
-		"of the copy":                 {50, of(copied, 50), ours, 60, Foreign},
-		"ours, to the copy":           {41, of(ours, 41), copied, 60, Foreign},
-		"what it went on with before": {42, of(common, 42), ours, 60, Foreign},
-		"not executed yet":            {61, of(ours, 61), ours, 60, Foreign},
-		"a later term than any":       {50, of(pass(ours, "ours", 48, 6), 50), ours, 60, Foreign},
-		"a term that never was":       {15, Epoch{Term: 2, First: 12}, ours, 60, Foreign},
-		"of before the upgrade":       {25, of(common, 25), late, 60, Unknown},
-		"of the upgrade's term":       {5, of(common, 5), late, 60, Unknown},
-		"since the upgrade":           {60, of(ours, 60), late, 60, Ours},
-		"the copy's since":            {60, of(copied, 60), late, 60, Foreign},
-		"an archive without one":      {25, Epoch{}, ours, 60, Unknown},
+		"the past of both":             {25, of(common, 25), ours, 60, Ours},
+		"our end":                      {60, of(ours, 60), ours, 60, Ours},
+		"of the copy":                  {50, of(copied, 50), ours, 60, Foreign},
+		"ours, to the copy":            {41, of(ours, 41), copied, 60, Foreign},
+		"copy's tail of the old epoch": {42, of(common, 42), ours, 60, Foreign},
+		"not applied yet":              {61, of(ours, 61), ours, 60, Foreign},
+		"unknown later term":           {50, of(pass(ours, "ours", 48, 6), 50), ours, 60, Foreign},
+		"unknown earlier term":         {15, Epoch{Term: 2, First: 12}, ours, 60, Foreign},
+		"before the upgrade":           {25, of(common, 25), late, 60, Unknown},
+		"long before the upgrade":      {5, of(common, 5), late, 60, Unknown},
+		"since the upgrade":            {60, of(ours, 60), late, 60, Ours},
+		"the copy since the upgrade":   {60, of(copied, 60), late, 60, Foreign},
+		"archive without an epoch":     {25, Epoch{}, ours, 60, Unknown},
 	} {
 		if got := c.by.Judge(c.index, c.epoch, c.applied); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
 	if _, ok := late.Of(30); ok {
-		t.Error("an entry of an unknown epoch has one")
+		t.Error("Of returned an epoch for an entry whose epoch is unknown")
 	}
 	many := ours
 	for term := range uint64(2 * maxEpochs) {
 		many = many.Pass(100+term, 10+term, nil)
 	}
 	if len(many) != maxEpochs || many.Judge(25, of(common, 25), 1<<20) != Unknown {
-		t.Errorf("%d epochs are kept, and what has gone is judged", len(many))
+		t.Errorf("%d epochs are kept, want %d and Unknown for a dropped epoch", len(many), maxEpochs)
 	}
 }

@@ -9,13 +9,13 @@ import (
 )
 
 var (
-	// ErrLocked means that another process has the data directory.
+	// ErrLocked means that another process is using the data directory.
 	ErrLocked = errors.New("data directory is locked")
-	// ErrCorrupt means that what the disk holds isn't what was written. The error's text names the place.
+	// ErrCorrupt means that data on disk differs from what was written. The error message gives the location.
 	ErrCorrupt = pages.ErrCorrupt
-	// ErrNoSpace means that the disk is full. Nothing was changed; the call may be repeated when there is room.
+	// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.
 	ErrNoSpace = disk.ErrNoSpace
-	// ErrNotFound means that there is no such payload.
+	// ErrNotFound means that the requested payload, result or journal value does not exist.
 	ErrNotFound = errors.New("not found")
 	// ErrClosed is returned by calls after Close.
 	ErrClosed = errors.New("store is closed")
@@ -23,15 +23,15 @@ var (
 	ErrFormat = errors.New("unknown format")
 )
 
-// corrupt describes damage under a key of a bucket.
+// corrupt returns an ErrCorrupt that names the damaged bucket and key.
 func corrupt(bucket string, key []byte, what string) error {
 	return fmt.Errorf("%w: bucket %s, key %x: %s", ErrCorrupt, bucket, key, what)
 }
 
-// guard runs a function that reads bbolt's pages. A panic or a memory fault there (the file was cut short under its
-// mapping, a page is damaged) becomes ErrCorrupt.
+// guard calls fn, which accesses bbolt's pages, and converts a panic or memory fault into ErrCorrupt. Those occur when a page is damaged or
+// the mapped file has been truncated.
 //
-// Invariant: fn runs no code of the caller's, whose bugs must not pass for damage.
+// fn should not run code from outside this package, because a bug in that code would be reported as corruption.
 func guard(fn func() error) (err error) {
 	old := debug.SetPanicOnFault(true)
 	defer func() {

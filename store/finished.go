@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// mark is the queue's watermark as of the view's commit; the machine's may be ahead of it.
+// mark returns the queue's watermark as of the view's commit. The state machine's watermark may be higher.
 func (v *View) mark(queue uint32) (uint64, error) {
 	key := markKey(queue)
 	b := v.tx.Bucket([]byte(bucketHistoryMark)).Get(key[:])
@@ -17,8 +17,8 @@ func (v *View) mark(queue uint32) (uint64, error) {
 	return decodeMark(key[:], b)
 }
 
-// Finished returns a task of the history, with its payload; false: it isn't there. A task below the watermark isn't,
-// whatever is left of it on disk; the caller applies the machine's own watermark, which may be ahead, to
+// Finished returns a task from the history, including its payload. It reports false if the task is absent or below the stored watermark,
+// even if its data is still on disk. The state machine's watermark may be higher, so the caller must also compare it with the task's
 // HistorySequence.
 func (v *View) Finished(id task.ID) (task.Task, bool, error) {
 	found, err := v.storedByID(id)
@@ -29,18 +29,18 @@ func (v *View) Finished(id task.ID) (task.Task, bool, error) {
 	return t, err == nil, err
 }
 
-// FinishedFrom returns up to limit tasks of a queue's history with their payloads, from the sequence on.
+// FinishedFrom returns up to limit tasks of a queue's history, including their payloads, oldest first and starting at sequence.
 func (v *View) FinishedFrom(queue uint32, sequence uint64, limit int) ([]task.Task, error) {
 	return decodeStored(v.storedFrom(queue, sequence, limit))
 }
 
-// FinishedBefore returns up to limit tasks of a queue's history with their payloads, newest first, whose sequences are
-// below before and not below from.
+// FinishedBefore returns up to limit tasks of a queue's history with sequence numbers in [from, before), including their payloads, newest
+// first.
 func (v *View) FinishedBefore(queue uint32, before, from uint64, limit int) ([]task.Task, error) {
 	return decodeStored(v.storedBefore(queue, before, from, limit))
 }
 
-// storedByID returns none or one.
+// storedByID returns the finished task with the given ID as a slice of at most one element.
 func (v *View) storedByID(id task.ID) (found []stored, err error) {
 	err = guard(func() (err error) {
 		found, err = v.lookUp(id)
@@ -63,13 +63,13 @@ func (v *View) lookUp(id task.ID) ([]stored, error) {
 			found, err := v.finishedAt(queue, run+uint64(distance), id)
 			if err != nil || len(found) > 0 {
 				return found, err
-			} // it was deleted, or trimmed: one that was put back since may have finished elsewhere
+			} // This copy was deleted or trimmed, but the task may have been imported and finished again.
 		}
 	}
 	return nil, nil
 }
 
-// finishedAt returns the task where the index says that it is, unless it was trimmed or deleted.
+// finishedAt returns the task at a location from the index, unless it was trimmed or deleted.
 func (v *View) finishedAt(queue uint32, sequence uint64, id task.ID) ([]stored, error) {
 	mark, err := v.mark(queue)
 	if err != nil || sequence < mark {
@@ -156,13 +156,13 @@ func (v *View) storedBefore(queue uint32, before, from uint64, limit int) (found
 	return found, err
 }
 
-// gap is the error of two chunks that should adjoin.
+// gap returns the error for two chunks that should be consecutive but are not.
 func gap(a, b chunk) error {
 	key := historyKey(a.queue, a.last()+1)
 	return corrupt(bucketHistory, key[:], fmt.Sprintf("chunks up to %d are missing", b.first))
 }
 
-// stored is a finished task as it is on disk, in memory of its own: decoding needs no open view and no guard.
+// stored is a copy of an encoded finished task. It owns its memory, so decoding it needs neither an open view nor guard.
 type stored struct {
 	id              task.ID
 	queue           uint32
@@ -170,7 +170,7 @@ type stored struct {
 	record, payload []byte
 }
 
-// appendStored adds a task of the chunk, unless it was deleted.
+// appendStored appends the task of c with the given sequence number to found, unless the task was deleted.
 func (v *View) appendStored(found []stored, c chunk, sequence uint64) ([]stored, error) {
 	gone, err := v.deleted(c.queue, sequence)
 	if gone || err != nil {
@@ -196,7 +196,7 @@ func (s stored) decode() (task.Task, error) {
 		return task.Task{}, fmt.Errorf("%w: %w", corrupt(bucketHistory, key[:], "record of task "+s.id.String()), err)
 	}
 	if t.ID != s.id || t.QueueNumber != s.queue || t.HistorySequence != s.sequence {
-		return task.Task{}, corrupt(bucketHistory, key[:], "record of task "+t.ID.String()+" is in the place of "+s.id.String())
+		return task.Task{}, corrupt(bucketHistory, key[:], "record of task "+t.ID.String()+" is stored at the location of task "+s.id.String())
 	}
 	t.Payload, t.PayloadLen, t.PayloadOnDisk = s.payload, uint32(len(s.payload)), false
 	return t, nil

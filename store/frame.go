@@ -7,15 +7,15 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// crcSize is what a checksum takes in front of a value.
+// crcSize is the size of the checksum that precedes each value.
 const crcSize = 4
 
-// checksum is the CRC-32C over key and value, so that a value that turns up under another key is found too.
+// checksum returns the CRC-32C of key and value. Including the key detects a value that appears under the wrong key.
 func checksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Update(0, castagnoli, key), castagnoli, value)
 }
 
-// frame returns checksum and value in memory of the arena.
+// frame returns value prefixed with its checksum, allocated from a.
 func frame(a *arena, key, value []byte) []byte {
 	b := a.make(crcSize + len(value))
 	copy(b[crcSize:], value)
@@ -23,12 +23,12 @@ func frame(a *arena, key, value []byte) []byte {
 	return b
 }
 
-// seal writes the checksum in front of a value that already stands behind the place for it.
+// seal fills in the first crcSize bytes of framed with the checksum of the value that follows them.
 func seal(key, framed []byte) {
 	binary.BigEndian.PutUint32(framed, checksum(key, framed[crcSize:]))
 }
 
-// unframe returns the value if its checksum is right.
+// unframe verifies the checksum of framed and returns the value without it.
 func unframe(bucket string, key, framed []byte) ([]byte, error) {
 	if len(framed) < crcSize {
 		return nil, corrupt(bucket, key, "value is too short for a checksum")

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// reseal makes a fuzzed value's checksum right, so that the decoder gets past it.
+// reseal returns a copy of b with a correct checksum, so that the fuzzer reaches the code after the check.
 func reseal(key, b []byte, end int) []byte {
 	b = bytes.Clone(b)
 	if len(b) >= crcSize && end >= crcSize && end <= len(b) {
@@ -78,7 +78,7 @@ func FuzzChunk(f *testing.F) {
 func FuzzIndex(f *testing.F) {
 	var a arena
 	key := indexKey(0, 1, 5)
-	f.Add(key[:], encodeIndex(&a, key[:], []place{{1, 1, 5, 0}, {9, 1, 5, 1 << 30}}))
+	f.Add(key[:], encodeIndex(&a, key[:], []location{{1, 1, 5, 0}, {9, 1, 5, 1 << 30}}))
 	f.Add(key[:], []byte{1})
 	f.Fuzz(func(t *testing.T, key, b []byte) {
 		x, err := decodeIndex(key, reseal(key, b, len(b)))
@@ -126,7 +126,7 @@ func FuzzIdentity(f *testing.F) {
 		}
 		again, err := encodeIdentity(id)
 		if err != nil {
-			return // it grew over the bound by indentation
+			return // indentation pushed it over the size limit
 		}
 		if got, err := decodeIdentity(again); err != nil || got != id {
 			t.Errorf("%+v becomes %+v, %v", id, got, err)
@@ -150,7 +150,7 @@ func FuzzLogEntry(f *testing.F) {
 	})
 }
 
-// FuzzPages changes bytes of a state file and walks it; what passes, bbolt must open and read without a panic.
+// FuzzPages overwrites bytes of a state file and reads it. bbolt must not panic on a file that passes the page check.
 func FuzzPages(f *testing.F) {
 	p := newSample(f)
 	f.Add(5000, []byte{1})

@@ -6,13 +6,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// PassFinished calls look for tasks of a queue's history, from a sequence on and below another, in order or backwards, until it returns
-// false. It reads no more of each than where it begins, which takes a fiftieth of the time that the whole task takes.
+// PassFinished calls look for each task of a queue's history with a sequence number in [from, before), until look returns false. It visits
+// the oldest task first, or the newest if backwards is true. It decodes only the headline of each task, which is about fifty times faster
+// than decoding the task.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
 	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
 }
 
-// PassEncoded is PassFinished with each task's stored bytes.
+// PassEncoded is like PassFinished, but also passes each task's stored bytes. The payload is not verified.
 func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
 	if before == 0 {
 		return nil
@@ -39,7 +40,7 @@ func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, lo
 	})
 }
 
-// passChunk does so with a part of a chunk.
+// passChunk calls look for the tasks of c with sequence numbers in [from, before). It reports whether to continue.
 func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) (more bool, err error) {
 	some := v.someDeleted(c.queue, from, before)
 	for n := range before - from {
@@ -67,7 +68,7 @@ func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func
 	return true, nil
 }
 
-// someDeleted reports whether some of a queue's tasks between two sequences were deleted.
+// someDeleted reports whether any task of queue with a sequence number in [from, before) was deleted.
 func (v *View) someDeleted(queue uint32, from, before uint64) bool {
 	first, end := historyKey(queue, from), historyKey(queue, before)
 	k, _ := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor().Seek(first[:])

@@ -11,22 +11,22 @@ import (
 	"os"
 )
 
-// Identity says who the member of a data directory is. A wiped directory gets a new incarnation, and is a new member.
+// Identity identifies the member that owns a data directory. A wiped directory gets a new incarnation, which makes it a new member.
 type Identity struct {
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`
-	ClusterID   string `json:"cluster_id,omitempty"` // empty until it has joined or bootstrapped
-	Standby     bool   `json:"standby,omitempty"`    // whether it asks to stay one
+	ClusterID   string `json:"cluster_id,omitempty"` // empty until the member joins or bootstraps a cluster
+	Standby     bool   `json:"standby,omitempty"`    // whether the member asks to remain a standby
 }
 
-// identityFile is Identity as it is on disk.
+// identityFile is the on-disk form of Identity.
 type identityFile struct {
 	Format int `json:"format"`
 	Identity
-	Checksum string `json:"checksum,omitempty"` // of the identity; files of older versions have none
+	Checksum string `json:"checksum,omitempty"` // absent in files from older versions
 }
 
-// checksum is that of an identity, by which a damaged name shows: it would be another member's.
+// checksum returns the checksum of id. Without it, a damaged ID would look like the valid identity of another member.
 func (id Identity) checksum() string {
 	text := fmt.Sprintf("%q %q %q %t", id.NodeID, id.Incarnation, id.ClusterID, id.Standby)
 	return fmt.Sprintf("%08x", checksum(nil, []byte(text)))
@@ -37,7 +37,7 @@ const (
 	maxIdentity    = 4096 // bytes
 )
 
-// LoadIdentity reads the directory's identity; false: it has none yet.
+// LoadIdentity reads the identity in dir. It reports false if the directory has none yet.
 func LoadIdentity(dir string) (Identity, bool, error) {
 	path := Dir(dir).Identity()
 	f, err := os.Open(path)
@@ -59,7 +59,7 @@ func LoadIdentity(dir string) (Identity, bool, error) {
 	return id, true, nil
 }
 
-// SaveIdentity writes the directory's identity durably. The caller holds the directory through an open Store.
+// SaveIdentity durably writes the identity in dir. The caller must hold the directory's lock, for example through an open Store.
 func SaveIdentity(dir string, id Identity) error {
 	b, err := encodeIdentity(id)
 	if err != nil {

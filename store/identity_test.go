@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-func TestIdentity(t *testing.T) {
+func TestIdentityRoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	if id, ok, err := LoadIdentity(dir); ok || err != nil {
-		t.Errorf("of an empty directory: %+v, %v", id, err)
+		t.Errorf("empty directory: %+v, %v", id, err)
 	}
 	for _, want := range []Identity{{NodeID: "a", Incarnation: "1"}, {NodeID: "a", Incarnation: "1", ClusterID: "c"}} {
 		must(t, SaveIdentity(dir, want))

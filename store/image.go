@@ -17,8 +17,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// CreateImage makes an empty file in the data directory for an image that is being received. Open removes what is
-// left of them.
+// CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes any such files that remain.
 func (s *Store) CreateImage() (*os.File, error) {
 	f, err := os.CreateTemp(s.dir.Incoming(), "image")
 	if err != nil {
@@ -27,8 +26,7 @@ func (s *Store) CreateImage() (*os.File, error) {
 	return f, nil
 }
 
-// PrepareImage verifies all of a received image, every page and checksum, makes it durable, and returns its position.
-// The file isn't changed.
+// PrepareImage verifies every page and checksum of a received image, syncs it, and returns its position. It does not modify the file.
 func PrepareImage(path string) (Position, error) {
 	db, pos, err := openState(path, &bbolt.Options{ReadOnly: true, Timeout: boltOptions(0).Timeout})
 	if err != nil {
@@ -49,7 +47,7 @@ func verify(tx *bbolt.Tx) error {
 	}
 	for _, name := range plain {
 		bucket := tx.Bucket([]byte(name))
-		if bucket == nil { // of a kind of which nothing has been written yet
+		if bucket == nil { // no record of this kind has been written
 			continue
 		}
 		err := bucket.ForEach(func(k, v []byte) error {
@@ -101,10 +99,11 @@ func verifyChunk(k, b []byte) error {
 	return nil
 }
 
-// Replace puts a prepared image in the state file's place. It is atomic: before the rename a crash leaves the old
-// state, after it the new one, whole. Views of the old state stay valid and keep its file until they are closed.
+// Replace atomically replaces the state file with the prepared image at path. A crash leaves either the complete old state or the complete
+// new one. Open views of the old state remain valid, and keep its file open until they are closed.
 //
-// An error from before the rename leaves the store as it was. After any other, Commit fails: the process must exit.
+// An error before the rename leaves the store unchanged. If the directory cannot be synced after the rename, it is unknown which file would
+// survive a crash. All later commits then fail, and the process must exit.
 func (s *Store) Replace(path string) error {
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -139,14 +138,14 @@ func (s *Store) Replace(path string) error {
 	return nil
 }
 
-// ErrNoImage means that there is no such prepared state file.
+// ErrNoImage means that no staged image has the requested digest.
 var ErrNoImage = errors.New("no such image")
 
-// imageName is the file name of an image with a digest.
+// imageName returns the file name of the staged image with the given SHA-256 digest.
 func imageName(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:]) + ".db" }
 
-// ReceiveImage reads a state file of a known size and digest into a file of CreateImage, and makes it durable. Nothing is left
-// after an error. ErrCorrupt: other bytes came. ErrNoSpace: the disk is full.
+// ReceiveImage copies a state file with a known size and digest into a file from CreateImage, and syncs it. It removes the file after an
+// error. It returns ErrCorrupt if the size or digest does not match, and ErrNoSpace if the disk is full.
 func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
 	f, err := s.CreateImage()
 	if err != nil {
@@ -164,8 +163,7 @@ func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader)
 	case uint64(n) != size:
 		err = fmt.Errorf("%w: received %d bytes of the state file, but %d were announced", ErrCorrupt, n, size)
 	case [sha256.Size]byte(h.Sum(nil)) != sum:
-		err = fmt.Errorf("%w: the received state file differs from the one announced: "+
-			"its SHA-256 is %x, not %x", ErrCorrupt, h.Sum(nil), sum)
+		err = fmt.Errorf("%w: the received state file differs from the one announced: its SHA-256 is %x, not %x", ErrCorrupt, h.Sum(nil), sum)
 	default:
 		err = f.Sync()
 	}
@@ -175,7 +173,8 @@ func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader)
 	return f.Name(), nil
 }
 
-// AdoptImage keeps a file of CreateImage, which is durable and has the digest.
+// AdoptImage stages a file from CreateImage by moving it to Dir.Images, where it survives a restart. The file must already be synced and
+// have the digest sum.
 func (s *Store) AdoptImage(sum [sha256.Size]byte, path string) error {
 	if err := os.MkdirAll(s.dir.Images(), 0o700); err != nil {
 		return fmt.Errorf("keep image: %w", disk.NoSpace(err))
@@ -186,7 +185,7 @@ func (s *Store) AdoptImage(sum [sha256.Size]byte, path string) error {
 	return disk.MoveDurably(path, filepath.Join(s.dir.Images(), imageName(sum)))
 }
 
-// KeptImage is the path of an image. ErrNoImage: there is none.
+// KeptImage returns the path of the staged image with the digest sum, or ErrNoImage if there is none.
 func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 	path := filepath.Join(s.dir.Images(), imageName(sum))
 	there, err := exists(path)
@@ -196,7 +195,7 @@ func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 	return path, err
 }
 
-// DropImages removes all images: no entry that is yet to be executed names one.
+// DropImages removes all staged images. The caller must ensure that no unapplied log entry refers to one.
 func (s *Store) DropImages() error {
 	if err := os.RemoveAll(s.dir.Images()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove images: %w", err)

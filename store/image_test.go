@@ -20,7 +20,7 @@ func fill(t *testing.T, s *Store, steps uint64) *model {
 	return m
 }
 
-// stream writes a view's image to a new file of the store that receives it.
+// stream writes the image of v to a new temporary file of the store to, and returns its path.
 func stream(t *testing.T, v *View, to *Store) string {
 	t.Helper()
 	f, err := to.CreateImage()
@@ -29,7 +29,7 @@ func stream(t *testing.T, v *View, to *Store) string {
 	n, err := v.WriteTo(f)
 	must(t, err)
 	if info, err := f.Stat(); err != nil || n != v.Size() || info.Size() != n {
-		t.Errorf("%d bytes were written, %d promised, %v", n, v.Size(), err)
+		t.Errorf("%d bytes were written, want %d, %v", n, v.Size(), err)
 	}
 	return f.Name()
 }
@@ -41,7 +41,7 @@ func TestReplace(t *testing.T) {
 
 	image := viewTest(t, from)
 	cp, pos := want.clone().sampleCheckpoint(3)
-	must(t, from.Commit(cp, pos)) // isn't in the image
+	must(t, from.Commit(cp, pos)) // not part of the image
 	path := stream(t, image, to)
 	got, err := PrepareImage(path)
 	if err != nil || !samePosition(got, want.position) {
@@ -54,7 +54,7 @@ func TestReplace(t *testing.T) {
 	if n := len(old.tasks); n == len(want.tasks) {
 		t.Fatalf("the samples are the same")
 	}
-	must(t, old.compareLive(reader)) // the old state, still
+	must(t, old.compareLive(reader)) // the open view still sees the old state
 	reader.Close()
 
 	cp, pos = want.sampleCheckpoint(3)
@@ -64,19 +64,19 @@ func TestReplace(t *testing.T) {
 	must(t, want.compare(openTest(t, dir)))
 }
 
-// TestReplaceRefused replaces by files that aren't sound images: the store stays as it was.
-func TestReplaceRefused(t *testing.T) {
+// TestDamagedImageIsRejected checks that damaged images are rejected and leave the store unchanged.
+func TestDamagedImageIsRejected(t *testing.T) {
 	from, to := openTest(t, t.TempDir()), openTest(t, t.TempDir())
 	fill(t, from, 3)
 	want := fill(t, to, 2)
 	whole, err := os.ReadFile(stream(t, viewTest(t, from), to))
 	must(t, err)
-	// Copies on pages that are free don't count, so all are changed.
+	// Change every occurrence, because some are on free pages, which are not verified.
 	flipped := bytes.ReplaceAll(whole, []byte("record of kind"), []byte("record of kinD"))
 	payload := bytes.ReplaceAll(whole, []byte("outside "), []byte("Outside "))
 	for name, c := range map[string]struct {
 		image   []byte
-		replace bool // refuses it too: it reads less than PrepareImage
+		replace bool // whether Replace, which verifies less than PrepareImage, also rejects it
 	}{
 		"empty": {nil, true}, "short": {whole[:len(whole)-4096], true}, "flipped record": {flipped, false}, "flipped payload": {payload, false},
 	} {
@@ -86,13 +86,13 @@ func TestReplaceRefused(t *testing.T) {
 			_, err = f.Write(c.image)
 			must(t, errors.Join(err, f.Close()))
 			if _, err := PrepareImage(f.Name()); !errors.Is(err, ErrCorrupt) {
-				t.Errorf("prepare: %v", err)
+				t.Errorf("prepare: got %v, want ErrCorrupt", err)
 			}
 			if !c.replace {
 				return
 			}
 			if err := to.Replace(f.Name()); !errors.Is(err, ErrCorrupt) {
-				t.Errorf("replace: %v", err)
+				t.Errorf("replace: got %v, want ErrCorrupt", err)
 			}
 			must(t, want.compare(to))
 		})
@@ -100,8 +100,8 @@ func TestReplaceRefused(t *testing.T) {
 	must(t, to.Commit(&task.Checkpoint{}, want.position))
 }
 
-// TestLeftovers leaves an image half received: the next Open removes it.
-func TestLeftovers(t *testing.T) {
+// TestOpenRemovesIncompleteImages checks that Open removes an image that was not completely received.
+func TestOpenRemovesIncompleteImages(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	f, err := s.CreateImage()
@@ -114,8 +114,9 @@ func TestLeftovers(t *testing.T) {
 	}
 }
 
-// TestMoveImageKeeps puts a cluster's own tokens and audit into a restored state, twice, as a member does that dies in between.
-func TestMoveImageKeeps(t *testing.T) {
+// TestMoveImageKeepsClusterRecords puts a cluster's own tokens and audit log into a restored state. It calls MoveImage twice, as a member
+// does after a crash.
+func TestMoveImageKeepsClusterRecords(t *testing.T) {
 	record := func(space task.DocumentSpace, name, value string) task.Record {
 		return task.Record{Kind: task.KindDocument, Key: append([]byte{byte(space)}, name...), Value: []byte(value)}
 	}
@@ -144,7 +145,7 @@ func TestMoveImageKeeps(t *testing.T) {
 				must(t, err)
 			}
 			must(t, to.Replace(path))
-			clear(m.records[task.KindAudit]) // the backup's
+			clear(m.records[task.KindAudit]) // the backup's audit log is dropped
 			for _, r := range c.want {
 				m.records[r.Kind][string(r.Key)] = r.Value
 			}

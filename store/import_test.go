@@ -8,9 +8,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestPutBack deletes a finished task, puts it back and finishes it again, with and without a checkpoint at each step: the file has
-// the last life of the task, with its payload.
-func TestPutBack(t *testing.T) {
+// TestReimportedTaskReplacesDeletedOne deletes a finished task, imports it and finishes it again, with every combination of checkpoints
+// between the steps. The file must hold the imported task and its payload.
+func TestReimportedTaskReplacesDeletedOne(t *testing.T) {
 	const steps = 4
 	for when := range 1 << steps {
 		t.Run(fmt.Sprintf("%04b", when), func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestPutBack(t *testing.T) {
 			payload, err := viewTest(t, d.s).Payload(1)
 			must(t, err)
 			if got.State != task.Pending || string(payload) != "second" {
-				t.Fatalf("put back: %v with %q", got.State, payload)
+				t.Fatalf("import: %v with %q", got.State, payload)
 			}
 			d.apply(&task.Cancel{IDs: []task.ID{1}})
 			loadTest(t, d)
@@ -46,8 +46,8 @@ func TestPutBack(t *testing.T) {
 	}
 }
 
-// TestPutBackAtOnce finishes a task twice before anything is written.
-func TestPutBackAtOnce(t *testing.T) {
+// TestTaskFinishesTwiceInOneCheckpoint checks that the index finds the second of the two history entries.
+func TestTaskFinishesTwiceInOneCheckpoint(t *testing.T) {
 	d := &driver{t: t, m: task.NewMachine(), s: openTest(t, t.TempDir())}
 	d.apply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: []byte("first")}}})
 	d.apply(&task.Cancel{IDs: []task.ID{1}})
@@ -69,11 +69,11 @@ func (d *driver) putBack(id task.ID, payload []byte) {
 		{ID: id, NewTask: task.NewTask{Queue: "q", Payload: payload}, State: task.Pending},
 	}}).Items[0]
 	if item.Code != task.OK {
-		d.t.Fatalf("put back: %v", item.Code)
+		d.t.Fatalf("import: %v", item.Code)
 	}
 }
 
-// loadTest checkpoints, and loads what was written: the state is the same.
+// loadTest writes a checkpoint, loads it, and checks that the state hash is unchanged.
 func loadTest(t *testing.T, d *driver) *task.Machine {
 	t.Helper()
 	d.checkpoint(0)

@@ -8,23 +8,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The index history_id finds a finished task by its ID. What one checkpoint adds to the history of a queue is a run. A
-// value lists the tasks of a run whose IDs agree in all but the low ten bits: IDs are handed out in order and tasks
-// finish in about that order, so that a run has few of these groups, whatever the number of its tasks. Key: the group,
-// the queue, and the run's first sequence. Value, after its checksum:
+// The history_id bucket is an index from task IDs to locations in the history.
+//
+// A run is the sequence of tasks that one checkpoint adds to the history of one queue. A group is a set of IDs that differ only in their
+// low ten bits. Each index value lists the tasks of one group in one run. IDs are assigned in order and tasks finish in roughly that order,
+// so even a large run needs few values.
+//
+// The key is the group, the queue number and the run's first sequence number. A task's distance is its sequence number minus the run's
+// first. The value is a checksum followed by:
 //
 //	largest distance(4)
-//	by ascending ID: low bits of the ID(2), distance of its sequence from the run's first(4)
+//	for each task, by ascending ID: low bits of the ID(2), distance(4)
 //
-// Invariant: the chunk that holds the sequence at the largest distance names the run and holds an ID of the group, so
-// that trimming that chunk finds the value and deletes it.
+// Invariant: the chunk that holds the task at the largest distance records the same run and contains an ID of the group. Trimming that
+// chunk can therefore compute the key and delete the value.
 const (
 	groupBits  = 10
 	indexHead  = crcSize + 4
 	indexEntry = 2 + 4
 )
 
-// indexKey is a key of history_id.
+// indexKey returns a key of the history_id bucket.
 func indexKey(group uint64, queue uint32, run uint64) [20]byte {
 	var k [20]byte
 	binary.BigEndian.PutUint64(k[:], group)
@@ -33,35 +37,35 @@ func indexKey(group uint64, queue uint32, run uint64) [20]byte {
 	return k
 }
 
-// place is where a finished task is.
-type place struct {
+// location is the position of a finished task in the history.
+type location struct {
 	id       task.ID
 	queue    uint32
 	run      uint64
 	distance uint32
 }
 
-// sortPlaces orders places by the key of the index that they belong under.
-func sortPlaces(p []place) {
-	slices.SortFunc(p, func(a, b place) int {
+// sortLocations sorts locations by index key, then by ID, and then newest first.
+func sortLocations(p []location) {
+	slices.SortFunc(p, func(a, b location) int {
 		return cmp.Or(cmp.Compare(a.id>>groupBits, b.id>>groupBits), cmp.Compare(a.queue, b.queue),
 			cmp.Compare(a.run, b.run), cmp.Compare(a.id, b.id), cmp.Compare(b.distance, a.distance))
 	})
 }
 
-// lastPlaces keeps of sorted places the last one of each task in a run: one that finished, was deleted and put back, and finished
-// again before it was written has several.
-func lastPlaces(p []place) []place {
-	return slices.CompactFunc(p, func(a, b place) bool { return a.id == b.id && sameIndexKey(a, b) })
+// latestLocations reduces sorted locations to the newest one for each task in a run. A task has several if it finished, was deleted and
+// imported, and finished again between two checkpoints.
+func latestLocations(p []location) []location {
+	return slices.CompactFunc(p, func(a, b location) bool { return a.id == b.id && sameIndexKey(a, b) })
 }
 
-// sameIndexKey reports whether two places belong under the same key.
-func sameIndexKey(a, b place) bool {
+// sameIndexKey reports whether two locations are stored under the same index key.
+func sameIndexKey(a, b location) bool {
 	return a.id>>groupBits == b.id>>groupBits && a.queue == b.queue && a.run == b.run
 }
 
-// encodeIndex writes the value for sorted places of one key.
-func encodeIndex(a *arena, key []byte, places []place) []byte {
+// encodeIndex returns the index value for sorted locations that share one key.
+func encodeIndex(a *arena, key []byte, places []location) []byte {
 	b := a.make(indexHead + len(places)*indexEntry)
 	var largest uint32
 	for i, p := range places {
@@ -75,7 +79,7 @@ func encodeIndex(a *arena, key []byte, places []place) []byte {
 	return b
 }
 
-// index reads a value of history_id.
+// index is a decoded value of the history_id bucket.
 type index struct {
 	largest uint32
 	entries []byte
@@ -92,7 +96,7 @@ func decodeIndex(key, b []byte) (index, error) {
 	return index{largest: binary.BigEndian.Uint32(v), entries: v[4:]}, nil
 }
 
-// find returns the distance of the task with the ID.
+// find returns the distance of the task with the given ID, which must be in the value's group.
 func (x index) find(id task.ID) (uint32, bool) {
 	low := uint16(id & (1<<groupBits - 1))
 	for e := x.entries; len(e) > 0; e = e[indexEntry:] {

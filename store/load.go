@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Load builds the machine from the file. Payloads stay on disk, and are verified when they are read. task.ErrNewerLevel: the
-// file is a newer version's.
+// Load builds the state machine from the state file. Payloads stay on disk and are verified when they are read. Load returns
+// task.ErrNewerLevel if the state has an unsupported feature level.
 func (s *Store) Load() (*task.Machine, Position, error) {
 	v, err := s.View()
 	if err != nil {
@@ -25,9 +25,8 @@ func (s *Store) Load() (*task.Machine, Position, error) {
 	return m, v.position, nil
 }
 
-// Machine builds the machine from the view. Payloads stay on disk, and are verified when they are read.
-//
-// task.ErrNewerLevel: the state is at a higher feature level than supported.
+// Machine builds the state machine from the view. Payloads stay on disk and are verified when they are read. Machine returns
+// task.ErrNewerLevel if the state's feature level is higher than supported.
 func (v *View) Machine(supported uint32) (*task.Machine, error) {
 	l := task.NewLoader(supported)
 	if err := v.load(l); err != nil {
@@ -36,20 +35,20 @@ func (v *View) Machine(supported uint32) (*task.Machine, error) {
 	return l.Machine()
 }
 
-// loader is what takes the records: a task.Loader. The slices are valid during the call only.
+// loader receives the records of a state file. task.Loader implements it. The slices are valid only during each call.
 type loader interface {
 	Record(k task.Kind, key, value []byte) error
 	Task(t *task.LoadedTask) error
 }
 
-// load streams all live records, in the order that task.Loader asks for.
+// load passes all records and live tasks to l, in the order that task.Loader requires.
 func (v *View) load(l loader) error {
 	for _, kind := range task.Kinds {
 		bucket := bucketOf(kind)
 		var key, value []byte
 		decode := func(k, framed []byte) (err error) {
 			if len(k) == 0 || k[0] != byte(kind) {
-				return corrupt(bucket, k, "key of another kind")
+				return corrupt(bucket, k, "key is not valid for this record kind")
 			}
 			key = k[1:]
 			value, err = unframe(bucket, k, framed)
@@ -63,12 +62,12 @@ func (v *View) load(l loader) error {
 }
 
 const (
-	// loadBatch is how many tasks are decoded together, and loadAhead how many such batches may wait to be loaded.
+	// loadBatch is the number of tasks per decoded batch. loadAhead is the number of batches that can wait for the loader.
 	loadBatch = 512
 	loadAhead = 4
 )
 
-// loadTasks streams the live tasks. They are read, verified and decoded on a goroutine of their own, ahead of the loader.
+// loadTasks passes the live tasks to l. A separate goroutine reads, verifies and decodes them ahead of the loader.
 func (v *View) loadTasks(l loader) error {
 	decoded, spare := make(chan []task.LoadedTask, loadAhead), make(chan []task.LoadedTask, loadAhead+2)
 	for range cap(spare) {
@@ -92,10 +91,10 @@ func (v *View) loadTasks(l loader) error {
 	return cmp.Or(err, reading)
 }
 
-// errStopped ends a walk through tasks that nobody takes any more.
+// errStopped ends decodeTasks after the loader has failed.
 var errStopped = errors.New("stopped")
 
-// decodeTasks sends the live tasks, in batches that it takes from spare.
+// decodeTasks sends the live tasks in batches, reusing the slices that it receives from spare.
 func (v *View) decodeTasks(to chan<- []task.LoadedTask, spare <-chan []task.LoadedTask, stop <-chan struct{}) error {
 	batch := <-spare
 	decode := func(k, b []byte) error {
@@ -125,15 +124,15 @@ func (v *View) decodeTasks(to chan<- []task.LoadedTask, spare <-chan []task.Load
 	return err
 }
 
-// each walks a bucket in the order of its keys. decode reads and verifies a record under guard; take, which is code of
-// others, then uses it outside of it.
+// each iterates over a bucket in key order. For each record it calls decode under guard, and then take outside guard, so that a panic in
+// the caller's code is not reported as corruption.
 func (v *View) each(bucket string, decode func(k, value []byte) error, take func() error) error {
 	var c *bbolt.Cursor
 	var k, value []byte
 	step := func() error {
 		if c == nil {
 			b := v.tx.Bucket([]byte(bucket))
-			if b == nil { // of a kind of which nothing has been written yet
+			if b == nil { // no record of this kind has been written
 				return nil
 			}
 			c = b.Cursor()

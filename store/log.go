@@ -19,31 +19,31 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// LogStore is the Raft log and the votes: raft-boltdb with a checksum over each entry and each value, the watchdog,
-// and an account of the bytes. The entries are there or in segments of their own, see LogKind. It implements raft.LogStore and
-// raft.StableStore.
+// LogStore stores the Raft log, terms and votes. It implements raft.LogStore and raft.StableStore. Terms and votes are in a raft-boltdb
+// file, and entries are in the same file or in segments; see LogKind. LogStore checksums every entry and value, runs writes under the
+// watchdog, and tracks the size of the log.
 type LogStore struct {
-	options Options
-	dir     Dir
-	metrics *logMetrics
-	ear     boltEar // of the file, with write held
+	options    Options
+	dir        Dir
+	metrics    *logMetrics
+	boltLogger boltErrorLogger // logger of bolt; used with write held
 
-	// write lets one write run at a time, so that the watchdog never times the wait for another; it guards the next
-	// four.
+	// write serializes writes, so that the watchdog never counts the time spent waiting for another write. It guards the next four fields.
 	write   sync.Mutex
-	pieces  []raft.Log          // StoreLogs' own
-	failed  error               // of a write, after which none is tried again
-	conf    map[string]struct{} // the keys that have been set
-	rewound uint64              // the lowest index that was written or deleted at the end since a vacuum last looked
+	pieces  []raft.Log          // buffer reused by storePieces
+	failed  error               // fatal write error, returned by all later writes
+	conf    map[string]struct{} // keys in the conf bucket
+	rewound uint64              // lowest index written or truncated since a vacuum last reset this field
 
-	// file guards bolt, which a vacuum replaces with both locks held: writes read it under write, all else under this.
+	// file guards bolt. A vacuum replaces bolt while holding both write and file, so either lock is sufficient to read it. Writes use
+	// write, and everything else uses file.
 	file sync.RWMutex
 	bolt *raftboltdb.BoltStore
 
-	segments *wal.Log // the entries; nil: they are in bolt
+	segments *wal.Log // nil if the entries are in bolt
 	sizes    logSizes
-	// written is for how long the file has been written.
-	written usage
+	// written measures the total time spent in writes.
+	written busyTimer
 
 	vacuum sync.Mutex // held by a running vacuum
 }
@@ -59,9 +59,9 @@ const (
 	bucketConf = "conf"
 )
 
-// OpenLog opens the log of a data directory that an open Store holds; it makes one if there is none.
+// OpenLog opens the log in a data directory, creating it if necessary. The directory must be locked by an open Store.
 //
-// ErrCorrupt: the files aren't sound, or entries are missing in the middle.
+// OpenLog returns ErrCorrupt if the files are damaged or the entries have a gap.
 func OpenLog(o Options) (*LogStore, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func OpenLog(o Options) (*LogStore, error) {
 	return l, nil
 }
 
-// openLog opens the files as they are, or makes them.
+// openLog opens or creates the log's files, without converting them to another kind.
 func openLog(o Options) (*LogStore, error) {
 	l := &LogStore{options: o, dir: Dir(o.Dir), conf: map[string]struct{}{}}
 	if err := createLog(l.dir, cmp.Or(o.LogKind, DefaultLogKind)); err != nil {
@@ -89,13 +89,13 @@ func openLog(o Options) (*LogStore, error) {
 	}
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}
 	var err error
-	if l.bolt, err = openLogFile(l.dir.Log(), l.ear.options(o.reserve()), walk); err != nil {
+	if l.bolt, err = openLogFile(l.dir.Log(), l.boltLogger.options(o.reserve()), walk); err != nil {
 		return nil, err
 	}
 	if walk.elsewhere {
 		err = l.openSegments(wal.Open)
 	} else {
-		err = os.RemoveAll(l.dir.Segments()) // a conversion left them when it died
+		err = os.RemoveAll(l.dir.Segments()) // left by a conversion, which may have crashed
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.bolt.Close())
@@ -103,7 +103,7 @@ func openLog(o Options) (*LogStore, error) {
 	return l, nil
 }
 
-// openLogFile opens a file of a log that must exist, and verifies its pages.
+// openLogFile verifies the pages of an existing raft.db file and opens it.
 func openLogFile(path string, options *bbolt.Options, walk *logWalk) (bolt *raftboltdb.BoltStore, err error) {
 	if err := pages.Check(path, walk); err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func openLogFile(path string, options *bbolt.Options, walk *logWalk) (bolt *raft
 	return bolt, openError(path, err)
 }
 
-// Close waits for a vacuum to notice, and closes the file.
+// Close rejects further writes, waits for a running vacuum to stop, and closes the files.
 func (l *LogStore) Close() error {
 	l.write.Lock()
 	if l.failed == nil {
@@ -135,23 +135,24 @@ func (l *LogStore) closeFiles() (err error) {
 	if l.segments != nil {
 		err = l.segments.Close()
 	}
-	if l.bolt != nil { // else raft.db is damaged, and a repair reads the segments
+	if l.bolt != nil { // nil when a repair reads the segments of a log whose raft.db is damaged
 		err = errors.Join(err, l.bolt.Close())
 	}
 	return err
 }
 
-// Written is for how long the log has been written until now, all writes together.
+// Written returns the total time spent writing the log up to now, including a write in progress.
 func (l *LogStore) Written(now time.Time) time.Duration { return l.written.until(now) }
 
-// read runs a read of the file.
+// read calls fn with the bolt store, under the file lock and guard.
 func (l *LogStore) read(fn func(*raftboltdb.BoltStore) error) error {
 	l.file.RLock()
 	defer l.file.RUnlock()
 	return guard(func() error { return fn(l.bolt) })
 }
 
-// change runs one write. An error other than ErrNoSpace is the last: later writes return it too.
+// change runs one write under the write lock and the watchdog. Any error other than ErrNoSpace leaves the disk in an unknown state, so all
+// later writes fail with the same error.
 func (l *LogStore) change(op string, fn func() error) error {
 	l.write.Lock()
 	defer l.write.Unlock()
@@ -159,7 +160,7 @@ func (l *LogStore) change(op string, fn func() error) error {
 		return l.failed
 	}
 	start := l.options.Now()
-	stop := l.ear.during(l.options.Watchdog.Start(op))
+	stop := l.boltLogger.stopOnError(l.options.Watchdog.Start(op))
 	l.written.begin(time.Now())
 	err := disk.NoSpace(guard(fn))
 	l.written.end(time.Now())
@@ -177,7 +178,7 @@ func (l *LogStore) change(op string, fn func() error) error {
 // StoreLog writes an entry durably.
 func (l *LogStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs writes entries durably, all or none.
+// StoreLogs writes entries atomically and durably.
 func (l *LogStore) StoreLogs(logs []*raft.Log) error {
 	return l.change("store_logs", func() error {
 		for _, log := range logs {
@@ -214,11 +215,12 @@ func (l *LogStore) storePieces(logs []*raft.Log) error {
 	if len(logs) > 0 {
 		l.rewound = min(l.rewound, logs[0].Index)
 	}
-	defer clear(l.pieces) // they keep the entries' memory
+	defer clear(l.pieces) // do not retain the entries' data
 	return l.bolt.StoreLogs(pointers)
 }
 
-// DeleteRange deletes the entries from first to last durably. Those that a crash brings back were deleted at the beginning, and not much before.
+// DeleteRange deletes the entries from first to last, inclusive. Deleting a suffix of the log is durable. A recently deleted prefix may
+// reappear after a crash; see wal.Log.DeleteFront.
 func (l *LogStore) DeleteRange(first, last uint64) error {
 	return l.change("delete_range", func() error {
 		if last >= l.sizes.last() {
@@ -238,11 +240,12 @@ func (l *LogStore) DeleteRange(first, last uint64) error {
 	})
 }
 
-// GetLog reads an entry. raft.ErrLogNotFound: there is none. ErrCorrupt: it isn't what was written.
+// GetLog reads an entry. It returns raft.ErrLogNotFound if the entry does not exist, and ErrCorrupt if it is damaged.
 func (l *LogStore) GetLog(index uint64, log *raft.Log) error {
 	err := l.getLog(index, log)
 	if errors.Is(err, ErrCorrupt) {
-		// Its pieces are read one by one: it may have been deleted or overwritten in between.
+		// The pieces of an entry are read in separate transactions, so a concurrent deletion or overwrite can look like corruption. Retry
+		// with writes blocked.
 		l.write.Lock()
 		defer l.write.Unlock()
 		err = l.getLog(index, log)
@@ -269,7 +272,7 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 		return err
 	}
 	if len(read.Data) < size {
-		data := append(make([]byte, 0, min(size, 1<<20)), read.Data...) // a damaged size must not take all memory
+		data := append(make([]byte, 0, min(size, 1<<20)), read.Data...) // limit the allocation, since size is unverified
 		for i := uint64(1); len(data) < size; i++ {
 			var piece raft.Log
 			if err := l.getPiece(pieceIndex(index)+i, &piece); errors.Is(err, raft.ErrLogNotFound) || err == nil && len(piece.Data) == 0 {
@@ -289,7 +292,7 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 	return nil
 }
 
-// getPiece reads one piece. What raft-boltdb can't decode is damaged.
+// getPiece reads one piece of an entry. It reports a decoding error from raft-boltdb as ErrCorrupt.
 func (l *LogStore) getPiece(index uint64, piece *raft.Log) error {
 	err := l.read(func(b *raftboltdb.BoltStore) error { return b.GetLog(index, piece) })
 	switch {
@@ -303,7 +306,7 @@ func (l *LogStore) getPiece(index uint64, piece *raft.Log) error {
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// FirstIndex is the index of the oldest entry; 0: none.
+// FirstIndex returns the index of the oldest entry, or 0 if the log is empty.
 func (l *LogStore) FirstIndex() (n uint64, err error) {
 	if l.segments != nil {
 		return l.segments.First(), nil
@@ -312,7 +315,7 @@ func (l *LogStore) FirstIndex() (n uint64, err error) {
 	return n >> pieceBits, err
 }
 
-// LastIndex is the index of the newest entry; 0: none.
+// LastIndex returns the index of the newest entry, or 0 if the log is empty.
 func (l *LogStore) LastIndex() (n uint64, err error) {
 	if l.segments != nil {
 		return l.segments.Last(), nil
@@ -329,15 +332,17 @@ func (l *LogStore) Set(key, value []byte) error {
 		l.conf[string(key)] = struct{}{}
 		err := l.bolt.Set(key, framed)
 		if err == nil && l.segments != nil {
-			// No entries are written to the file, so that the next write may be days away: until then a damaged meta page would
-			// lead to the file without this value.
+			// Write the value twice, so that both of bbolt's meta pages include it. If the newer meta page is damaged, bbolt falls back to
+			// the older one, and a member that forgets its vote could vote twice in a term. With entries in segments, the next write to
+			// this file could be days away.
 			err = l.bolt.Set(key, framed)
 		}
 		return err
 	})
 }
 
-// Get reads a value. raft knows the error of a value that was never set by its text, "not found".
+// Get reads a value. If the key was never set, it returns raft-boltdb's error unwrapped, because Raft recognizes that error by its text,
+// "not found".
 func (l *LogStore) Get(key []byte) (value []byte, err error) {
 	err = l.read(func(b *raftboltdb.BoltStore) (err error) { value, err = b.Get(key); return err })
 	if err != nil {
@@ -363,14 +368,14 @@ func (l *LogStore) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// sealSize is what a seal adds to an entry's extensions: the size of its data and its checksum.
+// sealSize is the size of the trailer that sealLog appends to an entry's extensions: the data size and the checksum.
 const sealSize = 4 + crcSize
 
-// maxLogData bounds an entry's data, in bytes, by the number of pieces that it can be cut into.
+// maxLogData is the size limit of an entry's data in bytes, which follows from the maximum number of pieces.
 const maxLogData = pieceSize << pieceBits
 
-// sealLog returns a copy of an entry whose extensions end with its size and checksum. Entries go to other members
-// through GetLog, which takes them off again.
+// sealLog returns a copy of log with its data size and checksum appended to its extensions. GetLog removes them again, so they are never
+// sent to other members.
 func sealLog(log *raft.Log) raft.Log {
 	sealed := *log
 	b := append(make([]byte, 0, len(log.Extensions)+sealSize), log.Extensions...)
@@ -379,7 +384,7 @@ func sealLog(log *raft.Log) raft.Log {
 	return sealed
 }
 
-// sealedSize is the size of the data of the entry whose first piece this is.
+// sealedSize returns the data size of a whole entry, given its first piece.
 func sealedSize(log *raft.Log) (int, error) {
 	n := len(log.Extensions) - sealSize
 	if n < 0 {
@@ -392,7 +397,7 @@ func sealedSize(log *raft.Log) (int, error) {
 	return int(size), nil
 }
 
-// unsealLog verifies an entry that was read, pieced together, and takes the seal off.
+// unsealLog verifies a reassembled entry and removes the trailer that sealLog added.
 func unsealLog(index uint64, log *raft.Log) error {
 	size, err := sealedSize(log)
 	if err != nil {
@@ -410,12 +415,12 @@ func unsealLog(index uint64, log *raft.Log) error {
 	return nil
 }
 
-// logChecksum covers all of an entry.
+// logChecksum returns the CRC-32C of all fields of an entry.
 func logChecksum(log *raft.Log) uint32 {
 	var head [37]byte
 	binary.BigEndian.PutUint64(head[:], log.Index)
 	binary.BigEndian.PutUint64(head[8:], log.Term)
-	binary.BigEndian.PutUint64(head[16:], uint64(log.AppendedAt.Unix())) // UnixNano would wrap
+	binary.BigEndian.PutUint64(head[16:], uint64(log.AppendedAt.Unix())) // UnixNano could overflow
 	binary.BigEndian.PutUint32(head[24:], uint32(log.AppendedAt.Nanosecond()))
 	binary.BigEndian.PutUint64(head[28:], uint64(len(log.Data)))
 	head[36] = byte(log.Type)
@@ -424,32 +429,32 @@ func logChecksum(log *raft.Log) uint32 {
 	return crc32.Update(sum, castagnoli, log.Extensions)
 }
 
-// logOverhead is about what an entry takes on disk besides its data.
+// logOverhead is the approximate size of an entry on disk in bytes, excluding its data and extensions.
 const logOverhead = 128
 
-// logSize is about how many bytes an entry takes.
+// logSize returns the approximate size of an entry on disk in bytes.
 func logSize(log *raft.Log) uint64 { return uint64(len(log.Data)+len(log.Extensions)) + logOverhead }
 
-// bbolt never splits a leaf of up to four values, however large: appending an entry of 256 KiB rewrites four or five of
-// them. An entry is therefore stored as pieces, under indexes of raft-boltdb's of their own: the entry's index in the
-// upper bits, the piece's number in the lower ones. The first piece has all of the entry but most of its data.
+// In raft.db, entries are split into pieces. bbolt never splits a leaf with four or fewer values, however large they are, so appending a
+// whole entry of 256 KiB would rewrite four or five such entries. Each piece has its own raft-boltdb index, with the entry's index in the
+// high bits and the piece number in the low pieceBits bits. The first piece also holds the entry's other fields.
 const (
 	pieceBits = 16
-	// pieceSize is how many bytes of data a piece has at most. With its frame it stays below 16 KiB: what it is encoded in doubles as
-	// it grows, and a leaf of two fits its pages. Readers take pieces of any size.
+	// pieceSize is the maximum number of data bytes in a piece. An encoded piece stays below 16 KiB, because the encoding buffer grows by
+	// doubling, and so that a leaf of two pieces fits its pages. Readers accept pieces of any size.
 	pieceSize = 16<<10 - 256
 
 	// maxLogIndex is the largest index of an entry.
 	maxLogIndex = 1<<(64-pieceBits) - 1
 )
 
-// pieceIndex is the index of an entry's first piece.
+// pieceIndex returns the raft-boltdb index of an entry's first piece.
 func pieceIndex(index uint64) uint64 { return index << pieceBits }
 
-// lastPieceIndex is the largest index that an entry's piece can have.
+// lastPieceIndex returns the largest raft-boltdb index that a piece of the entry can have.
 func lastPieceIndex(index uint64) uint64 { return index<<pieceBits | (1<<pieceBits - 1) }
 
-// appendPieces cuts a sealed entry into pieces. They share its data.
+// appendPieces splits a sealed entry into pieces and appends them to pieces. They share the entry's data.
 func appendPieces(pieces []raft.Log, sealed raft.Log) []raft.Log {
 	data := sealed.Data
 	sealed.Index = pieceIndex(sealed.Index)

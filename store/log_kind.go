@@ -15,23 +15,23 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// LogKind is where a log has its entries. Terms and votes are in raft.db whichever it is, and so is which it is.
+// LogKind selects where a log stores its entries. raft.db always holds the terms and votes, and records which kind the log is.
 type LogKind string
 
 const (
-	// LogBolt is raft.db: each write costs two fsyncs, and rewrites pages.
+	// LogBolt stores entries in raft.db. Each write takes two fsyncs and rewrites pages.
 	LogBolt LogKind = "bolt"
-	// LogWAL is a directory of segments, raft-log, that are only written at their end: one fsync. See package wal.
+	// LogWAL stores entries in append-only segments in the raft-log directory. Each write takes one fsync. See package wal.
 	LogWAL LogKind = "wal"
 
-	// DefaultLogKind is that of a new log.
+	// DefaultLogKind is the kind of a new log if Options.LogKind is empty.
 	DefaultLogKind = LogWAL
 )
 
-// LogKinds are all there are.
+// LogKinds returns all valid log kinds.
 func LogKinds() []LogKind { return []LogKind{LogWAL, LogBolt} }
 
-// Kind is where the log has its entries.
+// Kind returns the kind of the log.
 func (l *LogStore) Kind() LogKind {
 	if l.segments != nil {
 		return LogWAL
@@ -39,9 +39,8 @@ func (l *LogStore) Kind() LogKind {
 	return LogBolt
 }
 
-// HasLog reports whether a data directory has a log.
-//
-// ErrCorrupt: it has the entries of one, but not the votes.
+// HasLog reports whether a data directory has a log. It returns ErrCorrupt if segments contain entries but raft.db, which holds the votes,
+// is missing.
 func HasLog(dir string) (bool, error) {
 	d := Dir(dir)
 	there, err := exists(d.Log())
@@ -52,8 +51,7 @@ func HasLog(dir string) (bool, error) {
 	switch {
 	case left != nil:
 		if err = errors.Join(err, left.Close()); err != nil || left.Last() > 0 {
-			err = errors.Join(err, fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing: restore it, "+
-				"or run 'rowlock cluster rebuild'",
+			err = errors.Join(err, fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing: restore it, or run 'rowlock cluster rebuild'",
 				ErrCorrupt, d.Segments(), d.Log()))
 		}
 	case errors.Is(err, fs.ErrNotExist):
@@ -62,7 +60,8 @@ func HasLog(dir string) (bool, error) {
 	return false, err
 }
 
-// createLog makes the files of an empty log, if there is none. The segments come first: raft.db says whether they count.
+// createLog creates an empty log unless one exists. It creates raft.db last, because that file makes the segments part of a log. Empty
+// segments left by a crash are replaced by the next call.
 func createLog(d Dir, kind LogKind) error {
 	there, err := HasLog(string(d))
 	if err != nil || there {
@@ -78,7 +77,7 @@ func createLog(d Dir, kind LogKind) error {
 	})
 }
 
-// buildLog makes a log's file; fill may write to it.
+// buildLog creates a raft.db file of the given kind at path. If fill is not nil, it is called to write the contents.
 func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error) error {
 	b, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: true, BoltOptions: boltOptions(0)})
 	if err != nil {
@@ -101,8 +100,8 @@ func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error)
 	return errors.Join(err, db.Close())
 }
 
-// placeSegments makes segments beside their place, and moves them there when they are complete and durable. What was there before counted
-// for nothing.
+// placeSegments builds segments in tmp and moves them into the data directory once they are complete and durable. It replaces any existing
+// segments, so raft.db must not refer to them. fill may be nil.
 func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 	path := filepath.Join(tmp, filepath.Base(d.Segments()))
 	w, err := wal.Create(path)
@@ -121,10 +120,11 @@ func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 	return disk.MoveDurably(path, d.Segments())
 }
 
-// convert closes a log, and opens it with its entries where the options want them. Whoever dies in it leaves the log as it was, or converted:
-// the rename of raft.db decides.
+// convert closes l, converts the log to the kind in its options, and returns the reopened log. If the disk has no space for the copy, the
+// log keeps its current kind.
 //
-// Where there is no room for the copy, the log stays as it is.
+// A crash leaves either the old log or the converted one. The rename of raft.db is the commit point: new segments are durable before it,
+// and old segments are removed only after it, by openLog.
 func (l *LogStore) convert() (*LogStore, error) {
 	o := l.options
 	from, to := l.Kind(), o.LogKind
@@ -139,7 +139,7 @@ func (l *LogStore) convert() (*LogStore, error) {
 	return openLog(o)
 }
 
-// copyTo puts a copy of another kind in the log's place.
+// copyTo copies the log to the given kind and installs the copy in the data directory.
 func (l *LogStore) copyTo(kind LogKind) error {
 	tmp, err := os.MkdirTemp(l.dir.Incoming(), "convert")
 	if err != nil {
@@ -176,10 +176,10 @@ func (l *LogStore) copyTo(kind LogKind) error {
 	return disk.MoveDurably(path, l.dir.Log())
 }
 
-// convertStep is how many bytes of entries are converted at a time.
+// convertStep is the approximate number of bytes of entries that are converted at a time.
 const convertStep = 4 << 20
 
-// eachStep hands all entries over, some at a time.
+// eachStep passes all entries to take, in order and in batches of about convertStep bytes.
 func (l *LogStore) eachStep(take func([]*raft.Log) error) error {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {

@@ -17,14 +17,14 @@ import (
 	"github.com/rowlock/rowlock/store/pages"
 )
 
-// converted are options that want a kind of log.
+// converted returns test options that request the given kind of log.
 func converted(dir string, kind LogKind) Options {
 	o := testOptions(dir)
 	o.LogKind = kind
 	return o
 }
 
-// TestLogConversionModel changes a log at random, and has it converted at random when it is opened: it holds what it held.
+// TestLogConversionModel changes a log at random and reopens it as a random kind. Its contents must match the model.
 func TestLogConversionModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "rowlock-store") //nolint:usetesting // each check has one of its own
@@ -84,7 +84,7 @@ func TestConversionKeepsNewKeys(t *testing.T) {
 	reopen(LogBolt, m.compare)
 }
 
-// sampleLog makes a log of a kind with entries 5 to 64, and a term.
+// sampleLog creates a log of the given kind with entries 5 to 64 and a current term.
 func sampleLog(t *testing.T, dir string, kind LogKind) {
 	t.Helper()
 	l := newLogIn(t, dir, kind)
@@ -116,8 +116,9 @@ func compareSample(t *testing.T, l *LogStore) {
 	}
 }
 
-// TestKilledConversion kills a process that converts its log back and forth: the log is whole each time, and nothing is left over.
-func TestKilledConversion(t *testing.T) {
+// TestConversionSurvivesKill kills a process that converts its log back and forth. The log must be intact each time, with no leftover
+// segments.
+func TestConversionSurvivesKill(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	sampleLog(t, dir, LogBolt)
@@ -142,7 +143,7 @@ func TestKilledConversion(t *testing.T) {
 	}
 }
 
-// convertForever is what the process does that is killed.
+// convertForever converts the log back and forth until the process is killed.
 func convertForever(dir string) error {
 	s, err := Open(testOptions(dir))
 	if err != nil {
@@ -163,7 +164,7 @@ func convertForever(dir string) error {
 	}
 }
 
-// TestFullDiskConversion wants a log converted that has no room for a copy: it stays as it is, and serves.
+// TestFullDiskConversion checks that a log keeps its kind and stays usable if there is no space to convert it.
 func TestFullDiskConversion(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind LogKind) {
 		dir, _ := disktest.Small(t, 8<<20)
@@ -186,14 +187,14 @@ func TestFullDiskConversion(t *testing.T) {
 		must(t, err)
 		compareSample(t, l)
 		if l.Kind() != other {
-			t.Errorf("the log wasn't converted when there was room")
+			t.Errorf("the log was not converted although there was free space")
 		}
 		must(t, l.Close())
 	})
 }
 
-// TestEarlierVersionRefusesSegments walks the file of a log whose entries are in segments as versions do that know none: they find a bucket
-// that they don't know, whose name says what to do.
+// TestEarlierVersionRefusesSegments reads the raft.db of a segmented log as a version without segments would. That version must find an
+// unknown bucket whose name tells the operator what to do.
 func TestEarlierVersionRefusesSegments(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)
@@ -216,15 +217,15 @@ func (w *earlierWalk) Bucket(name string) (int, error) {
 
 func (w *earlierWalk) Leaf(string, []byte, []byte, int) error { return nil }
 
-// TestLostLogFiles takes one of the two parts of a log with segments away: it isn't taken for an empty one.
-func TestLostLogFiles(t *testing.T) {
+// TestPartlyMissingLogIsRejected removes either raft.db or the segments. The rest must not be opened as an empty log.
+func TestPartlyMissingLogIsRejected(t *testing.T) {
 	for _, path := range []func(Dir) string{Dir.Log, Dir.Segments} {
 		dir := t.TempDir()
 		openTest(t, dir)
 		sampleLog(t, dir, LogWAL)
 		must(t, os.RemoveAll(path(Dir(dir))))
 		if _, err := OpenLog(testOptions(dir)); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("without %s: %v", path(Dir(dir)), err)
+			t.Errorf("without %s: got %v, want ErrCorrupt", path(Dir(dir)), err)
 		}
 	}
 }
@@ -247,8 +248,8 @@ func TestUnfinishedLog(t *testing.T) {
 	}
 }
 
-// TestTrimmedSegments vacuums a log of segments.
-func TestTrimmedSegments(t *testing.T) {
+// TestVacuumRemovesUnusedSegments checks that a vacuum of a segmented log frees obsolete segments and the spare file.
+func TestVacuumRemovesUnusedSegments(t *testing.T) {
 	l, dir := newLog(t, LogWAL)
 	for i := uint64(1); i <= 200; i++ {
 		must(t, l.StoreLog(entry(i, 200<<10)))
@@ -262,11 +263,11 @@ func TestTrimmedSegments(t *testing.T) {
 	var got raft.Log
 	must(t, l.GetLog(200, &got))
 	if _, err := os.Stat(filepath.Join(Dir(dir).Segments(), "spare")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the spare file: %v", err)
+		t.Errorf("the spare file: got %v, want fs.ErrNotExist", err)
 	}
 }
 
-// TestVotesAreWrittenTwice damages one meta page after the other of a file that has votes only: the last one is there all the same.
+// TestVotesAreWrittenTwice damages each meta page of a segmented log's raft.db in turn. The latest term must survive.
 func TestVotesAreWrittenTwice(t *testing.T) {
 	dir := t.TempDir()
 	openTest(t, dir)

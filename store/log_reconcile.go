@@ -8,11 +8,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Reconcile drops a log that doesn't go with the state: one that ends before it, or whose entry at its index is of
-// another term (the state was installed from a leader while the log still held what was never committed). Such a log
-// makes installing snapshots an endless loop (raft#697). The state has everything that was committed up to its index.
+// Reconcile deletes the whole log if it does not match the state at position p, and reports whether it did. It must be called before the
+// log is used.
 //
-// Whoever goes on with a log calls it first. A log that begins after the state lacks what lies between: that is an error.
+// The log does not match if it ends before p, or if its entry at p.Index has another term. This happens when a snapshot from the leader was
+// installed while the log was behind or held uncommitted entries. With such a log, Raft installs snapshots in an endless loop (raft#697).
+// Deleting it is safe, because the state includes every committed entry up to p.
+//
+// Reconcile returns ErrCorrupt if there is a gap between the state and the start of the log.
 func (l *LogStore) Reconcile(p Position) (dropped bool, err error) {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
@@ -33,15 +36,16 @@ func (l *LogStore) Reconcile(p Position) (dropped bool, err error) {
 			return false, err
 		}
 		if entry.Term == p.Term {
-			return false, l.forgetReplaced(first, &entry)
+			return false, l.dropBeforeRestore(first, &entry)
 		}
 	}
 	return true, l.DeleteRange(first, last)
 }
 
-// forgetReplaced drops the entries from first on that lead to a restore, at whose entry the state is: the process died between
-// the swap of the state and that. Whoever is behind gets the state, not the entry, whose file nobody has any more.
-func (l *LogStore) forgetReplaced(first uint64, at *raft.Log) error {
+// dropBeforeRestore deletes the entries before at, the entry at the state's position, if at is an online restore. They remain if the
+// process crashed between installing the restored state and truncating the log. A lagging member must receive a snapshot instead of these
+// entries, because the image that the restore entry refers to no longer exists.
+func (l *LogStore) dropBeforeRestore(first uint64, at *raft.Log) error {
 	if first == at.Index || at.Type != raft.LogCommand || !task.Installs(at.Data) {
 		return nil
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// bucketElsewhere is in the file of a log whose entries are in segments. An earlier version, which knows none, finds a log without entries
-// otherwise: it refuses an unknown bucket, and tells its name.
+// bucketElsewhere is an empty bucket that marks a raft.db file whose entries are in segments. A version that does not support segments
+// would otherwise see an empty log. Such versions reject unknown buckets and print their names, so the name is a message to the operator.
 const bucketElsewhere = "its entries are in the directory raft-log: start a newer version of rowlock"
 
-// openSegments opens the entries of a log that has them in segments.
+// openSegments opens the segments with open and loads the sizes of their entries.
 func (l *LogStore) openSegments(open func(dir string) (*wal.Log, error)) error {
 	segments, err := open(l.dir.Segments())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +43,7 @@ func (l *LogStore) storeRecords(logs []*raft.Log) error {
 	return l.segments.Append(logs[0].Index, len(logs), func(i int, b []byte) []byte { return appendRecord(b, logs[i]) })
 }
 
-// deleteRecords deletes entries from the segments: all, or some from the beginning or up to the end.
+// deleteRecords deletes the entries in [from, to] from the segments. The range must be a prefix or suffix of the log.
 func (l *LogStore) deleteRecords(from, to uint64) error {
 	first, last := l.segments.First(), l.segments.Last()
 	switch {
@@ -54,7 +54,7 @@ func (l *LogStore) deleteRecords(from, to uint64) error {
 	case from <= first:
 		return l.segments.DeleteFront(to)
 	}
-	return fmt.Errorf("entries %d to %d are in the middle of those from %d to %d", from, to, first, last)
+	return fmt.Errorf("cannot delete entries %d to %d from the middle of a log with entries %d to %d", from, to, first, last)
 }
 
 func (l *LogStore) getRecord(index uint64, log *raft.Log) error {
@@ -70,8 +70,8 @@ func (l *LogStore) getRecord(index uint64, log *raft.Log) error {
 	return decodeRecord(index, b, log)
 }
 
-// recordHead is what an entry's record has before its extensions and data: the term, the type, the time of its appending in seconds and
-// nanoseconds, and the size of the extensions, big endian.
+// recordHead is the size of the fields that precede an entry's extensions and data in a segment: the term, the type, AppendedAt in seconds
+// and nanoseconds, and the size of the extensions. Integers are big-endian.
 const recordHead = 8 + 1 + 8 + 4 + 4
 
 func appendRecord(b []byte, log *raft.Log) []byte {
@@ -84,7 +84,7 @@ func appendRecord(b []byte, log *raft.Log) []byte {
 	return append(b, log.Data...)
 }
 
-// decodeRecord reads an entry, which keeps b.
+// decodeRecord decodes b into log, which then references b.
 func decodeRecord(index uint64, b []byte, log *raft.Log) error {
 	if len(b) < recordHead || binary.BigEndian.Uint32(b[21:]) > uint32(len(b)-recordHead) {
 		return fmt.Errorf("%w: the record is too short", ErrCorrupt)
@@ -101,7 +101,7 @@ func decodeRecord(index uint64, b []byte, log *raft.Log) error {
 	return nil
 }
 
-// trimSegments is the vacuum of segments: they have nothing free but the files that are kept for the next ones.
+// trimSegments implements Vacuum for LogWAL. Segments need no compaction, so it only removes the files that hold no entries.
 func (l *LogStore) trimSegments() (VacuumResult, error) {
 	start := l.options.Now()
 	before := int64(l.FileBytes())

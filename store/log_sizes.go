@@ -6,21 +6,21 @@ import (
 	"sync"
 )
 
-// logSizes is the account of the log's bytes: for each entry, the bytes of all up to it. It takes 8 bytes an entry.
+// logSizes tracks the size of the log as a running total per entry. It uses 8 bytes of memory per entry.
 //
-// Invariant: entries adjoin; entry first+i ends at ends[i], and the first begins at base.
+// Invariant: the entries are consecutive. Entry first starts at offset base, and entry first+i ends at ends[i].
 type logSizes struct {
-	mu    sync.Mutex // guards the rest
-	first uint64
-	base  uint64
-	ends  []uint64
-	gone  int // ends before those, in the same memory
+	mu      sync.Mutex // guards the fields below
+	first   uint64
+	base    uint64
+	ends    []uint64
+	dropped int // deleted elements that precede ends in its backing array
 
-	pieces uint64 // that load has seen of the last entry
+	pieces uint64 // number of pieces of the last entry that load has seen
 }
 
-// load takes a piece of an entry that is in the file, in the order of their indexes. A missing last piece shows when the
-// entry is read.
+// load adds a piece found in raft.db. Pieces must arrive in index order. It returns ErrCorrupt for a gap, but missing pieces at the end of
+// an entry are detected only when the entry is read.
 func (s *logSizes) load(index, piece, size uint64) error {
 	next := s.first + uint64(len(s.ends))
 	switch {
@@ -33,10 +33,10 @@ func (s *logSizes) load(index, piece, size uint64) error {
 		s.pieces = 1
 		return nil
 	}
-	return fmt.Errorf("%w: raft log: something is missing before piece %d of entry %d", ErrCorrupt, piece, index)
+	return fmt.Errorf("%w: raft log: data is missing before piece %d of entry %d", ErrCorrupt, piece, index)
 }
 
-// set notes an entry that was written behind the others, or in place of them from its index on.
+// set records the size of a written entry, and discards the sizes previously recorded at or after its index.
 func (s *logSizes) set(index, size uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +47,7 @@ func (s *logSizes) set(index, size uint64) {
 	s.ends = append(s.ends, s.end()+size)
 }
 
-// last is the index of the newest entry; 0: there is none.
+// last returns the index of the newest entry, or 0 if the log is empty.
 func (s *logSizes) last() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,7 +57,7 @@ func (s *logSizes) last() uint64 {
 	return s.first + uint64(len(s.ends)) - 1
 }
 
-// end is where the last entry ends.
+// end returns the offset at which the last entry ends. The caller must hold s.mu.
 func (s *logSizes) end() uint64 {
 	if len(s.ends) == 0 {
 		return s.base
@@ -65,7 +65,7 @@ func (s *logSizes) end() uint64 {
 	return s.ends[len(s.ends)-1]
 }
 
-// delete notes that entries are gone: all, or some from the beginning or up to the end, as raft deletes them.
+// delete removes the entries in [from, to]. The range must be a prefix or suffix of the log, which is all that Raft deletes.
 func (s *logSizes) delete(from, to uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,22 +79,23 @@ func (s *logSizes) delete(from, to uint64) {
 		s.base = s.ends[n-1]
 		s.ends = s.ends[n:]
 		s.first = to + 1
-		if s.gone += int(n); s.gone > len(s.ends) { // rarely: there may be millions, and few are deleted at a time
-			s.ends, s.gone = append(make([]uint64, 0, len(s.ends)+1024), s.ends...), 0
+		// Copy only when most of the array is unused, because the log can have millions of entries and each call deletes few.
+		if s.dropped += int(n); s.dropped > len(s.ends) {
+			s.ends, s.dropped = append(make([]uint64, 0, len(s.ends)+1024), s.ends...), 0
 		}
 	default:
 		s.ends = s.ends[:from-s.first]
 	}
 }
 
-// Bytes is about how many bytes the entries of the log take.
+// Bytes returns the approximate size of the log's entries in bytes.
 func (l *LogStore) Bytes() uint64 {
 	l.sizes.mu.Lock()
 	defer l.sizes.mu.Unlock()
 	return l.sizes.end() - l.sizes.base
 }
 
-// FileBytes is the size of the log's files, with what is free in them; 0 where it can't be read.
+// FileBytes returns the size of the log's files, including free space. Files that cannot be read count as 0.
 func (l *LogStore) FileBytes() uint64 {
 	n := uint64(fileSize(l.dir.Log()))
 	if l.segments != nil {
@@ -103,7 +104,7 @@ func (l *LogStore) FileBytes() uint64 {
 	return n
 }
 
-// FreeBytes is how much of the files holds nothing.
+// FreeBytes returns the approximate number of unused bytes in the log's files.
 func (l *LogStore) FreeBytes() uint64 {
 	l.file.RLock()
 	free := uint64(l.bolt.Stats().FreeAlloc)
@@ -116,15 +117,15 @@ func (l *LogStore) FreeBytes() uint64 {
 	return free
 }
 
-// Entries is how many entries the log holds.
+// Entries returns the number of entries in the log.
 func (l *LogStore) Entries() int {
 	l.sizes.mu.Lock()
 	defer l.sizes.mu.Unlock()
 	return len(l.sizes.ends)
 }
 
-// KeepFrom is the lowest index such that it and all later entries take at most so many bytes: what is below may be
-// deleted to bound the log. It is one behind the last index if not even that entry fits; 0: the log is empty.
+// KeepFrom returns the first index of the longest suffix of the log that fits in the given number of bytes. Deleting the earlier entries
+// limits the log to that size. It returns the last index plus one if not even the last entry fits, and 0 if the log is empty.
 func (l *LogStore) KeepFrom(bytes uint64) uint64 {
 	s := &l.sizes
 	s.mu.Lock()
@@ -139,7 +140,7 @@ func (l *LogStore) KeepFrom(bytes uint64) uint64 {
 	return s.first + 1 + uint64(sort.Search(len(s.ends), func(i int) bool { return end-s.ends[i] <= bytes }))
 }
 
-// BytesBehind is about how many bytes the entries behind an index take.
+// BytesBehind returns the approximate size in bytes of the entries after index.
 func (l *LogStore) BytesBehind(index uint64) uint64 {
 	s := &l.sizes
 	s.mu.Lock()

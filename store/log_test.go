@@ -26,7 +26,7 @@ func openLogTest(t testing.TB, dir string) *LogStore {
 	return l
 }
 
-// newLog opens a log in a directory of its own, whose store is open.
+// newLog opens a new log in a temporary directory that an open Store has locked.
 func newLog(t testing.TB, kind LogKind) (*LogStore, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -34,7 +34,7 @@ func newLog(t testing.TB, kind LogKind) (*LogStore, string) {
 	return newLogIn(t, dir, kind), dir
 }
 
-// newLogIn makes a log of a kind: whoever opens it again finds it so.
+// newLogIn creates and opens a log of the given kind in dir.
 func newLogIn(t testing.TB, dir string, kind LogKind) *LogStore {
 	t.Helper()
 	must(t, createLog(Dir(dir), kind))
@@ -95,7 +95,7 @@ func testLogStore(t *testing.T, kind LogKind) {
 			err := l.GetLog(want.Index, &got)
 			if want.Index < first || want.Index > last {
 				if !errors.Is(err, raft.ErrLogNotFound) {
-					t.Errorf("entry %d: %v", want.Index, err)
+					t.Errorf("entry %d: got %v, want raft.ErrLogNotFound", want.Index, err)
 				}
 			} else if err != nil || !sameEntry(&got, want) {
 				t.Errorf("entry %d is %+v, %v", want.Index, got, err)
@@ -117,7 +117,7 @@ func TestStableStore(t *testing.T) { eachKind(t, testStableStore) }
 func testStableStore(t *testing.T, kind LogKind) {
 	l, dir := newLog(t, kind)
 	for _, k := range []string{"a", "b"} {
-		// raft compares the text.
+		// Raft compares the error text.
 		if _, err := l.Get([]byte(k)); err == nil || err.Error() != "not found" {
 			t.Errorf("a value never set: %v", err)
 		}
@@ -141,14 +141,14 @@ func testStableStore(t *testing.T, kind LogKind) {
 		t.Errorf("%d, %v", n, err)
 	}
 	if _, err := l.GetUint64([]byte("a")); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a number that is none: %v", err)
+		t.Errorf("a value that is not a number: got %v, want ErrCorrupt", err)
 	}
 }
 
-// TestRaftRuns runs raft itself on the log, stops it, and starts it again.
-func TestRaftRuns(t *testing.T) { eachKind(t, testRaftRuns) }
+// TestRaftRestartsFromLog runs Raft on the log and restarts it twice. It must replay all earlier commands.
+func TestRaftRestartsFromLog(t *testing.T) { eachKind(t, testRaftRestartsFromLog) }
 
-func testRaftRuns(t *testing.T, kind LogKind) {
+func testRaftRestartsFromLog(t *testing.T, kind LogKind) {
 	dir := t.TempDir()
 	openTest(t, dir)
 	must(t, createLog(Dir(dir), kind))
@@ -214,7 +214,7 @@ func testLogBytes(t *testing.T, kind LogKind) {
 	check(100, 119)
 	must(t, l.DeleteRange(100, 104))
 	check(105, 119)
-	must(t, l.DeleteRange(115, 119)) // a new leader's entries take their place
+	must(t, l.DeleteRange(115, 119)) // a new leader's entries replace these
 	check(105, 114)
 	must(t, l.StoreLogs([]*raft.Log{entry(115, size), entry(116, size)}))
 	check(105, 116)
@@ -231,8 +231,7 @@ func testLogBytes(t *testing.T, kind LogKind) {
 	}
 }
 
-// TestFlippedBitsOfTheLog flips bits all over the log's file: each entry and value that is read is what was written, or
-// is refused.
+// TestFlippedBitsOfTheLog flips bits throughout raft.db. Reading must return the original entries and values, or ErrCorrupt.
 func TestFlippedBitsOfTheLog(t *testing.T) {
 	l, dir := newLog(t, LogBolt)
 	var logs []*raft.Log
@@ -251,8 +250,8 @@ func TestFlippedBitsOfTheLog(t *testing.T) {
 	must(t, err)
 	defer f.Close()
 	refused := 0
-	for at := 2 * file.pageSize; at < file.used; at += 23 { // a damaged meta page leads to the write before
-		_, err := f.WriteAt(data[:file.used], 0) // opening it has written to it
+	for at := 2 * file.pageSize; at < file.used; at += 23 { // skip the meta pages, whose damage selects the previous write
+		_, err := f.WriteAt(data[:file.used], 0) // restore the file, which opening has modified
 		must(t, err)
 		_, err = f.WriteAt([]byte{data[at] ^ 1<<(at%8)}, int64(at))
 		must(t, err)
@@ -263,11 +262,11 @@ func TestFlippedBitsOfTheLog(t *testing.T) {
 		}
 	}
 	if refused == 0 {
-		t.Error("no flip shows")
+		t.Error("no flip was detected")
 	}
 }
 
-// readLog reads all of a log and compares it.
+// readLog reads the whole log in dir and compares it with want.
 func readLog(dir string, want []*raft.Log) (err error) {
 	l, err := OpenLog(testOptions(dir))
 	if err != nil {
@@ -297,10 +296,10 @@ func readLog(dir string, want []*raft.Log) (err error) {
 	return err
 }
 
-// TestPieces stores entries of the sizes at which the number of their pieces changes.
-func TestPieces(t *testing.T) { eachKind(t, testPieces) }
+// TestEntrySizesAtPieceBoundaries stores entries at the sizes at which the number of pieces changes.
+func TestEntrySizesAtPieceBoundaries(t *testing.T) { eachKind(t, testEntrySizesAtPieceBoundaries) }
 
-func testPieces(t *testing.T, kind LogKind) {
+func testEntrySizesAtPieceBoundaries(t *testing.T, kind LogKind) {
 	l, dir := newLog(t, kind)
 	var logs []*raft.Log
 	for _, n := range []int{0, 1, pieceSize - 1, pieceSize, pieceSize + 1, 2 * pieceSize, 2*pieceSize + 1, 512 << 10} {
@@ -317,11 +316,11 @@ func testPieces(t *testing.T, kind LogKind) {
 	must(t, readLog(dir, logs))
 }
 
-// TestMissing opens and reads logs that have lost entries, or pieces of one.
-func TestMissing(t *testing.T) {
+// TestMissingPiecesAreDetected opens and reads logs that have lost an entry or a piece of one.
+func TestMissingPiecesAreDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to uint64
-		opens    bool // it shows only when the entry is read
+		opens    bool // whether the loss is detected only when the entry is read
 	}{
 		"entry":        {pieceIndex(2), lastPieceIndex(2), false},
 		"first piece":  {pieceIndex(2), pieceIndex(2), false},
@@ -340,26 +339,26 @@ func TestMissing(t *testing.T) {
 				err = l.GetLog(2, new(raft.Log))
 			}
 			if !errors.Is(err, ErrCorrupt) {
-				t.Errorf("%v", err)
+				t.Errorf("got %v, want ErrCorrupt", err)
 			}
 		})
 	}
 }
 
-func TestLogBounds(t *testing.T) { eachKind(t, testLogBounds) }
+func TestLogRejectsIndexOutOfBounds(t *testing.T) { eachKind(t, testLogRejectsIndexOutOfBounds) }
 
-func testLogBounds(t *testing.T, kind LogKind) {
+func testLogRejectsIndexOutOfBounds(t *testing.T, kind LogKind) {
 	l, _ := newLog(t, kind)
 	if err := l.GetLog(maxLogIndex+1, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
-		t.Errorf("an index out of bounds: %v", err)
+		t.Errorf("an index out of bounds: got %v, want raft.ErrLogNotFound", err)
 	}
 	if err := l.StoreLog(&raft.Log{Index: maxLogIndex + 1}); err == nil {
 		t.Error("an index out of bounds is stored")
 	}
 }
 
-// TestHungLog hangs a write: the watchdog tells of it, and not of the writes that wait for it.
-func TestHungLog(t *testing.T) {
+// TestWatchdogReportsOnlyTheHungWrite blocks one write. The watchdog must not also report the writes that wait for its lock.
+func TestWatchdogReportsOnlyTheHungWrite(t *testing.T) {
 	hung := make(chan string, 10)
 	o := testOptions(t.TempDir())
 	o.Watchdog = disk.NewWatchdog(80*time.Millisecond, func(op string, _ time.Duration) { hung <- op })
@@ -373,23 +372,23 @@ func TestHungLog(t *testing.T) {
 		done <- l.change("slow", func() error { close(started); <-release; return nil })
 	}()
 	<-started
-	go func() { done <- l.Set([]byte("k"), []byte("v")) }() // waits for the slow one's lock
+	go func() { done <- l.Set([]byte("k"), []byte("v")) }() // waits for the slow write's lock
 	if op := <-hung; op != "slow" {
-		t.Errorf("told of %s", op)
+		t.Errorf("reported %q, want slow", op)
 	}
-	stop := o.Watchdog.Start("later") // whatever had begun before is told before
+	stop := o.Watchdog.Start("later") // any operation that started earlier is reported first
 	if op := <-hung; op != "later" {
-		t.Errorf("told of %s too", op)
+		t.Errorf("reported %q, want later", op)
 	}
 	stop()
 	close(release)
 	must(t, errors.Join(<-done, <-done))
 }
 
-// TestFailedWrite fails a write other than for lack of space: it is the last.
-func TestFailedWrite(t *testing.T) { eachKind(t, testFailedWrite) }
+// TestWriteErrorIsPermanent checks that all writes fail after an error other than ErrNoSpace.
+func TestWriteErrorIsPermanent(t *testing.T) { eachKind(t, testWriteErrorIsPermanent) }
 
-func testFailedWrite(t *testing.T, kind LogKind) {
+func testWriteErrorIsPermanent(t *testing.T, kind LogKind) {
 	l, _ := newLog(t, kind)
 	failure := errors.New("input/output error")
 	if err := l.change("fails", func() error { return failure }); !errors.Is(err, failure) {
@@ -400,9 +399,9 @@ func testFailedWrite(t *testing.T, kind LogKind) {
 	}
 }
 
-// TestFewOfManyEntriesAreDeleted: the compactor deletes some hundred entries at a time, of millions perhaps once an archive can be written
-// again. What that costs doesn't depend on how many are left.
-func TestFewOfManyEntriesAreDeleted(t *testing.T) {
+// TestDeleteRangeCostIsIndependentOfLogSize checks that deleting a few entries does not copy the rest. The compactor deletes a few hundred
+// at a time, and the log can hold millions after an outage of the archive.
+func TestDeleteRangeCostIsIndependentOfLogSize(t *testing.T) {
 	const entries, steps = 100_000, 500
 	l, _ := newLog(t, LogWAL)
 	logs := make([]*raft.Log, entries)
@@ -424,10 +423,10 @@ func TestFewOfManyEntriesAreDeleted(t *testing.T) {
 	}
 }
 
-// TestLogWritten: a write of the log counts while it goes on, and when it is over.
-func TestLogWritten(t *testing.T) { eachKind(t, testLogWritten) }
+// TestWrittenIncludesRunningWrite checks that Written counts a write both while it runs and after it ends.
+func TestWrittenIncludesRunningWrite(t *testing.T) { eachKind(t, testWrittenIncludesRunningWrite) }
 
-func testLogWritten(t *testing.T, kind LogKind) {
+func testWrittenIncludesRunningWrite(t *testing.T, kind LogKind) {
 	l, _ := newLog(t, kind)
 	begin := l.Written(time.Now())
 	during := time.Duration(-1)
@@ -437,7 +436,7 @@ func testLogWritten(t *testing.T, kind LogKind) {
 		return nil
 	}))
 	if during < time.Hour {
-		t.Errorf("an hour into a write the log was written for %s", during)
+		t.Errorf("Written is %s an hour into a write, want at least 1h", during)
 	}
 	after := l.Written(time.Now())
 	if after <= begin || after >= time.Hour || l.Written(time.Now().Add(time.Hour)) != after {

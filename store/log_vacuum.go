@@ -15,11 +15,13 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Vacuum copies the log without its free pages and puts the copy in its place. Entries are written and deleted meanwhile;
-// the last few are copied while writes wait.
+// Vacuum returns the log's unused space to the file system. With LogWAL, it removes the files that hold no entries. With LogBolt, it
+// replaces raft.db with a copy that has no free pages. Writes continue during the copy, and are blocked only while the last few entries are
+// copied.
 //
-// A crash leaves the old file or the new one, whole. ErrNoSpace, ErrVacuumRuns, ErrVacuumBehind, ErrCorrupt, ErrClosed and the
-// context's error changed nothing. After any other error no write is tried again: the process must exit.
+// A crash leaves either the complete old file or the complete new one. After ErrNoSpace, ErrVacuumRuns, ErrVacuumBehind, ErrCorrupt,
+// ErrClosed or the context's error, the log is unchanged. Any other error may have left the disk in an unknown state. In that case all
+// later writes fail, and the process must exit.
 func (l *LogStore) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	if !l.vacuum.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
@@ -37,7 +39,7 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 		return l.trimSegments()
 	}
 	before, live := int64(fileSize(l.dir.Log())), int64(l.Bytes())
-	if err := roomForCopy(string(l.dir), 2*live, o.MinFree); err != nil { // a page may be half full
+	if err := checkSpaceForCopy(string(l.dir), 2*live, o.MinFree); err != nil { // pages may be half full
 		return VacuumResult{}, err
 	}
 	dir, err := os.MkdirTemp(l.dir.Incoming(), "vacuum")
@@ -52,17 +54,18 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 	return VacuumResult{Before: before, After: int64(fileSize(l.dir.Log())), Held: v.held}, nil
 }
 
-// logVacuum is one run.
+// logVacuum holds the state of one vacuum of raft.db.
 //
-// Invariant: after look, the copy holds the entries from first to last as the log holds them, or the log has since written or
-// deleted some of them, which rewound tells; what the log deleted at its beginning may be there still.
+// Invariant: after discardStale, the copy's entries from first to last equal the log's, except for later changes. LogStore.rewound tracks
+// the entries that have since been overwritten or truncated. Entries that have since been deleted from the front of the log may still be in
+// the copy.
 type logVacuum struct {
 	log         *LogStore
-	path        string // of the copy
+	path        string // path of the copy
 	fresh       *raftboltdb.BoltStore
 	pace        *pace
-	first, last uint64        // entries of the copy; last 0: none
-	held        time.Duration // how long writes had to wait for the swap
+	first, last uint64        // range of entries in the copy; last is 0 if it is empty
+	held        time.Duration // how long the swap blocked writes
 }
 
 func (v *logVacuum) run(ctx context.Context) error {
@@ -82,7 +85,7 @@ func (v *logVacuum) begin() error {
 	return v.log.failed
 }
 
-// copy makes a copy of what there is by now.
+// copy creates the new file and copies entries until it has nearly caught up with the log.
 func (v *logVacuum) copy(ctx context.Context) (err error) {
 	err = guard(func() (err error) {
 		v.fresh, err = raftboltdb.New(raftboltdb.Options{Path: v.path, NoSync: true, BoltOptions: boltOptions(0)})
@@ -95,20 +98,21 @@ func (v *logVacuum) copy(ctx context.Context) (err error) {
 	return v.catchUp(ctx, func() error { return disk.NoSpace(v.fresh.Sync()) })
 }
 
-// logTail is with how many bytes of entries left a vacuum of the log ends, while writes wait.
+// logTail is the step size in bytes below which the copy has nearly caught up, so that the rest can be copied with writes blocked.
 const logTail = 256 << 10
 
-// logBehind is how many times the log's bytes a vacuum copies before it gives up. Beyond once it doesn't keep to the rate.
+// logBehind is the multiple of the log's initial size that a vacuum copies before it gives up. Once it has copied more than the initial
+// size, it ignores the rate limit.
 const logBehind = 16
 
-// catchUp copies until little is left, and makes each step durable. It gives up when it has copied a multiple of what there
-// was.
+// catchUp copies entries in steps, calling durably after each, until two steps have been smaller than logTail. It returns ErrVacuumBehind
+// when it reaches the logBehind limit.
 func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 	for small := 0; small < 2; {
 		if v.pace.copied > logBehind*(v.pace.total+vacuumStep) {
 			return ErrVacuumBehind
 		}
-		if err := v.look(); err != nil {
+		if err := v.discardStale(); err != nil {
 			return err
 		}
 		start := v.pace.now()
@@ -125,15 +129,15 @@ func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 		if v.pace.copied > v.pace.total {
 			v.pace.rate = math.MaxInt64
 		}
-		if err := v.pace.rest(ctx, n, v.pace.now().Sub(start)); err != nil {
+		if err := v.pace.pause(ctx, n, v.pace.now().Sub(start)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// look takes back from the copy what the log has written anew or deleted since.
-func (v *logVacuum) look() error {
+// discardStale removes the entries from the copy that the log has overwritten or deleted since the previous call.
+func (v *logVacuum) discardStale() error {
 	v.log.write.Lock()
 	rewound, failed := v.log.rewound, v.log.failed
 	v.log.rewound = math.MaxUint64
@@ -152,7 +156,7 @@ func (v *logVacuum) rewind(to uint64) error {
 	if v.last == 0 {
 		return nil
 	}
-	last := min(v.last, to-1) // of those that are as they were
+	last := min(v.last, to-1) // last entry that is unchanged
 	if first == 0 || last < max(first, v.first) {
 		err := v.remove(v.first, v.last)
 		v.first, v.last = 0, 0
@@ -177,7 +181,7 @@ func (v *logVacuum) remove(from, to uint64) error {
 	return disk.NoSpace(guard(func() error { return v.fresh.DeleteRange(pieceIndex(from), lastPieceIndex(to)) }))
 }
 
-// step copies some entries behind the last one, and returns their bytes.
+// step copies about vacuumStep bytes of entries after v.last, and returns their size.
 func (v *logVacuum) step(get func(uint64, *raft.Log) error) (n int64, err error) {
 	next := v.last + 1
 	if v.last == 0 {
@@ -190,7 +194,7 @@ func (v *logVacuum) step(get func(uint64, *raft.Log) error) (n int64, err error)
 	for ; n < vacuumStep; next++ {
 		var entry raft.Log
 		err := get(next, &entry)
-		if errors.Is(err, raft.ErrLogNotFound) { // the end, or deleted just now
+		if errors.Is(err, raft.ErrLogNotFound) { // end of the log, or concurrently deleted
 			break
 		}
 		if err != nil {
@@ -216,8 +220,9 @@ func (v *logVacuum) step(get func(uint64, *raft.Log) error) (n int64, err error)
 	return n, nil
 }
 
-// settle copies what is left. Writes wait.
-func (v *logVacuum) settle() error {
+// finishCopy copies the remaining entries, terms and votes, and checks that the copy has the same range as the log. The caller must hold
+// the log's write lock.
+func (v *logVacuum) finishCopy() error {
 	if err := v.rewind(v.log.rewound); err != nil {
 		return err
 	}
@@ -236,11 +241,12 @@ func (v *logVacuum) settle() error {
 	return disk.NoSpace(guard(func() error { return v.log.copyConf(v.fresh) }))
 }
 
-// swap verifies the copy, and puts it in the log's place.
+// swap verifies the copy, completes it with writes blocked, and renames it over raft.db. It reopens the copy with syncing enabled, so
+// everything is durable before the rename.
 func (v *logVacuum) swap(ctx context.Context) (err error) {
 	l := v.log
 	walk := &logWalk{sizes: &logSizes{}, keys: map[string]struct{}{}}
-	if v.fresh, err = openLogFile(v.path, l.ear.options(l.options.reserve()), walk); err != nil {
+	if v.fresh, err = openLogFile(v.path, l.boltLogger.options(l.options.reserve()), walk); err != nil {
 		return err
 	}
 	unused := v.fresh
@@ -255,7 +261,7 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	}
 	defer l.options.Watchdog.Start("vacuum raft log")()
 	start := l.options.Now()
-	if err := v.settle(); err != nil {
+	if err := v.finishCopy(); err != nil {
 		return err
 	}
 	if err := os.Rename(v.path, l.dir.Log()); err != nil {
@@ -272,17 +278,20 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	return nil
 }
 
-// maxConf bounds the values of the bucket conf, in bytes: raft keeps terms and a candidate's address there.
+// maxConf is the size limit in bytes of a value in the conf bucket, where Raft stores terms and a candidate's address.
 const maxConf = 64 << 10
 
-// logWalk checks the log's file while its pages are walked: there are no more and no fewer buckets than raft-boltdb
-// makes (a missing one it would make anew, and forget the votes), the entries adjoin, and terms and votes are under the
-// keys that they were written under, for a lost one would look like one never set.
+// logWalk is a pages.Visitor that checks raft.db before raft-boltdb opens it:
+//   - It rejects unknown buckets and records the expected ones, so that the caller can reject a file that lacks one. raft-boltdb would
+//     silently recreate a missing bucket, and the member would forget its vote.
+//   - It checks that the entries are consecutive.
+//   - It verifies the checksums of terms and votes, which cover their keys. A value with a damaged key would otherwise appear never to have
+//     been set.
 type logWalk struct {
 	sizes      *logSizes
-	keys       map[string]struct{} // takes the keys of the bucket conf
+	keys       map[string]struct{} // receives the keys of the conf bucket
 	logs, conf bool
-	elsewhere  bool // the entries are in segments
+	elsewhere  bool // whether the entries are in segments
 }
 
 func (w *logWalk) Bucket(name string) (int, error) {

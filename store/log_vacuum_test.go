@@ -16,9 +16,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// logModel is what a log must hold: the naive log.
+// logModel is a simple in-memory model of a log.
 type logModel struct {
-	first, last uint64 // entries; last 0: none
+	first, last uint64 // range of entries; last is 0 if the log is empty
 	version     map[uint64]byte
 	votes       uint64
 }
@@ -127,7 +127,7 @@ func (m *logModel) compare(l *LogStore) error {
 	return nil
 }
 
-// TestLogVacuumModel changes a log at random at every step of a vacuum: nothing of it is missed.
+// TestLogVacuumModel changes a log at random at every step of a vacuum. The result must include every change.
 func TestLogVacuumModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "rowlock-store") //nolint:usetesting // each check has one of its own
@@ -155,7 +155,7 @@ func TestLogVacuumModel(t *testing.T) {
 		for range rapid.IntRange(0, 20).Draw(t, "before") {
 			change()
 		}
-		v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), int64(l.Bytes()))}
+		v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), int64(l.Bytes()))}
 		v.pace.step = func() {
 			for range rapid.IntRange(0, 2).Draw(t, "meanwhile") {
 				change()
@@ -192,7 +192,7 @@ func TestLogVacuumOfATruncatedLog(t *testing.T) {
 		m := &logModel{version: map[uint64]byte{}}
 		must(t, m.write(l, 2, bytes.Repeat([]byte{200}, 15)...))
 		must(t, m.compact(l, 2))
-		v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), int64(l.Bytes()))}
+		v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), int64(l.Bytes()))}
 		steps = 0
 		v.pace.step = func() {
 			if steps == at {
@@ -210,8 +210,8 @@ func TestLogVacuumOfATruncatedLog(t *testing.T) {
 	}
 }
 
-// TestLogVacuumRewoundAndCompacted: what was written anew and then deleted at the beginning, past all of the copy that is still as it
-// was, leaves nothing of the copy.
+// TestLogVacuumRewoundAndCompacted rewrites the end of the log during a vacuum, and then compacts it past all entries that are still valid
+// in the copy. The vacuum must discard the whole copy.
 func TestLogVacuumRewoundAndCompacted(t *testing.T) {
 	l, dir := newLog(t, LogBolt)
 	write := func(from, to uint64) {
@@ -220,7 +220,7 @@ func TestLogVacuumRewoundAndCompacted(t *testing.T) {
 		}
 	}
 	write(1, 11)
-	v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), int64(l.Bytes()))}
+	v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), int64(l.Bytes()))}
 	must(t, v.begin())
 	must(t, v.copy(t.Context()))
 	must(t, l.DeleteRange(5, 11))
@@ -230,7 +230,7 @@ func TestLogVacuumRewoundAndCompacted(t *testing.T) {
 	v.fresh, err = openLogFile(v.path, boltOptions(l.options.reserve()), &logWalk{sizes: &logSizes{}, keys: map[string]struct{}{}})
 	must(t, err)
 	l.write.Lock()
-	err = v.settle()
+	err = v.finishCopy()
 	l.write.Unlock()
 	must(t, errors.Join(err, v.fresh.Close()))
 	if v.first != 7 || v.last != 8 {
@@ -246,7 +246,7 @@ func TestLogVacuum(t *testing.T) {
 	must(t, l.DeleteRange(1, 60))
 	must(t, l.SetUint64([]byte("CurrentTerm"), 7))
 	told := 0
-	r, err := l.Vacuum(t.Context(), unhurried(func(VacuumProgress) { told++ }))
+	r, err := l.Vacuum(t.Context(), unthrottled(func(VacuumProgress) { told++ }))
 	must(t, err)
 	if r.Before < 12<<20 || r.After > r.Before/4 || told == 0 {
 		t.Errorf("from %d to %d bytes, %d reports", r.Before, r.After, told)
@@ -265,8 +265,8 @@ func TestLogVacuum(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestLogVacuumStopped fills the disk, and closes the log: it stays as it was.
-func TestLogVacuumStopped(t *testing.T) {
+// TestFailedLogVacuumChangesNothing fails a vacuum by filling the disk and by closing the log. The log must remain usable.
+func TestFailedLogVacuumChangesNothing(t *testing.T) {
 	dir, _ := disktest.Small(t, 32<<20)
 	openTest(t, dir)
 	l := newLogIn(t, dir, LogBolt)
@@ -274,24 +274,24 @@ func TestLogVacuumStopped(t *testing.T) {
 		must(t, l.StoreLog(entry(i, 200<<10)))
 	}
 	remove := fillDisk(t, dir)
-	if _, err := l.Vacuum(t.Context(), unhurried(nil)); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("vacuum on a full disk: %v", err)
+	if _, err := l.Vacuum(t.Context(), unthrottled(nil)); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("vacuum on a full disk: got %v, want ErrNoSpace", err)
 	}
-	v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), 1<<20)}
+	v := &logVacuum{log: l, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), 1<<20)}
 	if err := v.run(t.Context()); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("vacuum that fills the disk: %v", err)
+		t.Errorf("vacuum that fills the disk: got %v, want ErrNoSpace", err)
 	}
 	remove()
 	_ = os.Remove(v.path)
 	must(t, l.StoreLog(entry(21, 100)))
-	v = &logVacuum{log: l, path: v.path, pace: newPace(unhurried(nil), 1<<20)}
+	v = &logVacuum{log: l, path: v.path, pace: newPace(unthrottled(nil), 1<<20)}
 	v.pace.step = func() {
 		l.write.Lock()
 		defer l.write.Unlock()
 		l.failed = ErrClosed
 	}
 	if err := v.run(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("vacuum of a closed log: %v", err)
+		t.Errorf("vacuum of a closed log: got %v, want ErrClosed", err)
 	}
 	l.failed = nil
 	var got raft.Log
@@ -299,15 +299,15 @@ func TestLogVacuumStopped(t *testing.T) {
 	must(t, l.StoreLog(entry(22, 100)))
 }
 
-// What the process that is killed does to its log: it appends, takes back and writes anew its last entries now and then, deletes
-// its first ones, and votes.
+// Parameters of the child process in TestLogVacuumSurvivesKill. It appends entries, periodically rewrites the last ones, deletes the first
+// ones, and votes.
 const (
-	killedEntry   = 20 << 10 // bytes
-	killedEntries = 100      // that it keeps
-	killedRewrite = 7        // every so many writes it writes the last entries anew
+	killedEntry   = 20 << 10 // size of an entry in bytes
+	killedEntries = 100      // number of entries retained
+	killedRewrite = 7        // number of writes between rewrites of the last entries
 )
 
-// writeLogForever writes a log that is vacuumed all the time, and prints the number of each write that is durable.
+// writeLogForever writes a log while vacuuming it continuously, and prints the number of each write once it is durable.
 func writeLogForever(dir string) error {
 	s, err := Open(testOptions(dir))
 	if err != nil {
@@ -335,18 +335,18 @@ func writeLogForever(dir string) error {
 
 func vacuumLogForever(l *LogStore) {
 	for {
-		if _, err := l.Vacuum(context.Background(), unhurried(nil)); err != nil && !errors.Is(err, ErrVacuumBehind) {
+		if _, err := l.Vacuum(context.Background(), unthrottled(nil)); err != nil && !errors.Is(err, ErrVacuumBehind) {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 	}
 }
 
-// writeLog is write n: entry n+1, of term n+1. The vote says that it is done; a repeated write does what the first did.
+// writeLog performs write n, which stores entry n+1 with term n+1 and then records its completion as a vote. It is idempotent.
 func writeLog(l *LogStore, n uint64) error {
 	first, last := n+1, n+1
 	if n%killedRewrite == 0 && n > killedEntries {
-		first = n - 2 // these are now of a newer term
+		first = n - 2 // rewrite these entries with a newer term
 	}
 	var logs []*raft.Log
 	for i := first; i <= last; i++ {
@@ -380,7 +380,7 @@ func killedLog(index, term uint64) *raft.Log {
 	return e
 }
 
-// killedTerm is the term of an entry after so many writes: that of the last write that wrote it.
+// killedTerm returns the term of an entry after the given number of writes, which is set by the last write that stored it.
 func killedTerm(index, writes uint64) uint64 {
 	term := index
 	for n := index; n < min(index+3, writes); n++ { // a rewrite writes entries n-2 to n+1
@@ -391,11 +391,11 @@ func killedTerm(index, writes uint64) uint64 {
 	return term
 }
 
-// TestLogVacuumKilled kills a process with -9 while it writes its log and vacuums it: the log is the one that the last write that
-// it told of left, or the next one does, whole.
-func TestLogVacuumKilled(t *testing.T) { eachKind(t, testLogVacuumKilled) }
+// TestLogVacuumSurvivesKill kills a process that is writing and vacuuming its log. The log must be intact, and must reflect either the last
+// write that the process reported or the next one.
+func TestLogVacuumSurvivesKill(t *testing.T) { eachKind(t, testLogVacuumSurvivesKill) }
 
-func testLogVacuumKilled(t *testing.T, kind LogKind) {
+func testLogVacuumSurvivesKill(t *testing.T, kind LogKind) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	must(t, createLog(Dir(dir), kind))
@@ -414,7 +414,7 @@ func testLogVacuumKilled(t *testing.T, kind LogKind) {
 			told = rest[len(rest)-1]
 		}
 		n, err := strconv.ParseUint(told, 10, 64)
-		if err != nil { // cut off by the kill: there is a number before it
+		if err != nil { // every line must be a complete number
 			t.Fatal(err)
 		}
 		s := openTest(t, dir)
@@ -422,7 +422,7 @@ func testLogVacuumKilled(t *testing.T, kind LogKind) {
 		writes, err := l.GetUint64([]byte("votes"))
 		must(t, err)
 		if writes != n+1 && writes != n+2 {
-			t.Fatalf("round %d: %d writes are there, told were %d", round, writes, n+1)
+			t.Fatalf("round %d: the log has %d writes, but the child reported %d", round, writes, n+1)
 		}
 		last, err := l.LastIndex()
 		must(t, err)
@@ -437,7 +437,7 @@ func testLogVacuumKilled(t *testing.T, kind LogKind) {
 	}
 }
 
-// compareKilled checks every entry. The write after the last that voted may have been made in part: it deletes before it writes.
+// compareKilled checks every entry. The write after the last vote may be partly done, because it deletes entries before it stores new ones.
 func compareKilled(t *testing.T, l *LogStore, writes, first, last uint64) {
 	t.Helper()
 	rewriting := writes%killedRewrite == 0 && writes > killedEntries
@@ -445,7 +445,7 @@ func compareKilled(t *testing.T, l *LogStore, writes, first, last uint64) {
 		t.Fatalf("the last entry is %d after %d writes", last, writes)
 	}
 	oldest := writes - killedEntries
-	if l.Kind() == LogWAL { // deletes at the beginning with the next write
+	if l.Kind() == LogWAL { // a deletion at the front becomes durable only with the next write
 		oldest--
 	}
 	if writes > killedEntries+1 && (first < oldest || first > writes-killedEntries+1) {

@@ -35,7 +35,7 @@ func (d *driver) checkpoint(payloadBudget int) {
 	d.m.Committed(payloadBudget)
 }
 
-// scribbler gives a loader its records in memory that is overwritten right after: what it keeps must be its own.
+// scribbler passes records to a loader in memory that it overwrites after each call, to detect a loader that retains them.
 type scribbler struct {
 	*task.Loader
 	buffer []byte
@@ -67,8 +67,8 @@ func (s *scribbler) Task(t *task.LoadedTask) error {
 	return s.Loader.Task(&lent)
 }
 
-// TestMachine runs a machine through checkpoints, with tasks of all lives, and loads it again.
-func TestMachine(t *testing.T) {
+// TestMachineSurvivesCheckpointAndLoad checkpoints a state machine with tasks in various states, and compares it with the reloaded one.
+func TestMachineSurvivesCheckpointAndLoad(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	m, _, err := s.Load()
@@ -89,7 +89,7 @@ func TestMachine(t *testing.T) {
 			payloads[item.ID] = tasks[i].Payload
 		}
 		if round%2 == 0 {
-			d.checkpoint(1000) // most payloads leave memory
+			d.checkpoint(1000) // evicts most payloads from memory
 		}
 		leased := d.apply(&task.Lease{Session: session, Max: 20}).Leased
 		var outcomes []task.Outcome
@@ -125,7 +125,7 @@ func TestMachine(t *testing.T) {
 	all, _ := m.List(task.ListFilter{Limit: 1000, Scan: 10000})
 	same, _ := m2.List(task.ListFilter{Limit: 1000, Scan: 10000})
 	if fmt.Sprint(all) != fmt.Sprint(same) || fmt.Sprint(m.Queues("", 10)) != fmt.Sprint(m2.Queues("", 10)) || m2.Hash() != want {
-		t.Error("the loader has kept memory that isn't its own")
+		t.Error("the loader retained memory that it does not own")
 	}
 	checkPayloads(t, v, all, payloads)
 	checkFinished(t, v, m, finished, payloads)
@@ -186,6 +186,6 @@ func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, p
 		}
 	}
 	if _, ok, err := v.Finished(1 << 40); ok || err != nil {
-		t.Errorf("a task that never was: %v, %v", ok, err)
+		t.Errorf("an unknown task: %v, %v", ok, err)
 	}
 }

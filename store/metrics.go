@@ -11,10 +11,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ioBuckets reach from a fast disk's fsync, 0.1 ms, to a hung one's.
+// ioBuckets returns histogram buckets from 0.1 ms, an fsync on a fast disk, to 13 s, a hung disk.
 func ioBuckets() []float64 { return prometheus.ExponentialBuckets(0.0001, 2, 18) }
 
-// registered are metrics that are given back at the end.
+// registered is a set of collectors that close unregisters.
 type registered struct {
 	registerer prometheus.Registerer
 	collectors []prometheus.Collector
@@ -45,7 +45,7 @@ func gauge(name, help string, value func() float64) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 }
 
-// fileSize is a gauge's value: a file's size, 0 if it can't be seen.
+// fileSize returns the size of a file as a gauge value, or 0 if it cannot be determined.
 func fileSize(path string) float64 {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -54,7 +54,7 @@ func fileSize(path string) float64 {
 	return float64(info.Size())
 }
 
-// stateMetrics are those of the state file.
+// stateMetrics holds the metrics of the state file.
 type stateMetrics struct {
 	registered
 	seconds prometheus.Histogram
@@ -83,7 +83,7 @@ func (m *stateMetrics) committed(d time.Duration, cp *task.Checkpoint) {
 	m.bytes.Add(float64(cp.Bytes))
 }
 
-// Stats are bbolt's own figures of the state file; zero after Close.
+// Stats returns bbolt's statistics for the state file, or the zero value after Close.
 func (s *Store) Stats() bbolt.Stats {
 	h, err := s.use()
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *Store) Stats() bbolt.Stats {
 	return h.db.Stats()
 }
 
-// logMetrics are those of the log.
+// logMetrics holds the metrics of the log.
 type logMetrics struct {
 	registered
 	seconds *prometheus.HistogramVec
@@ -118,28 +118,28 @@ func newLogMetrics(r prometheus.Registerer, l *LogStore) (*logMetrics, error) {
 	return m, err
 }
 
-// usage tells for how long something has been in use, all times together.
-type usage struct {
-	mu    sync.Mutex // guards the rest
+// busyTimer accumulates the duration of operations that do not overlap.
+type busyTimer struct {
+	mu    sync.Mutex // guards the fields below
 	total time.Duration
-	since time.Time // of the use that goes on; zero: none does
+	since time.Time // start of the current operation, or zero if there is none
 }
 
-func (u *usage) begin(now time.Time) {
+func (u *busyTimer) begin(now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.since = now
 }
 
-func (u *usage) end(now time.Time) {
+func (u *busyTimer) end(now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.total += now.Sub(u.since)
 	u.since = time.Time{}
 }
 
-// until is the total at a time, with what goes on: a write that hangs counts before it ends.
-func (u *usage) until(now time.Time) time.Duration {
+// until returns the total duration at time now. It includes the current operation, so a hung write is visible before it ends.
+func (u *busyTimer) until(now time.Time) time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.since.IsZero() {

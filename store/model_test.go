@@ -14,12 +14,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// model is what a state file must hold: the naive store.
+// model is a simple in-memory model of a state file.
 type model struct {
 	position Position
 	records  map[task.Kind]map[string][]byte
 	tasks    map[task.ID]modelTask
-	history  map[uint32][]modelTask // by queue; the sequence is the place in it
+	history  map[uint32][]modelTask // by queue, indexed by sequence number
 	marks    map[uint32]uint64
 	deleted  map[task.ID]bool
 	nextID   task.ID
@@ -37,8 +37,7 @@ func newModel() *model {
 	}
 }
 
-// drawBytes draws content of one of the sizes that matter: none, inline, at the bound of inline, outside, and larger
-// than a chunk.
+// drawBytes draws data of one of the given sizes. Callers choose sizes around the limits of inline payloads and chunks.
 func drawBytes(t *rapid.T, label string, sizes ...int) []byte {
 	n := rapid.SampledFrom(sizes).Draw(t, label)
 	return bytes.Repeat([]byte{rapid.Byte().Draw(t, label+" byte")}, n)
@@ -155,7 +154,7 @@ func (m *model) drawTrims(t *rapid.T, cp *task.Checkpoint) {
 	}
 }
 
-// image is a model as a loader sees it.
+// Record and Task implement loader, so that a model can be loaded from a file.
 func (m *model) Record(k task.Kind, key, value []byte) error {
 	if m.records[k] == nil {
 		m.records[k] = map[string][]byte{}
@@ -169,7 +168,7 @@ func (m *model) Task(t *task.LoadedTask) error {
 	return nil
 }
 
-// compare reads all of a store and reports the first difference. An error of the store's comes back as it is.
+// compare reads the whole store and returns the first difference from m. It returns errors from the store unchanged.
 func (m *model) compare(s *Store) error {
 	v, err := s.View()
 	if err != nil {
@@ -213,7 +212,8 @@ func (m *model) compareLive(v *View) error {
 			return fmt.Errorf("task %v differs", id)
 		}
 	}
-	for _, ids := range [][]task.ID{slices.Sorted(maps.Keys(m.tasks)), slices.Collect(maps.Keys(m.tasks))} { // one after the other, and anyhow
+	// In ID order, then in random order.
+	for _, ids := range [][]task.ID{slices.Sorted(maps.Keys(m.tasks)), slices.Collect(maps.Keys(m.tasks))} {
 		for _, id := range ids {
 			payload, err := v.Payload(id)
 			if err != nil {
@@ -225,7 +225,7 @@ func (m *model) compareLive(v *View) error {
 		}
 	}
 	if _, err := v.Payload(m.nextID + 1); !errors.Is(err, ErrNotFound) {
-		return fmt.Errorf("payload of a task that never was: %w", err)
+		return fmt.Errorf("payload of an unknown task: %w", err)
 	}
 	return nil
 }
@@ -294,7 +294,7 @@ func sameStored(a, b stored) bool {
 	return a.id == b.id && a.queue == b.queue && a.sequence == b.sequence && bytes.Equal(a.record, b.record) && bytes.Equal(a.payload, b.payload)
 }
 
-// TestModel commits random checkpoints, reopens the file now and then, and compares all of it with the model.
+// TestModel commits random checkpoints, sometimes reopens the file, and compares its contents with the model.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "rowlock-store")
@@ -337,14 +337,14 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// checkIndex checks that the index leads to tasks only: no place outlives its chunk.
+// checkIndex checks that every index value refers to an existing chunk.
 func checkIndex(s *Store) error {
 	v, err := s.View()
 	if err != nil {
 		return err
 	}
 	defer v.Close()
-	held := map[[20]byte]uint64{} // the last sequence that a chunk holds of an index key's
+	held := map[[20]byte]uint64{} // last stored sequence number for each index key
 	err = v.each(bucketHistory, func(k, b []byte) error {
 		c, err := decodeChunk(k, b)
 		if err != nil {

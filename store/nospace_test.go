@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fillDisk writes a file until nothing fits any more; the returned function removes it.
+// fillDisk fills the disk with a file, and returns a function that removes it.
 func fillDisk(t *testing.T, dir string) func() {
 	t.Helper()
 	f, err := os.Create(filepath.Join(dir, "ballast"))
@@ -30,7 +30,7 @@ func fillDisk(t *testing.T, dir string) func() {
 	}
 }
 
-// bigCheckpoint is a checkpoint of n bytes of new tasks from the ID on.
+// bigCheckpoint returns a checkpoint of n bytes of new tasks, with IDs from id.
 func bigCheckpoint(id task.ID, n int) *task.Checkpoint {
 	cp := &task.Checkpoint{}
 	for ; n > 0; n -= 1000 {
@@ -40,20 +40,20 @@ func bigCheckpoint(id task.ID, n int) *task.Checkpoint {
 	return cp
 }
 
-// TestNoSpace fills the disk: a commit is refused, nothing is changed, and the same commit succeeds when there is room.
+// TestNoSpace checks that a commit on a full disk changes nothing, and succeeds when retried with free space.
 func TestNoSpace(t *testing.T) {
 	dir, _ := disktest.Small(t, 48<<20)
 	s := openTest(t, dir)
 	want := fill(t, s, 3)
-	reader := viewTest(t, s) // whose pages bbolt must spare all along
+	reader := viewTest(t, s) // bbolt must preserve this view's pages throughout
 	remove := fillDisk(t, dir)
 	cp := bigCheckpoint(1000, 20<<20)
 	for range 3 {
 		if err := s.Commit(cp, Position{Index: 100}); !errors.Is(err, ErrNoSpace) {
-			t.Fatalf("commit on a full disk: %v", err)
+			t.Fatalf("commit on a full disk: got %v, want ErrNoSpace", err)
 		}
-		if s.ear.heard.Swap(0) != 1 {
-			t.Error("the watchdog went on timing what bbolt does after a commit that has failed")
+		if s.boltLogger.stopped.Swap(0) != 1 {
+			t.Error("the watchdog timer was not stopped when the commit failed")
 		}
 		must(t, want.compare(s))
 	}
@@ -75,7 +75,7 @@ func TestNoSpace(t *testing.T) {
 	must(t, err)
 }
 
-// TestNoSpaceForTheLog does the same to the log.
+// TestNoSpaceForTheLog checks that a log write on a full disk changes nothing, and succeeds when retried with free space.
 func TestNoSpaceForTheLog(t *testing.T) { eachKind(t, testNoSpaceForTheLog) }
 
 func testNoSpaceForTheLog(t *testing.T, kind LogKind) {
@@ -89,10 +89,10 @@ func testNoSpaceForTheLog(t *testing.T, kind LogKind) {
 		logs = append(logs, &raft.Log{Index: 2 + i, Term: 1, Data: make([]byte, 512<<10)})
 	}
 	if err := l.StoreLogs(logs); !errors.Is(err, ErrNoSpace) {
-		t.Fatalf("write to a full disk: %v", err)
+		t.Fatalf("write to a full disk: got %v, want ErrNoSpace", err)
 	}
-	if kind == LogBolt && l.ear.heard.Load() != 1 {
-		t.Error("the watchdog went on timing what bbolt does after a write that has failed")
+	if kind == LogBolt && l.boltLogger.stopped.Load() != 1 {
+		t.Error("the watchdog timer was not stopped when the write failed")
 	}
 	if last, err := l.LastIndex(); last != 1 || err != nil {
 		t.Errorf("last index is %d, %v", last, err)
@@ -111,9 +111,9 @@ func TestNoSpaceToOpen(t *testing.T) {
 	dir, _ := disktest.Small(t, 1<<20)
 	fillDisk(t, dir)
 	if _, err := Open(testOptions(dir)); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("open: %v", err)
+		t.Errorf("open: got %v, want ErrNoSpace", err)
 	}
 	if err := SaveIdentity(dir, Identity{NodeID: "a", Incarnation: "b"}); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("save identity: %v", err)
+		t.Errorf("save identity: got %v, want ErrNoSpace", err)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// DefaultReserve is how much address space a file's mapping reserves. When a file outgrows its mapping, bbolt maps anew,
-// which waits for all readers and stops all writers. Reserving costs neither memory nor disk.
+// DefaultReserve is the default size in bytes of a file's memory mapping. When a file outgrows its mapping, bbolt remaps it, which waits
+// for all readers and blocks all writers. A large mapping uses only address space, not memory or disk.
 const DefaultReserve = 16 << 30
 
 // Options configure a Store or a LogStore.
@@ -23,19 +23,19 @@ type Options struct {
 	Dir string
 	// Logger is required.
 	Logger *slog.Logger
-	// Registerer takes the metrics until Close; nil: none.
+	// Registerer receives the metrics, which Close unregisters. It may be nil.
 	Registerer prometheus.Registerer
-	// Watchdog times the writes; nil: none.
+	// Watchdog detects writes that hang. It may be nil.
 	Watchdog *disk.Watchdog
-	// Reserve is the address space of the file's mapping in bytes; 0: DefaultReserve, or less where the process has a
-	// limit. It is a hint: a larger file works too.
+	// Reserve is the initial size in bytes of the file's memory mapping. Zero means DefaultReserve. It is reduced if the process has an
+	// address space limit. The file can grow beyond it.
 	Reserve int
-	// SupportedLevel is the feature level above which a state is refused; 0: task.SupportedLevel.
+	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
-	// LogKind is where the log's entries are to be: one that has them elsewhere is converted when it is opened. Empty: where they are, and
-	// DefaultLogKind for a new one.
+	// LogKind selects where the log stores its entries. OpenLog converts a log of another kind. If LogKind is empty, an existing log keeps
+	// its kind and a new log uses DefaultLogKind.
 	LogKind LogKind
-	// Now times operations for the metrics. Required.
+	// Now is the clock that times operations for the metrics. It is required.
 	Now func() time.Time
 }
 
@@ -55,8 +55,7 @@ func (o Options) validate() error {
 	return nil
 }
 
-// reserve is the size to map: what was asked for, but at most an eighth of the address space that the process may
-// have.
+// reserve returns the size of the memory mapping: the configured size, limited to an eighth of the process's address space limit.
 func (o Options) reserve() int {
 	n := o.Reserve
 	if n == 0 {

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Position is the log entry up to which the state file holds the state: index, term, and the membership configuration
-// (as raft encodes it) that was in force there, with the index of its entry.
+// Position identifies the last log entry that the state file includes. It also holds the membership configuration at that entry, in Raft's
+// encoding, and the index of the entry that set it.
 type Position struct {
 	Index              uint64
 	Term               uint64
@@ -35,7 +35,7 @@ func encodePosition(a *arena, p Position) []byte {
 	return b
 }
 
-// putPosition writes a position into the bucket meta.
+// putPosition writes p to the meta bucket.
 func putPosition(meta *bbolt.Bucket, a *arena, p Position) error {
 	if err := putEpochs(meta, a, p.Epochs); err != nil {
 		return err
@@ -43,7 +43,7 @@ func putPosition(meta *bbolt.Bucket, a *arena, p Position) error {
 	return meta.Put(keyPosition, encodePosition(a, p))
 }
 
-// positionOf reads the position from the bucket meta.
+// positionOf reads the position from the meta bucket.
 func positionOf(meta *bbolt.Bucket) (Position, error) {
 	p, err := decodePosition(meta.Get(keyPosition))
 	if err != nil {
@@ -69,7 +69,7 @@ func decodePosition(b []byte) (Position, error) {
 	}, nil
 }
 
-// readPosition checks that the file is one of ours, and whole.
+// readPosition checks that the file has the required buckets and a supported format, and returns its position.
 func readPosition(tx *bbolt.Tx) (Position, error) {
 	for _, name := range append(baseBuckets(), bucketMeta) {
 		if tx.Bucket([]byte(name)) == nil {
@@ -87,7 +87,7 @@ func readPosition(tx *bbolt.Tx) (Position, error) {
 	return positionOf(meta)
 }
 
-// initialize makes the buckets of a new file, at position zero.
+// initialize creates the buckets of a new state file, at position zero.
 func initialize(tx *bbolt.Tx, a *arena) error {
 	meta, err := tx.CreateBucket([]byte(bucketMeta))
 	if err != nil {
@@ -104,7 +104,7 @@ func initialize(tx *bbolt.Tx, a *arena) error {
 	return meta.Put(keyPosition, encodePosition(a, Position{}))
 }
 
-// createBucket makes an empty bucket with its digest.
+// createBucket creates an empty bucket and its digest.
 func createBucket(tx *bbolt.Tx, a *arena, name string) error {
 	if _, err := tx.CreateBucket([]byte(name)); err != nil {
 		return err

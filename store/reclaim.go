@@ -11,25 +11,25 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// ErrPinned means that free pages can't be told from those that an old view still reads. It passes when such views are closed.
+// ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be retried after the view is closed.
 var ErrPinned = errors.New("the state file's free pages are still being read: retry later")
 
 const (
-	// reclaimPages is how many pages Reclaim looks at while commits wait, and reclaimRest how long it then lets them go on.
+	// reclaimPages is the number of pages that Reclaim examines per step, with commits blocked. reclaimRest is the pause between steps.
 	reclaimPages = 4096
 	reclaimRest  = 5 * time.Millisecond
-	// reclaimTries is how often it tries again to find no page that an old view reads.
+	// reclaimTries is the number of times that Reclaim retries a step that failed with ErrPinned.
 	reclaimTries = 100
 )
 
-// Reclaim gives the blocks of the state file's free pages back to the file system, in place. Unlike Vacuum it needs no room, so that it
-// works on a full disk; but the file keeps its length, and its pages lie on the disk as they did. It returns how many bytes less the
-// file takes. Where the file system can't do it, it does nothing.
+// Reclaim returns the disk blocks of the state file's free pages to the file system by punching holes, and returns the number of bytes
+// freed. Unlike Vacuum, it needs no free space and so works on a full disk, but it neither shortens nor defragments the file. It does
+// nothing if the file system cannot punch holes.
 //
-// A crash at any moment leaves the file as good as it was: no committed state refers to a free page.
+// A crash at any point is safe, because no committed state refers to a free page.
 func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 	before := s.Allocated()
-	for from, tries := 2, 0; from > 0; { // behind the meta pages
+	for from, tries := 2, 0; from > 0; { // skip the two meta pages
 		next, err := s.reclaim(from)
 		switch {
 		case errors.Is(err, ErrPinned) && tries < reclaimTries:
@@ -48,7 +48,7 @@ func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 	return max(before-s.Allocated(), 0), nil
 }
 
-// Allocated is how many bytes the state file takes on the disk, which are fewer than its length where parts were given back.
+// Allocated returns the disk space that the state file occupies in bytes. It is less than the file's size if the file has holes.
 func (s *Store) Allocated() int64 {
 	var info syscall.Stat_t
 	if err := syscall.Stat(s.dir.State(), &info); err != nil {
@@ -57,10 +57,12 @@ func (s *Store) Allocated() int64 {
 	return info.Blocks * 512
 }
 
-// reclaim looks at some pages and returns where to go on; 0: that was all.
+// reclaim punches holes for the free pages among reclaimPages pages, starting at page from. It returns the page at which to continue, or 0
+// at the end of the file.
 //
-// Invariant: while the commit lock is held no page becomes free. A transaction that begins then has released all that no view reads, and
-// if nothing is left pending, every page that bbolt calls free may be overwritten at once.
+// bbolt also reports a page as free while it is pending, which means that a commit freed it but an open view may still read it. Punching
+// such a page would corrupt the view. reclaim therefore holds the commit lock, so that no more pages are freed, and begins a write
+// transaction, which releases the pending pages that no view needs. It proceeds only if no pending pages remain.
 func (s *Store) reclaim(from int) (next int, err error) {
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -82,7 +84,7 @@ func (s *Store) reclaim(from int) (next int, err error) {
 		if err != nil {
 			return err
 		}
-		if err := tx.Rollback(); err != nil { // it tells what is pending
+		if err := tx.Rollback(); err != nil { // updates the statistics
 			return err
 		}
 		if h.db.Stats().PendingPageN > 0 {
@@ -91,20 +93,20 @@ func (s *Store) reclaim(from int) (next int, err error) {
 		if tx, err = h.db.Begin(true); err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback() }() // nothing was changed
-		next, err = giveBackPages(tx, file, from)
+		defer func() { _ = tx.Rollback() }() // the transaction changed nothing
+		next, err = punchFreePages(tx, file, from)
 		return err
 	})
 	return next, err
 }
 
-// giveBackPages gives back the free ones of the next pages.
-func giveBackPages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) {
+// punchFreePages punches holes for the free pages among reclaimPages pages, starting at page from. Its result is that of reclaim.
+func punchFreePages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) {
 	size := int64(tx.DB().Info().PageSize)
-	free := -1 // the first of a row of free pages
+	free := -1 // first page of the current run of free pages, or -1
 	end := func(at int) {
 		if free >= 0 {
-			giveBack(file, int64(free)*size, int64(at)*size)
+			punchHole(file, int64(free)*size, int64(at)*size)
 		}
 		free = -1
 	}
@@ -114,7 +116,7 @@ func giveBackPages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) 
 		if err != nil {
 			return 0, err
 		}
-		if page == nil { // behind the last one
+		if page == nil { // past the last page
 			end(at)
 			return 0, nil
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestReclaim: on a full disk free pages are given back, and the state is whole. What a view still reads stays.
-func TestReclaim(t *testing.T) {
+// TestReclaimWorksOnFullDisk checks that Reclaim frees space on a full disk, but not while a view can read the pages.
+func TestReclaimWorksOnFullDisk(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<20)
 	s := openTest(t, dir)
 	const size = 16 << 20
@@ -19,20 +19,20 @@ func TestReclaim(t *testing.T) {
 	view, err := s.View()
 	must(t, err)
 	gone := &task.Checkpoint{}
-	for i := range cp.Tasks[1:] { // the first one stays
+	for i := range cp.Tasks[1:] { // keep the first task
 		gone.Tasks = append(gone.Tasks, task.TaskChange{ID: cp.Tasks[i+1].ID})
 	}
 	must(t, s.Commit(gone, Position{Index: 2}))
 	fillDisk(t, dir)
 	if _, err := s.Vacuum(t.Context(), VacuumOptions{}); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("a vacuum on a full disk: %v", err)
+		t.Errorf("a vacuum on a full disk: got %v, want ErrNoSpace", err)
 	}
 	if _, err := s.Reclaim(t.Context()); !errors.Is(err, ErrPinned) {
-		t.Errorf("while a view reads them: %v", err)
+		t.Errorf("while a view reads them: got %v, want ErrPinned", err)
 	}
 	view.Close()
 	if n, err := s.Reclaim(t.Context()); err != nil || n < size {
-		t.Errorf("gave %d bytes back, %v", n, err)
+		t.Errorf("Reclaim = %d, %v, want at least %d", n, err, size)
 	}
 	free, _, err := disk.Space(dir)
 	must(t, err)
@@ -41,8 +41,9 @@ func TestReclaim(t *testing.T) {
 	}
 }
 
-// TestFreePagesAreKnown when a state file is opened, before anything is written: a member on a full disk may write nothing until it has given some back.
-func TestFreePagesAreKnown(t *testing.T) {
+// TestFreePagesAreCountedAtOpen checks that the count of free pages is available before the first commit. A member on a full disk may be
+// unable to commit until it has reclaimed them.
+func TestFreePagesAreCountedAtOpen(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	const size = 1 << 20

@@ -23,27 +23,28 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// RepairReport is what a repair did.
+// RepairReport describes the result of a repair.
 type RepairReport struct {
-	Quarantine string    `json:"quarantine"` // directory
-	Records    int       `json:"records"`    // that were put there
-	Tasks      []task.ID `json:"tasks"`      // that are lost, or damaged, where that is known
-	Notes      []string  `json:"notes"`      // what was made good, and what is lost
-	LiveTasks  uint64    `json:"live_tasks"` // that are left
-	LogLost    bool      `json:"log_lost"`   // entries behind the state file can't be read
+	Quarantine string    `json:"quarantine"` // path of the quarantine directory
+	Records    int       `json:"records"`    // number of quarantined records
+	Tasks      []task.ID `json:"tasks"`      // lost or damaged tasks, if known
+	Notes      []string  `json:"notes"`      // descriptions of what was repaired or lost
+	LiveTasks  uint64    `json:"live_tasks"` // number of remaining live tasks
+	LogLost    bool      `json:"log_lost"`   // whether the log was damaged, so that entries may be lost
 }
 
-// ErrBeyondRepair means that what is left of the files doesn't make a state. Nothing was changed.
+// ErrBeyondRepair means that the readable data does not form a valid state. Nothing was changed.
 var ErrBeyondRepair = errors.New("beyond repair: rebuild the member from others, or restore a backup")
 
-// Repair makes a sound state of what can be read of a stopped member's files: it takes over every record whose checksum is right,
-// makes the index of the history, the digests and all counts anew, and lets go of what doesn't hold together without what is
-// lost. What it takes out, and the files as they were, go to DIR/quarantine.
+// Repair builds a valid state from the readable parts of a stopped member's files. It copies every record with a correct checksum, rebuilds
+// the history index, the digests and all counts, and drops data that depends on lost records. The dropped records and the original files
+// are kept in DIR/quarantine.
 //
-// The state is another one than other members have: the directory is marked as diverged until ClearDiverged, which whoever
-// makes it the only member of a new cluster calls. A crash leaves the old files or the new ones, whole.
+// The repaired state differs from that of the other members, so the member must not rejoin them. Repair marks the directory as diverged.
+// The caller must make it the only member of a new cluster and then call ClearDiverged. After a crash, each file is either the complete
+// original or its complete replacement.
 //
-// ErrLocked: the member runs. ErrBeyondRepair, ErrNoSpace: nothing was changed.
+// Repair returns ErrLocked if the member is running. After ErrBeyondRepair or ErrNoSpace, nothing was changed.
 func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -69,13 +70,13 @@ func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	return &r.report, nil
 }
 
-// repair is one run.
+// repair holds the state of one repair.
 type repair struct {
 	options    Options
 	dir        Dir
 	quarantine *quarantine
 	report     RepairReport
-	ctx        context.Context // a repair is one call
+	ctx        context.Context // context of the Repair call
 	fresh      *bbolt.DB
 	position   Position
 	machine    *task.Machine
@@ -110,7 +111,9 @@ func (r *repair) run() error {
 	return r.replace(path, log)
 }
 
-// replace puts the repaired files in their places. The mark is there before: a member that dies in between isn't served from.
+// replace quarantines the original files and installs the repaired ones. log is empty if the log needs no repair. The files are not
+// replaced in one atomic step, so replace first marks the directory as diverged. A server then refuses to start from a mix of old and new
+// files.
 func (r *repair) replace(state, log string) error {
 	if err := MarkDiverged(string(r.dir), "it was repaired, and isn't a cluster of its own yet: repeat 'rowlock check --repair'"); err != nil {
 		return err
@@ -142,7 +145,7 @@ func (r *repair) replace(state, log string) error {
 	return nil
 }
 
-// ClearDiverged takes the mark of a diverged state away.
+// ClearDiverged durably removes the marker that MarkDiverged wrote.
 func ClearDiverged(dir string) error {
 	if err := os.Remove(Dir(dir).Diverged()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the divergence marker: %w", err)
@@ -150,7 +153,7 @@ func ClearDiverged(dir string) error {
 	return disk.Sync(dir)
 }
 
-// build makes the repaired state file.
+// build creates the repaired state file at path.
 func (r *repair) build(path string) (err error) {
 	options := boltOptions(0)
 	options.PageSize, options.NoSync = statePage, true
@@ -170,7 +173,7 @@ func (r *repair) build(path string) (err error) {
 	return nil
 }
 
-// load loads what is left, repairs it, and writes what that changed.
+// load loads the salvaged records into a state machine that repairs inconsistencies, and writes its corrections to the new file.
 func (r *repair) load() error {
 	l := task.NewRepairer(cmp.Or(r.options.SupportedLevel, task.SupportedLevel))
 	tx, err := r.fresh.Begin(false)
@@ -190,7 +193,7 @@ func (r *repair) load() error {
 	return r.write(cp)
 }
 
-// write writes a checkpoint of repaired records, before the digests are made.
+// write writes a checkpoint of corrected records. It does not update the digests, which are computed last.
 func (r *repair) write(cp *task.Checkpoint) error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		a := &arena{}
@@ -241,7 +244,7 @@ func (r *repair) writeTasks(tx *bbolt.Tx, a *arena, changes []task.TaskChange) e
 	return nil
 }
 
-// digests makes them of what is there.
+// digests computes and stores the digest of every bucket in the new file.
 func (r *repair) digests() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		a := &arena{}
@@ -264,8 +267,8 @@ func (r *repair) digests() error {
 	})
 }
 
-// log makes a log of what can be read of the damaged one behind the state file, up to the first entry that can't. It returns the
-// path; empty: the log is sound and stays.
+// log checks the log. If it is damaged, log builds a replacement from the entries after the state file's position, up to the first
+// unreadable entry, and returns its path. If the log is intact, it returns "".
 func (r *repair) log() (string, error) {
 	c := newCheck(r.ctx, CheckOptions{})
 	c.Position, c.Loaded = r.position, true
@@ -284,7 +287,7 @@ func (r *repair) log() (string, error) {
 	}
 	last, err := r.copyLog(b)
 	if err == nil {
-		// A term of before must not come again: votes given in it are lost.
+		// The votes are lost, so the member must not return to an earlier term. Record the highest term seen.
 		fresh := &LogStore{options: r.options, bolt: b, conf: map[string]struct{}{}}
 		err = fresh.setTerm(last)
 	}
@@ -294,7 +297,7 @@ func (r *repair) log() (string, error) {
 	return path, nil
 }
 
-// setTerm writes the current term as raft keeps it.
+// setTerm writes the current term under Raft's key.
 func (l *LogStore) setTerm(term uint64) error {
 	framed := make([]byte, crcSize, crcSize+8)
 	framed = binary.BigEndian.AppendUint64(framed, term)
@@ -302,14 +305,15 @@ func (l *LogStore) setTerm(term uint64) error {
 	return l.bolt.Set(keyTerm, framed)
 }
 
-// keyTerm is raft's key of the current term.
+// keyTerm is the key under which Raft stores the current term.
 var keyTerm = []byte("CurrentTerm")
 
-// copyLog copies the entries behind the state file, as far as they can be read. It returns the largest term that it saw.
+// copyLog copies the entries after the state file's position, up to the first unreadable one. It returns the highest term of the position
+// and the copied entries.
 func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
 	term = r.position.Term
 	l, err := readLogFiles(r.dir)
-	if l == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, fs.ErrNotExist)) { // the entries may be elsewhere, and whole
+	if l == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, fs.ErrNotExist)) { // the segments may still be intact
 		l = &LogStore{dir: r.dir}
 		if err = l.openSegments(wal.OpenReadOnly); l.segments == nil && errors.Is(err, ErrCorrupt) {
 			return term, nil
@@ -318,10 +322,10 @@ func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
 	if l == nil || l.segments == nil && l.bolt == nil {
 		return term, fmt.Errorf("read the log: %w", err)
 	}
-	defer func() { _ = l.closeFiles() }() // nothing was written
+	defer func() { _ = l.closeFiles() }() // opened read-only
 	for i := r.position.Index + 1; ; i++ {
 		var entry raft.Log
-		if err := l.getLog(i, &entry); err != nil { // the end, or the damage
+		if err := l.getLog(i, &entry); err != nil { // end of the log, or the first damaged entry
 			return term, nil
 		}
 		var pieces []*raft.Log
@@ -335,16 +339,16 @@ func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
 	}
 }
 
-// Quarantined is a record that a repair took out of a state file.
+// Quarantined is a record that a repair removed from a state file.
 type Quarantined struct {
 	Bucket string    `json:"bucket"`
 	Key    []byte    `json:"key"`   // base64 in JSON
-	Value  []byte    `json:"value"` // as it was found
+	Value  []byte    `json:"value"` // the stored bytes, unmodified
 	Tasks  []task.ID `json:"tasks,omitempty"`
 	Why    string    `json:"why"`
 }
 
-// quarantine is the directory where a repair puts what it takes out.
+// quarantine is the directory in which a repair keeps removed records and the original files.
 type quarantine struct {
 	dir     string
 	file    *os.File
@@ -353,7 +357,7 @@ type quarantine struct {
 	tasks   map[task.ID]struct{}
 }
 
-// newQuarantine makes DIR/quarantine/<time>.
+// newQuarantine creates DIR/quarantine/<time>.
 func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
 	q := &quarantine{
 		dir:   filepath.Join(string(d), "quarantine", now.UTC().Format("20060102T150405.000Z")),
@@ -370,7 +374,7 @@ func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
 	return q, nil
 }
 
-// put takes a record.
+// put appends a record to records.jsonl.
 func (q *quarantine) put(x Quarantined) error {
 	q.records++
 	for _, id := range x.Tasks {
@@ -382,7 +386,7 @@ func (q *quarantine) put(x Quarantined) error {
 	return nil
 }
 
-// keep puts a file of the member there too, under another name, so that nothing of it is lost.
+// keep preserves an original file by creating a hard link to it in the quarantine.
 func (q *quarantine) keep(path string) error {
 	if err := os.Link(path, filepath.Join(q.dir, filepath.Base(path))); err != nil {
 		return fmt.Errorf("keep the damaged file: %w", disk.NoSpace(err))
@@ -390,7 +394,7 @@ func (q *quarantine) keep(path string) error {
 	return nil
 }
 
-// keepAll is keep for what is in a directory, if there is one.
+// keepAll is like keep for all files in dir. It does nothing if dir does not exist.
 func (q *quarantine) keepAll(dir string) error {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -411,7 +415,7 @@ func (q *quarantine) keepAll(dir string) error {
 	return disk.Sync(kept)
 }
 
-// finish writes the report, and makes all of it durable.
+// finish writes the report and makes the quarantine durable.
 func (q *quarantine) finish(r *RepairReport) error {
 	b, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
@@ -427,7 +431,7 @@ func (q *quarantine) finish(r *RepairReport) error {
 	return errors.Join(disk.Sync(q.dir), disk.Sync(filepath.Dir(q.dir)))
 }
 
-// discard takes the quarantine back: nothing was repaired.
+// discard removes the quarantine, unless finish has completed it.
 func (q *quarantine) discard() {
 	if q.file != nil {
 		_ = q.file.Close()

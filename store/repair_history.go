@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// histories makes the history of each queue whole again: what is lost of it is there as deleted, so that lists pass over it, and
-// the index is made anew.
+// histories closes the gaps in each queue's history and rebuilds the index. Lost tasks are replaced by deleted placeholders, which readers
+// skip.
 func (r *repair) histories() error {
 	after := ""
 	known := map[uint32]task.HistoryRange{}
@@ -29,7 +29,7 @@ func (r *repair) histories() error {
 		if err != nil {
 			return err
 		}
-		return r.take(tx.Bucket([]byte(bucketHistory)), bucketHistory, strays, "the queue has no such history")
+		return r.moveToQuarantine(tx.Bucket([]byte(bucketHistory)), bucketHistory, strays, "the queue has no such history")
 	})
 	if err != nil {
 		return err
@@ -50,7 +50,8 @@ func (r *repair) histories() error {
 	return nil
 }
 
-// strayChunks are those that no queue's history reaches to: the queue itself is lost.
+// strayChunks returns the keys of chunks that belong to an unknown queue or extend past the end of their queue's history. This happens when
+// the queue's record is lost.
 func (r *repair) strayChunks(tx *bbolt.Tx, known map[uint32]task.HistoryRange) (keys [][]byte, err error) {
 	err = tx.Bucket([]byte(bucketHistory)).ForEach(func(k, v []byte) error {
 		c, err := decodeChunk(k, v)
@@ -65,17 +66,17 @@ func (r *repair) strayChunks(tx *bbolt.Tx, known map[uint32]task.HistoryRange) (
 	return keys, err
 }
 
-// historyRepair mends the history of one queue.
+// historyRepair repairs the history of one queue.
 type historyRepair struct {
-	repair *repair
-	tx     *bbolt.Tx
-	arena  arena
-	queue  uint32
-	next   uint64  // the sequence up to which it is whole
-	places []place // of the run of chunks that is being looked at
+	repair    *repair
+	tx        *bbolt.Tx
+	arena     arena
+	queue     uint32
+	next      uint64     // first sequence number that has not been repaired yet
+	locations []location // locations in the current run, not yet indexed
 }
 
-// run goes through the chunks, which are in the order of their sequences.
+// run visits the queue's chunks in sequence order, and repairs them so that they cover want.
 func (h *historyRepair) run(want task.HistoryRange) error {
 	var chunks [][2][]byte
 	c := h.tx.Bucket([]byte(bucketHistory)).Cursor()
@@ -89,7 +90,7 @@ func (h *historyRepair) run(want task.HistoryRange) error {
 			return err
 		}
 		if x.last() < want.First {
-			continue // it is being trimmed
+			continue // below the watermark, waiting to be trimmed
 		}
 		if err := errors.Join(h.fill(x.first), h.chunk(x, kv[0], kv[1])); err != nil {
 			return err
@@ -99,7 +100,7 @@ func (h *historyRepair) run(want task.HistoryRange) error {
 	return errors.Join(h.fill(want.Next), h.index())
 }
 
-// fill puts deleted tasks in the place of those that are lost, up to a sequence.
+// fill writes deleted placeholders for the lost tasks in [h.next, to).
 func (h *historyRepair) fill(to uint64) error {
 	if h.next >= to {
 		return nil
@@ -128,9 +129,10 @@ func (h *historyRepair) tombstone(sequence uint64, id task.ID) error {
 	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Put(key[:], frame(&h.arena, key[:], value[:]))
 }
 
-// chunk notes the places of a chunk's tasks. Those whose payload is damaged are deleted.
+// chunk collects the locations of a chunk's tasks for the index. It deletes tasks with a damaged payload, and quarantines the original
+// chunk if there are any.
 func (h *historyRepair) chunk(x chunk, k, v []byte) error {
-	if len(h.places) > 0 && h.places[0].run != x.run {
+	if len(h.locations) > 0 && h.locations[0].run != x.run {
 		if err := h.index(); err != nil {
 			return err
 		}
@@ -153,7 +155,7 @@ func (h *historyRepair) chunk(x chunk, k, v []byte) error {
 			}
 		}
 		if deleted.Get(key[:]) == nil {
-			h.places = append(h.places, place{id: x.id(i), queue: h.queue, run: x.run, distance: uint32(sequence - x.run)})
+			h.locations = append(h.locations, location{id: x.id(i), queue: h.queue, run: x.run, distance: uint32(sequence - x.run)})
 		}
 	}
 	if len(damaged) == 0 {
@@ -167,10 +169,10 @@ func (h *historyRepair) chunk(x chunk, k, v []byte) error {
 	return h.tx.Bucket([]byte(bucketHistory)).Put(k, encodeChunk(&h.arena, k, x.run, tasks))
 }
 
-// index writes the places of a run.
+// index writes the collected locations to the index.
 func (h *historyRepair) index() error {
-	sortPlaces(h.places)
-	places := lastPlaces(h.places)
+	sortLocations(h.locations)
+	places := latestLocations(h.locations)
 	for len(places) > 0 {
 		n := 1
 		for n < len(places) && sameIndexKey(places[0], places[n]) {
@@ -182,6 +184,6 @@ func (h *historyRepair) index() error {
 		}
 		places = places[n:]
 	}
-	h.places = h.places[:0]
+	h.locations = h.locations[:0]
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// livePayloads are the live tasks of a directory with the checksums of their payloads.
+// livePayloads returns the payload checksum of each live task in dir.
 func livePayloads(t *testing.T, dir string) map[task.ID]uint32 {
 	t.Helper()
 	s, err := Open(testOptions(dir))
@@ -36,7 +36,7 @@ func livePayloads(t *testing.T, dir string) map[task.ID]uint32 {
 	return out
 }
 
-// copyFiles makes a directory of a member's files.
+// copyFiles writes files to a new temporary directory.
 func copyFiles(t *testing.T, files map[string][]byte) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -62,14 +62,14 @@ func memberFiles(t *testing.T, kind LogKind) map[string][]byte {
 	return files
 }
 
-// firstSegment is the file of a small log's entries, where they are in segments.
+// firstSegment is the segment that holds all entries of a small log.
 const firstSegment = "raft-log/0000000000000001.wal"
 
-// TestRepair flips some bits of a member's files at a time. What a repair makes of them is sound and reads without an error; no
-// task comes back with another payload; and a repair that can't has changed nothing.
-func TestRepair(t *testing.T) { eachKind(t, testRepair) }
+// TestRepairAfterRandomDamage flips random bits in a member's files. The repaired files must pass the check and be readable, and no task
+// may have a changed payload. A repair that fails must change nothing.
+func TestRepairAfterRandomDamage(t *testing.T) { eachKind(t, testRepairAfterRandomDamage) }
 
-func testRepair(t *testing.T, kind LogKind) {
+func testRepairAfterRandomDamage(t *testing.T, kind LogKind) {
 	files := memberFiles(t, kind)
 	want := livePayloads(t, copyFiles(t, files))
 	random := rand.New(rand.NewPCG(3, 4))
@@ -120,7 +120,7 @@ func testRepair(t *testing.T, kind LogKind) {
 		if n := len(want) - len(got); n > 0 {
 			lost++
 			if len(r.Tasks) == 0 && len(r.Notes) == 0 {
-				t.Errorf("round %d: %d tasks are lost, and the report is silent", round, n)
+				t.Errorf("round %d: %d tasks are lost, but the report does not mention them", round, n)
 			}
 		}
 	}
@@ -130,14 +130,14 @@ func testRepair(t *testing.T, kind LogKind) {
 	}
 }
 
-// TestRepairLoses damages known places: what is lost is named, in the quarantine with its bytes, and the rest is there.
-func TestRepairLoses(t *testing.T) { eachKind(t, testRepairLoses) }
+// TestRepairReportsLostTasks damages known payloads. Their tasks must be reported and quarantined, and all others must survive.
+func TestRepairReportsLostTasks(t *testing.T) { eachKind(t, testRepairReportsLostTasks) }
 
-func testRepairLoses(t *testing.T, kind LogKind) {
+func testRepairReportsLostTasks(t *testing.T, kind LogKind) {
 	files := memberFiles(t, kind)
 	want := livePayloads(t, copyFiles(t, files))
 	dir := copyFiles(t, files)
-	payload := bytes.Repeat([]byte{20}, 20*20*9) // of the tasks number 20 of each round
+	payload := bytes.Repeat([]byte{20}, 20*20*9) // the payload of task 20 of each round
 	worse := bytes.Clone(payload)
 	worse[1000] ^= 8
 	data := bytes.ReplaceAll(files["state.db"], payload, worse)
@@ -167,10 +167,10 @@ func testRepairLoses(t *testing.T, kind LogKind) {
 	}
 }
 
-// TestRepairNothing repairs sound files: all of it is there.
-func TestRepairNothing(t *testing.T) { eachKind(t, testRepairNothing) }
+// TestRepairKeepsIntactFiles checks that repairing undamaged files loses nothing.
+func TestRepairKeepsIntactFiles(t *testing.T) { eachKind(t, testRepairKeepsIntactFiles) }
 
-func testRepairNothing(t *testing.T, kind LogKind) {
+func testRepairKeepsIntactFiles(t *testing.T, kind LogKind) {
 	dir := copyFiles(t, memberFiles(t, kind))
 	before, err := readDir(dir)
 	must(t, err)
@@ -185,16 +185,16 @@ func testRepairNothing(t *testing.T, kind LogKind) {
 	}
 	s := openTest(t, dir)
 	if _, err := Repair(t.Context(), testOptions(dir)); !errors.Is(err, ErrLocked) {
-		t.Errorf("while a member has the directory: %v", err)
+		t.Errorf("while a member has the directory: got %v, want ErrLocked", err)
 	}
 	must(t, s.Commit(&task.Checkpoint{}, s.Position()))
 }
 
-// TestRepairKilled kills a repair with -9 at some moment: the files are the old ones, or the new ones and marked; and the next
-// repair makes a sound state of either.
-func TestRepairKilled(t *testing.T) { eachKind(t, testRepairKilled) }
+// TestRepairSurvivesKill kills a repair at a random time. The state file must be either unchanged, or replaced and marked as diverged. In
+// both cases, another repair must succeed.
+func TestRepairSurvivesKill(t *testing.T) { eachKind(t, testRepairSurvivesKill) }
 
-func testRepairKilled(t *testing.T, kind LogKind) {
+func testRepairSurvivesKill(t *testing.T, kind LogKind) {
 	files := memberFiles(t, kind)
 	files["state.db"] = bytes.ReplaceAll(files["state.db"], bytes.Repeat([]byte{20}, 3000), bytes.Repeat([]byte{21}, 3000))
 	random := rand.New(rand.NewPCG(5, 6))

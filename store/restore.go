@@ -15,42 +15,44 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// RestoreOptions say how the state file of a backup is made one to live with.
+// RestoreOptions configures PrepareRestore.
 type RestoreOptions struct {
 	// Logger is required.
 	Logger *slog.Logger
-	// Now times the write. Required.
+	// Now is the clock that times the write. It is required.
 	Now func() time.Time
-	// SupportedLevel is the feature level above which the state is refused; 0: task.SupportedLevel.
+	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
-	// Hash is the state hash that the backup's manifest promises; nil: none is known.
+	// Hash is the state hash from the backup's manifest. If it is nil, the hash is not checked.
 	Hash *uint64
-	// Restoration says what the state is given; an error refuses it. It sees the state as it was, and must not change it.
+	// Restoration returns the changes to apply to the backup's state, or an error to reject the backup. It must not modify m. It is
+	// required.
 	Restoration func(m *task.Machine, p Position) (task.Restoration, error)
-	// Place is where in the log the restored state will be; nil: where it was.
+	// Place returns the log position of the restored state, given the backup's. If it is nil, the position is unchanged.
 	Place func(p Position) Position
 }
 
-// Restored describes a state file that was prepared.
+// Restored describes a state file that PrepareRestore has prepared.
 type Restored struct {
-	Was       Position // of the backup
+	Was       Position // position of the backup
 	Position  Position
-	Hash      uint64 // of the state as it was in the backup
+	Hash      uint64 // state hash of the backup, before any changes
 	StateTime task.Time
 	LiveTasks uint64
 	Queues    int
 	Tokens    int           // named tokens and OIDC grants in the backup
-	Timeline  task.Timeline // the new one
+	Timeline  task.Timeline // the new timeline
 	Level     uint32
 }
 
-// ErrHash refuses a state that isn't the one that its manifest promises.
+// ErrHash means that the hash of a backup's state differs from the hash in its manifest.
 var ErrHash = errors.New("the state does not match the backup's manifest")
 
-// PrepareRestore verifies all of a state file, loads it, holds it against the promised hash, and has it begin a new timeline
-// (task.Machine.PrepareRestore), in one transaction. The file belongs to no store yet. After an error it is of no use.
+// PrepareRestore verifies and loads the state file at path, compares its hash with o.Hash, and starts a new timeline in it in one
+// transaction (see task.Machine.PrepareRestore). The file must not be in use by a Store, and must be discarded after an error.
 //
-// ErrCorrupt: it is damaged. ErrHash: it is another state. task.ErrNewerLevel: it is a newer version's. ErrNoSpace: the disk is full.
+// PrepareRestore returns ErrCorrupt if the file is damaged, ErrHash if the hash differs, task.ErrNewerLevel if the feature level is
+// unsupported, and ErrNoSpace if the disk is full.
 func PrepareRestore(path string, o RestoreOptions) (Restored, error) {
 	if o.Logger == nil || o.Now == nil || o.Restoration == nil {
 		return Restored{}, errors.New("store: restore without logger, clock or restoration")
@@ -71,7 +73,7 @@ func PrepareRestore(path string, o RestoreOptions) (Restored, error) {
 	return r, disk.Sync(path)
 }
 
-// restore changes the open file.
+// restore implements PrepareRestore on the open file.
 func (s *Store) restore(o RestoreOptions) (Restored, error) {
 	m, p, err := s.Load()
 	if err != nil {
@@ -99,11 +101,12 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 	return r, err
 }
 
-// captureAll is how many tasks are captured at a time where nothing waits meanwhile.
+// captureAll is the number of tasks to capture per call. It is large because nothing else is waiting for the state machine.
 const captureAll = 1 << 16
 
-// MoveImage gives a prepared state file another position: the place in a cluster's log where it becomes the state. kept are the records
-// that the cluster keeps there (task.Machine.Kept): they take the place of the file's own. It is one transaction, and may be repeated.
+// MoveImage sets the position of a prepared state file to p, the log entry at which a cluster installs it. kept holds the records that the
+// cluster preserves across the restore (see task.Machine.Kept); they replace the file's corresponding records. MoveImage uses one
+// transaction and is idempotent.
 func MoveImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.keep(kept) })
 }
@@ -133,12 +136,12 @@ func moveImage(path string, p Position, write func(*writer) error) error {
 	return nil
 }
 
-// keep puts records in the place of those that a restored state gives up for them.
+// keep deletes the file's records for which task.IsKept is true, and writes kept instead.
 func (w *writer) keep(kept []task.Record) error {
 	var changes []task.Record
 	for _, kind := range task.Kinds {
 		bucket := w.tx.Bucket([]byte(bucketOf(kind)))
-		if bucket == nil { // of a kind of which nothing has been written yet
+		if bucket == nil { // no record of this kind has been written
 			continue
 		}
 		err := bucket.ForEach(func(k, _ []byte) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// rot changes all copies of a text in a closed state file, and opens it again.
+// rot closes s, flips a bit in every occurrence of text in its state file, and reopens it.
 func rot(t *testing.T, s *Store, text string) *Store {
 	t.Helper()
 	must(t, s.Close())
@@ -25,8 +25,9 @@ func rot(t *testing.T, s *Store, text string) *Store {
 	return openTest(t, string(s.dir))
 }
 
-// TestDamageIsNotLaundered damages payloads on disk, and moves them about: a checksum is never made anew over damage.
-func TestDamageIsNotLaundered(t *testing.T) {
+// TestDamagedPayloadKeepsItsChecksum damages a payload on disk, and then changes and finishes its task. The damage must remain detectable
+// after each move.
+func TestDamagedPayloadKeepsItsChecksum(t *testing.T) {
 	for name, size := range map[string]int{"inline": 100, "outside": 2 * inlinePayload} {
 		t.Run(name, func(t *testing.T) {
 			s := openTest(t, t.TempDir())
@@ -36,7 +37,7 @@ func TestDamageIsNotLaundered(t *testing.T) {
 			refused := func(step string, err error) {
 				t.Helper()
 				if !errors.Is(err, ErrCorrupt) {
-					t.Errorf("%s: %v", step, err)
+					t.Errorf("%s: got %v, want ErrCorrupt", step, err)
 				}
 			}
 			_, err := s.Payload(1)
@@ -62,8 +63,8 @@ func TestDamageIsNotLaundered(t *testing.T) {
 	}
 }
 
-// TestTrimDropsDamage trims a history that has a damaged chunk: retention goes on, and what is left is whole.
-func TestTrimDropsDamage(t *testing.T) {
+// TestTrimDropsDamagedChunk checks that a damaged chunk does not block retention, and that the remaining history is intact.
+func TestTrimDropsDamagedChunk(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	for i, record := range []string{"first record", "damaged record", "third record", "last record"} {
 		must(t, s.Commit(&task.Checkpoint{History: []task.HistoryChunk{{Queue: 1, Tasks: []task.Finished{
@@ -82,7 +83,7 @@ func TestTrimDropsDamage(t *testing.T) {
 		before uint64
 		left   int
 	}{
-		{2, 4}, {3, 3}, {4, 3}, // the damaged chunk is of 3 and 4: it doesn't tell
+		{2, 4}, {3, 3}, {4, 3}, // the damaged chunk holds 3 and 4, but its end is unknown
 		{5, 2}, {6, 2}, {9, 0},
 	} {
 		must(t, s.Commit(&task.Checkpoint{Trims: []task.HistoryTrim{{Queue: 1, Before: c.before}}}, Position{Index: uint64(10 + i)}))
@@ -93,7 +94,7 @@ func TestTrimDropsDamage(t *testing.T) {
 		found, err := v.storedFrom(1, 0, 10)
 		if c.before < 5 {
 			if !errors.Is(err, ErrCorrupt) {
-				t.Errorf("below %d: %v", c.before, err)
+				t.Errorf("below %d: got %v, want ErrCorrupt", c.before, err)
 			}
 		} else if err != nil || len(found) != int(9-c.before) {
 			t.Errorf("below %d: %d tasks, %v", c.before, len(found), err)
@@ -102,8 +103,8 @@ func TestTrimDropsDamage(t *testing.T) {
 	}
 }
 
-// TestHistoryWithAGap loses a chunk in the middle of a queue's history: lists don't pass over it in silence.
-func TestHistoryWithAGap(t *testing.T) {
+// TestHistoryGapIsReported removes a chunk from the middle of a queue's history. Reads must return ErrCorrupt instead of skipping it.
+func TestHistoryGapIsReported(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	for i := range uint64(3) {
 		must(t, s.Commit(&task.Checkpoint{History: []task.HistoryChunk{{Queue: 1, Tasks: []task.Finished{
@@ -124,12 +125,12 @@ func TestHistoryWithAGap(t *testing.T) {
 		"by ID":  func() ([]stored, error) { return v.storedByID(2) },
 	} {
 		if _, err := read(); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrCorrupt", name, err)
 		}
 	}
 	v.Close()
 	must(t, s.Close())
 	if _, err := Open(s.options); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("open: %v", err)
+		t.Errorf("open: got %v, want ErrCorrupt", err)
 	}
 }

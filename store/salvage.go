@@ -12,17 +12,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// salvaging copies the records of a damaged state file whose checksums are right. It finds them without
-// bbolt, which trusts its pages.
-type salvaging struct {
+// salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is read with package pages, because bbolt
+// does not validate the pages that it follows.
+type salvager struct {
 	repair *repair
 	tx     *bbolt.Tx
-	bytes  int // since the last commit
+	bytes  int // bytes copied since the last commit
 }
 
-// salvage copies what can be read. The position and the counters must be among it.
+// salvage copies the readable records to the new file. The repair can succeed only if they include the position and the counters.
 func (r *repair) salvage() (err error) {
-	s := &salvaging{repair: r}
+	s := &salvager{repair: r}
 	if s.tx, err = r.fresh.Begin(true); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (r *repair) salvage() (err error) {
 	return s.tx.Commit()
 }
 
-func (s *salvaging) Bucket(name string) (int, error) {
+func (s *salvager) Bucket(name string) (int, error) {
 	if name != bucketMeta && !slices.Contains(dataBuckets(), name) {
 		return 0, fmt.Errorf("%w: unknown bucket %q", ErrCorrupt, name)
 	}
@@ -56,14 +56,14 @@ func (s *salvaging) Bucket(name string) (int, error) {
 	return math.MaxInt32, err
 }
 
-// salvageStep is how many bytes one transaction copies.
+// salvageStep is the number of bytes to copy per transaction.
 const salvageStep = 8 << 20
 
-func (s *salvaging) Leaf(bucket string, key, value []byte, _ int) error {
-	if bucket == bucketHistoryID { // made anew
+func (s *salvager) Leaf(bucket string, key, value []byte, _ int) error {
+	if bucket == bucketHistoryID { // the index is rebuilt later
 		return nil
 	}
-	ids, err := soundAlone(bucket, key, value)
+	ids, err := verifyStandalone(bucket, key, value)
 	if err != nil {
 		return s.repair.quarantine.put(Quarantined{
 			Bucket: bucket, Key: slices.Clone(key), Value: slices.Clone(value), Tasks: ids, Why: err.Error(),
@@ -85,8 +85,9 @@ func (s *salvaging) Leaf(bucket string, key, value []byte, _ int) error {
 	return err
 }
 
-// soundAlone checks a record by itself. A payload in another bucket, and those of finished tasks, are looked at later.
-func soundAlone(bucket string, k, v []byte) ([]task.ID, error) {
+// verifyStandalone verifies a record without reading other records, and returns the ID of its task if known. Later steps match tasks with
+// the payload bucket and verify the payloads of finished tasks.
+func verifyStandalone(bucket string, k, v []byte) ([]task.ID, error) {
 	switch bucket {
 	case bucketTask:
 		if len(k) != 8 {
@@ -108,7 +109,7 @@ func soundAlone(bucket string, k, v []byte) ([]task.ID, error) {
 	return nil, err
 }
 
-// tasks lets go of tasks whose payload is lost, and of payloads whose task is.
+// tasks quarantines tasks whose payload is lost, and payloads whose task is lost.
 func (r *repair) tasks() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		tasks, payloads := tx.Bucket([]byte(bucketTask)), tx.Bucket([]byte(bucketPayload))
@@ -128,7 +129,7 @@ func (r *repair) tasks() error {
 		if err != nil {
 			return err
 		}
-		if err := r.take(tasks, bucketTask, lost, "its payload is lost or damaged"); err != nil {
+		if err := r.moveToQuarantine(tasks, bucketTask, lost, "its payload is lost or damaged"); err != nil {
 			return err
 		}
 		var alone [][]byte
@@ -140,12 +141,12 @@ func (r *repair) tasks() error {
 		}); err != nil {
 			return err
 		}
-		return r.take(payloads, bucketPayload, alone, "its task is lost or damaged")
+		return r.moveToQuarantine(payloads, bucketPayload, alone, "its task is lost or damaged")
 	})
 }
 
-// take moves records of tasks to the quarantine.
-func (r *repair) take(b *bbolt.Bucket, bucket string, keys [][]byte, why string) error {
+// moveToQuarantine moves the records with the given keys from b to the quarantine.
+func (r *repair) moveToQuarantine(b *bbolt.Bucket, bucket string, keys [][]byte, why string) error {
 	for _, k := range keys {
 		x := Quarantined{Bucket: bucket, Key: slices.Clone(k), Value: slices.Clone(b.Get(k)), Why: why}
 		if len(k) == 8 {

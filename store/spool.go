@@ -12,31 +12,32 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// Image is a copy of the state file as of one commit, for sending to another member or to a backup. A slow receiver
-// holds up this copy, and not the pages of the state file as an open View would. It is an io.ReadCloser, and can be read once:
-// what has been read is given back to the file system, so that what the kernel hasn't written to the disk by then never is.
+// Image is a temporary copy of the state file at one commit, for sending to another member or to a backup. Unlike an open View, it does not
+// keep the state file from reusing pages while a slow receiver reads.
+//
+// Image is an io.ReadCloser that can be read only once. It frees the parts that have been read, so data that is still only in the page
+// cache is never written to disk.
 type Image struct {
 	file     *os.File
 	size     int64
 	position Position
-	read     int64 // bytes
-	given    int64 // of them, back to the file system
+	read     int64 // bytes read
+	released int64 // bytes returned to the file system
 }
 
 const (
-	// giveBackStep is how much of an image is read before it is given back.
-	giveBackStep = 8 << 20
-	// unwrittenFor is how long what is written to a file stays in memory at least: Linux begins to write it to the disk after 30 s,
+	// releaseStep is the number of bytes of an image to read before freeing them.
+	releaseStep = 8 << 20
+	// writebackDelay is the time for which written data can be expected to stay only in memory. Linux starts writing it to disk after 30 s,
 	// all at once.
-	unwrittenFor = 25 * time.Second
-	// spoolSpeed is how many times faster than all else the state file is copied beside itself. While that goes on the file
-	// can't use its free pages again, and what is copied costs less than what is sent: nothing is packed.
+	writebackDelay = 25 * time.Second
+	// spoolSpeed is the multiple of the pacer's rate at which an image is created. The state file cannot reuse free pages during the copy,
+	// and copying is cheaper than sending because it compresses nothing.
 	spoolSpeed = 8
 )
 
-// Image copies the state file as of the last commit. It needs as much space on the disk until it is closed.
-//
-// ErrNoSpace: there isn't that much.
+// Image copies the state file at the last commit. The copy needs up to the state file's size in disk space until it is closed. Image
+// returns ErrNoSpace if that is not available.
 func (s *Store) Image() (*Image, error) {
 	v, err := s.View()
 	if err != nil {
@@ -46,19 +47,18 @@ func (s *Store) Image() (*Image, error) {
 	return s.ImageOf(context.Background(), v, nil)
 }
 
-// ImageOf copies the state file as of a view, which stays the caller's, until ctx is done, and as fast as the pacer allows.
-//
-// ErrNoSpace: the disk hasn't so much space.
+// ImageOf is like Image, but copies the state of v, which the caller must still close. p throttles the copy and may be nil. The copy stops
+// when ctx is done.
 func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, error) {
 	f, err := s.CreateImage()
 	if err != nil {
 		return nil, err
 	}
-	// Without a name it ends with the process.
+	// Unlink the file, so that its space is freed even if the process crashes.
 	if err := os.Remove(f.Name()); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	n, err := copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(unwrittenFor)}, v, p)
+	n, err := copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(writebackDelay)}, v, p)
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
@@ -68,16 +68,13 @@ func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, er
 	return &Image{file: f, size: n, position: v.Position()}, nil
 }
 
-// ImageFile copies the state file as of a view, which stays the caller's, to a file of CreateImage, until ctx is done, and as fast as
-// the pacer allows. After an error there is no file.
-//
-// ErrNoSpace: the disk hasn't so much space.
+// ImageFile is like ImageOf, but writes the copy to a file from CreateImage and returns its path. It removes the file after an error.
 func (s *Store) ImageFile(ctx context.Context, v *View, p *disk.Pacer) (path string, err error) {
 	f, err := s.CreateImage()
 	if err != nil {
 		return "", err
 	}
-	_, err = copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(unwrittenFor)}, v, p)
+	_, err = copyView(ctx, &spoolWriter{file: f, early: p.AtLeast(writebackDelay)}, v, p)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return "", errors.Join(err, os.Remove(f.Name()))
 	}
@@ -92,11 +89,11 @@ func copyView(ctx context.Context, to io.Writer, v *View, p *disk.Pacer) (int64,
 	return n, err
 }
 
-// spoolWriter writes a copy that is read from its beginning on. What will have been read before the kernel begins to write it
-// to the disk stays in memory; what comes behind goes there little by little.
+// spoolWriter writes a file that will be read sequentially. It leaves the first bytes in the page cache, because they will be read before
+// the kernel starts writeback. It flushes the rest gradually, to avoid a burst of disk writes.
 type spoolWriter struct {
 	file  *os.File
-	early int64 // bytes that will have been read
+	early int64 // number of leading bytes to leave in the page cache
 	rest  *writeback.Writer
 	n     int64
 }
@@ -115,21 +112,21 @@ func (s *spoolWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Size is the image's exact size in bytes.
+// Size returns the exact size of the image in bytes.
 func (i *Image) Size() int64 { return i.size }
 
-// Position is the commit's.
+// Position returns the log position of the image.
 func (i *Image) Position() Position { return i.position }
 
-// Read reads on.
+// Read implements io.Reader.
 func (i *Image) Read(b []byte) (int, error) {
 	n, err := i.file.Read(b)
-	if i.read += int64(n); i.read-i.given >= giveBackStep {
-		giveBack(i.file, i.given, i.read)
-		i.given = i.read
+	if i.read += int64(n); i.read-i.released >= releaseStep {
+		punchHole(i.file, i.released, i.read)
+		i.released = i.read
 	}
 	return n, err
 }
 
-// Close gives the space back.
+// Close frees the image's disk space.
 func (i *Image) Close() error { return i.file.Close() }

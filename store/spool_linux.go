@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// giveBack gives a part of a file back to the file system. Where that can't be done the file keeps it until it is closed.
-func giveBack(file *os.File, from, to int64) {
+// punchHole returns the bytes of file in [from, to) to the file system. It ignores errors, after which the space simply stays allocated.
+func punchHole(file *os.File, from, to int64) {
 	raw, err := file.SyscallConn()
 	if err != nil {
 		return

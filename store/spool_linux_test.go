@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// TestImageGivesBack: what has been read of an image takes no room on the disk any more.
-func TestImageGivesBack(t *testing.T) {
+// TestImageFreesSpaceAsItIsRead checks that the parts of an image that have been read use no disk space.
+func TestImageFreesSpaceAsItIsRead(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "image"))
 	must(t, err)
-	const size = 3*giveBackStep + 5
+	const size = 3*releaseStep + 5
 	_, err = f.Write(make([]byte, size))
 	must(t, err)
 	_, err = f.Seek(0, io.SeekStart)
@@ -26,14 +26,14 @@ func TestImageGivesBack(t *testing.T) {
 	i := &Image{file: f, size: size}
 	n, err := io.Copy(io.Discard, struct{ io.Reader }{i})
 	must(t, err)
-	if left := blocks(); n != size || before < size || left >= giveBackStep {
+	if left := blocks(); n != size || before < size || left >= releaseStep {
 		t.Errorf("%d of %d bytes read, %d of %d left", n, size, left, before)
 	}
 	must(t, i.Close())
 }
 
-// TestSpoolWriter: what is handed to the disk early is the same file.
-func TestSpoolWriter(t *testing.T) {
+// TestSpoolWriterOutputIsUnchanged checks that the file's contents do not depend on where incremental flushing starts.
+func TestSpoolWriterOutputIsUnchanged(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	fill(t, s, 3)
 	v := viewTest(t, s)

@@ -4,5 +4,5 @@ package store
 
 import "os"
 
-// giveBack leaves it to closing the file.
-func giveBack(*os.File, int64, int64) {}
+// punchHole does nothing on this platform.
+func punchHole(*os.File, int64, int64) {}

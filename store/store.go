@@ -9,31 +9,31 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Store is an open state file, and the lock of its data directory.
+// Store is an open state file. It holds the lock of its data directory.
 type Store struct {
 	options Options
 	dir     Dir
 	lock    *os.File
 	metrics *stateMetrics
 
-	// commit lets one commit or replacement run at a time; it guards the next four.
-	commit  sync.Mutex
-	scratch scratch
-	trims   trims
-	failed  error    // of a write, after which none is tried again
-	touched *touched // what commits change while a vacuum copies the file; nil: none does
-	ear     boltEar  // of the file
+	// commit serializes commits and replacements of the file. It guards the next five fields.
+	commit     sync.Mutex
+	scratch    scratch
+	trims      trims
+	failed     error           // fatal write error, returned by all later writes
+	changed    *changedKeys    // keys changed during a vacuum; nil if none is running
+	boltLogger boltErrorLogger // logger of the bbolt file
 
 	vacuum sync.Mutex // held by a running vacuum
 
-	mu       sync.RWMutex // guards the rest
+	mu       sync.RWMutex // guards the fields below
 	handle   *handle      // nil after Close
 	position Position
 }
 
-// Open takes the data directory and opens its state file, which it makes if there is none.
+// Open locks the data directory and opens its state file, creating the file if necessary.
 //
-// ErrLocked: another process has the directory. ErrCorrupt: the file isn't a sound state file.
+// Open returns ErrLocked if another process is using the directory, and ErrCorrupt if the state file is damaged.
 func Open(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (s *Store) open() error {
 	return nil
 }
 
-// build makes an empty state file.
+// build creates an empty state file at path.
 func (s *Store) build(path string) error {
 	options := boltOptions(0)
 	options.PageSize = statePage
@@ -84,15 +84,16 @@ func (s *Store) build(path string) error {
 	return errors.Join(err, db.Close())
 }
 
-// openFile opens a state file and reads what the store keeps in memory of it.
+// openFile verifies and opens a state file, and reads its position and watermarks.
 func (s *Store) openFile(path string) (*handle, Position, trims, error) {
-	db, pos, err := openState(path, s.ear.options(s.options.reserve()))
+	db, pos, err := openState(path, s.boltLogger.options(s.options.reserve()))
 	if err != nil {
 		return nil, Position{}, nil, err
 	}
 	var t trims
 	err = guard(func() error {
-		tx, err := db.Begin(true) // nothing is written; but only at the end of such a transaction bbolt counts the free pages
+		// Nothing is written, but bbolt updates its count of free pages only at the end of a write transaction.
+		tx, err := db.Begin(true)
 		if err != nil {
 			return err
 		}
@@ -106,17 +107,17 @@ func (s *Store) openFile(path string) (*handle, Position, trims, error) {
 	return newHandle(db), pos, t, nil
 }
 
-// Position is that of the last commit.
+// Position returns the position of the last commit.
 func (s *Store) Position() Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.position
 }
 
-// Bytes is the size of the state file, free pages included; 0 where it can't be read.
+// Bytes returns the size of the state file, including free pages, or 0 if it cannot be determined.
 func (s *Store) Bytes() uint64 { return uint64(fileSize(s.dir.State())) }
 
-// current returns the open file.
+// current returns the handle of the state file without acquiring it.
 func (s *Store) current() (*handle, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -126,7 +127,7 @@ func (s *Store) current() (*handle, error) {
 	return s.handle, nil
 }
 
-// use returns the open file, counted in; the caller releases it.
+// use acquires and returns the handle of the state file. The caller must release it.
 func (s *Store) use() (*handle, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -136,8 +137,8 @@ func (s *Store) use() (*handle, error) {
 	return s.handle, nil
 }
 
-// Close waits for a running commit, for open views and for a vacuum to notice, closes the file and gives the directory
-// back.
+// Close closes the state file and unlocks the data directory. It first waits for a running commit to finish, for a running vacuum to stop,
+// and for all views to be closed.
 func (s *Store) Close() error {
 	s.commit.Lock()
 	s.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-func TestOptions(t *testing.T) {
+func TestInvalidOptionsAreRejected(t *testing.T) {
 	for name, change := range map[string]func(*Options){
 		"no directory":     func(o *Options) { o.Dir = "" },
 		"no logger":        func(o *Options) { o.Logger = nil },
@@ -31,11 +31,11 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// TestLocked opens a directory that another process holds.
-func TestLocked(t *testing.T) {
+// TestOpenRejectsLockedDirectory opens a directory that another process has locked.
+func TestOpenRejectsLockedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	c := startChild(t, "hold", dir)
-	c.line(t) // it has the directory
+	c.line(t) // wait until the child holds the lock
 	_, err := Open(testOptions(dir))
 	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), fmt.Sprintf("%s is in use by another process (pid %d)", dir, c.cmd.Process.Pid)) {
 		t.Errorf("open: %v", err)
@@ -44,25 +44,25 @@ func TestLocked(t *testing.T) {
 	openTest(t, dir)
 }
 
-// TestLimitedAddressSpace runs a store in a process that may not reserve what it would like to.
+// TestLimitedAddressSpace runs a store in a process whose address space limit is below DefaultReserve.
 func TestLimitedAddressSpace(t *testing.T) {
 	dir := t.TempDir()
 	c := startChild(t, "limited", dir)
-	c.line(t) // it has committed
+	c.line(t) // wait for the first commit
 	c.kill(t)
 	if p := openTest(t, dir).Position(); p.Index == 0 {
 		t.Error("nothing was committed")
 	}
 }
 
-// TestKill kills a process with -9 while it commits, every other time also while it vacuums, and finds the state of the last commit that it told of, or of the
-// one after it.
-func TestKill(t *testing.T) {
+// TestCommitSurvivesKill kills a process while it commits and, in every other round, vacuums. The file must hold either the last commit
+// that the process reported or the next one.
+func TestCommitSurvivesKill(t *testing.T) {
 	dir := t.TempDir()
 	m, steps := newModel(), uint64(0)
 	rounds := 30
 	if testing.Short() {
-		rounds = 16 // each role, after none to seven commits
+		rounds = 16 // both roles, each after zero to seven further commits
 	}
 	for round := range rounds {
 		c := startChild(t, []string{"commit", "vacuum"}[round%2], dir)
@@ -77,7 +77,7 @@ func TestKill(t *testing.T) {
 		must(t, err)
 		s := openTest(t, dir)
 		if n := s.Position().Index / 10; n != last && n != last+1 {
-			t.Fatalf("round %d: commit %d is there, told was %d", round, n, last)
+			t.Fatalf("round %d: the file has commit %d, but the child reported %d", round, n, last)
 		}
 		for ; steps < s.Position().Index/10; steps++ {
 			m.sampleCheckpoint(steps)
@@ -88,8 +88,7 @@ func TestKill(t *testing.T) {
 	t.Logf("%d commits", steps)
 }
 
-// TestPayloadSizes keeps payloads of the sizes at which their place changes, through a change of the task and into the
-// history.
+// TestPayloadSizes follows payloads at the size limits of each storage location through a change of the task and into the history.
 func TestPayloadSizes(t *testing.T) {
 	for _, n := range []int{0, 1, inlinePayload - 1, inlinePayload, inlinePayload + 1, chunkBytes, 256 << 10, 5 << 20} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -111,7 +110,7 @@ func TestPayloadSizes(t *testing.T) {
 				History: []task.HistoryChunk{{Queue: 1, Tasks: []task.Finished{{ID: 5, Sequence: 1, Record: []byte("f"), PayloadOnDisk: true}}}},
 			}, Position{Index: 3}))
 			if _, err := s.Payload(5); !errors.Is(err, ErrNotFound) {
-				t.Errorf("payload of a finished task: %v", err)
+				t.Errorf("payload of a finished task: got %v, want ErrNotFound", err)
 			}
 			v := viewTest(t, s)
 			got, err := v.storedByID(5)
@@ -124,8 +123,8 @@ func TestPayloadSizes(t *testing.T) {
 	}
 }
 
-// TestRefusedCheckpoints are broken invariants: they are told, and nothing is committed.
-func TestRefusedCheckpoints(t *testing.T) {
+// TestInvalidCheckpointIsRejected checks that a checkpoint that violates an invariant commits nothing and is a fatal error.
+func TestInvalidCheckpointIsRejected(t *testing.T) {
 	for name, cp := range map[string]*task.Checkpoint{
 		"payload to keep is missing": {Tasks: []task.TaskChange{{ID: 9, Record: []byte("x"), KeepPayload: true}}},
 		"payload to move is missing": {History: []task.HistoryChunk{{Queue: 1, Tasks: []task.Finished{{ID: 9, Sequence: 1, PayloadOnDisk: true}}}}},
@@ -155,7 +154,7 @@ func TestRefusedCheckpoints(t *testing.T) {
 	}
 }
 
-func TestPositionNeverFalls(t *testing.T) {
+func TestCommitRejectsOlderPosition(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	must(t, s.Commit(&task.Checkpoint{}, Position{Index: 5, Term: 1}))
 	if err := s.Commit(&task.Checkpoint{}, Position{Index: 4, Term: 1}); err == nil {
@@ -164,25 +163,25 @@ func TestPositionNeverFalls(t *testing.T) {
 	must(t, s.Commit(&task.Checkpoint{}, Position{Index: 5, Term: 1}))
 }
 
-func TestClosed(t *testing.T) {
+func TestCallsFailAfterClose(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	must(t, s.Close())
 	must(t, s.Close())
 	if err := s.Commit(&task.Checkpoint{}, Position{}); !errors.Is(err, ErrClosed) {
-		t.Errorf("commit: %v", err)
+		t.Errorf("commit: got %v, want ErrClosed", err)
 	}
 	if _, err := s.Payload(1); !errors.Is(err, ErrClosed) {
-		t.Errorf("payload: %v", err)
+		t.Errorf("payload: got %v, want ErrClosed", err)
 	}
 	if _, _, err := s.Load(); !errors.Is(err, ErrClosed) {
-		t.Errorf("load: %v", err)
+		t.Errorf("load: got %v, want ErrClosed", err)
 	}
 	if err := s.Replace("nothing"); !errors.Is(err, ErrClosed) {
-		t.Errorf("replace: %v", err)
+		t.Errorf("replace: got %v, want ErrClosed", err)
 	}
 }
 
-// Each busy queue adds a chunk to every commit. With more such queues than trimBudget, expired chunks must not accumulate.
+// TestTrimKeepsUp checks that expired chunks do not accumulate when more than trimBudget queues each add a chunk to every commit.
 func TestTrimKeepsUp(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	const queues = trimBudget + 500
@@ -205,13 +204,13 @@ func TestTrimKeepsUp(t *testing.T) {
 	}
 }
 
-// TestTrimIsBounded trims more than one commit may delete: readers see none of it at once, and the next commits delete
-// the rest, also after the file was opened anew.
+// TestTrimIsBounded trims more than one commit may delete. The trimmed tasks must be invisible immediately, and later commits must delete
+// the rest, even after the file is reopened.
 func TestTrimIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir)
 	const tasks = 2*trimBudget + 100
-	for i := range uint64(3) { // chunks of one task each: larger than chunkBytes/2
+	for i := range uint64(3) { // records larger than chunkBytes/2 give one chunk per task
 		run := task.HistoryChunk{Queue: 1}
 		for n := i * tasks / 3; n < (i+1)*tasks/3; n++ {
 			run.Tasks = append(run.Tasks, task.Finished{ID: task.ID(n + 1), Sequence: n, Record: make([]byte, chunkBytes/2+1)})

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// testOptions are those of a small store in dir.
+// testOptions returns the options of a small store in dir.
 func testOptions(dir string) Options {
 	return Options{
 		Dir: dir, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
@@ -47,5 +47,5 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// nothing is for View.each where decoding is all there is to do.
+// nothing is a take function for View.each that does nothing.
 func nothing() error { return nil }

@@ -7,27 +7,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// inlinePayload is the largest payload, in bytes, that stands behind its task's record. A larger one has the bucket
-// payload to itself: there a change of the task's state doesn't rewrite it.
+// inlinePayload is the size in bytes of the largest payload that is stored with its task's record. Larger payloads go in the payload
+// bucket, so that a change of the task's state does not rewrite them.
 const inlinePayload = 4 << 10
 
-// A task's value:
+// A value in the task bucket has this layout:
 //
-//	crc(4)          over the key and all that follows up to the payload
+//	crc(4)          covers the key and all following fields except the payload
 //	record size(4)
-//	payload size(4) its top bit: the payload is in the bucket payload
-//	payload crc(4)  over the key and the payload
+//	payload size(4) the top bit is set if the payload is in the payload bucket
+//	payload crc(4)  covers the key and the payload
 //	record
-//	payload         unless it is in the bucket payload
+//	payload         unless it is in the payload bucket
 //
-// The payload's own checksum goes wherever the payload goes. It is made once, when the payload arrives, and checked when
-// the payload is read, but not when it moves: a damaged payload stays known as damaged.
+// The payload's checksum is computed once, when the payload is first stored, and is verified when the payload is read. When the payload
+// moves, the checksum is copied with it, so a damaged payload never gets a valid checksum.
 const (
 	taskHeader = 16
 	payloadOut = 1 << 31
 )
 
-// taskValue is a task's value, taken apart.
+// taskValue is a decoded value of the task bucket.
 type taskValue struct {
 	record     []byte
 	payload    []byte // inline; nil if outside
@@ -36,7 +36,7 @@ type taskValue struct {
 	outside    bool
 }
 
-// decodeTaskValue takes a value apart. The record is verified, the payload isn't.
+// decodeTaskValue decodes a value of the task bucket. It verifies the record, but not the payload.
 func decodeTaskValue(key, b []byte) (taskValue, error) {
 	if len(b) < taskHeader {
 		return taskValue{}, corrupt(bucketTask, key, "value is too short")
@@ -66,7 +66,7 @@ func decodeTaskValue(key, b []byte) (taskValue, error) {
 	return v, nil
 }
 
-// encodeTaskValue puts a value together: with the record given, and v's payload and payload checksum as they are.
+// encodeTaskValue encodes a value from record and from the payload of v, whose checksum it copies unchanged.
 func encodeTaskValue(a *arena, key, record []byte, v taskValue) []byte {
 	b := a.make(taskHeader + len(record) + len(v.payload))
 	size := uint32(v.payloadLen)
@@ -82,7 +82,7 @@ func encodeTaskValue(a *arena, key, record []byte, v taskValue) []byte {
 	return b
 }
 
-// checkPayload verifies a payload against the checksum that travels with it.
+// checkPayload verifies a payload against its stored checksum.
 func checkPayload(bucket string, key, payload []byte, crc uint32) error {
 	if checksum(key, payload) != crc {
 		return corrupt(bucket, key, "payload's checksum doesn't match")
@@ -90,10 +90,10 @@ func checkPayload(bucket string, key, payload []byte, crc uint32) error {
 	return nil
 }
 
-// maxPayload bounds what the format can hold; the API's bound is far below.
+// maxPayload is the largest payload size that the format can represent. The API's limit is much lower.
 const maxPayload = math.MaxInt32
 
-// taskKey is a task's key in the buckets task and payload, and in its payload's checksum.
+// taskKey returns the key of a task in the task and payload buckets. The payload's checksum also covers this key.
 func taskKey(id task.ID) [8]byte {
 	var k [8]byte
 	binary.BigEndian.PutUint64(k[:], uint64(id))

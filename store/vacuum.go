@@ -15,51 +15,54 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// VacuumOptions say how a vacuum shares the disk.
+// VacuumOptions configures a vacuum.
 type VacuumOptions struct {
-	// BytesPerSecond bounds how fast it copies; 0: DefaultVacuumRate. Whatever it is, it rests as long as it works.
+	// BytesPerSecond limits the copy rate. Zero means DefaultVacuumRate. At any rate, the vacuum pauses after each step for at least as
+	// long as the step took.
 	BytesPerSecond int64
-	// MinFree are bytes that stay free on the file system besides the copy.
+	// MinFree is the number of bytes that must remain free in addition to the copy. Zero means disk.DefaultMinFree or a twentieth of the
+	// file system, whichever is less.
 	MinFree uint64
-	// Progress is told how far it is, a few times a second at most; nil: nobody is.
+	// Progress is called at most five times per second. It may be nil.
 	Progress func(VacuumProgress)
 }
 
-// DefaultVacuumRate is how many bytes a vacuum copies in a second.
+// DefaultVacuumRate is the default copy rate of a vacuum in bytes per second.
 const DefaultVacuumRate = 32 << 20
 
-// VacuumProgress is how far a vacuum is.
+// VacuumProgress describes the progress of a vacuum.
 type VacuumProgress struct {
-	Copied, Total int64 // bytes; the total is an estimate
+	Copied, Total int64 // in bytes; Total is an estimate
 }
 
-// VacuumResult is what a vacuum came to.
+// VacuumResult describes a completed vacuum.
 type VacuumResult struct {
-	Before, After int64         // bytes of the file
-	Held          time.Duration // how long writes of the file had to wait at its end
+	Before, After int64         // file size in bytes
+	Held          time.Duration // how long the final step blocked writes
 }
 
 var (
-	// ErrVacuumRuns means that the file is being vacuumed already.
+	// ErrVacuumRuns means that a vacuum of the file is already running.
 	ErrVacuumRuns = errors.New("a vacuum of this file is already running")
 	// ErrVacuumBehind means that the state changes faster than it can be copied. Nothing was changed.
 	ErrVacuumBehind = errors.New("the file changes faster than the vacuum can copy it: retry under lighter load, or at a higher rate")
-	// ErrVacuumReplaced means that the file was replaced meanwhile: there is nothing left to vacuum. Nothing was changed.
+	// ErrVacuumReplaced means that the state file was replaced during the vacuum. The vacuum changed nothing.
 	ErrVacuumReplaced = errors.New("the file was replaced while it was vacuumed")
 )
 
-// A vacuum ends, under the lock of commits, when no more than vacuumTail keys are left to copy again. vacuumRounds bounds how
-// often it tries to get there.
+// A vacuum blocks commits for its final step once a catch-up round has copied at most vacuumTail keys. It gives up after vacuumRounds
+// rounds.
 const (
 	vacuumTail   = 4096
 	vacuumRounds = 12
 )
 
-// Vacuum copies the state file without its free pages and puts the copy in its place. Commits go on meanwhile: they note
-// what they change, which is copied again, the last of it while commits wait. Views of the old file stay valid.
+// Vacuum replaces the state file with a copy that has no free pages. Commits continue during the copy and record the keys that they change.
+// Those keys are copied again, the last of them with commits blocked. Views of the old file remain valid.
 //
-// A crash leaves the old file or the new one, whole. ErrNoSpace, ErrVacuumRuns, ErrVacuumBehind, ErrVacuumReplaced,
-// ErrCorrupt and the context's error changed nothing. After any other error Commit fails: the process must exit.
+// A crash leaves either the complete old file or the complete new one. An error before the rename, such as ErrNoSpace, ErrVacuumRuns,
+// ErrVacuumBehind, ErrVacuumReplaced, ErrCorrupt or the context's error, leaves the store unchanged. If the directory cannot be synced
+// after the rename, all later commits fail, and the process must exit.
 func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	if !s.vacuum.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
@@ -75,7 +78,7 @@ func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, erro
 func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	before := int64(s.Bytes())
 	live := before - int64(s.Stats().FreeAlloc)
-	if err := roomForCopy(string(s.dir), live, o.MinFree); err != nil {
+	if err := checkSpaceForCopy(string(s.dir), live, o.MinFree); err != nil {
 		return VacuumResult{}, err
 	}
 	dir, err := os.MkdirTemp(s.dir.Incoming(), "vacuum")
@@ -90,8 +93,8 @@ func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, 
 	return VacuumResult{Before: before, After: int64(s.Bytes()), Held: v.held}, nil
 }
 
-// roomForCopy refuses to begin where the copy wouldn't fit.
-func roomForCopy(dir string, live int64, minFree uint64) error {
+// checkSpaceForCopy returns ErrNoSpace unless dir has free space for a copy of live bytes, a margin of a quarter, and minFree.
+func checkSpaceForCopy(dir string, live int64, minFree uint64) error {
 	free, total, err := disk.Space(dir)
 	if err != nil {
 		return fmt.Errorf("check free space of %s: %w", dir, err)
@@ -100,21 +103,20 @@ func roomForCopy(dir string, live int64, minFree uint64) error {
 		minFree = min(disk.DefaultMinFree, total/20)
 	}
 	if need := uint64(live) + uint64(live)/4 + minFree; free < need {
-		return fmt.Errorf("%w: a vacuum needs %d MiB free in %s for its copy, but only %d are available: free disk space, "+
-			"or use a larger disk",
+		return fmt.Errorf("%w: a vacuum needs %d MiB free in %s for its copy, but only %d are available: free disk space, or use a larger disk",
 			ErrNoSpace, (need+1<<20-1)>>20, dir, free>>20)
 	}
 	return nil
 }
 
-// vacuum is one run.
+// vacuum holds the state of one vacuum of the state file.
 type vacuum struct {
 	store *Store
-	from  *handle // the file that is copied
-	path  string  // of the copy
+	from  *handle // the original file
+	path  string  // path of the copy
 	fresh *bbolt.DB
 	pace  *pace
-	held  time.Duration // how long commits had to wait for the swap
+	held  time.Duration // how long the swap blocked commits
 }
 
 func (v *vacuum) run(ctx context.Context) error {
@@ -133,20 +135,20 @@ func (v *vacuum) run(ctx context.Context) error {
 	if err := v.swap(ctx); err != nil {
 		return err
 	}
-	// Only now, under no lock: closing it unmaps it, and gives its pages back.
+	// Retire the old file only after the locks are released, because closing it unmaps it and frees its pages.
 	v.from.retire()
 	v.shrink(ctx, old)
 	return nil
 }
 
-// shrinkStep is how much of the old file is given back at a time: all of it at once may hold up others' fsyncs.
+// shrinkStep is the number of bytes of the old file to free at a time. Freeing it all at once could delay other fsyncs.
 const shrinkStep = 64 << 20
 
-// readerTimeout is how long it waits for the last reader of the old file.
+// readerTimeout is how long shrink waits for the last view of the old file to be closed.
 const readerTimeout = time.Second
 
-// shrink gives the old file, which has no name any more, back to the file system little by little, once nobody reads it. What
-// it doesn't come to goes with the last reader.
+// shrink truncates the unlinked old file in steps, once it has no readers. If shrink gives up, the remaining space is freed when the file
+// is last closed.
 func (v *vacuum) shrink(ctx context.Context, old *os.File) {
 	select {
 	case <-v.from.closed:
@@ -164,13 +166,13 @@ func (v *vacuum) shrink(ctx context.Context, old *os.File) {
 		if err := old.Truncate(size); err != nil {
 			return
 		}
-		if err := v.pace.rest(ctx, 0, v.pace.now().Sub(start)); err != nil {
+		if err := v.pace.pause(ctx, 0, v.pace.now().Sub(start)); err != nil {
 			return
 		}
 	}
 }
 
-// begin has commits note what they change from now on.
+// begin makes commits record the keys that they change.
 func (v *vacuum) begin() error {
 	s := v.store
 	s.commit.Lock()
@@ -182,19 +184,19 @@ func (v *vacuum) begin() error {
 	if err != nil {
 		return err
 	}
-	v.from, s.touched = h, newTouched()
+	v.from, s.changed = h, newChangedKeys()
 	return nil
 }
 
-// end has them stop.
+// end stops the recording of changed keys.
 func (v *vacuum) end() {
 	s := v.store
 	s.commit.Lock()
 	defer s.commit.Unlock()
-	s.touched = nil
+	s.changed = nil
 }
 
-// copy makes the copy: complete and durable, but for what changes after the last round.
+// copy creates a durable copy of the state file as of one commit. Later changes are recorded in Store.changed.
 func (v *vacuum) copy(ctx context.Context) (err error) {
 	options := boltOptions(0)
 	options.PageSize, options.NoSync, options.NoGrowSync = statePage, true, true
@@ -214,17 +216,17 @@ func (v *vacuum) copy(ctx context.Context) (err error) {
 	return v.drain(ctx, "", nil)
 }
 
-// catchUp copies what was changed while the copy was verified, until little is left.
+// catchUp copies the keys that changed during the copy and its verification, in rounds, until a round is small.
 func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 	for range vacuumRounds {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		keys, view, err := v.taken()
+		keys, view, err := v.takeChanges()
 		if err != nil {
 			return err
 		}
-		err = guard(func() error { return settle(view.tx, copied, keys) })
+		err = guard(func() error { return applyChanges(view.tx, copied, keys) })
 		view.Close()
 		if err != nil || keys.n <= vacuumTail {
 			return err
@@ -233,8 +235,7 @@ func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 	return ErrVacuumBehind
 }
 
-// swap verifies the copy, copies what is left and puts the copy in the file's place, the last of it under the lock of
-// commits.
+// swap verifies the copy and lets it catch up. It then blocks commits, copies the last changes, and renames the copy over the state file.
 func (v *vacuum) swap(ctx context.Context) (err error) {
 	s := v.store
 	h, _, _, err := s.openFile(v.path)
@@ -258,12 +259,12 @@ func (v *vacuum) swap(ctx context.Context) (err error) {
 	if now, err := s.current(); err != nil || now != v.from {
 		return errors.Join(ErrVacuumReplaced, err)
 	}
-	if s.touched.full {
+	if s.changed.full {
 		return ErrVacuumBehind
 	}
 	defer s.options.Watchdog.Start("vacuum state file")()
 	err = guard(func() error {
-		return v.from.db.View(func(tx *bbolt.Tx) error { return settle(tx, h.db, s.touched) })
+		return v.from.db.View(func(tx *bbolt.Tx) error { return applyChanges(tx, h.db, s.changed) })
 	})
 	if err != nil {
 		return err
@@ -283,15 +284,15 @@ func (v *vacuum) swap(ctx context.Context) (err error) {
 	return nil
 }
 
-// pace keeps a vacuum from taking all of the disk, and tells how far it is.
+// pace throttles a vacuum and reports its progress.
 type pace struct {
-	rate     int64
-	now      func() time.Time
-	progress func(VacuumProgress)
-	copied   int64
-	total    int64
-	told     time.Time
-	step     func() // what a test does at each rest; may be nil
+	rate       int64
+	now        func() time.Time
+	progress   func(VacuumProgress)
+	copied     int64
+	total      int64
+	reportedAt time.Time
+	step       func() // test hook, called by each pause; may be nil
 }
 
 func newPace(o VacuumOptions, total int64) *pace {
@@ -302,14 +303,15 @@ func newPace(o VacuumOptions, total int64) *pace {
 	return p
 }
 
-// rest waits after n bytes that took some time.
-func (p *pace) rest(ctx context.Context, n int64, took time.Duration) error {
+// pause waits after a step that copied n bytes in the given time. It waits long enough to meet the rate limit, and at least as long as the
+// step took.
+func (p *pace) pause(ctx context.Context, n int64, took time.Duration) error {
 	p.copied += n
 	if p.step != nil {
 		p.step()
 	}
-	if p.progress != nil && p.now().Sub(p.told) >= 200*time.Millisecond {
-		p.told = p.now()
+	if p.progress != nil && p.now().Sub(p.reportedAt) >= 200*time.Millisecond {
+		p.reportedAt = p.now()
 		p.progress(VacuumProgress{Copied: p.copied, Total: max(p.total, p.copied)})
 	}
 	due := time.Duration(min(float64(n)/float64(p.rate)*float64(time.Second), math.MaxInt64/2)) - took
@@ -323,24 +325,24 @@ func (p *pace) rest(ctx context.Context, n int64, took time.Duration) error {
 	}
 }
 
-// touched are the keys that commits have written or deleted while a vacuum copies the file: those it has to copy again.
-type touched struct {
+// changedKeys is the set of keys that commits have written or deleted during a vacuum, which must copy them again.
+type changedKeys struct {
 	keys map[string]map[string]struct{} // by bucket
 	n    int
-	full bool // there were too many: the vacuum can't keep up
+	full bool // whether the set exceeded maxChangedKeys, which fails the vacuum
 }
 
-// maxTouched bounds the keys that are kept, at about 80 bytes each.
-const maxTouched = 1 << 20
+// maxChangedKeys is the maximum size of a changedKeys set. Each key takes about 80 bytes.
+const maxChangedKeys = 1 << 20
 
-func newTouched() *touched { return &touched{keys: map[string]map[string]struct{}{}} }
+func newChangedKeys() *changedKeys { return &changedKeys{keys: map[string]map[string]struct{}{}} }
 
-// note takes a key; a nil set takes none.
-func (t *touched) note(bucket string, key []byte) {
+// add adds a key to the set. It does nothing if t is nil.
+func (t *changedKeys) add(bucket string, key []byte) {
 	if t == nil || t.full {
 		return
 	}
-	if t.n >= maxTouched {
+	if t.n >= maxChangedKeys {
 		t.full, t.keys = true, nil
 		return
 	}
@@ -355,8 +357,8 @@ func (t *touched) note(bucket string, key []byte) {
 	}
 }
 
-// sorted returns a bucket's keys up to and including last, in order; nil: all of them.
-func (t *touched) sorted(bucket string, last []byte) [][]byte {
+// sorted returns the keys of a bucket in order, up to and including last. If last is nil, it returns all of them.
+func (t *changedKeys) sorted(bucket string, last []byte) [][]byte {
 	keys := make([][]byte, 0, len(t.keys[bucket]))
 	for k := range t.keys[bucket] {
 		if key := []byte(k); last == nil || bytes.Compare(key, last) <= 0 {

@@ -10,11 +10,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// vacuumStep is how many bytes one transaction of a vacuum copies: little, as they are made durable at once and a write of
-// the log may wait for that.
+// vacuumStep is the number of bytes that a vacuum copies per transaction. It is small because each transaction is synced, which can delay a
+// write to the log.
 const vacuumStep = 1 << 20
 
-// copyFill is how full the copy's pages are; those of buckets whose keys don't ascend keep some room.
+// copyFill returns the page fill factor for a bucket of the copy. Buckets whose keys do not ascend keep space for insertions.
 func copyFill(bucket string) float64 {
 	switch bucket {
 	case bucketTask, bucketPayload, bucketHistory, bucketHistoryID:
@@ -23,8 +23,8 @@ func copyFill(bucket string) float64 {
 	return 0.8
 }
 
-// copyBucket copies a bucket in the order of its keys, a step at a time. Each step sees a later state: what a commit
-// changes among the keys that are copied already has been noted.
+// copyBucket copies a bucket in key order, in steps. Each step uses a new view and so may see a later commit. This is safe because commits
+// record the keys that they change, and those keys are copied again.
 func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 	var last []byte
 	for {
@@ -37,10 +37,10 @@ func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 			return nil
 		}
 		last = next
-		if err := v.pace.rest(ctx, n, v.pace.now().Sub(start)); err != nil {
+		if err := v.pace.pause(ctx, n, v.pace.now().Sub(start)); err != nil {
 			return err
 		}
-		if v.many() {
+		if v.shouldDrain() {
 			if err := v.drain(ctx, bucket, last); err != nil {
 				return err
 			}
@@ -48,7 +48,8 @@ func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 	}
 }
 
-// copyStep copies the keys behind last. It returns the last one that it copied, nil if there was none, and their bytes.
+// copyStep copies about vacuumStep bytes of records after the key last. It returns the last key copied, or nil if there was none, and the
+// number of bytes copied.
 func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err error) {
 	view, err := v.view()
 	if err != nil {
@@ -57,7 +58,7 @@ func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err e
 	defer view.Close()
 	err = guard(func() error {
 		from := view.tx.Bucket([]byte(bucket))
-		if from == nil { // of a kind of which nothing has been written yet
+		if from == nil { // no record of this kind has been written
 			return nil
 		}
 		return v.update(func(tx *bbolt.Tx) error {
@@ -86,7 +87,7 @@ func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err e
 	return bytes.Clone(to), n, err
 }
 
-// view opens one of the file that is copied.
+// view opens a view of the original file. It returns ErrVacuumReplaced if the store has switched to another file.
 func (v *vacuum) view() (*View, error) {
 	view, err := v.store.View()
 	if err == nil && view.handle != v.from {
@@ -96,7 +97,7 @@ func (v *vacuum) view() (*View, error) {
 	return view, err
 }
 
-// update changes the copy durably.
+// update runs a transaction on the copy and syncs it.
 func (v *vacuum) update(fn func(*bbolt.Tx) error) error {
 	if err := v.fresh.Update(fn); err != nil {
 		return disk.NoSpace(err)
@@ -104,17 +105,17 @@ func (v *vacuum) update(fn func(*bbolt.Tx) error) error {
 	return disk.NoSpace(v.fresh.Sync())
 }
 
-// many reports whether so much was touched that it is copied before the copy goes on, to bound the memory.
-func (v *vacuum) many() bool {
+// shouldDrain reports whether the set of changed keys is large enough to be copied now, which limits its memory use.
+func (v *vacuum) shouldDrain() bool {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
-	return v.store.touched.n > maxTouched/16
+	return v.store.changed.n > maxChangedKeys/16
 }
 
-// drain copies again what was touched: in the buckets up to one, and there up to a key; without a bucket in all of them,
-// and then the copy is just what the file was at one commit.
+// drain copies the changed keys again, up to the key last in the given bucket. It discards later keys, which the main pass has yet to copy.
+// If bucket is empty, it copies all changed keys and the meta bucket, after which the copy equals the file at one commit.
 func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
-	keys, view, err := v.taken()
+	keys, view, err := v.takeChanges()
 	if err != nil {
 		return err
 	}
@@ -136,23 +137,24 @@ func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
 	})
 }
 
-// taken takes what was touched, and a view of just then.
-func (v *vacuum) taken() (*touched, *View, error) {
+// takeChanges returns and resets the set of changed keys, and opens a view. It does both under the commit lock, so the view includes
+// exactly the commits recorded so far.
+func (v *vacuum) takeChanges() (*changedKeys, *View, error) {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
-	keys := v.store.touched
+	keys := v.store.changed
 	if keys.full {
 		return nil, nil, ErrVacuumBehind
 	}
-	v.store.touched = newTouched()
+	v.store.changed = newChangedKeys()
 	view, err := v.view()
 	return keys, view, err
 }
 
-// redoStep is how many keys one transaction copies again.
+// redoStep is the number of keys that redo copies per transaction.
 const redoStep = 2048
 
-// redo copies keys of a bucket again, a step at a time.
+// redo copies the given keys of a bucket again, in steps. It deletes keys that no longer exist.
 func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [][]byte) error {
 	for step := range slices.Chunk(keys, redoStep) {
 		start := v.pace.now()
@@ -183,14 +185,14 @@ func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [
 		if err != nil {
 			return err
 		}
-		if err := v.pace.rest(ctx, n, v.pace.now().Sub(start)); err != nil {
+		if err := v.pace.pause(ctx, n, v.pace.now().Sub(start)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// bothBuckets returns the bucket of the file, and makes the copy's; nil: the file hasn't it.
+// bothBuckets returns the named bucket of from, and creates it in to if necessary. It returns nil if from has no such bucket.
 func bothBuckets(from, to *bbolt.Tx, bucket string) (*bbolt.Bucket, error) {
 	old := from.Bucket([]byte(bucket))
 	if old == nil {
@@ -209,16 +211,16 @@ func copyMeta(from, to *bbolt.Tx) error {
 	return from.Bucket([]byte(bucketMeta)).ForEach(b.Put)
 }
 
-// settle brings a copy that has passed all checks to what the file holds, in one durable transaction, given the keys that
-// differ. That it then holds the same shows by the digests.
-func settle(from *bbolt.Tx, copied *bbolt.DB, keys *touched) error {
+// applyChanges updates a verified copy to the state of from in one durable transaction, given the keys that differ. It compares the digests
+// to confirm that the two then have the same contents.
+func applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKeys) error {
 	tx, err := copied.Begin(true)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
 	for _, bucket := range dataBuckets() {
-		if err := settleBucket(from, tx, bucket, keys.sorted(bucket, nil)); err != nil {
+		if err := applyBucketChanges(from, tx, bucket, keys.sorted(bucket, nil)); err != nil {
 			return err
 		}
 	}
@@ -228,7 +230,7 @@ func settle(from *bbolt.Tx, copied *bbolt.DB, keys *touched) error {
 	return disk.NoSpace(tx.Commit())
 }
 
-func settleBucket(from, to *bbolt.Tx, bucket string, keys [][]byte) error {
+func applyBucketChanges(from, to *bbolt.Tx, bucket string, keys [][]byte) error {
 	old := from.Bucket([]byte(bucket))
 	if old == nil {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// unhurried are options of a vacuum that doesn't rest for long.
-func unhurried(progress func(VacuumProgress)) VacuumOptions {
+// unthrottled returns vacuum options with no effective rate limit.
+func unthrottled(progress func(VacuumProgress)) VacuumOptions {
 	return VacuumOptions{BytesPerSecond: 1 << 40, MinFree: 1, Progress: progress}
 }
 
@@ -39,13 +39,13 @@ func TestVacuum(t *testing.T) {
 	bloat(t, s, want, 8<<20)
 	reader, old := viewTest(t, s), want.clone()
 	told := 0
-	r, err := s.Vacuum(t.Context(), unhurried(func(VacuumProgress) { told++ }))
+	r, err := s.Vacuum(t.Context(), unthrottled(func(VacuumProgress) { told++ }))
 	must(t, err)
 	if r.Before < 8<<20 || r.After > r.Before/4 || int64(s.Bytes()) != r.After || told == 0 {
 		t.Errorf("from %d to %d bytes, %d on disk, %d reports", r.Before, r.After, s.Bytes(), told)
 	}
 	must(t, want.compare(s))
-	must(t, old.compareLive(reader)) // of the file that is gone
+	must(t, old.compareLive(reader)) // the open view still reads the replaced file
 	reader.Close()
 	cp, pos := want.sampleCheckpoint(5)
 	must(t, s.Commit(cp, pos))
@@ -57,7 +57,7 @@ func TestVacuum(t *testing.T) {
 	}
 }
 
-// TestVacuumModel commits random checkpoints at every step of a vacuum: nothing of them is missed.
+// TestVacuumModel commits random checkpoints at every step of a vacuum. The result must include every change.
 func TestVacuumModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "rowlock-store") //nolint:usetesting // each check has one of its own
@@ -80,7 +80,7 @@ func TestVacuumModel(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(t, "before") {
 			commit()
 		}
-		v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), 1)}
+		v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), 1)}
 		v.pace.step = func() {
 			if rapid.IntRange(0, 2).Draw(t, "commit meanwhile") == 0 {
 				commit()
@@ -102,16 +102,16 @@ func TestVacuumModel(t *testing.T) {
 	})
 }
 
-// TestVacuumStopped ends a vacuum at each of its steps: by its context, by a new file, by closing, by what it can't keep up
-// with. The store goes on as it was.
-func TestVacuumStopped(t *testing.T) {
+// TestInterruptedVacuumChangesNothing interrupts a vacuum by cancelling it, replacing the file, closing the store and overflowing the set
+// of changed keys. The store must remain usable.
+func TestInterruptedVacuumChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		stop func(t *testing.T, s *Store, cancel func())
 		want error
 	}{
 		"cancelled": {func(_ *testing.T, _ *Store, cancel func()) { cancel() }, context.Canceled},
 		"closed":    {func(t *testing.T, s *Store, _ func()) { s.forgetHandle() }, ErrClosed},
-		"behind":    {func(_ *testing.T, s *Store, _ func()) { s.touched.full = true }, ErrVacuumBehind},
+		"behind":    {func(_ *testing.T, s *Store, _ func()) { s.changed.full = true }, ErrVacuumBehind},
 		"replaced": {func(t *testing.T, s *Store, _ func()) {
 			path := stream(t, viewTest(t, s), s)
 			must(t, s.Replace(path))
@@ -122,7 +122,7 @@ func TestVacuumStopped(t *testing.T) {
 			want := fill(t, s, 3)
 			ctx, cancel := context.WithCancel(t.Context())
 			h := s.handle
-			v := &vacuum{store: s, path: filepath.Join(string(s.dir), "incoming", "copy"), pace: newPace(unhurried(nil), 1)}
+			v := &vacuum{store: s, path: filepath.Join(string(s.dir), "incoming", "copy"), pace: newPace(unthrottled(nil), 1)}
 			stopped := false
 			v.pace.step = func() {
 				if !stopped {
@@ -136,8 +136,8 @@ func TestVacuumStopped(t *testing.T) {
 			if s.handle == nil {
 				s.handle = h
 			}
-			if s.touched != nil {
-				t.Error("commits still note what they change")
+			if s.changed != nil {
+				t.Error("commits still record changed keys")
 			}
 			must(t, want.compare(s))
 			cp, pos := want.sampleCheckpoint(3)
@@ -147,23 +147,23 @@ func TestVacuumStopped(t *testing.T) {
 	}
 }
 
-// forgetHandle is what a vacuum sees of a store that is being closed.
+// forgetHandle makes the store look to a vacuum as if it were being closed.
 func (s *Store) forgetHandle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.handle = nil
 }
 
-func TestVacuumTwice(t *testing.T) {
+func TestConcurrentVacuumIsRejected(t *testing.T) {
 	s := openTest(t, t.TempDir())
 	s.vacuum.Lock()
-	if _, err := s.Vacuum(t.Context(), unhurried(nil)); !errors.Is(err, ErrVacuumRuns) {
-		t.Errorf("a second vacuum: %v", err)
+	if _, err := s.Vacuum(t.Context(), unthrottled(nil)); !errors.Is(err, ErrVacuumRuns) {
+		t.Errorf("a second vacuum: got %v, want ErrVacuumRuns", err)
 	}
 	s.vacuum.Unlock()
 }
 
-// TestVacuumNoSpace has no room for the copy: first seen before it begins, then only on the way.
+// TestVacuumNoSpace checks a full disk that is detected before the copy, and one that is detected during it.
 func TestVacuumNoSpace(t *testing.T) {
 	dir, _ := disktest.Small(t, 48<<20)
 	s := openTest(t, dir)
@@ -176,17 +176,17 @@ func TestVacuumNoSpace(t *testing.T) {
 		want.nextID = c.ID
 	}
 	remove := fillDisk(t, dir)
-	if _, err := s.Vacuum(t.Context(), unhurried(nil)); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("vacuum on a full disk: %v", err)
+	if _, err := s.Vacuum(t.Context(), unthrottled(nil)); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("vacuum on a full disk: got %v, want ErrNoSpace", err)
 	}
-	v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unhurried(nil), 1)}
+	v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), 1)}
 	if err := v.run(t.Context()); !errors.Is(err, ErrNoSpace) || errors.Is(err, syscall.EIO) {
 		t.Errorf("vacuum that fills the disk: %v", err)
 	}
 	must(t, os.Remove(v.path))
 	must(t, want.compare(s))
 	remove()
-	_, err := s.Vacuum(t.Context(), unhurried(nil))
+	_, err := s.Vacuum(t.Context(), unthrottled(nil))
 	must(t, err)
 	must(t, want.compare(s))
 	must(t, s.Commit(&task.Checkpoint{}, want.position))

@@ -11,13 +11,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// View is the state file as of one commit. While it is open, pages that later commits free can't be used again: close
-// it soon. It isn't for concurrent use.
+// View is a read-only snapshot of the state file at one commit. Close it promptly, because pages that later commits free cannot be reused
+// while it is open. A View is not safe for concurrent use.
 type View struct {
 	handle   *handle
 	tx       *bbolt.Tx
 	position Position
-	live     *bbolt.Cursor // stands at the live task that was read last; nil: none was
+	live     *bbolt.Cursor // positioned at the live task that was read last; nil before the first read
 	close    sync.Once
 }
 
@@ -42,7 +42,7 @@ func (s *Store) View() (*View, error) {
 	return v, nil
 }
 
-// Close ends the view. Further calls do nothing.
+// Close releases the view. Further calls do nothing.
 func (v *View) Close() {
 	v.close.Do(func() {
 		if v.tx != nil {
@@ -52,12 +52,11 @@ func (v *View) Close() {
 	})
 }
 
-// Position is the commit's.
+// Position returns the log position of the view.
 func (v *View) Position() Position { return v.position }
 
-// Payload returns a copy of a live task's payload.
-//
-// ErrNotFound: there is no such live task. ErrCorrupt: it isn't what was written.
+// Payload returns a copy of a live task's payload. It returns ErrNotFound if there is no such live task, and ErrCorrupt if the task's
+// record or payload is damaged.
 func (v *View) Payload(id task.ID) (payload []byte, err error) {
 	err = guard(func() error {
 		payload, err = v.payload(id)
@@ -90,7 +89,8 @@ func (v *View) payload(id task.ID) ([]byte, error) {
 	return append(make([]byte, 0, len(payload)), payload...), nil
 }
 
-// record is that of a live task; nil: there is none. Tasks that are asked for one after the other are mostly neighbours in the file.
+// record returns the stored value of a live task, or nil if there is none. It tries the next key before seeking, because consecutive
+// lookups are usually for adjacent tasks.
 func (v *View) record(key []byte) []byte {
 	if v.live == nil {
 		v.live = v.tx.Bucket([]byte(bucketTask)).Cursor()
@@ -113,10 +113,10 @@ func (s *Store) Payload(id task.ID) ([]byte, error) {
 	return v.Payload(id)
 }
 
-// Size is the exact number of bytes that WriteTo writes.
+// Size returns the exact number of bytes that WriteTo writes.
 func (v *View) Size() int64 { return v.tx.Size() }
 
-// WriteTo writes the file as of the view's commit. It reads the file, not its mapping.
+// WriteTo writes a copy of the state file at the view's commit to w. It reads from the file, not from the memory mapping.
 func (v *View) WriteTo(w io.Writer) (int64, error) {
 	n, err := v.tx.WriteTo(w)
 	if err != nil {
