@@ -2,7 +2,7 @@ package disk
 
 import "syscall"
 
-// blockSize is the unit in which a file system counts. Bsize is what it likes to read and write at a time, which is more on some network ones.
+// blockSize returns the unit of the block counts in s. Bsize is the preferred I/O size, which is larger on some network file systems.
 func blockSize(s *syscall.Statfs_t) uint64 {
 	if s.Frsize > 0 {
 		return uint64(s.Frsize)

@@ -4,5 +4,5 @@ package disk
 
 import "syscall"
 
-// blockSize is the unit in which a file system counts.
+// blockSize returns the unit of the block counts in s.
 func blockSize(s *syscall.Statfs_t) uint64 { return uint64(s.Bsize) }

@@ -9,10 +9,10 @@ import (
 	"syscall"
 )
 
-// New is at the end of a file's name until WriteDurably has written it.
+// New is the suffix of the temporary file that WriteDurably writes.
 const New = ".new"
 
-// WriteDurably puts data at path in one step: a crash leaves the old file or the new one.
+// WriteDurably atomically and durably replaces the file at path with data. A crash leaves either the old file or the new one.
 func WriteDurably(path string, data []byte) error {
 	tmp := path + New
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -37,7 +37,8 @@ func MoveDurably(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// MakeDirs makes a directory, for its owner only, and those above it where they are missing: durably, also where nothing in it is ever fsynced.
+// MakeDirs creates dir and any missing parents, accessible only to the owner. It syncs the parent of each new directory, so the directories
+// survive a crash even if nothing in them is ever synced.
 func MakeDirs(dir string) error {
 	if info, err := os.Stat(dir); err == nil {
 		if !info.IsDir() {
@@ -52,20 +53,22 @@ func MakeDirs(dir string) error {
 		}
 	}
 	if err := os.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) {
-		if _, err := os.Stat(dir); err != nil { // a link, perhaps to a disk that isn't mounted: what is written must not go elsewhere
+		// dir may be a dangling link, for example to a disk that is not mounted. Fail, so that data is not written to the wrong disk.
+		if _, err := os.Stat(dir); err != nil {
 			to, _ := os.Readlink(dir)
-			return fmt.Errorf("%s is a symbolic link to %s, which must be there: %w", dir, to, err)
+			return fmt.Errorf("%s is a symbolic link to %s, which must exist: %w", dir, to, err)
 		}
 	} else if err != nil {
 		return err
 	}
-	if err := Sync(parent); !errors.Is(err, fs.ErrPermission) { // who may write to a directory needn't be allowed to read it
+	if err := Sync(parent); !errors.Is(err, fs.ErrPermission) { // the parent may be writable but not readable
 		return err
 	}
 	return nil
 }
 
-// Sync fsyncs a file or directory. Some network file systems know no fsync of directories: there the server has a name as soon as it is given.
+// Sync fsyncs a file or directory. It ignores EINVAL for a directory: some network file systems cannot sync directories, because their
+// server records names immediately.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestMakeDirsBehindALink: a link that leads nowhere is refused, with what it names, and one that leads to a directory is as good as that.
-func TestMakeDirsBehindALink(t *testing.T) {
+// TestMakeDirsThroughSymlink checks that a dangling link is rejected with an error that names its target, and that a link to a directory is
+// followed.
+func TestMakeDirsThroughSymlink(t *testing.T) {
 	to, link := filepath.Join(t.TempDir(), "disk"), filepath.Join(t.TempDir(), "data")
 	if err := os.Symlink(to, link); err != nil {
 		t.Fatal(err)

@@ -9,14 +9,15 @@ import (
 	"syscall"
 )
 
-// ErrNoSpace means that the disk is full. Nothing was changed; the call may be repeated when there is room.
+// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.
 var ErrNoSpace = errors.New("no space left")
 
-// NoSpace turns the errors of a full disk, a quota or a file size limit into ErrNoSpace, and leaves others alone.
+// NoSpace wraps err in ErrNoSpace if a write, or the creation of a directory entry, failed because of a full disk, a quota or a file size
+// limit. It returns other errors unchanged.
 //
-// Writes count, and names that a directory has no room for. An fsync that fails for lack of space doesn't: it has lost data that a write had accepted,
-// which is fatal like any failed fsync. bbolt returns a failed write as *fs.PathError, a failed fsync bare, and flattens a failed truncate
-// into text.
+// ErrNoSpace tells the caller that a retry is safe, so NoSpace must not match a failed fsync. An fsync that runs out of space has lost data
+// that a write had accepted, and is fatal like any other failed fsync. The cases are distinguished by their form: bbolt returns a failed
+// write as *fs.PathError, a failed fsync as a bare errno, and a failed truncate as text.
 func NoSpace(err error) error {
 	if err == nil {
 		return nil

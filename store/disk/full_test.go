@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestNoSpaceErrors tells which errors mean a full disk, and which a failed fsync.
+// TestNoSpaceErrors checks which errors become ErrNoSpace. A failed fsync must not.
 func TestNoSpaceErrors(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -26,7 +26,7 @@ func TestNoSpaceErrors(t *testing.T) {
 		{&fs.PathError{Op: "sync", Path: "x", Err: syscall.ENOSPC}, false},
 		{&os.LinkError{Op: "rename", Old: "x", New: "y", Err: syscall.EDQUOT}, true},
 		{&os.LinkError{Op: "rename", Old: "x", New: "y", Err: syscall.EIO}, false},
-		{syscall.ENOSPC, false}, // a bare one is fdatasync's
+		{syscall.ENOSPC, false}, // fdatasync returns a bare errno
 		{nil, false},
 	} {
 		got := NoSpace(c.err)

@@ -11,11 +11,11 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestDirsOutliveAPowerLoss: a directory that was made is there, with those above it, although nothing in it was fsynced.
-func TestDirsOutliveAPowerLoss(t *testing.T) {
+// TestDirsSurvivePowerLoss checks that MakeDirs makes a directory and its parents durable, even if nothing in it is synced.
+func TestDirsSurvivePowerLoss(t *testing.T) {
 	d := disktest.New(t, 16<<20)
 	dir := filepath.Join(d.Dir, "a", "b")
-	for range 2 { // the second time it is there already
+	for range 2 { // the second call finds the directory
 		if err := disk.MakeDirs(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -27,8 +27,8 @@ func TestDirsOutliveAPowerLoss(t *testing.T) {
 	}
 }
 
-// TestSpace compares with df, on a disk of which root has a part for itself.
-func TestSpace(t *testing.T) {
+// TestSpaceMatchesDf compares Space with df on a file system that reserves blocks for root.
+func TestSpaceMatchesDf(t *testing.T) {
 	d := disktest.New(t, 64<<20)
 	free, total, err := disk.Space(d.Dir)
 	if err != nil {

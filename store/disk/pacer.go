@@ -8,54 +8,54 @@ import (
 	"time"
 )
 
-// Pacer keeps those who copy the state in bulk, as backups do, from slowing down a member at work. All that share one
-// get so many bytes a second together: the more of the time the log is being written, the fewer, and never fewer than the
-// pacer's rate, so that a copy comes to its end however busy the member is. One that rests doesn't hold them up.
+// Pacer throttles bulk copies of the state, such as backups, so that they do not slow down a busy member. All copies that share a Pacer
+// share one rate limit. The limit falls as the member spends more of its time writing the log, but never below the configured rate, so a
+// copy always finishes. An idle member does not throttle copies at all.
 //
-// The measure is the log because every acknowledged write waits for it, on a follower too, and because it feels
-// whatever a copy takes from others: when the processor or the disk has less time for the log, its writes take longer, and
-// the copy slows down.
+// The log is the measure because every acknowledged write waits for it, on followers too. It also reflects the cost of the copy: when the
+// copy takes CPU or disk time from the log, log writes take longer, and the copy slows down.
 type Pacer struct {
-	rate float64                           // bytes a second that it always gets; 0: it isn't held up
+	rate float64                           // guaranteed bytes per second; 0 disables throttling
 	busy func(now time.Time) time.Duration // see NewPacer
 	now  func() time.Time
 
-	mu     sync.Mutex // guards the rest
-	looked time.Time  // when busy was last asked,
-	seen   time.Duration
-	share  float64       // and of the time before, for how much of it the log was written: 0 to 1
-	paid   time.Time     // when what was let through so far is paid for
-	waits  time.Duration // all of them together
+	mu        sync.Mutex // guards the fields below
+	sampledAt time.Time  // when busy was last called
+	lastBusy  time.Duration
+	share     float64       // smoothed fraction of the time spent writing the log, from 0 to 1
+	paidUntil time.Time     // when the bytes admitted so far have been paid for at the current rate
+	waits     time.Duration // total delay imposed on all callers
 }
 
 const (
-	// DefaultBackupRate is what a backup gets from a member whose log is written without a pause, in bytes a second.
+	// DefaultBackupRate is the default rate of a backup, in bytes per second, on a member that writes its log continuously.
 	DefaultBackupRate = 4 << 20
-	// MinBackupRate is the least that can be asked for.
+	// MinBackupRate is the lowest rate that can be configured, in bytes per second.
 	MinBackupRate = 1 << 20
 
-	// paceStep is about how many bytes pass at a time: few, so that nobody waits for long behind them.
+	// paceStep is the approximate number of bytes admitted at a time. It is small so that other I/O does not queue behind it for long.
 	paceStep = 128 << 10
-	// paceLook is how often the pacer looks at the log, and paceStale how old a look may be before it says nothing any more.
-	paceLook  = 50 * time.Millisecond
-	paceStale = time.Second
-	// paceLate is what a copy may make up for: on a busy machine whoever waits is woken late, and must get the rate all the same.
-	paceLate = 50 * time.Millisecond
-	// restingShare is the share of the time below which a log counts as at rest: housekeeping writes some entries a second.
-	restingShare = 1.0 / 64
+	// sampleInterval is how often the pacer samples the log's activity. A sample older than maxSampleAge is ignored.
+	sampleInterval = 50 * time.Millisecond
+	maxSampleAge   = time.Second
+	// maxCatchUp is how much lost time a copy can make up for. On a busy machine, timers fire late, and the copy must still reach its rate.
+	maxCatchUp = 50 * time.Millisecond
+	// idleShare is the fraction of time below which the log counts as idle. It is not zero because housekeeping writes a few entries per
+	// second.
+	idleShare = 1.0 / 64
 )
 
-// NewPacer returns one for those who copy the state beside a log. rate: bytes a second at least; 0: nobody is held up. busy tells
-// for how long the log has been written until now, all writes together; nil: it is written all the time, and the rate is all that
-// they ever get.
+// NewPacer returns a Pacer that guarantees rate bytes per second. A rate of 0 disables throttling. busy returns the total time spent
+// writing the log up to now. If busy is nil, the log counts as always busy, so rate is also the limit.
 func NewPacer(rate int64, busy func(now time.Time) time.Duration) *Pacer {
 	return &Pacer{rate: float64(rate), busy: busy, now: time.Now}
 }
 
-// Wait waits until n bytes more may be copied, or ctx is done. A nil Pacer holds nobody up.
+// Wait blocks until n more bytes may be copied or ctx is done. A nil Pacer never blocks.
 func (p *Pacer) Wait(ctx context.Context, n int) error { return p.WaitAtMost(ctx, n, math.MaxInt64) }
 
-// WaitAtMost is Wait with a limit on the delay. Bytes that pass because of the limit are not charged, so they delay nobody later.
+// WaitAtMost is like Wait, but blocks for at most limit. Bytes that are admitted because of the limit are not charged, so they do not delay
+// later calls.
 func (p *Pacer) WaitAtMost(ctx context.Context, n int, limit time.Duration) error {
 	if p == nil || p.rate <= 0 || limit <= 0 {
 		return ctx.Err()
@@ -74,14 +74,14 @@ func (p *Pacer) WaitAtMost(ctx context.Context, n int, limit time.Duration) erro
 	}
 }
 
-// Waited is for how long all have been held up together.
+// Waited returns the total delay that the pacer has imposed on all callers.
 func (p *Pacer) Waited() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.waits
 }
 
-// AtLeast is how many bytes pass in a time however busy the log is.
+// AtLeast returns the number of bytes that the pacer guarantees to admit in d, however busy the log is.
 func (p *Pacer) AtLeast(d time.Duration) int64 {
 	if p == nil || p.rate <= 0 {
 		return math.MaxInt64
@@ -89,34 +89,34 @@ func (p *Pacer) AtLeast(d time.Duration) int64 {
 	return int64(min(p.rate*d.Seconds(), math.MaxInt64/2))
 }
 
-// admit enters n bytes and returns when they may pass: when all that came before is paid for.
+// admit charges n bytes and returns how long the caller must wait, which is until all earlier bytes have been paid for.
 func (p *Pacer) admit(n int, limit time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.now()
-	p.look(now)
-	if p.share < restingShare {
-		p.paid = now
+	p.sample(now)
+	if p.share < idleShare {
+		p.paidUntil = now
 		return 0
 	}
-	if early := now.Add(-paceLate); p.paid.Before(early) {
-		p.paid = early
+	if early := now.Add(-maxCatchUp); p.paidUntil.Before(early) {
+		p.paidUntil = early
 	}
-	due := max(p.paid.Sub(now), 0)
+	due := max(p.paidUntil.Sub(now), 0)
 	if due > limit {
 		p.waits += limit
 		return limit
 	}
 	p.waits += due
-	p.paid = p.paid.Add(time.Duration(float64(n) * p.share / p.rate * float64(time.Second)))
+	p.paidUntil = p.paidUntil.Add(time.Duration(float64(n) * p.share / p.rate * float64(time.Second)))
 	return due
 }
 
-// look measures how busy the log is. A log that gets busier slows the next piece down, and one that gets quieter does so
-// little by little: the load comes in bursts. Who begins after a pause counts on a busy log. Needs mu.
-func (p *Pacer) look(now time.Time) {
-	span := now.Sub(p.looked)
-	if !p.looked.IsZero() && span < paceLook {
+// sample updates p.share, the measure of how busy the log is. Load comes in bursts, so an increase takes effect immediately and a decrease
+// gradually. Without a recent sample, it assumes that the log is fully busy. The caller must hold p.mu.
+func (p *Pacer) sample(now time.Time) {
+	span := now.Sub(p.sampledAt)
+	if !p.sampledAt.IsZero() && span < sampleInterval {
 		return
 	}
 	if p.busy == nil {
@@ -124,26 +124,26 @@ func (p *Pacer) look(now time.Time) {
 		return
 	}
 	seen := p.busy(now)
-	if p.looked.IsZero() || span > paceStale {
+	if p.sampledAt.IsZero() || span > maxSampleAge {
 		p.share = 1
 	} else {
-		share := min(float64(seen-p.seen)/float64(span), 1)
+		share := min(float64(seen-p.lastBusy)/float64(span), 1)
 		p.share = max(share, (p.share+share)/2)
 	}
-	p.looked, p.seen = now, seen
+	p.sampledAt, p.lastBusy = now, seen
 }
 
-// PacedTo writes no faster than the pacer allows, a piece at a time, until ctx is done. So many bytes as speed says count as one.
+// PacedTo returns a writer that p throttles, and that fails once ctx is done. It may write speed times as fast as the pacer's limit.
 func PacedTo(ctx context.Context, to io.Writer, p *Pacer, speed int) io.Writer {
 	return &pacedWriter{ctx: ctx, to: to, pace: p, speed: speed}
 }
 
 type pacedWriter struct {
-	ctx   context.Context // an io.Writer has no other way to get one
+	ctx   context.Context // stored because Write takes no context
 	to    io.Writer
 	pace  *Pacer
-	speed int // how many bytes count as one
-	owed  int // bytes that were written and not yet entered
+	speed int // number of bytes that are charged as one
+	owed  int // bytes written but not yet charged
 }
 
 func (w *pacedWriter) Write(b []byte) (int, error) {
@@ -159,14 +159,14 @@ func (w *pacedWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// pacedReader reads what it may, until its context is done.
+// pacedReader is the reader that Paced returns.
 type pacedReader struct {
-	ctx  context.Context // an io.Reader has no other way to get one
+	ctx  context.Context // stored because Read takes no context
 	from io.Reader
 	pace *Pacer
 }
 
-// Paced reads no faster than the pacer allows, until ctx is done.
+// Paced returns a reader that p throttles, and that fails once ctx is done.
 func Paced(ctx context.Context, from io.Reader, p *Pacer) io.Reader {
 	return &pacedReader{ctx: ctx, from: from, pace: p}
 }

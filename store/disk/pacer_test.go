@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// shareOf is a log that is written for a share of the time, in percent.
+// shareOf returns the busy function of a log that is being written for the given percentage of the time.
 func shareOf(percent int64) func(time.Time) time.Duration {
 	begin := time.Now()
 	return func(now time.Time) time.Duration { return now.Sub(begin) * time.Duration(percent) / 100 }
 }
 
-// copied is how long it takes a number of bytes to pass, a step at a time, in the synthetic time of synctest.
+// copied returns how long p takes to admit the given number of bytes in steps, on the fake clock of synctest.
 func copied(t *testing.T, p *Pacer, bytes int) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -29,8 +29,9 @@ func copied(t *testing.T, p *Pacer, bytes int) time.Duration {
 	return time.Since(start)
 }
 
-// TestPacer: the more the log is written the slower a copy is, never slower than the rate, and not at all beside a log at rest.
-func TestPacer(t *testing.T) {
+// TestPacerRateDependsOnLogActivity checks that a busier log slows a copy more, but never below the rate, and that an idle log does not
+// slow it.
+func TestPacerRateDependsOnLogActivity(t *testing.T) {
 	const rate, size = MinBackupRate, 64 << 20
 	for _, c := range []struct {
 		busy        int64
@@ -39,7 +40,7 @@ func TestPacer(t *testing.T) {
 		{busy: 100, least: 63 * time.Second, most: 64 * time.Second},
 		{busy: 50, least: 31 * time.Second, most: 33 * time.Second},
 		{busy: 10, least: 6 * time.Second, most: 8 * time.Second},
-		{busy: 1, least: 0, most: time.Second}, // before it has looked it counts on a busy log
+		{busy: 1, least: 0, most: time.Second}, // the log counts as busy until it has been sampled
 		{busy: 0, least: 0, most: time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -49,66 +50,66 @@ func TestPacer(t *testing.T) {
 				t.Errorf("log written for %d%% of the time: 64 MiB at 1 MiB/s took %s, want %s to %s", c.busy, took, c.least, c.most)
 			}
 			if p.Waited() != took {
-				t.Errorf("it says that it held up for %s, and it was %s", p.Waited(), took)
+				t.Errorf("Waited() = %s, want %s", p.Waited(), took)
 			}
 		})
 	}
 }
 
-// TestPacerFollows: a log that begins to be written slows a copy down at once, and lets it go when it rests again.
-func TestPacerFollows(t *testing.T) {
+// TestPacerAdaptsToLoad checks that throttling starts as soon as the log gets busy, and ends gradually when it is idle.
+func TestPacerAdaptsToLoad(t *testing.T) {
 	var written time.Duration
 	now := time.Now()
 	p := &Pacer{rate: MinBackupRate, busy: func(time.Time) time.Duration { return written }, now: func() time.Time { return now }}
-	// held has some time go by, of which the log is written for some, and tells whether a piece behind another is held up then.
+	// held advances the clock by span, of which busy is spent writing the log, and reports whether the second of two steps is delayed.
 	held := func(span, busy time.Duration) bool {
 		now, written = now.Add(span), written+busy
 		p.admit(paceStep, time.Hour)
 		return p.admit(paceStep, time.Hour) > 0
 	}
 	if !held(0, 0) {
-		t.Error("nobody has looked at the log yet, and nothing is held up")
+		t.Error("not delayed before the first sample")
 	}
 	for range 10 {
-		held(paceLook, 0)
+		held(sampleInterval, 0)
 	}
-	if held(paceLook, 0) {
-		t.Error("held up beside a log at rest")
+	if held(sampleInterval, 0) {
+		t.Error("delayed although the log is idle")
 	}
-	if !held(paceLook, paceLook) {
-		t.Error("not held up beside a log that has just got busy")
+	if !held(sampleInterval, sampleInterval) {
+		t.Error("not delayed after the log became busy")
 	}
-	if !held(paceLook, 0) {
-		t.Error("not held up after one pause of the log")
+	if !held(sampleInterval, 0) {
+		t.Error("not delayed after one idle interval")
 	}
 	for range 10 {
-		held(paceLook, 0)
+		held(sampleInterval, 0)
 	}
-	if held(paceLook, 0) {
-		t.Error("held up beside a log that rests again")
+	if held(sampleInterval, 0) {
+		t.Error("delayed although the log is idle again")
 	}
-	if !held(2*paceStale, 0) {
-		t.Error("not held up though nobody has looked for a while")
+	if !held(2*maxSampleAge, 0) {
+		t.Error("not delayed although the last sample is stale")
 	}
-	// Whoever is woken a little late makes up for it, and for no more than that.
-	held(paceLook, 0)
-	behind := now.Sub(p.paid)
+	// A caller that wakes up late can make up for at most maxCatchUp.
+	held(sampleInterval, 0)
+	behind := now.Sub(p.paidUntil)
 	now = now.Add(time.Hour)
 	p.admit(0, time.Hour)
-	if got := now.Sub(p.paid); got != paceLate || behind > paceLate {
-		t.Errorf("%s may be made up for, %s before", got, behind)
+	if got := now.Sub(p.paidUntil); got != maxCatchUp || behind > maxCatchUp {
+		t.Errorf("catch-up time is %s (earlier %s), want %s", got, behind, maxCatchUp)
 	}
 }
 
-// TestPacerShared: two copies get the rate together, and each its part.
-func TestPacerShared(t *testing.T) {
+// TestPacerIsSharedFairly checks that two copies each get half of the rate.
+func TestPacerIsSharedFairly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPacer(MinBackupRate, nil)
 		start, took := time.Now(), make(chan time.Duration, 2)
 		for range 2 {
 			go func() {
 				for range (8 << 20) / paceStep {
-					_ = p.Wait(t.Context(), paceStep) // the context isn't cancelled before the end
+					_ = p.Wait(t.Context(), paceStep) // the context outlives the loop
 				}
 				took <- time.Since(start)
 			}()
@@ -121,17 +122,17 @@ func TestPacerShared(t *testing.T) {
 	})
 }
 
-// TestPacerEnds: whoever waits goes with the context, and what isn't held up ends with it too.
-func TestPacerEnds(t *testing.T) {
+// TestPacerStopsWithContext checks that Wait returns the context's error, whether or not it is throttling.
+func TestPacerStopsWithContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		r := Paced(ctx, iotest.ErrReader(errors.New("read")), NewPacer(1, nil))
 		if _, err := r.Read(make([]byte, 1<<20)); errors.Is(err, context.DeadlineExceeded) {
-			t.Error("the first piece was held up")
+			t.Error("the first read was delayed")
 		}
 		if _, err := r.Read(make([]byte, 1<<20)); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("held up beyond its context: %v", err)
+			t.Errorf("read after the deadline: got %v, want context.DeadlineExceeded", err)
 		}
 		var none *Pacer
 		for _, p := range []*Pacer{none, NewPacer(0, nil)} {
@@ -139,21 +140,21 @@ func TestPacerEnds(t *testing.T) {
 				t.Errorf("without a rate: %s", took)
 			}
 			if err := p.Wait(ctx, 1); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("without a rate, behind the context: %v", err)
+				t.Errorf("without a rate, after the deadline: got %v, want context.DeadlineExceeded", err)
 			}
 		}
 	})
 }
 
-// TestPaced: what passes is what there was.
-func TestPaced(t *testing.T) {
+// TestPacedDataIsUnchanged copies data through Paced and PacedTo.
+func TestPacedDataIsUnchanged(t *testing.T) {
 	want := bytes.Repeat([]byte("0123456789"), 100_000)
 	got, err := io.ReadAll(Paced(t.Context(), bytes.NewReader(want), NewPacer(1<<40, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("read %d bytes of %d, or others", len(got), len(want))
+		t.Errorf("read %d bytes, want %d with the same content", len(got), len(want))
 	}
 	var out bytes.Buffer
 	n, err := io.Copy(PacedTo(t.Context(), &out, NewPacer(1<<40, nil), 8), bytes.NewReader(want))
@@ -161,7 +162,7 @@ func TestPaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n != int64(len(want)) || !bytes.Equal(out.Bytes(), want) {
-		t.Errorf("wrote %d bytes of %d, or others", n, len(want))
+		t.Errorf("wrote %d bytes, want %d with the same content", n, len(want))
 	}
 }
 

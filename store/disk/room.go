@@ -9,72 +9,73 @@ import (
 	"time"
 )
 
-// DefaultMinFree is the room that is kept for completions, the log and checkpoints when the disk fills up: this, or 5 % of
-// a file system for which that is less.
+// DefaultMinFree is the default reserve in bytes: the free space that is kept for completions, the log and checkpoints when the disk fills
+// up. The default is reduced to 5% of the file system if that is less.
 const DefaultMinFree = 256 << 20
 
-// roomAge is how long a look at the file system is good for.
-const roomAge = 200 * time.Millisecond
+// statfsMaxAge is how long a measurement of the free space is cached.
+const statfsMaxAge = 200 * time.Millisecond
 
-// NoRoomError says how much room there is and how much must be there. It is an ErrNoSpace.
+// NoRoomError reports how much space is free and how much is needed. It matches ErrNoSpace.
 type NoRoomError struct {
 	Path   string
-	Free   uint64 // bytes that this process may use
+	Free   uint64 // bytes available to this process
 	Needed uint64
-	For    string // what needs it; empty: new tasks
+	For    string // what the space is needed for; empty for new tasks
 }
 
-// Error names the path and what to do.
+// Error returns a message with the path and both sizes.
 func (e *NoRoomError) Error() string {
 	what := cmp.Or(e.For, "new tasks are accepted")
 	return fmt.Sprintf("no space left: %s has %d MiB free and needs %d MiB before %s", e.Path, e.Free>>20, (e.Needed+1<<20-1)>>20, what)
 }
 
-// ErrRoomOwed means that the room there is will be taken by what was admitted already. It passes when that is written.
+// ErrRoomOwed means that admitted writes have reserved the remaining free space. The request can be retried after they are written.
 var ErrRoomOwed = errors.New("the disk is busy with earlier writes")
 
-// Is makes it an ErrNoSpace.
+// Is reports whether target is ErrNoSpace.
 func (e *NoRoomError) Is(target error) bool { return target == ErrNoSpace }
 
-// Room guards the free space of a data directory. While less than the reserve would be free, new tasks must be refused,
-// so that what frees space (completions, retention) can go on. It reopens at an eighth above the reserve, so that it
-// doesn't flap.
+// Room guards the free space of a data directory. It rejects new tasks that would leave less than a reserve free, so that operations that
+// free space, such as completions and retention, can continue. To avoid flapping, it accepts tasks again only when the free space is an
+// eighth above the reserve.
 type Room struct {
 	dir     string
 	minFree uint64
 	now     func() time.Time
 	statfs  func(dir string) (free, total uint64, err error)
 
-	mu       sync.Mutex // guards the rest
-	looked   time.Time
-	free     uint64 // when it looked
-	total    uint64
-	failed   error  // to look
-	owed     uint64 // at that time
-	admitted uint64 // bytes since then
-	full     bool
-	low      bool
+	mu        sync.Mutex // guards the fields below
+	checkedAt time.Time
+	free      uint64 // free bytes at checkedAt
+	total     uint64
+	failed    error  // error of the last measurement
+	owed      uint64 // bytes admitted but not yet written at checkedAt
+	admitted  uint64 // bytes admitted since checkedAt
+	full      bool
+	low       bool
 }
 
-// NewRoom guards the file system of dir. With minFree 0 it keeps DefaultMinFree.
+// NewRoom returns a Room for the file system of dir. minFree is the reserve in bytes. If it is 0, see DefaultMinFree.
 func NewRoom(dir string, minFree uint64, now func() time.Time) *Room {
 	return &Room{dir: dir, minFree: minFree, now: now, statfs: Space}
 }
 
-// writesPerByte, in halves, is what a byte of a new task takes on the disk until it is in the state file: one in the
-// log, and one and a half in the state file, whose pages are never full.
+// writesPerByte is the disk space that one byte of a new task needs, in half bytes: one byte in the log, and one and a half in the state
+// file, whose pages are never full.
 const writesPerByte = 5
 
-// Admit asks for room for size bytes of new tasks. What has been admitted already and is still owed to the disk, in
-// bytes, must fit besides. It returns nil, a *NoRoomError, ErrRoomOwed, or the error of looking.
+// Admit reserves disk space for size bytes of new tasks. owed is the space in bytes that earlier admitted writes still need. Admit returns
+// a *NoRoomError if the disk is too full, ErrRoomOwed if the tasks do not fit together with earlier writes, or the error from measuring the
+// free space.
 //
-// Invariant: what was admitted can be written to the log and then to the state file, and the reserve stays free. A
-// look at the file system is good for a while; what was owed at that time, and what was admitted since, is taken off
-// whether it has been written by now or not.
+// Invariant: all admitted tasks can be written to the log and then to the state file without using the reserve. The measurement of the free
+// space is cached. Admit therefore subtracts the space that was owed at the time of the measurement and everything admitted since, even if
+// some of it has been written by now.
 func (r *Room) Admit(size int, owed uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.look() {
+	if r.refresh() {
 		r.owed = owed
 	}
 	if r.failed != nil {
@@ -95,7 +96,7 @@ func (r *Room) Admit(size int, owed uint64) error {
 	return nil
 }
 
-// reserve is what is kept free of a file system of so many bytes.
+// reserve returns the number of bytes to keep free on a file system of total bytes.
 func (r *Room) reserve(total uint64) uint64 {
 	if r.minFree != 0 {
 		return r.minFree
@@ -103,8 +104,8 @@ func (r *Room) reserve(total uint64) uint64 {
 	return min(DefaultMinFree, total/20)
 }
 
-// Fits asks whether a file of size bytes would leave the reserve free. It returns nil, a *NoRoomError that says what the file
-// is for, or the error of looking.
+// Fits checks that a file of size bytes would leave the reserve free. If not, it returns a *NoRoomError with For set to what. It also
+// returns an error if the free space cannot be measured.
 func (r *Room) Fits(size uint64, what string) error {
 	free, total, err := r.statfs(r.dir)
 	if err != nil {
@@ -116,19 +117,19 @@ func (r *Room) Fits(size uint64, what string) error {
 	return nil
 }
 
-// Free returns the bytes that are free, as of a short while ago; false: that can't be told.
+// Free returns a recent measurement of the free bytes. It reports false if the measurement failed.
 func (r *Room) Free() (uint64, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if age := r.now().Sub(r.looked); r.looked.IsZero() || age < 0 || age >= roomAge {
+	if age := r.now().Sub(r.checkedAt); r.checkedAt.IsZero() || age < 0 || age >= statfsMaxAge {
 		free, _, err := r.statfs(r.dir)
 		return free, err == nil
 	}
 	return r.free, r.failed == nil
 }
 
-// Space is how many bytes this process may still use, how many the file system has, and how many are kept free of new tasks; zeros
-// where that can't be told.
+// Space returns the bytes available to this process, the size of the file system, and the reserve. It returns zeros if they cannot be
+// measured.
 func (r *Room) Space() (free, total, reserve uint64) {
 	free, total, err := r.statfs(r.dir)
 	if err != nil {
@@ -137,7 +138,7 @@ func (r *Room) Space() (free, total, reserve uint64) {
 	return free, total, r.reserve(total)
 }
 
-// Short is the error with which new tasks are refused for lack of room; nil: they aren't.
+// Short returns the error with which new tasks are rejected for lack of space, or nil if they are accepted.
 func (r *Room) Short() error {
 	free, total, err := r.statfs(r.dir)
 	r.mu.Lock()
@@ -154,8 +155,8 @@ func (r *Room) Short() error {
 	return nil
 }
 
-// Low is Short at a quarter above the reserve, until there is half as much again as the reserve: where another member has more room, it can
-// take over before anything is refused here.
+// Low is an early warning of Short. It returns an error once the free space falls below 1.25 times the reserve, and until it recovers to
+// about 1.56 times. This lets a member with more space take over as leader before this one rejects tasks.
 func (r *Room) Low() error {
 	free, total, err := r.statfs(r.dir)
 	r.mu.Lock()
@@ -173,24 +174,25 @@ func (r *Room) Low() error {
 	return nil
 }
 
-// look looks at the file system, unless it did lately.
-func (r *Room) look() bool {
+// refresh measures the free space unless the last measurement is recent, and reports whether it did. The caller must hold r.mu.
+func (r *Room) refresh() bool {
 	now := r.now()
-	if age := now.Sub(r.looked); !r.looked.IsZero() && age >= 0 && age < roomAge {
+	if age := now.Sub(r.checkedAt); !r.checkedAt.IsZero() && age >= 0 && age < statfsMaxAge {
 		return false
 	}
-	r.looked, r.admitted = now, 0
+	r.checkedAt, r.admitted = now, 0
 	if r.free, r.total, r.failed = r.statfs(r.dir); r.failed != nil {
 		r.failed = fmt.Errorf("check free space of %s: %w", r.dir, r.failed)
 	}
 	return true
 }
 
-// unsized is the size of a file system that doesn't tell it, as some network ones don't. It is what others of them say then.
-const unsized = 1 << 50
+// unknownSize is the size assumed for a file system that reports none, as some network file systems do. Others report this same value.
+const unknownSize = 1 << 50
 
-// Space is how many bytes of a directory's file system an unprivileged process may still use, and how many if it were empty. What is reserved for
-// root counts in neither, as in df. One that doesn't tell its size counts as large and empty: its writes alone show when it is full.
+// Space returns the number of bytes that an unprivileged process can still use on the file system of dir, and the number that it could use
+// if the file system were empty. As in df, both exclude the blocks reserved for root. A file system that reports no size counts as large
+// and empty, so only failed writes show that it is full.
 func Space(dir string) (free, total uint64, err error) {
 	var s syscall.Statfs_t
 	for {
@@ -198,7 +200,7 @@ func Space(dir string) (free, total uint64, err error) {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, syscall.EINTR) { // network file systems are interrupted
+		if !errors.Is(err, syscall.EINTR) { // calls on network file systems can be interrupted
 			return 0, 0, err
 		}
 	}
@@ -208,7 +210,7 @@ func Space(dir string) (free, total uint64, err error) {
 
 func space(s *syscall.Statfs_t) (free, total uint64) {
 	if s.Blocks == 0 {
-		return unsized, unsized
+		return unknownSize, unknownSize
 	}
 	unit := blockSize(s)
 	return s.Bavail * unit, (s.Blocks - s.Bfree + s.Bavail) * unit

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// fakeDisk is a file system whose free space is set.
+// fakeDisk is a file system whose free space the test controls.
 type fakeDisk struct {
 	free, total uint64
 	err         error
-	looks       int
+	calls       int
 }
 
 func (d *fakeDisk) statfs(string) (uint64, uint64, error) {
-	d.looks++
+	d.calls++
 	return d.free, d.total, d.err
 }
 
@@ -30,7 +30,7 @@ func TestRoom(t *testing.T) {
 		full bool
 	}{
 		{1000 * mib, false}, {800 * mib, false}, {800*mib - 1, true},
-		{800 * mib, true}, {899 * mib, true}, // an eighth above the reserve reopens it
+		{800 * mib, true}, {899 * mib, true}, // tasks are accepted again at an eighth above the reserve
 		{900 * mib, false}, {801 * mib, false}, {0, true},
 	} {
 		disk.free = step.free
@@ -62,8 +62,8 @@ func TestRoomIsCached(t *testing.T) {
 		if err := r.Admit(0, 0); err != nil {
 			t.Error(err)
 		}
-		if disk.looks != step.looks {
-			t.Errorf("after %v: %d looks, want %d", step.passes, disk.looks, step.looks)
+		if disk.calls != step.looks {
+			t.Errorf("after %v: %d statfs calls, want %d", step.passes, disk.calls, step.looks)
 		}
 	}
 }
@@ -85,16 +85,15 @@ func TestRoomOfARealDisk(t *testing.T) {
 		t.Error(err)
 	}
 	if err := NewRoom(t.TempDir(), 1<<62, time.Now).Admit(0, 0); !errors.Is(err, ErrNoSpace) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want ErrNoSpace", err)
 	}
 	if err := NewRoom(t.TempDir()+"/none", 1, time.Now).Admit(0, 0); err == nil || errors.Is(err, ErrNoSpace) {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestRoomForWhatIsOwed: what was owed at the last look and what was admitted since count as used until the next look,
-// whether it has been written meanwhile or not.
-func TestRoomForWhatIsOwed(t *testing.T) {
+// TestRoomCountsOwedBytes checks that owed and newly admitted bytes count as used until the next measurement, even if they have been written.
+func TestRoomCountsOwedBytes(t *testing.T) {
 	const mib = 1 << 20
 	now := time.Unix(1, 0)
 	r := NewRoom("/data", 100*mib, func() time.Time { return now })
@@ -103,11 +102,11 @@ func TestRoomForWhatIsOwed(t *testing.T) {
 		t.Fatalf("10 owed and 10 new in 50 MiB: %v", err)
 	}
 	if err := r.Admit(10*mib, 0); !errors.Is(err, ErrRoomOwed) {
-		t.Fatalf("10 owed, 10 admitted and 10 more in 50 MiB: %v", err)
+		t.Fatalf("10 owed, 10 admitted and 10 more in 50 MiB: got %v, want ErrRoomOwed", err)
 	}
-	now = now.Add(roomAge)
+	now = now.Add(statfsMaxAge)
 	if err := r.Admit(1*mib, 25*mib); err != nil {
-		t.Fatalf("25 owed and 1 new in 50 MiB, after a new look: %v", err)
+		t.Fatalf("25 owed and 1 new in 50 MiB, after a new measurement: %v", err)
 	}
 	if free, ok := r.Free(); !ok || free != 150*mib {
 		t.Errorf("free: %d, %v", free, ok)

@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threadClock returns a clock that says how much processor time the calling thread has used; nil: there is none.
+// threadClock returns a function that reports the CPU time used by the calling thread, or nil if that is not available.
 func threadClock() func() time.Duration {
-	// As pthread_getcpuclockid makes it: the thread's number inverted, then the kind of clock, which is that of a single thread's time.
+	// Build the clock ID as pthread_getcpuclockid does: the inverted thread ID, followed by three bits that select per-thread CPU time.
 	const ofThread = 6
 	id := int32(^unix.Gettid()<<3 | ofThread)
 	clock := func() time.Duration {

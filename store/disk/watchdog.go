@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// DefaultHungAfter is how long an I/O may take before the disk counts as hung: a leader whose disk hangs goes on sending
-// heartbeats and stops the cluster, so it must be gone in under 10 s.
+// DefaultHungAfter is how long an I/O operation may take before the disk counts as hung. A leader with a hung disk keeps sending heartbeats
+// and so blocks the cluster, which must not last 10 s.
 const DefaultHungAfter = 8 * time.Second
 
-// watchSteps is how many timer steps make up a limit. A process that was stopped for a while sees one step pass, not
-// all of them, and isn't taken for one with a hung disk.
+// watchSteps is the number of consecutive timers into which the limit is divided. If the process is suspended, only one timer expires
+// however long the pause is, so the pause is not mistaken for a hung disk.
 const watchSteps = 8
 
-// Watchdog tells when an I/O hangs. One serves all files of a data directory. It times I/O only: callers start it after
-// they have their locks.
+// Watchdog detects I/O operations that hang. One Watchdog serves all files of a data directory. It must time only I/O, so callers start it
+// after they have acquired their locks.
 type Watchdog struct {
 	limit  time.Duration
 	onHung func(op string, d time.Duration)
 }
 
-// NewWatchdog returns a watchdog that calls onHung, on a goroutine of its own and once for each operation, when an
-// operation has run for limit (DefaultHungAfter if 0).
+// NewWatchdog returns a Watchdog that calls onHung when an operation has run for limit, or for DefaultHungAfter if limit is 0. It calls
+// onHung on a separate goroutine, once per operation.
 func NewWatchdog(limit time.Duration, onHung func(op string, d time.Duration)) *Watchdog {
 	if limit <= 0 {
 		limit = DefaultHungAfter
@@ -35,64 +35,64 @@ func (w *Watchdog) Start(op string) (stop func()) {
 	return w.Watch(op).Stop
 }
 
-// Watch is Start for an operation that has much to do besides its I/O, and shows Progress.
+// Watch is like Start, for a long operation that does more than I/O and reports its progress.
 func (w *Watchdog) Watch(op string) *Watched {
 	if w == nil || w.onHung == nil {
 		return nil
 	}
-	run := &Watched{dog: w, op: op}
+	run := &Watched{watchdog: w, op: op}
 	run.mu.Lock()
 	run.timer = time.AfterFunc(w.limit/watchSteps, run.step)
 	run.mu.Unlock()
 	return run
 }
 
-// Watched is one running operation; nil: nobody watches it. mu guards all but the first two.
+// Watched is an operation that a Watchdog is timing. The methods of a nil Watched time nothing. mu guards the fields after it.
 type Watched struct {
-	dog *Watchdog
-	op  string
+	watchdog *Watchdog
+	op       string
 
 	mu      sync.Mutex
 	timer   *time.Timer
 	steps   int
 	stopped bool
-	clock   func() time.Duration // of the thread that computes; nil: none is known to
-	used    time.Duration        // by it, at the last step
+	clock   func() time.Duration // CPU time of the thread in Compute; nil if there is none
+	used    time.Duration        // value of clock at the last step
 }
 
-// computing is the least processor time between two steps that shows that a thread isn't waiting for the disk.
-const computing = time.Millisecond
+// minCPUPerStep is the CPU time per timer step that shows that a thread is not blocked on the disk.
+const minCPUPerStep = time.Millisecond
 
-// Compute runs fn, which has much to compute between its I/O and can't show Progress: while its thread uses the processor the disk
-// doesn't hang. Only Linux tells.
+// Compute runs fn, which does long computations between its I/O and cannot call Progress. While the thread of fn uses CPU time, the
+// operation counts as making progress. This is detected only on Linux.
 func (r *Watched) Compute(fn func() error) error {
 	if r == nil {
 		return fn()
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	r.follow(threadClock())
-	defer r.follow(nil)
+	r.setClock(threadClock())
+	defer r.setClock(nil)
 	return fn()
 }
 
-func (r *Watched) follow(clock func() time.Duration) {
+func (r *Watched) setClock(clock func() time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.clock = clock
-	if clock != nil { // what the thread did before says nothing
+	if clock != nil { // ignore CPU time used earlier
 		r.used = clock()
 	}
 }
 
-// computes reports whether the thread has used the processor since the last step. It is called with mu held.
-func (r *Watched) computes() bool {
+// usedCPU reports whether the thread has used CPU time since the last step. The caller must hold r.mu.
+func (r *Watched) usedCPU() bool {
 	if r.clock == nil {
 		return false
 	}
 	before := r.used
 	r.used = r.clock()
-	return r.used-before >= computing
+	return r.used-before >= minCPUPerStep
 }
 
 func (r *Watched) step() {
@@ -102,20 +102,20 @@ func (r *Watched) step() {
 		return
 	}
 	r.steps++
-	if r.computes() {
+	if r.usedCPU() {
 		r.steps = 0
 	}
 	hung := r.steps == watchSteps
 	if !hung {
-		r.timer.Reset(r.dog.limit / watchSteps)
+		r.timer.Reset(r.watchdog.limit / watchSteps)
 	}
 	r.mu.Unlock()
 	if hung {
-		r.dog.onHung(r.op, r.dog.limit)
+		r.watchdog.onHung(r.op, r.watchdog.limit)
 	}
 }
 
-// Progress gives the operation the whole limit again.
+// Progress restarts the operation's time limit.
 func (r *Watched) Progress() {
 	if r == nil {
 		return
@@ -125,7 +125,7 @@ func (r *Watched) Progress() {
 	r.mu.Unlock()
 }
 
-// Stop ends the timing.
+// Stop stops timing the operation. It may be called more than once.
 func (r *Watched) Stop() {
 	if r == nil {
 		return

@@ -24,24 +24,24 @@ func TestWatchdog(t *testing.T) {
 				var hung []string
 				w := NewWatchdog(0, func(op string, d time.Duration) {
 					if d != DefaultHungAfter {
-						t.Errorf("told %v", d)
+						t.Errorf("reported duration is %v, want %v", d, DefaultHungAfter)
 					}
 					hung = append(hung, op)
 				})
 				stop := w.Start("slow")
 				w.Start("quick")()
-				time.Sleep(c.takes) // the bubble's clock
+				time.Sleep(c.takes) // synctest's fake clock
 				stop()
 				synctest.Wait()
 				if len(hung) != c.want {
-					t.Errorf("told of %v, want %d", hung, c.want)
+					t.Errorf("reported %v, want %d reports", hung, c.want)
 				}
 			})
 		})
 	}
 }
 
-// TestWatchdogSeesProgress: much work is no hanging disk, and a disk may hang in the middle of it.
+// TestWatchdogSeesProgress checks that a long operation is not reported as hung while it reports progress, but is once it stops.
 func TestWatchdogSeesProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told atomic.Int32
@@ -51,12 +51,12 @@ func TestWatchdogSeesProgress(t *testing.T) {
 			run.Progress()
 		}
 		if synctest.Wait(); told.Load() != 0 {
-			t.Error("an operation that goes on counts as hung")
+			t.Error("an operation that makes progress was reported as hung")
 		}
 		time.Sleep(10 * time.Second)
 		run.Stop()
 		if synctest.Wait(); told.Load() != 1 {
-			t.Errorf("told %d times of one that stands still", told.Load())
+			t.Errorf("%d reports for a stalled operation, want 1", told.Load())
 		}
 	})
 }

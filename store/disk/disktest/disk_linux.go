@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Small mounts a file system in memory of so many bytes, which resize changes.
+// Small mounts an in-memory file system of the given size. The returned function changes the size.
 func Small(t testing.TB, bytes int) (dir string, resize func(bytes int)) {
 	t.Helper()
 	dir = t.TempDir()
@@ -36,7 +36,7 @@ type Disk struct {
 	image string
 }
 
-// New makes and mounts a disk of so many bytes.
+// New creates and mounts a disk of the given size.
 func New(t testing.TB, bytes int64) *Disk {
 	t.Helper()
 	d := &Disk{Dir: t.TempDir(), image: filepath.Join(t.TempDir(), "image")}
@@ -63,7 +63,7 @@ func (d *Disk) mount() error {
 	return nil
 }
 
-// Remount takes the disk away, which nothing may use any more, and mounts it again.
+// Remount unmounts the disk and mounts it again. No files on it may be open.
 func (d *Disk) Remount(t testing.TB) {
 	t.Helper()
 	if err := syscall.Unmount(d.Dir, 0); err != nil {
@@ -74,17 +74,17 @@ func (d *Disk) Remount(t testing.TB) {
 	}
 }
 
-// CutPower makes the file system lose what hasn't been synced, and refuse everything until Remount.
+// CutPower simulates a power failure. The file system loses all unsynced data, and fails all operations until Remount.
 func (d *Disk) CutPower(t testing.TB) {
 	t.Helper()
-	// See ext4_shutdown in Linux; the flag throws away what isn't on the disk.
+	// See ext4_shutdown in Linux. The flag discards data that is not yet on disk.
 	const shutdown, noLogFlush = 0x8004587d, 2
 	if err := d.control(func(fd int) error { return unix.IoctlSetPointerInt(fd, shutdown, noLogFlush) }); err != nil {
 		t.Skipf("this kernel doesn't shut ext4 down: %v", err)
 	}
 }
 
-// Freeze makes everything that writes to the disk wait, until thaw is called or the test has ended.
+// Freeze blocks all writes to the disk until thaw is called or the test ends.
 func (d *Disk) Freeze(t testing.TB) (thaw func()) {
 	t.Helper()
 	const freeze, unfreeze = 0xc0045877, 0xc0045878
@@ -108,7 +108,7 @@ func (d *Disk) control(call func(fd int) error) error {
 	return call(int(f.Fd()))
 }
 
-// unmount also takes a disk away that a process which is about to end still has files on.
+// unmount detaches the file system at dir, even if an exiting process still has files open on it.
 func unmount(t testing.TB, dir string) {
 	if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil && err != syscall.EINVAL {
 		t.Error(err)

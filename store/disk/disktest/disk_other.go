@@ -21,11 +21,11 @@ func New(t testing.TB, _ int64) *Disk {
 	return nil
 }
 
-// Remount isn't reached.
+// Remount is never called, because New skips the test.
 func (*Disk) Remount(testing.TB) {}
 
-// CutPower isn't reached.
+// CutPower is never called, because New skips the test.
 func (*Disk) CutPower(testing.TB) {}
 
-// Freeze isn't reached.
+// Freeze is never called, because New skips the test.
 func (*Disk) Freeze(testing.TB) (thaw func()) { return nil }
