@@ -22,7 +22,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// full is a manifest that needs no more than its Body.
+// full returns a manifest of a full backup that is complete except for its Body.
 func full() Manifest {
 	return Manifest{
 		Kind: Full, ClusterID: "cluster-1", NodeID: "n1", Version: "test", Created: time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC),
@@ -31,7 +31,7 @@ func full() Manifest {
 	}
 }
 
-// text is a body that compresses, but not to nothing.
+// text returns n bytes of moderately compressible data.
 func text(n int) []byte {
 	r := rand.New(rand.NewPCG(1, 2))
 	var b bytes.Buffer
@@ -41,13 +41,13 @@ func text(n int) []byte {
 	return b.Bytes()[:n]
 }
 
-// write makes an archive.
+// write returns an archive of body, and its manifest.
 func write(t testing.TB, body []byte, m Manifest, o Options) ([]byte, Manifest) {
 	t.Helper()
 	var out bytes.Buffer
 	w, err := Create(&out, o)
 	must(t, err)
-	for len(body) > 0 { // in pieces
+	for len(body) > 0 { // write in small pieces
 		n := min(len(body), 1000)
 		_, err := w.Write(body[:n])
 		must(t, err)
@@ -73,7 +73,7 @@ func read(b []byte, k Keys) (Manifest, []byte, error) {
 	return r.Manifest(), plain, err
 }
 
-// form is a way to write an archive, and the keys that read it.
+// form is a set of writer options with the matching keys.
 type form struct {
 	name    string
 	options Options
@@ -103,7 +103,7 @@ func TestRoundTrip(t *testing.T) {
 				m, got, err := read(b, f.keys)
 				must(t, err)
 				if !bytes.Equal(got, plain) {
-					t.Error("the body isn't what was written")
+					t.Error("the body differs from what was written")
 				}
 				if !reflect.DeepEqual(m, wrote) {
 					t.Errorf("manifest %+v, wrote %+v", m, wrote)
@@ -119,7 +119,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// refused reports whether an error is one of those that refuse an archive.
+// refused reports whether err is one of the errors that reject an archive.
 func refused(err error) bool {
 	for _, e := range []error{ErrTruncated, ErrDamaged, ErrFormat, ErrSignature, ErrKey} {
 		if errors.Is(err, e) {
@@ -129,8 +129,8 @@ func refused(err error) bool {
 	return false
 }
 
-// TestTruncated cuts archives at every length.
-func TestTruncated(t *testing.T) {
+// TestTruncatedArchiveIsRejected truncates archives at every length.
+func TestTruncatedArchiveIsRejected(t *testing.T) {
 	for _, f := range forms(t) {
 		b, _ := write(t, text(2000), full(), f.options)
 		for n := range b {
@@ -146,8 +146,8 @@ func TestTruncated(t *testing.T) {
 	}
 }
 
-// TestFlips flips random bits, 10,000 for each form: none may go unseen.
-func TestFlips(t *testing.T) {
+// TestFlippedBitsAreDetected flips 10,000 random bits, one at a time, in an archive of each form.
+func TestFlippedBitsAreDetected(t *testing.T) {
 	flips := 10_000
 	if testing.Short() {
 		flips = 1000
@@ -169,8 +169,8 @@ func TestFlips(t *testing.T) {
 	}
 }
 
-// TestTampered makes an archive of another's parts, with all digests right: only a signature tells.
-func TestTampered(t *testing.T) {
+// TestSignatureDetectsForgedManifest replaces an archive's manifest and recomputes all digests. Only the signature can reveal the change.
+func TestSignatureDetectsForgedManifest(t *testing.T) {
 	public, private, err := ed25519.GenerateKey(nil)
 	must(t, err)
 	_, foreign, err := ed25519.GenerateKey(nil)
@@ -186,23 +186,23 @@ func TestTampered(t *testing.T) {
 
 	unsigned := forge(encodeTrailer(manifest, nil))
 	if m, _, err := read(unsigned, Keys{}); err != nil || m.Index != lie.Index {
-		t.Errorf("the forgery isn't one: %v", err)
+		t.Errorf("the unsigned forgery is not readable without a key: %v", err)
 	}
 	for name, forged := range map[string][]byte{"not signed": unsigned, "another key": forge(encodeTrailer(manifest, foreign))} {
 		if _, _, err := read(forged, Keys{Verify: public}); !errors.Is(err, ErrSignature) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrSignature", name, err)
 		}
 	}
-	// The signature of the true manifest, on the false one.
+	// Use the right key with a signature of other data.
 	trailer := encodeTrailer(manifest, private)
 	copy(trailer[trailerSignature:], ed25519.Sign(private, []byte("something else")))
 	fixed := encodeTrailerCRC(trailer)
 	if _, _, err := read(forge(fixed), Keys{Verify: public}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("another signature: %v", err)
+		t.Errorf("another signature: got %v, want ErrDamaged", err)
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestEncryptedBodyNeedsIdentity(t *testing.T) {
 	all := forms(t)
 	b, _ := write(t, text(2000), full(), all[1].options)
 	other, err := age.GenerateX25519Identity()
@@ -210,32 +210,32 @@ func TestKeys(t *testing.T) {
 	for name, k := range map[string]Keys{"none": {}, "another": {Identities: []age.Identity{other}}} {
 		m, _, err := read(b, k)
 		if !errors.Is(err, ErrKey) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrKey", name, err)
 		}
 		if m.Index != full().Index {
 			t.Errorf("%s: the manifest needs no key", name)
 		}
 	}
-	// A damaged header is damage, also for whoever has the wrong key.
+	// A damaged age header is reported as damage, even with the wrong key.
 	b[len(magicLine)+40] ^= 1
 	if _, _, err := read(b, Keys{Identities: []age.Identity{other}}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("damaged header: %v", err)
+		t.Errorf("damaged header: got %v, want ErrDamaged", err)
 	}
 }
 
-// TestForeign reads what isn't an archive.
-func TestForeign(t *testing.T) {
+// TestUnknownFormatIsRejected reads an archive of a newer version and an unrelated file.
+func TestUnknownFormatIsRejected(t *testing.T) {
 	for name, s := range map[string]string{
 		"a newer version": "rowlock archive 2\n" + strings.Repeat("x", 300),
 		"another file":    strings.Repeat("SQLite format 3", 30),
 	} {
 		if _, _, err := read([]byte(s), Keys{}); !errors.Is(err, ErrFormat) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrFormat", name, err)
 		}
 	}
 }
 
-// failing fails after some bytes.
+// failing is a writer that fails after left bytes.
 type failing struct{ left int }
 
 var errDisk = errors.New("disk is full")
@@ -249,11 +249,11 @@ func (f *failing) Write(b []byte) (int, error) {
 	return n, nil
 }
 
-// TestWriteFails fails at many places: the error comes out, at the latest from Close.
-func TestWriteFails(t *testing.T) {
+// TestWriteErrorIsReported makes the destination fail at many offsets. The error must be returned, by Close at the latest.
+func TestWriteErrorIsReported(t *testing.T) {
 	for _, f := range forms(t) {
 		b, _ := write(t, text(2000), full(), f.options)
-		for n := 0; n < len(b)-16; n += 1 + n/10 { // one that is encrypted may differ by some bytes
+		for n := 0; n < len(b)-16; n += 1 + n/10 { // the size of an encrypted archive varies by a few bytes
 			w, err := Create(&failing{n}, f.options)
 			if err == nil {
 				_, err = w.Write(text(2000))
@@ -279,8 +279,8 @@ func (b brokenDisk) ReadAt(p []byte, off int64) (int, error) {
 	return b.Reader.ReadAt(p, off)
 }
 
-// TestReadFails: an error of reading isn't taken for damage.
-func TestReadFails(t *testing.T) {
+// TestReadErrorIsNotReportedAsDamage checks that an I/O error in the body is returned as such.
+func TestReadErrorIsNotReportedAsDamage(t *testing.T) {
 	for _, f := range forms(t) {
 		b, _ := write(t, text(200_000), full(), f.options)
 		r, err := Open(brokenDisk{bytes.NewReader(b)}, int64(len(b)), f.keys)
@@ -295,8 +295,8 @@ func TestReadFails(t *testing.T) {
 	}
 }
 
-// TestBadManifest: what a reader would refuse isn't written.
-func TestBadManifest(t *testing.T) {
+// TestInvalidManifestIsNotWritten checks that Close rejects a manifest that a reader would reject.
+func TestInvalidManifestIsNotWritten(t *testing.T) {
 	for name, change := range map[string]func(*Manifest){
 		"kind":     func(m *Manifest) { m.Kind = "half" },
 		"cluster":  func(m *Manifest) { m.ClusterID = "../x" },
@@ -314,7 +314,7 @@ func TestBadManifest(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestParseName(t *testing.T) {
 	log := full()
 	log.Kind, log.FirstIndex = Log, 12000
 	for _, m := range []Manifest{full(), log} {

@@ -7,7 +7,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxWindow bounds the memory, in bytes, that a damaged body can make the decoder take: a Writer uses at most half of it.
+// maxWindow limits the memory, in bytes, that a damaged body can make the decoder allocate. A Writer uses at most half of it.
 const maxWindow = 64 << 20
 
 // Encoders and decoders are reused. Each has a window of several megabytes, which is larger than most log archives.
@@ -50,7 +50,7 @@ func newDecoder(from io.Reader) (*zstd.Decoder, error) {
 	return zstd.NewReader(from, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 }
 
-// releaseDecoder takes back a decoder in any state.
+// releaseDecoder returns d to the pool. d may be in any state.
 func releaseDecoder(d *zstd.Decoder) {
 	if d.Reset(nil) == nil {
 		decoders.Put(d)

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// A reused encoder or decoder keeps nothing of its previous body, even if that was damaged or abandoned.
+// TestCodecsAreReusedCleanly checks that a reused encoder or decoder keeps no state from its previous body, even if that body was damaged
+// or abandoned.
 func TestCodecsAreReusedCleanly(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 40 {
@@ -22,14 +23,14 @@ func TestCodecsAreReusedCleanly(t *testing.T) {
 		damaged := bytes.Clone(object)
 		damaged[len(magicLine)+random.IntN(int(m.Body.Size))] ^= 1
 		if _, _, err := read(damaged, Keys{}); !errors.Is(err, ErrDamaged) {
-			t.Fatalf("a damaged body: %v", err)
+			t.Fatalf("a damaged body: got %v, want ErrDamaged", err)
 		}
 		abandoned, err := opened(t, object, Keys{}).Body()
 		must(t, err)
 		_, err = io.CopyN(io.Discard, abandoned, int64(len(plain)/2))
 		must(t, errors.Join(err, abandoned.Close(), abandoned.Close()))
 		if _, err := abandoned.Read(make([]byte, 1)); !errors.Is(err, fs.ErrClosed) {
-			t.Fatalf("a read after Close: %v", err)
+			t.Fatalf("a read after Close: got %v, want fs.ErrClosed", err)
 		}
 
 		if _, got, err := read(object, Keys{}); err != nil || !bytes.Equal(got, plain) {

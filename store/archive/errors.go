@@ -6,13 +6,13 @@ import (
 )
 
 var (
-	// ErrTruncated means that the object was cut short, or that its writing never ended.
+	// ErrTruncated means that the object was truncated or never completely written.
 	ErrTruncated = errors.New("archive is truncated")
-	// ErrDamaged means that the object isn't what was written. The error's text says which part.
+	// ErrDamaged means that the object differs from what was written. The error message names the damaged part.
 	ErrDamaged = errors.New("archive is damaged")
-	// ErrFormat means that the object is none of this program's archives, or one of a newer version.
+	// ErrFormat means that the object is not a Rowlock archive, or was written by a newer version.
 	ErrFormat = errors.New("not an archive of this version")
-	// ErrSignature means that the archive isn't signed by the key that it must be signed by.
+	// ErrSignature means that the archive is not signed by the required key.
 	ErrSignature = errors.New("archive isn't signed by the given key")
 	// ErrKey means that the body is encrypted and none of the given identities decrypts it.
 	ErrKey = errors.New("archive can't be decrypted")

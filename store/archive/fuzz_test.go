@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// encodeTrailerCRC makes a changed trailer's checksum right again.
+// encodeTrailerCRC returns a copy of a modified trailer with a correct checksum.
 func encodeTrailerCRC(b []byte) []byte {
 	b = bytes.Clone(b)
 	binary.BigEndian.PutUint32(b[trailerCRC:], crc32.Checksum(b[:trailerCRC], castagnoli))
 	return b
 }
 
-// FuzzOpen reads any bytes as an archive, once as they are and once with the trailer's digests made right.
+// FuzzOpen reads arbitrary bytes as an archive, both unchanged and with a corrected trailer.
 func FuzzOpen(f *testing.F) {
 	for _, form := range forms(f)[:3] {
 		b, _ := write(f, text(300), full(), form.options)
@@ -24,7 +24,7 @@ func FuzzOpen(f *testing.F) {
 	}
 	f.Add([]byte(magicLine + "{}" + magicEnd))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, b := range [][]byte{b, mend(b)} {
+		for _, b := range [][]byte{b, fixTrailer(b)} {
 			r, err := Open(bytes.NewReader(b), int64(len(b)), Keys{})
 			if err != nil {
 				if !refused(err) {
@@ -43,8 +43,8 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// mend gives the bytes the digests of their manifest, so that the fuzzer gets past them.
-func mend(b []byte) []byte {
+// fixTrailer returns a copy of b with a valid trailer digest and checksum, so that the fuzzer reaches the code after those checks.
+func fixTrailer(b []byte) []byte {
 	b = bytes.Clone(b)
 	if len(b) < trailerSize {
 		return b

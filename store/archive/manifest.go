@@ -12,49 +12,49 @@ import (
 // Format is the version of the container and of the manifest.
 const Format = 1
 
-// The kinds of archives.
+// Values of Manifest.Kind.
 const (
-	Full = "full" // the state file at one entry of the log
-	Log  = "log"  // entries of the log
+	Full = "full" // the state file at one log entry
+	Log  = "log"  // a range of log entries
 )
 
 // Timeline0 is the timeline of a cluster that was never restored.
 const Timeline0 = "0000000000000000"
 
-// The forms of the codecs in Body.
+// Values of Body.Compression and Body.Encryption.
 const (
 	CompressionZstd = "zstd"
 	EncryptionAge   = "age"
 )
 
-// maxManifest bounds a manifest in bytes.
+// maxManifest is the size limit of a manifest in bytes.
 const maxManifest = 1 << 20
 
-// Manifest says what an archive holds. Times are RFC 3339, digests and hashes lower-case hex.
+// Manifest describes the contents of an archive. Times are in RFC 3339 format, and digests and hashes are lowercase hex.
 type Manifest struct {
 	Format    int       `json:"format"`
 	Kind      string    `json:"kind"` // Full or Log
 	ClusterID string    `json:"cluster_id"`
-	NodeID    string    `json:"node_id,omitempty"` // of the member that it was taken from
-	Version   string    `json:"version,omitempty"` // of the program that wrote it
+	NodeID    string    `json:"node_id,omitempty"` // the member that the data came from
+	Version   string    `json:"version,omitempty"` // version of the program that wrote the archive
 	Created   time.Time `json:"created"`
-	Timeline  string    `json:"timeline"` // 16 hex digits, Timeline0 from the start, larger after each restore
+	Timeline  string    `json:"timeline"` // 16 hex digits; starts at Timeline0 and increases with each restore
 
-	Index        uint64    `json:"index"` // of the last entry of the log that is covered
-	Term         uint64    `json:"term"`  // of that entry
+	Index        uint64    `json:"index"` // index of the last log entry that the archive covers
+	Term         uint64    `json:"term"`  // term of that entry
 	StateTime    time.Time `json:"state_time"`
 	FeatureLevel uint32    `json:"feature_level"`
-	// Epoch is that of the last entry, where it is known: it tells whose history the archive is of.
+	// Epoch is the epoch of the last entry, if known. It identifies the history that the archive belongs to.
 	Epoch *Epoch `json:"epoch,omitempty"`
 
-	// Of a full archive.
-	Hash      string  `json:"hash,omitempty"` // of the state at Index
+	// These fields are set for full archives.
+	Hash      string  `json:"hash,omitempty"` // state hash at Index
 	Agreed    *Agreed `json:"agreed,omitempty"`
 	LiveTasks uint64  `json:"live_tasks,omitempty"`
 	Queues    uint64  `json:"queues,omitempty"`
 
-	// Of a log archive. PrevIndex, PrevTerm and PrevSHA256 are those of the archive before in the chain: its Index, its
-	// Term and the PlainSHA256 of its body; empty at the chain's beginning.
+	// These fields are set for log archives. PrevIndex, PrevTerm and PrevSHA256 are the Index, Term and Body.PlainSHA256 of the previous
+	// archive in the chain. PrevSHA256 is empty if the archive directly follows a full backup.
 	FirstIndex     uint64    `json:"first_index,omitempty"`
 	FirstTerm      uint64    `json:"first_term,omitempty"`
 	FirstStateTime time.Time `json:"first_state_time,omitzero"`
@@ -66,8 +66,8 @@ type Manifest struct {
 	Body Body `json:"body"`
 }
 
-// Moment is the earliest time of which a full archive is the state: its state time or, where nothing had ever been stamped with a
-// time yet, as in a cluster that has just begun, that of its making. Nothing is known of the time before.
+// Moment returns the earliest time at which a full archive is known to be the cluster's state. This is normally its state time. If no
+// command has set that yet, as in a new cluster, it is the time at which the archive was created.
 func (m *Manifest) Moment() time.Time {
 	if m.StateTime.UnixMicro() > 0 {
 		return m.StateTime
@@ -75,28 +75,28 @@ func (m *Manifest) Moment() time.Time {
 	return m.Created
 }
 
-// Agreed is a verdict: after the entry of Index, at or after the manifest's, a strict majority of the voters had the
-// state hash Hash, and the member of the backup had it too.
+// Agreed records a successful consistency check. After the entry at Index, which is not before the manifest's Index, a strict majority of
+// the voters and the member that took the backup had the state hash Hash.
 type Agreed struct {
 	Index uint64 `json:"index"`
 	Hash  string `json:"hash"`
 }
 
-// Epoch is a part of the log that one leader wrote, known by the first command in it: no two commands are the same.
+// Epoch is the part of the log that one leader wrote, identified by its first command. No two commands are equal.
 type Epoch struct {
 	Term       uint64 `json:"term"`
-	FirstIndex uint64 `json:"first_index"` // of that command
-	SHA256     string `json:"sha256"`      // the beginning of its digest
+	FirstIndex uint64 `json:"first_index"` // index of the first command
+	SHA256     string `json:"sha256"`      // prefix of the first command's digest
 }
 
-// Body says how the body lies in the object. Sizes are in bytes.
+// Body describes how an archive's body is stored. Sizes are in bytes.
 type Body struct {
-	Size        int64  `json:"size"` // as it lies there
+	Size        int64  `json:"size"` // as stored
 	SHA256      string `json:"sha256"`
-	PlainSize   int64  `json:"plain_size"` // decrypted and decompressed
+	PlainSize   int64  `json:"plain_size"` // after decryption and decompression
 	PlainSHA256 string `json:"plain_sha256"`
 	Compression string `json:"compression"`          // CompressionZstd
-	Encryption  string `json:"encryption,omitempty"` // EncryptionAge, or none
+	Encryption  string `json:"encryption,omitempty"` // EncryptionAge, or empty
 }
 
 // Encrypted reports whether an identity is needed to read the body.
@@ -104,11 +104,11 @@ func (b Body) Encrypted() bool { return b.Encryption != "" }
 
 var (
 	timelineForm = regexp.MustCompile(`^[0-9a-f]{16}$`)
-	// A cluster ID is part of an object's name.
+	// Cluster IDs are restricted because they are part of object names.
 	clusterForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,127}$`)
 )
 
-// validate refuses a manifest that no Writer makes.
+// validate rejects a manifest that a Writer could not have produced.
 func (m Manifest) validate() error {
 	switch {
 	case m.Format != Format:
@@ -163,5 +163,5 @@ func decodeManifest(b []byte) (Manifest, error) {
 	return m, m.validate()
 }
 
-// HashText is a state hash as manifests, and people, have it.
+// HashText formats a state hash as it appears in manifests and messages.
 func HashText(h uint64) string { return fmt.Sprintf("%016x", h) }

@@ -8,25 +8,25 @@ import (
 	"strings"
 )
 
-// Suffix is that of an archive's name.
+// Suffix is the file name extension of archives.
 const Suffix = ".rowlock"
 
-// Name is where an archive lies in a bucket. Names of a cluster and kind sort by timeline, then by entry.
+// Name is the parsed name of an archive in a bucket. The names of one cluster and kind sort by timeline and then by index.
 type Name struct {
 	ClusterID string
 	Kind      string
 	Timeline  string
-	First     uint64 // of Log: index of the first entry
-	Index     uint64 // of the last entry covered
+	First     uint64 // index of the first entry; log archives only
+	Index     uint64 // index of the last entry covered
 }
 
-// Name is the name of the manifest's archive in a bucket.
+// Name returns the name of the archive that m describes.
 func (m Manifest) Name() Name {
 	return Name{ClusterID: m.ClusterID, Kind: m.Kind, Timeline: m.Timeline, First: m.FirstIndex, Index: m.Index}
 }
 
-// String is the object's name: `<cluster-id>/full/<timeline>-<index>.rowlock` or
-// `<cluster-id>/log/<timeline>-<first>-<last>.rowlock`, the indexes with 20 digits.
+// String returns the object name, `<cluster-id>/full/<timeline>-<index>.rowlock` or `<cluster-id>/log/<timeline>-<first>-<last>.rowlock`.
+// Indexes are padded to 20 digits.
 func (n Name) String() string {
 	if n.Kind == Log {
 		return path.Join(n.ClusterID, Log, fmt.Sprintf("%s-%020d-%020d%s", n.Timeline, n.First, n.Index, Suffix))
@@ -39,7 +39,7 @@ var (
 	logName  = regexp.MustCompile(`^([^/]+)/log/([0-9a-f]{16})-(\d{20})-(\d{20})\.rowlock$`)
 )
 
-// ParseName reads an object's name; false: it isn't an archive's.
+// ParseName parses an object name. It reports false if s is not the name of an archive.
 func ParseName(s string) (Name, bool) {
 	if p := fullName.FindStringSubmatch(s); p != nil {
 		index, err := strconv.ParseUint(p[3], 10, 64)
@@ -55,7 +55,7 @@ func ParseName(s string) (Name, bool) {
 	return n, err1 == nil && err2 == nil && clusterForm.MatchString(p[1])
 }
 
-// Prefix is the beginning of the names of a cluster's archives of a kind; of all kinds if it is empty.
+// Prefix returns the common name prefix of a cluster's archives of one kind, or of all kinds if kind is empty.
 func Prefix(clusterID, kind string) string {
 	return strings.TrimSuffix(path.Join(clusterID, kind), "/") + "/"
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Keys are what an archive is read with.
+// Keys holds the keys for reading an archive.
 type Keys struct {
-	Identities []age.Identity    // one of them decrypts the body
-	Verify     ed25519.PublicKey // the manifest must be signed by it; nil: any signature, or none, will do
+	Identities []age.Identity    // tried in turn to decrypt the body
+	Verify     ed25519.PublicKey // required signer of the manifest; if nil, any signer or none is accepted
 }
 
 // Reader is an archive whose manifest has been checked.
@@ -27,9 +27,9 @@ type Reader struct {
 	identities []age.Identity
 }
 
-// Open reads the manifest of an archive of so many bytes, and checks all but the body.
+// Open reads the manifest of an archive of size bytes, and verifies everything except the body.
 //
-// ErrFormat, ErrTruncated, ErrDamaged, ErrSignature: the archive is refused. Any other error is one of reading.
+// It returns ErrFormat, ErrTruncated, ErrDamaged or ErrSignature if the archive is rejected. Any other error is a read error.
 func Open(r io.ReaderAt, size int64, k Keys) (*Reader, error) {
 	if err := checkMagic(r, size); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func Open(r io.ReaderAt, size int64, k Keys) (*Reader, error) {
 	return &Reader{from: r, manifest: m, signer: t.key, identities: k.Identities}, nil
 }
 
-// checkMagic looks at an object's beginning.
+// checkMagic checks that the object starts with the magic line.
 func checkMagic(r io.ReaderAt, size int64) error {
 	b := make([]byte, min(size, int64(len(magicLine))))
 	if err := readAt(r, b, 0); err != nil {
@@ -98,20 +98,20 @@ func readAt(r io.ReaderAt, b []byte, off int64) error {
 	return fmt.Errorf("read archive: %w", err)
 }
 
-// Manifest says what the archive holds.
+// Manifest returns the archive's manifest.
 func (r *Reader) Manifest() Manifest { return r.manifest }
 
-// Signer is the key that the manifest is signed by; nil: it isn't signed.
+// Signer returns the key that signed the manifest, or nil if it is not signed.
 func (r *Reader) Signer() ed25519.PublicKey { return r.signer }
 
-// Body reads the plain bytes of the body from its beginning. They are verified as a whole: io.EOF comes only after all
-// digests matched, and what was read before another error must not be used.
+// Body returns a reader of the decrypted and decompressed body. The body can only be verified as a whole: the reader returns io.EOF only
+// after all digests have matched. After any other error, the data already read must be discarded.
 //
-// ErrKey: no identity decrypts it. ErrDamaged, from here or from Read: it isn't what was written.
+// Body returns ErrKey if no identity decrypts the body. Body and Read return ErrDamaged if the body is damaged.
 func (r *Reader) Body() (io.ReadCloser, error) {
 	m := r.manifest.Body
 	b := &body{manifest: m, plain: newDigester(io.Discard), raw: newDigester(io.Discard)}
-	b.object = io.TeeReader(&faults{from: io.NewSectionReader(r.from, int64(len(magicLine)), m.Size), err: &b.fault}, b.raw)
+	b.object = io.TeeReader(&errorRecorder{from: io.NewSectionReader(r.from, int64(len(magicLine)), m.Size), err: &b.readErr}, b.raw)
 	source := b.object
 	if m.Encrypted() {
 		if len(r.identities) == 0 {
@@ -119,7 +119,7 @@ func (r *Reader) Body() (io.ReadCloser, error) {
 		}
 		var err error
 		if source, err = age.Decrypt(b.object, r.identities...); err != nil {
-			return nil, b.explain(err)
+			return nil, b.classify(err)
 		}
 	}
 	d, err := newDecoder(source)
@@ -130,17 +130,17 @@ func (r *Reader) Body() (io.ReadCloser, error) {
 	return b, nil
 }
 
-// body reads a body.
+// body is the reader that Reader.Body returns.
 //
-// Invariant: no more than the manifest's size is handed out, and io.EOF only when sizes and digests are the manifest's.
+// Invariant: it never returns more bytes than the manifest states, and returns io.EOF only if the sizes and digests match the manifest.
 type body struct {
 	manifest Body
-	object   io.Reader // as it lies there
+	object   io.Reader // the stored bytes
 	zstd     *zstd.Decoder
-	raw      *digester // of what was read of object
+	raw      *digester // digest of the bytes read from object
 	plain    *digester
-	fault    error // of reading the object
-	end      error // what every Read says from now on
+	readErr  error // I/O error from reading the object
+	end      error // error that all further reads return
 }
 
 func (b *body) Read(p []byte) (int, error) {
@@ -161,15 +161,16 @@ func (b *body) Read(p []byte) (int, error) {
 	case errors.Is(err, io.EOF):
 		b.end = b.finish()
 	default:
-		b.end = b.explain(err)
+		b.end = b.classify(err)
 	}
 	return n, b.end
 }
 
-// finish reads what the decoders left, and compares.
+// finish reads any stored bytes that the decoders did not consume, and compares the sizes and digests with the manifest. It returns io.EOF
+// if they match.
 func (b *body) finish() error {
 	if _, err := io.Copy(io.Discard, b.object); err != nil {
-		return b.explain(err)
+		return b.classify(err)
 	}
 	switch {
 	case b.raw.n != b.manifest.Size || b.raw.hex() != b.manifest.SHA256:
@@ -182,14 +183,14 @@ func (b *body) finish() error {
 	return io.EOF
 }
 
-// explain tells a fault of reading from a wrong key and from damage.
-func (b *body) explain(err error) error {
-	if b.fault != nil {
-		return fmt.Errorf("read archive: %w", b.fault)
+// classify converts a decoding error into a read error, ErrKey or ErrDamaged.
+func (b *body) classify(err error) error {
+	if b.readErr != nil {
+		return fmt.Errorf("read archive: %w", b.readErr)
 	}
 	var none *age.NoIdentityMatchError
 	if errors.As(err, &none) {
-		// The digest of the rest says whether the key is wrong or the header damaged.
+		// A damaged age header looks like a wrong key. The digest of the whole body distinguishes the two.
 		if _, err := io.Copy(io.Discard, b.object); err == nil && b.raw.hex() != b.manifest.SHA256 {
 			return damaged("the body's digest doesn't match")
 		}
@@ -206,13 +207,13 @@ func (b *body) Close() error {
 	return nil
 }
 
-// faults keeps the error of reading, other than the end, so that it isn't taken for damage.
-type faults struct {
+// errorRecorder is a reader that records any error except io.EOF, so that an I/O error is not mistaken for damage.
+type errorRecorder struct {
 	from io.Reader
 	err  *error
 }
 
-func (f *faults) Read(p []byte) (int, error) {
+func (f *errorRecorder) Read(p []byte) (int, error) {
 	n, err := f.from.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		*f.err = err
@@ -220,8 +221,8 @@ func (f *faults) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// CheckBody reads the body as it lies in the object, through what through makes of it, and compares its digest, which needs no key.
-// nil, ErrDamaged, ctx's error or one of reading.
+// CheckBody verifies the digest of the stored body, which requires no key. It reads from the reader that through returns, so the caller can
+// throttle it. It returns ErrDamaged if the digest does not match, and may also return a read error or the context's error.
 func (r *Reader) CheckBody(ctx context.Context, through func(io.Reader) io.Reader) error {
 	m := r.manifest.Body
 	sum := newDigester(io.Discard)

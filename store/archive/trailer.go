@@ -16,8 +16,8 @@ const (
 	magicEnd    = "RLKTRAIL"
 )
 
-// The trailer: length of the manifest (4), its SHA-256 (32), public key (32), signature (64), CRC-32C of what is before (4),
-// magicEnd (8); big endian.
+// Offsets within the trailer. Its big-endian fields are the manifest's length (4) and SHA-256 (32), the public key (32), the signature
+// (64), a CRC-32C of the preceding fields (4), and magicEnd (8).
 const (
 	trailerDigest    = 4
 	trailerKey       = trailerDigest + sha256.Size
@@ -29,8 +29,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// signed is what a signature is over.
-func signed(manifest []byte) []byte { return append([]byte(magicLine), manifest...) }
+// signedData returns the bytes that the signature covers.
+func signedData(manifest []byte) []byte { return append([]byte(magicLine), manifest...) }
 
 func encodeTrailer(manifest []byte, key ed25519.PrivateKey) []byte {
 	b := make([]byte, trailerSize)
@@ -39,22 +39,22 @@ func encodeTrailer(manifest []byte, key ed25519.PrivateKey) []byte {
 	copy(b[trailerDigest:], digest[:])
 	if key != nil {
 		copy(b[trailerKey:], key.Public().(ed25519.PublicKey))
-		copy(b[trailerSignature:], ed25519.Sign(key, signed(manifest)))
+		copy(b[trailerSignature:], ed25519.Sign(key, signedData(manifest)))
 	}
 	binary.BigEndian.PutUint32(b[trailerCRC:], crc32.Checksum(b[:trailerCRC], castagnoli))
 	copy(b[trailerEnd:], magicEnd)
 	return b
 }
 
-// trailer is what the end of an archive says.
+// trailer is the decoded trailer of an archive.
 type trailer struct {
-	length    int64 // of the manifest
+	length    int64 // length of the manifest in bytes
 	digest    [sha256.Size]byte
-	key       ed25519.PublicKey // nil: not signed
+	key       ed25519.PublicKey // nil if the archive is not signed
 	signature []byte
 }
 
-// decodeTrailer reads the last trailerSize bytes.
+// decodeTrailer decodes the last trailerSize bytes of an archive.
 func decodeTrailer(b []byte) (trailer, error) {
 	if string(b[trailerEnd:]) != magicEnd {
 		return trailer{}, fmt.Errorf("%w: the trailer is missing at its end", ErrTruncated)
@@ -73,12 +73,12 @@ func decodeTrailer(b []byte) (trailer, error) {
 	return t, nil
 }
 
-// verify holds the manifest against the trailer, and the signature against the key that it must be by, if there is one.
+// verify checks the manifest against the trailer's digest and signature. If must is not nil, the manifest must be signed by that key.
 func (t trailer) verify(manifest []byte, must ed25519.PublicKey) error {
 	if sha256.Sum256(manifest) != t.digest {
 		return damaged("the manifest's digest doesn't match")
 	}
-	if t.key != nil && !ed25519.Verify(t.key, signed(manifest), t.signature) {
+	if t.key != nil && !ed25519.Verify(t.key, signedData(manifest), t.signature) {
 		return damaged("the manifest does not match its signature")
 	}
 	switch {
@@ -92,5 +92,5 @@ func (t trailer) verify(manifest []byte, must ed25519.PublicKey) error {
 	return nil
 }
 
-// KeyText shows a public key as base64.
+// KeyText formats a public key as base64.
 func KeyText(key ed25519.PublicKey) string { return base64.StdEncoding.EncodeToString(key) }

@@ -12,19 +12,19 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// ErrNoSpace means that what an archive holds doesn't fit where it was to be unpacked.
+// ErrNoSpace means that the disk has no space for the unpacked archive.
 var ErrNoSpace = errors.New("no space left")
 
-// Unpack writes the plain body to a file that must not exist yet, until ctx is done. progress is told how many of its bytes are
-// written; nil: nobody is. After an error the file isn't there.
+// Unpack writes the decrypted and decompressed body to a new file at path. It stops when ctx is done. If progress is not nil, it is called
+// with the number of bytes written so far. After an error, the file is removed.
 //
-// ErrNoSpace: the disk is full. Those of Body: the archive can't be used. Any other error is one of reading or writing.
+// Unpack returns ErrNoSpace if the disk is full, and the errors of Body if the archive is unusable. Any other error is an I/O error.
 func (r *Reader) Unpack(ctx context.Context, path string, progress func(done, total int64)) error {
 	return r.UnpackThrough(ctx, path, progress, func(body io.Reader) io.Reader { return body })
 }
 
-// UnpackThrough is Unpack where the body is read through what through makes of it, such as one that reads slowly. It goes to the
-// disk little by little.
+// UnpackThrough is like Unpack, but reads the body from the reader that through returns, so the caller can throttle it. The file is flushed
+// to disk incrementally.
 func (r *Reader) UnpackThrough(ctx context.Context, path string, progress func(done, total int64), through func(io.Reader) io.Reader) error {
 	body, err := r.Body()
 	if err != nil {
@@ -36,7 +36,7 @@ func (r *Reader) UnpackThrough(ctx context.Context, path string, progress func(d
 		return fmt.Errorf("unpack archive: %w", err)
 	}
 	total := r.manifest.Body.PlainSize
-	_, err = io.Copy(&unpacking{to: writeback.New(f, 0), ctx: ctx, progress: progress, total: total}, through(body))
+	_, err = io.Copy(&progressWriter{to: writeback.New(f, 0), ctx: ctx, progress: progress, total: total}, through(body))
 	if err = errors.Join(err, f.Close()); err == nil {
 		return nil
 	}
@@ -47,15 +47,15 @@ func (r *Reader) UnpackThrough(ctx context.Context, path string, progress func(d
 	return errors.Join(err, os.Remove(path))
 }
 
-// unpacking writes until its context is done, and tells how far it is.
-type unpacking struct {
+// progressWriter is a writer that reports its progress and fails once its context is done.
+type progressWriter struct {
 	to          io.Writer
-	ctx         context.Context // an io.Writer has no other way to get one
+	ctx         context.Context // stored because Write takes no context
 	progress    func(done, total int64)
 	done, total int64
 }
 
-func (u *unpacking) Write(b []byte) (int, error) {
+func (u *progressWriter) Write(b []byte) (int, error) {
 	if err := u.ctx.Err(); err != nil {
 		return 0, err
 	}

@@ -32,19 +32,19 @@ func TestUnpack(t *testing.T) {
 			told = done
 		}))
 		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, plain) || told != int64(len(plain)) {
-			t.Errorf("%s: %d bytes, %d of which were told: %v", f.name, len(got), told, err)
+			t.Errorf("%s: unpacked %d bytes, and progress reported %d: %v", f.name, len(got), told, err)
 		}
 		if err := opened(t, b, f.keys).Unpack(t.Context(), path, nil); !errors.Is(err, os.ErrExist) {
-			t.Errorf("%s: over a file that is there: %v", f.name, err)
+			t.Errorf("%s: over a file that is there: got %v, want os.ErrExist", f.name, err)
 		}
 		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, plain) {
-			t.Errorf("%s: the file that was there is another one now: %v", f.name, err)
+			t.Errorf("%s: the existing file was changed: %v", f.name, err)
 		}
 	}
 }
 
-// TestUnpackFails: what isn't whole isn't left behind.
-func TestUnpackFails(t *testing.T) {
+// TestFailedUnpackRemovesFile checks that damage or cancellation leaves no partial file.
+func TestFailedUnpackRemovesFile(t *testing.T) {
 	b, m := write(t, text(300_000), full(), Options{})
 	flipped := bytes.Clone(b)
 	flipped[int64(len(magicLine))+m.Body.Size-1] ^= 4
@@ -68,7 +68,7 @@ func TestUnpackFails(t *testing.T) {
 	}
 }
 
-// TestUnpackNoSpace unpacks to a file system that is too small: the error says where and what helps.
+// TestUnpackNoSpace unpacks to a file system that is too small. The error must name the directory and the remedy.
 func TestUnpackNoSpace(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<10)
 	b, _ := write(t, text(300_000), full(), Options{})

@@ -13,14 +13,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Options says how an archive is written.
+// Options configures a Writer.
 type Options struct {
-	Recipients []age.Recipient    // who can read the body; none: it isn't encrypted
-	Signer     ed25519.PrivateKey // signs the manifest; nil: it isn't signed
-	Level      int                // of zstd, 1 (fast) to 4 (small); 0: 1
+	Recipients []age.Recipient    // who can decrypt the body; if empty, it is not encrypted
+	Signer     ed25519.PrivateKey // signs the manifest; may be nil
+	Level      int                // zstd level, from 1 (fastest, the default) to 4 (smallest)
 }
 
-// Keys are those by which archives that are written so must be signed, if they are.
+// Keys returns Keys that require the signature of o.Signer, if there is one. They contain no identities.
 func (o Options) Keys() (k Keys) {
 	if o.Signer != nil {
 		k.Verify, _ = o.Signer.Public().(ed25519.PublicKey)
@@ -28,20 +28,19 @@ func (o Options) Keys() (k Keys) {
 	return k
 }
 
-// Writer writes one archive. It uses no goroutine: what isn't closed leaves nothing behind but a beginning that Open
-// refuses.
+// Writer writes one archive. It starts no goroutines, so it can be abandoned without Close. Open rejects the incomplete output.
 type Writer struct {
-	out     io.Writer // the object
-	signer  ed25519.PrivateKey
-	age     io.WriteCloser // nil: not encrypted
-	zstd    encoder
-	body    *digester // of what goes to out
-	plain   *digester
-	crypted bool
-	err     error // the first, after which nothing is written
+	out       io.Writer // the destination
+	signer    ed25519.PrivateKey
+	age       io.WriteCloser // nil if the body is not encrypted
+	zstd      encoder
+	body      *digester // digest of the stored body
+	plain     *digester
+	encrypted bool
+	err       error // first error, returned by all later writes
 }
 
-// digester counts and digests what is written through it.
+// digester counts and hashes the bytes that are written through it.
 type digester struct {
 	to  io.Writer
 	sum hash.Hash
@@ -59,7 +58,7 @@ func (d *digester) Write(b []byte) (int, error) {
 
 func (d *digester) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
 
-// Create begins an archive.
+// Create returns a Writer that writes an archive to w.
 func Create(w io.Writer, o Options) (*Writer, error) {
 	if o.Level == 0 {
 		o.Level = int(zstd.SpeedFastest)
@@ -73,9 +72,9 @@ func Create(w io.Writer, o Options) (*Writer, error) {
 	if _, err := io.WriteString(w, magicLine); err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
-	a := &Writer{out: w, signer: o.Signer, body: newDigester(w), crypted: len(o.Recipients) > 0}
+	a := &Writer{out: w, signer: o.Signer, body: newDigester(w), encrypted: len(o.Recipients) > 0}
 	var to io.Writer = a.body
-	if a.crypted {
+	if a.encrypted {
 		var err error
 		if a.age, err = age.Encrypt(a.body, o.Recipients...); err != nil {
 			return nil, fmt.Errorf("create archive: encrypt: %w", err)
@@ -100,8 +99,8 @@ func (a *Writer) Write(plain []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the archive with the manifest, which it returns as it was written: with Format and Body filled in. It
-// doesn't close the writer given to Create. After an error the object is none.
+// Close completes the archive by writing the manifest and trailer. It returns the manifest as written, with Format and Body filled in. It
+// does not close the underlying writer. After an error, the output is not a valid archive.
 func (a *Writer) Close(m Manifest) (Manifest, error) {
 	m, err := a.finish(m)
 	if err != nil {
@@ -121,7 +120,7 @@ func (a *Writer) finish(m Manifest) (Manifest, error) {
 	}
 	m.Format = Format
 	m.Body = Body{PlainSize: a.plain.n, PlainSHA256: a.plain.hex(), Compression: CompressionZstd}
-	if a.crypted {
+	if a.encrypted {
 		m.Body.Encryption = EncryptionAge
 		if err := a.age.Close(); err != nil {
 			return m, err
@@ -132,7 +131,7 @@ func (a *Writer) finish(m Manifest) (Manifest, error) {
 	if err != nil {
 		return m, err
 	}
-	if m, err = decodeManifest(b); err != nil { // as a reader will see it
+	if m, err = decodeManifest(b); err != nil { // return the manifest as a reader will see it
 		return m, err
 	}
 	_, err = a.out.Write(append(b, encodeTrailer(b, a.signer)...))
