@@ -11,30 +11,30 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// absence is how a store that doesn't answer for a while is waited for: the more work would be lost, the longer.
-type absence struct {
-	least, most time.Duration // of the waiting
-	pause       time.Duration // before the first repetition; it doubles up to half of least
-	answered    atomic.Bool   // one that never has is at another address, which is worth no waiting
+// outageRetrier retries requests while an object store is unavailable. The more work a failure would lose, the longer it retries.
+type outageRetrier struct {
+	minWait, maxWait time.Duration // limits of the total time spent retrying
+	pause            time.Duration // delay before the first retry; doubles up to minWait/2
+	responded        atomic.Bool   // whether the store has ever responded; if not, the address is probably wrong
 }
 
-// outlast makes a request, and makes it again while the store is away: for as long as the work behind it took, which began at since,
-// and at least a minute.
-func (a *absence) outlast(ctx context.Context, since time.Time, request func() error) error {
+// retry calls request, and repeats it after transient errors if the store has responded before. since is when the transfer began. retry
+// keeps trying for as long as the transfer had run before the outage, but at least minWait and at most maxWait.
+func (a *outageRetrier) retry(ctx context.Context, since time.Time, request func() error) error {
 	var gone time.Time
-	for pause := a.pause; ; pause = min(2*pause, a.least/2) {
+	for pause := a.pause; ; pause = min(2*pause, a.minWait/2) {
 		asked := time.Now()
 		err := request()
-		if err == nil || isAnswer(err) {
-			a.answered.Store(true)
+		if err == nil || isResponse(err) {
+			a.responded.Store(true)
 		}
-		if err == nil || ctx.Err() != nil || !a.answered.Load() || !mayPass(err) {
+		if err == nil || ctx.Err() != nil || !a.responded.Load() || !isTransient(err) {
 			return err
 		}
 		if gone.IsZero() {
 			gone = asked
 		}
-		if time.Since(gone) > min(max(gone.Sub(since), a.least), a.most) {
+		if time.Since(gone) > min(max(gone.Sub(since), a.minWait), a.maxWait) {
 			return err
 		}
 		select {
@@ -45,16 +45,16 @@ func (a *absence) outlast(ctx context.Context, since time.Time, request func() e
 	}
 }
 
-// isAnswer reports whether it was the store that said it.
-func isAnswer(err error) bool {
+// isResponse reports whether err is an HTTP response from the store.
+func isResponse(err error) bool {
 	var r minio.ErrorResponse
 	return errors.As(err, &r) && r.StatusCode != 0
 }
 
-// mayPass reports whether the same request may succeed later.
-func mayPass(err error) bool {
+// isTransient reports whether a request that failed with err may succeed later.
+func isTransient(err error) bool {
 	var r minio.ErrorResponse
-	if !errors.As(err, &r) || r.StatusCode == 0 { // no answer, or half of one
+	if !errors.As(err, &r) || r.StatusCode == 0 { // no complete response
 		var certificate *x509.CertificateInvalidError
 		var authority x509.UnknownAuthorityError
 		var host x509.HostnameError

@@ -12,42 +12,43 @@ import (
 )
 
 var (
-	// ErrNotFound means that there is no object of this name.
+	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("no such object")
 	// ErrNoSpace means that the destination is full. Nothing was changed.
 	ErrNoSpace = errors.New("no space left at the destination")
-	// ErrAddress means that a destination's address can't be used. The error's text says why.
+	// ErrAddress means that a destination's address is invalid. The error message gives the reason.
 	ErrAddress = errors.New("bad destination")
-	// ErrRefused means that the destination refuses the credentials or what they ask for.
+	// ErrRefused means that the destination rejected the credentials or denied the operation.
 	ErrRefused = errors.New("the destination denied the request")
-	// ErrUnreadable means that an object is there and can't be read, which says nothing of the others.
+	// ErrUnreadable means that an object exists but cannot be read. Other objects may still be readable.
 	ErrUnreadable = errors.New("it can't be read")
-	// ErrMissing means that there is no such directory or bucket, or nothing under the prefix.
+	// ErrMissing means that the directory or bucket does not exist, or has no objects under the prefix.
 	ErrMissing = errors.New("no such destination")
 )
 
-// Bucket is a set of named objects. Its methods may be called at once.
+// Bucket is a set of named objects. It is safe for concurrent use.
 type Bucket interface {
-	// Put writes an object from all that r holds and returns its size in bytes. When it returns without an error the object
-	// is whole and durable; after an error the name is as it was before. An object of the same name is replaced.
+	// Put writes the contents of r as an object, replacing any object with the same name, and returns its size in bytes. If Put succeeds,
+	// the object is complete and durable. A failed Put never leaves a partial object, and keeps the previous one unless the new one is
+	// complete.
 	Put(ctx context.Context, name string, r io.Reader) (int64, error)
-	// Open opens an object, or fails with ErrNotFound or ErrUnreadable. ctx is that of all its reads.
+	// Open opens an object, or fails with ErrNotFound or ErrUnreadable. ctx also applies to all reads of the object.
 	Open(ctx context.Context, name string) (Object, error)
-	// List returns the objects whose names begin with the prefix, by name; none where the destination doesn't exist yet.
-	// What can't be looked at is among them with its error, and may be a directory.
+	// List returns the objects whose names start with prefix, sorted by name. A directory that does not exist yet has no objects. Entries
+	// that cannot be examined, which may be subdirectories, are included with Info.Err set.
 	List(ctx context.Context, prefix string) ([]Info, error)
-	// Remove removes an object. It is no error if there is none.
+	// Remove removes an object. A missing object is not an error.
 	Remove(ctx context.Context, name string) error
-	// Present fails with ErrMissing where the destination doesn't exist; an empty one does.
+	// Present returns ErrMissing if the destination does not exist. An empty directory or bucket exists.
 	Present(ctx context.Context) error
-	// Probe finds out whether objects could be written, as far as that shows without writing one. ErrRefused, ErrMissing and
-	// ErrAddress are of a destination that won't do until somebody mends it; any other error may pass.
+	// Probe checks whether objects can be written, as far as possible without writing one. ErrRefused, ErrMissing and ErrAddress mean that
+	// an operator must fix the destination. Any other error may be transient.
 	Probe(ctx context.Context) error
-	// String is the address, without credentials.
+	// String returns the address, without credentials.
 	String() string
 }
 
-// Object is one that is being read.
+// Object is an object that is open for reading.
 type Object interface {
 	io.ReaderAt
 	io.Closer
@@ -59,13 +60,14 @@ type Info struct {
 	Name     string
 	Size     int64 // in bytes
 	Modified time.Time
-	Err      error // ErrUnreadable; nil: it could be looked at
+	Err      error // ErrUnreadable if the object could not be examined
 }
 
-// Open returns the bucket of an address: the path of a directory, `file:///dir`, or
-// `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, of which all but the bucket may be left out. Credentials
-// for S3 are those of the environment (AWS_ACCESS_KEY_ID and so on), of the file ~/.aws/credentials, or of the machine's
-// role. AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply. Nothing is read or written yet.
+// Open returns the Bucket at an address, without accessing it. The address is a directory path, `file:///dir`, or
+// `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, in which only the bucket is required.
+//
+// S3 credentials come from the environment (AWS_ACCESS_KEY_ID and related variables), from ~/.aws/credentials, or from the machine's IAM
+// role. AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply.
 func Open(ctx context.Context, address string) (Bucket, error) {
 	if !strings.Contains(address, "://") {
 		if address == "" {
@@ -90,7 +92,7 @@ func Open(ctx context.Context, address string) (Bucket, error) {
 	}
 }
 
-// checkName refuses names that a directory couldn't hold, or would hide.
+// checkName rejects object names that are not valid relative paths, or that would be hidden files in a directory.
 func checkName(name string) error {
 	if !fs.ValidPath(name) || name == "." {
 		return fmt.Errorf("%w: %q is not a valid object name", ErrAddress, name)

@@ -29,7 +29,7 @@ func open(t *testing.T, address string) Bucket {
 	return b
 }
 
-// all are one bucket of each kind.
+// all returns one empty bucket of each kind.
 func all(t *testing.T) map[string]Bucket {
 	dir := t.TempDir()
 	return map[string]Bucket{
@@ -64,10 +64,10 @@ func TestBucket(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			ctx := t.Context()
 			if list, err := b.List(ctx, ""); err != nil || len(list) != 0 {
-				t.Errorf("an empty one has %v, %v", list, err)
+				t.Errorf("List of an empty bucket = %v, %v, want no objects", list, err)
 			}
 			if _, err := b.Open(ctx, "c/full/1"); !errors.Is(err, ErrNotFound) {
-				t.Errorf("open of nothing: %v", err)
+				t.Errorf("open a missing object: got %v, want ErrNotFound", err)
 			}
 			must(t, b.Remove(ctx, "c/full/1"))
 			content := noise(100_000)
@@ -108,18 +108,18 @@ func TestBucket(t *testing.T) {
 			}
 			must(t, b.Remove(ctx, "c/full/2"))
 			if _, err := b.Open(ctx, "c/full/2"); !errors.Is(err, ErrNotFound) {
-				t.Errorf("open of what was removed: %v", err)
+				t.Errorf("open a removed object: got %v, want ErrNotFound", err)
 			}
 		})
 	}
 }
 
-type breaking struct {
+type failingReader struct {
 	from io.Reader
 	err  error
 }
 
-func (b *breaking) Read(p []byte) (int, error) {
+func (b *failingReader) Read(p []byte) (int, error) {
 	n, err := b.from.Read(p)
 	if errors.Is(err, io.EOF) {
 		err = b.err
@@ -127,47 +127,47 @@ func (b *breaking) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestPutFails: when the source fails midway, or the caller gives up, there is nothing, or what was there before.
-func TestPutFails(t *testing.T) {
+// TestFailedPutChangesNothing checks that a failing source or a cancelled context leaves either no object or the previous one.
+func TestFailedPutChangesNothing(t *testing.T) {
 	midway := errors.New("source failed")
 	for kind, b := range all(t) {
 		t.Run(kind, func(t *testing.T) {
-			big := noise(3000) // the first part is on its way when it fails
+			big := noise(3000) // fails after the first part has been sent
 			if s, ok := b.(*s3); ok {
 				small(t, s)
 			}
-			_, err := b.Put(t.Context(), "c/full/1", &breaking{bytes.NewReader(big), midway})
+			_, err := b.Put(t.Context(), "c/full/1", &failingReader{bytes.NewReader(big), midway})
 			if !errors.Is(err, midway) {
 				t.Errorf("put: %v", err)
 			}
 			ctx, cancel := context.WithCancel(t.Context())
-			_, err = b.Put(ctx, "c/full/1", &breaking{bytes.NewReader(nil), func() error { cancel(); return ctx.Err() }()})
+			_, err = b.Put(ctx, "c/full/1", &failingReader{bytes.NewReader(nil), func() error { cancel(); return ctx.Err() }()})
 			if !errors.Is(err, context.Canceled) {
-				t.Errorf("cancelled: %v", err)
+				t.Errorf("cancelled: got %v, want context.Canceled", err)
 			}
 			if list, err := b.List(t.Context(), ""); err != nil || len(list) != 0 {
 				t.Errorf("left behind: %v, %v", list, err)
 			}
 			_, err = b.Put(t.Context(), "c/full/1", strings.NewReader("first"))
 			must(t, err)
-			if _, err := b.Put(t.Context(), "c/full/1", &breaking{strings.NewReader("second"), midway}); !errors.Is(err, midway) {
+			if _, err := b.Put(t.Context(), "c/full/1", &failingReader{strings.NewReader("second"), midway}); !errors.Is(err, midway) {
 				t.Errorf("put again: %v", err)
 			}
 			if got := readAll(t, b, "c/full/1"); string(got) != "first" {
-				t.Errorf("there is %q", got)
+				t.Errorf("read %q, want the previous object", got)
 			}
 		})
 	}
 }
 
-// TestS3Midway: the store breaks off the connection in the second part, for good.
-func TestS3Midway(t *testing.T) {
+// TestS3FailedPartLeavesNoObject makes the store permanently reject the second part of an upload.
+func TestS3FailedPartLeavesNoObject(t *testing.T) {
 	var parts atomic.Int32
 	b := open(t, buckettest.Serve(t, "x", func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPut && r.URL.Query().Get("partNumber") == "2" {
 				parts.Add(1)
-				w.WriteHeader(http.StatusNotImplemented) // an error that isn't tried again
+				w.WriteHeader(http.StatusNotImplemented) // this status is not retried
 				return
 			}
 			h.ServeHTTP(w, r)
@@ -178,15 +178,15 @@ func TestS3Midway(t *testing.T) {
 		t.Error("put succeeded")
 	}
 	if parts.Load() == 0 {
-		t.Error("the second part never came")
+		t.Error("the second part was never sent")
 	}
 	if list, err := b.List(t.Context(), ""); err != nil || len(list) != 0 {
 		t.Errorf("left behind: %v, %v", list, err)
 	}
 }
 
-// TestS3Read: a read that breaks off goes on where it was; one that always does ends in an error.
-func TestS3Read(t *testing.T) {
+// TestS3ReadResumesAfterDisconnect checks that an interrupted read resumes at the same offset, and fails if it is always interrupted.
+func TestS3ReadResumesAfterDisconnect(t *testing.T) {
 	var broken, always atomic.Bool
 	b := open(t, buckettest.Serve(t, "x", func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -207,7 +207,7 @@ func TestS3Read(t *testing.T) {
 	_, err := b.Put(t.Context(), "c/full/1", bytes.NewReader(content))
 	must(t, err)
 	if got := readAll(t, b, "c/full/1"); !bytes.Equal(got, content) || !broken.Load() {
-		t.Error("another content")
+		t.Error("the content differs, or no read was interrupted")
 	}
 	always.Store(true)
 	o, err := b.Open(t.Context(), "c/full/1")
@@ -218,7 +218,7 @@ func TestS3Read(t *testing.T) {
 	}
 }
 
-// cutWriter sends the header and so many bytes.
+// cutWriter sends the response header and only the first left bytes of the body.
 type cutWriter struct {
 	http.ResponseWriter
 	left int
@@ -231,8 +231,8 @@ func (c *cutWriter) Write(b []byte) (int, error) {
 	return len(b), err
 }
 
-// TestS3Refuses: an error of the store says what to mend.
-func TestS3Refuses(t *testing.T) {
+// TestS3ErrorsAreTranslated checks that S3 errors become this package's errors, with advice for the operator.
+func TestS3ErrorsAreTranslated(t *testing.T) {
 	reply := func(status int, code string) func(http.Handler) http.Handler {
 		return func(http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -265,7 +265,7 @@ func TestS3Refuses(t *testing.T) {
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	for address, want := range map[string]string{
 		"":                              "it is empty",
 		"ftp://host/x":                  "neither file nor s3",
@@ -287,17 +287,17 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestInvalidNamesAreRejected(t *testing.T) {
 	for kind, b := range all(t) {
 		for _, name := range []string{"", ".", "../x", "/x", "x/", "a/../b", ".hidden", "a/.hidden"} {
 			if _, err := b.Put(t.Context(), name, strings.NewReader("x")); !errors.Is(err, ErrAddress) {
-				t.Errorf("%s: put %q: %v", kind, name, err)
+				t.Errorf("%s: put %q: got %v, want ErrAddress", kind, name, err)
 			}
 			if _, err := b.Open(t.Context(), name); !errors.Is(err, ErrAddress) {
-				t.Errorf("%s: open %q: %v", kind, name, err)
+				t.Errorf("%s: open %q: got %v, want ErrAddress", kind, name, err)
 			}
 			if err := b.Remove(t.Context(), name); !errors.Is(err, ErrAddress) {
-				t.Errorf("%s: remove %q: %v", kind, name, err)
+				t.Errorf("%s: remove %q: got %v, want ErrAddress", kind, name, err)
 			}
 		}
 	}

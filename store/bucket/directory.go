@@ -17,13 +17,13 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// directory keeps each object in a file of its name. A file that is being written is hidden, by a dot.
+// directory is a Bucket that stores each object as a file. Incomplete files have hidden names.
 type directory struct{ root string }
 
-// unfinished begins the name of a file that is being written.
-const unfinished = ".unfinished-"
+// tempPrefix is the name prefix of a file that is being written.
+const tempPrefix = ".unfinished-"
 
-// staleAfter is when an unfinished file is left behind for certain, by a process that ended.
+// staleAfter is the age at which a temporary file is assumed to have been left by a dead process.
 const staleAfter = 24 * time.Hour
 
 func newDirectory(path string) (*directory, error) {
@@ -38,7 +38,7 @@ func (d *directory) String() string { return d.root }
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
 
-// Put writes beside the name, fsyncs, and renames.
+// Put writes a temporary file, syncs it, and renames it.
 func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := checkName(name); err != nil {
 		return 0, err
@@ -48,11 +48,11 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, e
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
 	removeStale(filepath.Dir(path))
-	f, err := os.CreateTemp(filepath.Dir(path), unfinished)
+	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix)
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
-	n, err := io.Copy(writeback.New(f, 0), &patient{ctx: ctx, from: r})
+	n, err := io.Copy(writeback.New(f, 0), &contextReader{ctx: ctx, from: r})
 	if err == nil {
 		err = f.Sync()
 	}
@@ -66,11 +66,11 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, e
 	return n, disk.Sync(filepath.Dir(path))
 }
 
-// removeStale removes what ended processes left. What can't be removed isn't in the way.
+// removeStale removes stale temporary files from dir. It ignores errors, because leftover files are harmless.
 func removeStale(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), unfinished) && time.Since(info.ModTime()) > staleAfter {
+		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), tempPrefix) && time.Since(info.ModTime()) > staleAfter {
 			os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}
@@ -106,7 +106,7 @@ type file struct {
 
 func (f *file) Size() int64 { return f.size }
 
-// List walks the directory, through symbolic links too: what was written behind one is read behind it.
+// List walks the directory. It follows symbolic links, as Put and Open do.
 func (d *directory) List(ctx context.Context, prefix string) ([]Info, error) {
 	w := walk{ctx: ctx, root: d.root, prefix: prefix}
 	if err := w.directory("", nil); err != nil {
@@ -116,7 +116,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Info, error) {
 	return w.found, nil
 }
 
-// walk collects what is below a directory.
+// walk collects the objects in a directory tree.
 type walk struct {
 	ctx    context.Context
 	root   string
@@ -124,7 +124,8 @@ type walk struct {
 	found  []Info
 }
 
-// directory looks into one; above are those that it is in, which a link may lead back to. Only the root's error ends the walk.
+// directory visits the named directory. above holds its ancestors, to detect cycles of symbolic links. An unreadable subdirectory is listed
+// with its error, but an unreadable root ends the walk.
 func (w *walk) directory(name string, above []fs.FileInfo) error {
 	path := filepath.Join(w.root, filepath.FromSlash(name))
 	self, err := os.Stat(path)
@@ -135,7 +136,7 @@ func (w *walk) directory(name string, above []fs.FileInfo) error {
 		above = append(slices.Clip(above), self)
 	}
 	entries, readErr := os.ReadDir(path)
-	if err = errors.Join(err, readErr); errors.Is(err, fs.ErrNotExist) { // or removed a moment ago
+	if err = errors.Join(err, readErr); errors.Is(err, fs.ErrNotExist) { // not created yet, or just removed
 		err = nil
 	}
 	if err != nil {
@@ -177,7 +178,8 @@ func (w *walk) entry(name string, above []fs.FileInfo) error {
 	return nil
 }
 
-// unreadable tells what lies with one object, whatever else can be read, from what may pass, as too many open files.
+// unreadable wraps err in ErrUnreadable if it is a lasting problem with this one path, as opposed to a transient one such as too many open
+// files.
 func unreadable(path string, err error) error {
 	if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.ELOOP) {
 		return fmt.Errorf("read %s: %w", path, err)
@@ -210,13 +212,13 @@ func noSpace(err error) error {
 	return err
 }
 
-// patient reads until its context is done.
-type patient struct {
+// contextReader is a reader that fails once its context is done.
+type contextReader struct {
 	ctx  context.Context
 	from io.Reader
 }
 
-func (p *patient) Read(b []byte) (int, error) {
+func (p *contextReader) Read(b []byte) (int, error) {
 	if err := p.ctx.Err(); err != nil {
 		return 0, err
 	}

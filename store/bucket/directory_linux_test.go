@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestDirectoryFull fills the disk: Put is refused, leaves nothing, and what is there stays.
+// TestDirectoryFull checks that Put on a full disk returns ErrNoSpace, leaves no temporary file, and keeps existing objects.
 func TestDirectoryFull(t *testing.T) {
 	dir, _ := disktest.Small(t, 1<<20)
 	b := open(t, dir)
@@ -21,11 +21,11 @@ func TestDirectoryFull(t *testing.T) {
 	must(t, err)
 	for _, name := range []string{"c/full/2", "c/full/1"} {
 		if _, err := b.Put(t.Context(), name, bytes.NewReader(noise(700_000))); !errors.Is(err, ErrNoSpace) {
-			t.Errorf("put %s: %v", name, err)
+			t.Errorf("put %s: got %v, want ErrNoSpace", name, err)
 		}
 	}
 	if got := readAll(t, b, "c/full/1"); !bytes.Equal(got, noise(600_000)) {
-		t.Error("what was there has changed")
+		t.Error("the existing object was changed")
 	}
 	files, err := os.ReadDir(filepath.Join(dir, "c", "full"))
 	must(t, err)
@@ -34,8 +34,8 @@ func TestDirectoryFull(t *testing.T) {
 	}
 }
 
-// TestUnfinished: what a process that was killed left isn't seen, and goes after a day.
-func TestUnfinished(t *testing.T) {
+// TestTemporaryFilesAreHiddenAndExpire checks that files left by a killed process are not listed, and are removed once they are stale.
+func TestTemporaryFilesAreHiddenAndExpire(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)
 	put := func(name string) {
@@ -44,7 +44,7 @@ func TestUnfinished(t *testing.T) {
 		must(t, err)
 	}
 	put("c/1")
-	old, young := filepath.Join(dir, "c", unfinished+"1"), filepath.Join(dir, "c", unfinished+"2")
+	old, young := filepath.Join(dir, "c", tempPrefix+"1"), filepath.Join(dir, "c", tempPrefix+"2")
 	for _, path := range []string{old, young} {
 		must(t, os.WriteFile(path, []byte("half"), 0o600))
 	}
@@ -55,7 +55,7 @@ func TestUnfinished(t *testing.T) {
 	}
 	put("c/2")
 	if _, err := os.Stat(old); err == nil {
-		t.Error("the old one is still there")
+		t.Error("the stale temporary file was not removed")
 	}
 	if _, err := os.Stat(young); err != nil {
 		t.Error(err)
@@ -67,8 +67,8 @@ func TestUnfinished(t *testing.T) {
 	}
 }
 
-// TestLinkedDirectory: what is written behind symbolic links is read behind them, and a link that leads back ends nothing.
-func TestLinkedDirectory(t *testing.T) {
+// TestListFollowsSymlinks checks that objects written through symbolic links can be listed and read, even if a link forms a cycle.
+func TestListFollowsSymlinks(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(dir, "disk", "c"), 0o700))
 	must(t, os.Mkdir(filepath.Join(dir, "elsewhere"), 0o700))
@@ -96,8 +96,9 @@ func TestLinkedDirectory(t *testing.T) {
 	}
 }
 
-// TestUnreadable: what can't be looked at is told, and the rest is there. A link to itself can't be read by anybody, root included.
-func TestUnreadable(t *testing.T) {
+// TestListReportsUnreadableObjects checks that unreadable entries are listed with an error, along with the readable ones. It uses links to
+// themselves, which not even root can read.
+func TestListReportsUnreadableObjects(t *testing.T) {
 	dir := t.TempDir()
 	b := open(t, dir)
 	_, err := b.Put(t.Context(), "c/full/1", strings.NewReader("x"))
@@ -110,6 +111,6 @@ func TestUnreadable(t *testing.T) {
 		t.Errorf("%+v", list)
 	}
 	if _, err := b.Open(t.Context(), "c/full/2"); !errors.Is(err, ErrUnreadable) {
-		t.Errorf("open: %v", err)
+		t.Errorf("open: got %v, want ErrUnreadable", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Present fails with ErrMissing where there is no such directory.
+// Present returns ErrMissing if the directory does not exist.
 func (d *directory) Present(context.Context) error {
 	info, err := os.Stat(d.root)
 	switch {
@@ -27,30 +27,30 @@ func (d *directory) Present(context.Context) error {
 	return nil
 }
 
-// Probe makes the directory, and a file in it that is removed again.
+// Probe creates the directory, and then creates and removes a file in it.
 func (d *directory) Probe(context.Context) error {
 	if err := disk.MakeDirs(d.root); err != nil {
 		return d.unwritable(err)
 	}
-	f, err := os.CreateTemp(d.root, unfinished)
+	f, err := os.CreateTemp(d.root, tempPrefix)
 	if err != nil {
 		return d.unwritable(err)
 	}
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// unwritable tells what only an operator can mend from what may pass, such as a full disk.
+// unwritable wraps err in ErrRefused if an operator must fix it, as opposed to a possibly transient error such as a full disk.
 func (d *directory) unwritable(err error) error {
 	for _, lasting := range []error{fs.ErrPermission, syscall.ENOTDIR, syscall.EROFS} {
 		if errors.Is(err, lasting) {
-			return fmt.Errorf("%w: %s is not writable (%w): give the server's user write permission, "+
-				"or choose another directory", ErrRefused, d.root, err)
+			return fmt.Errorf("%w: %s is not writable (%w): give the server's user write permission, or choose another directory", ErrRefused, d.root, err)
 		}
 	}
 	return fmt.Errorf("%s is not writable: %w", d.root, noSpace(err))
 }
 
-// Present fails with ErrMissing where there is no such bucket, or no object under the prefix: a prefix is nothing by itself.
+// Present returns ErrMissing if the bucket does not exist or has no objects under the prefix. In S3, a prefix exists only through its
+// objects.
 func (s *s3) Present(ctx context.Context) error {
 	any, err := s.hasAny(ctx)
 	if err == nil && !any && s.prefix != "" {
@@ -59,7 +59,7 @@ func (s *s3) Present(ctx context.Context) error {
 	return err
 }
 
-// Probe lists: whether an object can be written too shows only when one is.
+// Probe lists the bucket. Write permission cannot be checked without writing an object.
 func (s *s3) Probe(ctx context.Context) error {
 	_, err := s.hasAny(ctx)
 	return err
@@ -68,11 +68,11 @@ func (s *s3) Probe(ctx context.Context) error {
 // hasAny reports whether there is an object under the prefix.
 func (s *s3) hasAny(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // it ends the listing behind the first
+	defer cancel() // stop listing after the first object
 	first, any := <-s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix, Recursive: true, MaxKeys: 1})
 	switch {
 	case any && first.Err != nil:
-		return false, s.explain("list", "", first.Err)
+		return false, s.translateError("list", "", first.Err)
 	case any:
 		return true, nil
 	}

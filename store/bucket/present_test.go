@@ -12,15 +12,15 @@ import (
 	"github.com/rowlock/rowlock/store/bucket/buckettest"
 )
 
-// TestPresent: a destination is missing until something is there; a bucket is there by itself.
-func TestPresent(t *testing.T) {
+// TestPresentReportsMissingDestination checks that a directory or prefix is missing until it is used, while an empty S3 bucket is present.
+func TestPresentReportsMissingDestination(t *testing.T) {
 	for kind, b := range all(t) {
 		t.Run(kind, func(t *testing.T) {
 			err := b.Present(t.Context())
 			if kind == "s3" {
 				must(t, err)
 			} else if !errors.Is(err, ErrMissing) {
-				t.Errorf("of nothing: %v", err)
+				t.Errorf("missing destination: got %v, want ErrMissing", err)
 			}
 			must(t, b.Probe(t.Context()))
 			_, err = b.Put(t.Context(), "c/full/1", strings.NewReader("x"))
@@ -35,12 +35,12 @@ func TestPresent(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
 	if err := open(t, file).Present(t.Context()); !errors.Is(err, ErrMissing) {
-		t.Errorf("of a file: %v", err)
+		t.Errorf("destination is a file: got %v, want ErrMissing", err)
 	}
 }
 
-// TestProbeRefuses tells what somebody must mend from what may pass.
-func TestProbeRefuses(t *testing.T) {
+// TestProbeReportsPermanentErrors checks the errors that require action from an operator.
+func TestProbeReportsPermanentErrors(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
 	if err := open(t, file+"/below").Probe(t.Context()); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "choose another directory") {

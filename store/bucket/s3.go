@@ -21,8 +21,8 @@ import (
 
 const (
 	awsEndpoint = "s3.amazonaws.com"
-	// maxRetries of one request, which the library makes with pauses of up to a second: some three seconds. What takes longer is
-	// absence's matter.
+	// maxRetries limits the S3 library's attempts per request. It pauses for up to a second between them, so they cover about three
+	// seconds. outageRetrier handles longer outages.
 	maxRetries = 6
 	// stallTimeout aborts a request that makes no progress.
 	stallTimeout = time.Minute
@@ -30,17 +30,17 @@ const (
 	outageGrace = 10 * time.Second
 )
 
-// s3 keeps objects in a bucket, under a prefix.
+// s3 is a Bucket that stores objects under a prefix in an S3 bucket.
 type s3 struct {
-	client *minio.Client
-	bucket string
-	prefix string // empty, or ends in a slash
-	text   string
-	part   int64 // how much of an object one request carries, in bytes
-	away   absence
+	client  *minio.Client
+	bucket  string
+	prefix  string // empty, or ends in a slash
+	text    string
+	part    int64 // size in bytes of each part of an upload
+	retrier outageRetrier
 }
 
-// newS3 logs outages to the logger of ctx.
+// newS3 returns the S3 bucket at u. It logs outages to the logger of ctx.
 func newS3(ctx context.Context, u *url.URL) (*s3, error) {
 	return newS3Over(u, outbound.NewTransport(outbound.Config{
 		StallTimeout: stallTimeout, KeepAlive: true, CA: os.Getenv("AWS_CA_BUNDLE"), SystemCAs: true,
@@ -48,7 +48,7 @@ func newS3(ctx context.Context, u *url.URL) (*s3, error) {
 	}))
 }
 
-// newS3Over sends all requests through a transport.
+// newS3Over is like newS3, but sends all requests through transport.
 func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w %s: %s", ErrAddress, u.Redacted(), fmt.Sprintf(format, args...))
@@ -95,7 +95,7 @@ func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 	}
 	return &s3{
 		client: client, bucket: u.Host, prefix: prefix, text: "s3://" + path.Join(u.Host, prefix), part: partSize,
-		away: absence{least: time.Minute, most: 15 * time.Minute, pause: time.Second},
+		retrier: outageRetrier{minWait: time.Minute, maxWait: 15 * time.Minute, pause: time.Second},
 	}, nil
 }
 
@@ -124,26 +124,26 @@ func chooseEndpoint(q url.Values) (host string, secure bool, err error) {
 
 func (s *s3) String() string { return s.text }
 
-// Open asks for the object's size and version.
+// Open fetches the object's size and ETag.
 func (s *s3) Open(ctx context.Context, name string) (Object, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
 	info, err := s.client.StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
 	if err != nil {
-		return nil, s.explain("open", name, err)
+		return nil, s.translateError("open", name, err)
 	}
 	return &s3Object{ctx: ctx, bucket: s, name: name, size: info.Size, etag: info.ETag, since: time.Now()}, nil
 }
 
-// List asks for all names under the prefix.
+// List lists all objects under the prefix.
 func (s *s3) List(ctx context.Context, prefix string) ([]Info, error) {
 	var out []Info
 	for o := range s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
 		if o.Err != nil {
-			return nil, s.explain("list", prefix, o.Err)
+			return nil, s.translateError("list", prefix, o.Err)
 		}
-		if strings.HasSuffix(o.Key, "/") { // some stores show folders
+		if strings.HasSuffix(o.Key, "/") { // some stores list folders as objects
 			continue
 		}
 		out = append(out, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, Modified: o.LastModified})
@@ -164,11 +164,11 @@ func (s *s3) Remove(ctx context.Context, name string) error {
 	if err == nil || minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil
 	}
-	return s.explain("remove", name, err)
+	return s.translateError("remove", name, err)
 }
 
-// explain says what an error of the store means.
-func (s *s3) explain(action, name string, err error) error {
+// translateError converts an S3 error into this package's errors, and adds the operation and the object's name.
+func (s *s3) translateError(action, name string, err error) error {
 	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, err)
 	r := minio.ToErrorResponse(err)
 	switch {

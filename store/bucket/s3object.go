@@ -10,23 +10,24 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// s3Object reads an object. Reads that follow each other share one request.
+// s3Object reads an S3 object. Sequential reads share one request.
 type s3Object struct {
-	ctx    context.Context // an io.ReaderAt has no other way to get one
+	ctx    context.Context // stored because ReadAt takes no context
 	bucket *s3
 	name   string
 	size   int64
-	etag   string // all reads are of the same object
+	etag   string // ensures that all reads see the same version
 	since  time.Time
 
-	mu     sync.Mutex // guards the rest
+	mu     sync.Mutex // guards the fields below
 	stream io.ReadCloser
-	at     int64 // where the stream is
+	at     int64 // offset of the stream's next byte
 }
 
 func (o *s3Object) Size() int64 { return o.size }
 
-// ReadAt reads from the stream if it is there, or begins one; it goes on where a stream breaks off.
+// ReadAt reads from the open stream if it is at off, and otherwise opens a new one. If the stream breaks, ReadAt resumes at the same
+// offset.
 func (o *s3Object) ReadAt(b []byte, off int64) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -35,14 +36,14 @@ func (o *s3Object) ReadAt(b []byte, off int64) (int, error) {
 	}
 	want := int(min(int64(len(b)), max(0, o.size-off)))
 	for n := 0; n < want; {
-		if err := o.bucket.away.outlast(o.ctx, o.since, func() error {
+		if err := o.bucket.retrier.retry(o.ctx, o.since, func() error {
 			k, err := o.read(b[n:want], off+int64(n))
 			if n += k; k > 0 {
 				return nil
 			}
 			return err
 		}); err != nil {
-			return n, o.bucket.explain("read", o.name, err)
+			return n, o.bucket.translateError("read", o.name, err)
 		}
 	}
 	if want < len(b) {
@@ -51,7 +52,7 @@ func (o *s3Object) ReadAt(b []byte, off int64) (int, error) {
 	return want, nil
 }
 
-// read reads some bytes; none only with an error.
+// read makes one attempt to fill b from offset off. It returns an error if it reads fewer bytes.
 func (o *s3Object) read(b []byte, off int64) (int, error) {
 	if err := o.seek(off); err != nil {
 		return 0, err

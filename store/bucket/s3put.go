@@ -14,34 +14,33 @@ import (
 )
 
 const (
-	// partSize is what is in memory of an object that is being sent, in bytes. An object has at most 10,000 parts, so it
-	// bounds archives at 312 GiB.
+	// partSize is the size in bytes of an upload part, which is held in memory. S3 allows 10,000 parts, so archives are limited to 312 GiB.
 	partSize = 32 << 20
 	maxParts = 10_000
-	// abortTimeout bounds the removal of the parts of an upload that failed.
+	// abortTimeout limits the time spent removing the parts of a failed upload.
 	abortTimeout = 30 * time.Second
-	// uploadKey names the metadata by which an upload knows its object.
+	// uploadKey is the metadata key for a random ID that identifies the upload that created an object.
 	uploadKey = "Rowlock-Upload"
 )
 
-// Put sends what fits one part in one request, and more in parts, of which the store makes an object with the last request. A part is
-// sent again while the store is away. When it fails the parts are dropped; those of a process that was killed are unseen, and the
-// store's own rule for unfinished uploads ends them.
+// Put sends an object smaller than one part in a single request. A larger object uses a multipart upload, and becomes visible only with the
+// last request. Requests are retried during an outage. If the upload fails, Put removes its parts. Parts left by a killed process are not
+// listed as objects, and are removed by the store's lifecycle rule for incomplete uploads.
 //
-// The library's own way to send a stream isn't used: it takes io.ErrUnexpectedEOF for the stream's end, gives a part up after some
-// three seconds, and refuses streams to Google's endpoint.
+// Put does not use the S3 library's streaming upload. That treats io.ErrUnexpectedEOF as the end of the stream, gives up on a part after
+// about three seconds, and rejects streams to Google's endpoint.
 func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := checkName(name); err != nil {
 		return 0, err
 	}
-	u := upload{s3: s, core: minio.Core{Client: s.client}, key: s.prefix + name, since: time.Now(), from: &patient{ctx: ctx, from: r}}
+	u := upload{s3: s, core: minio.Core{Client: s.client}, key: s.prefix + name, since: time.Now(), from: &contextReader{ctx: ctx, from: r}}
 	if err := u.send(ctx); err != nil {
-		return 0, s.explain("write", name, err)
+		return 0, s.translateError("write", name, err)
 	}
 	return u.size, nil
 }
 
-// upload is an object on its way.
+// upload holds the state of one Put.
 type upload struct {
 	*s3
 	core  minio.Core
@@ -53,7 +52,7 @@ type upload struct {
 	size  int64
 }
 
-// next reads a part; last: nothing comes behind it.
+// next reads the next part into u.body. It reports whether the part is short, and therefore the last.
 func (u *upload) next() (last bool, err error) {
 	u.body.Reset()
 	n, err := io.Copy(&u.body, io.LimitReader(u.from, u.part))
@@ -67,17 +66,17 @@ func (u *upload) send(ctx context.Context) error {
 		return err
 	}
 	if last {
-		return u.outlast(ctx, func() error {
+		return u.retry(ctx, func() error {
 			_, err := u.core.PutObject(ctx, u.bucket, u.key, bytes.NewReader(u.body.Bytes()), u.size, u.digest(), "", putOptions())
 			return err
 		})
 	}
-	// What the object is known by: an answer that got lost leaves open whether it came to be.
+	// Tag the object, so that complete can tell whether the upload succeeded if a response is lost.
 	own := rand.Text()
 	options := putOptions()
 	options.UserMetadata = map[string]string{uploadKey: own}
 	var id string
-	if err := u.outlast(ctx, func() (err error) {
+	if err := u.retry(ctx, func() (err error) {
 		id, err = u.core.NewMultipartUpload(ctx, u.bucket, u.key, options)
 		return err
 	}); err != nil {
@@ -94,14 +93,14 @@ func (u *upload) send(ctx context.Context) error {
 	return nil
 }
 
-// sendParts sends the part that was read, and all that follow.
+// sendParts sends the part in u.body and all following parts.
 func (u *upload) sendParts(ctx context.Context, id string) error {
 	for last := false; ; {
 		number := len(u.parts) + 1
 		if number > maxParts {
 			return fmt.Errorf("an object has at most %d parts of %d MiB", maxParts, u.part>>20)
 		}
-		if err := u.outlast(ctx, func() error {
+		if err := u.retry(ctx, func() error {
 			p, err := u.core.PutObjectPart(ctx, u.bucket, u.key, id, number, bytes.NewReader(u.body.Bytes()), int64(u.body.Len()),
 				minio.PutObjectPartOptions{Md5Base64: u.digest()})
 			if err == nil {
@@ -124,10 +123,10 @@ func (u *upload) sendParts(ctx context.Context, id string) error {
 	}
 }
 
-// complete makes an object of the parts. An upload that the store doesn't know any more may have come to be by a request whose answer
-// was lost.
+// complete assembles the parts into the object. If the store no longer knows the upload, an earlier request may have completed it without
+// the response arriving. The upload succeeded if the object has the tag own.
 func (u *upload) complete(ctx context.Context, id, own string) error {
-	return u.outlast(ctx, func() error {
+	return u.retry(ctx, func() error {
 		_, err := u.core.CompleteMultipartUpload(ctx, u.bucket, u.key, id, u.parts, minio.PutObjectOptions{})
 		if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
 			return err
@@ -136,22 +135,22 @@ func (u *upload) complete(ctx context.Context, id, own string) error {
 		switch {
 		case statErr == nil && there.UserMetadata[uploadKey] == own:
 			return nil
-		case statErr != nil && mayPass(statErr):
+		case statErr != nil && isTransient(statErr):
 			return statErr
 		}
 		return err
 	})
 }
 
-// abort drops the parts, also where the caller has given up.
+// abort removes the uploaded parts, even if ctx is done.
 func (u *upload) abort(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_ = u.core.AbortMultipartUpload(ctx, u.bucket, u.key, id) // else the store's own rule drops them
+	_ = u.core.AbortMultipartUpload(ctx, u.bucket, u.key, id) // on failure, the store's lifecycle rule removes them
 }
 
-func (u *upload) outlast(ctx context.Context, request func() error) error {
-	return u.away.outlast(ctx, u.since, request)
+func (u *upload) retry(ctx context.Context, request func() error) error {
+	return u.retrier.retry(ctx, u.since, request)
 }
 
 func (u *upload) digest() string {

@@ -24,20 +24,20 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// small has an S3 bucket send parts of a KiB, and wait for its store for a quarter of a second at least.
+// small configures an S3 bucket to use parts of 1 KiB and to retry for a quarter of a second.
 func small(t *testing.T, b Bucket) *s3 {
 	t.Helper()
 	s, ok := b.(*s3)
 	if !ok {
-		t.Fatalf("%T is no S3 bucket", b)
+		t.Fatalf("%T is not an S3 bucket", b)
 	}
 	s.part = 1 << 10
-	s.away.least, s.away.pause = 250*time.Millisecond, 10*time.Millisecond
+	s.retrier.minWait, s.retrier.pause = 250*time.Millisecond, 10*time.Millisecond
 	return s
 }
 
-// TestBrokenSource: a source that ends early leaves what was there, whatever it calls its end.
-func TestBrokenSource(t *testing.T) {
+// TestBrokenSourceKeepsPreviousObject checks that a failing source never replaces an object, even if its error is io.EOF.
+func TestBrokenSourceKeepsPreviousObject(t *testing.T) {
 	for kind, b := range all(t) {
 		if s, ok := b.(*s3); ok {
 			small(t, s)
@@ -60,18 +60,18 @@ func TestBrokenSource(t *testing.T) {
 				})
 			}
 		}
-		if _, err := b.Put(t.Context(), "backup", &breaking{strings.NewReader("half"), io.ErrUnexpectedEOF}); !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Errorf("%s: put of a file that was cut off: %v", kind, err)
+		if _, err := b.Put(t.Context(), "backup", &failingReader{strings.NewReader("half"), io.ErrUnexpectedEOF}); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("%s: put of a file that was cut off: got %v, want io.ErrUnexpectedEOF", kind, err)
 		}
 	}
 }
 
-// outage refuses requests while it lasts.
+// outage is HTTP middleware that fails a number of matching requests.
 type outage struct {
-	left    atomic.Int64 // requests that are still refused
+	left    atomic.Int64 // number of requests still to fail
 	refused atomic.Int64
 	match   func(*http.Request) bool
-	served  bool // the request is executed, and its answer lost
+	served  bool // whether to execute the request and lose only the response
 }
 
 func (o *outage) wrap(next http.Handler) http.Handler {
@@ -89,9 +89,9 @@ func (o *outage) wrap(next http.Handler) http.Handler {
 	})
 }
 
-// TestOutage: an object whose store is away for longer than one request is repeated arrives whole, whichever request it meets; and is read
-// whole.
-func TestOutage(t *testing.T) {
+// TestTransferSurvivesOutage fails each kind of request for longer than the S3 library retries it. The object must still be written and
+// read completely.
+func TestTransferSurvivesOutage(t *testing.T) {
 	content := noise(5000)
 	for name, match := range map[string]func(*http.Request) bool{
 		"begin":    func(r *http.Request) bool { return r.Method == http.MethodPost && r.URL.Query().Has("uploads") },
@@ -103,37 +103,38 @@ func TestOutage(t *testing.T) {
 			t.Run(fmt.Sprint(name, " served ", served), func(t *testing.T) {
 				o := outage{match: match, served: served}
 				b := small(t, open(t, buckettest.Serve(t, "", o.wrap)))
-				b.away.answered.Store(true)
-				b.away.least = time.Minute // as many requests take long on a busy machine
+				b.retrier.responded.Store(true)
+				b.retrier.minWait = time.Minute // the retries can be slow on a busy machine
 				o.left.Store(2*maxRetries + 1)
 				n, err := b.Put(t.Context(), "backup", bytes.NewReader(content))
 				if err != nil || n != int64(len(content)) {
 					t.Fatal(n, err)
 				}
 				if !bytes.Equal(readAll(t, b, "backup"), content) {
-					t.Error("another object is there")
+					t.Error("the stored object differs from what was written")
 				}
 				if o.refused.Load() == 0 {
-					t.Error("the outage met no request")
+					t.Error("the outage affected no request")
 				}
 			})
 		}
 	}
 }
 
-// TestAwayForGood: a store that stays away ends an upload, one that was never there at once.
-func TestAwayForGood(t *testing.T) {
+// TestPermanentOutageFailsUpload checks that an upload fails if the outage does not end, and is not retried if the store has never
+// responded.
+func TestPermanentOutageFailsUpload(t *testing.T) {
 	var o outage
 	b := small(t, open(t, buckettest.Serve(t, "", o.wrap)))
 	_, err := b.Put(t.Context(), "backup", strings.NewReader("good"))
 	must(t, err)
 	o.left.Store(1 << 40)
 	if _, err := b.Put(t.Context(), "backup", strings.NewReader("better")); err == nil {
-		t.Error("no error of a store that is away")
+		t.Error("Put succeeded during an outage, want an error")
 	}
 	o.left.Store(0)
 	if got := readAll(t, b, "backup"); string(got) != "good" {
-		t.Errorf("there is %q", got)
+		t.Errorf("read %q, want the previous object", got)
 	}
 
 	var dials atomic.Int64
@@ -145,12 +146,12 @@ func TestAwayForGood(t *testing.T) {
 	}))
 	must(t, err)
 	if _, err := nowhere.Put(t.Context(), "backup", strings.NewReader("x")); err == nil || dials.Load() > maxRetries {
-		t.Errorf("%d requests to a store that never answered: %v", dials.Load(), err)
+		t.Errorf("%d requests to a store that never responded: %v", dials.Load(), err)
 	}
 }
 
-// TestPatience: a store is given up when it has been away for a while, and not before. The time is synctest's.
-func TestPatience(t *testing.T) {
+// TestRetriesEndAfterMinWait checks how long an upload is retried, using the fake clock of synctest.
+func TestRetriesEndAfterMinWait(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", buckettest.AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", buckettest.SecretKey)
 	synctest.Test(t, func(t *testing.T) {
@@ -166,10 +167,10 @@ func TestPatience(t *testing.T) {
 		status = http.StatusServiceUnavailable
 		begun := time.Now()
 		if _, err := b.Put(t.Context(), "backup", strings.NewReader("better")); err == nil {
-			t.Error("no error of a store that is away")
+			t.Error("Put succeeded during an outage, want an error")
 		}
-		if took := time.Since(begun); took < b.away.least || took > 2*b.away.least {
-			t.Errorf("given up after %s, want at least %s", took, b.away.least)
+		if took := time.Since(begun); took < b.retrier.minWait || took > 2*b.retrier.minWait {
+			t.Errorf("gave up after %s, want at least %s", took, b.retrier.minWait)
 		}
 	})
 }
@@ -178,15 +179,16 @@ type roundTrip func(*http.Request) (*http.Response, error)
 
 func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestGoogle: Google's endpoint takes objects of unknown length in parts, as any other. All its requests are answered by a server of the test.
-func TestGoogle(t *testing.T) {
+// TestMultipartUploadToGoogleEndpoint checks that objects of unknown length can be sent to Google's endpoint. A local test server handles
+// all requests.
+func TestMultipartUploadToGoogleEndpoint(t *testing.T) {
 	at, err := url.Parse(buckettest.Serve(t, "", nil))
 	must(t, err)
 	u, err := url.Parse("s3://backups?region=us-east-1&endpoint=storage.googleapis.com")
 	must(t, err)
 	b, err := newS3Over(u, roundTrip(func(r *http.Request) (*http.Response, error) {
 		r = r.Clone(r.Context())
-		if bucket, _, ok := strings.Cut(r.URL.Host, ".storage."); ok { // the bucket may be a part of the host's name
+		if bucket, _, ok := strings.Cut(r.URL.Host, ".storage."); ok { // virtual-hosted style: the bucket is in the host name
 			r.URL.Path = "/" + bucket + r.URL.Path
 		}
 		r.URL.Scheme, r.URL.Host, r.Host = "http", at.Query().Get("endpoint"), ""
@@ -201,7 +203,7 @@ func TestGoogle(t *testing.T) {
 			t.Fatalf("%d bytes: %d, %v", size, n, err)
 		}
 		if !bytes.Equal(readAll(t, b, "backup"), content) {
-			t.Errorf("%d bytes: another object is there", size)
+			t.Errorf("%d bytes: the stored object differs from what was written", size)
 		}
 	}
 }

@@ -6,20 +6,20 @@ import (
 	"io"
 )
 
-// errEnded is what the writing side of Stream gets when the destination has failed.
+// errEnded is returned to the writer of a Stream after the destination has failed.
 var errEnded = errors.New("the destination stopped reading")
 
-// brokenSource is the error with which a source ended before its end. It is none of the errors that readers take for an end, such as
-// io.EOF, whatever the source called it.
+// brokenSource wraps the error of a Stream's writer. Without it, Put would take an io.EOF from the writer for the normal end of the data,
+// and store a truncated object.
 type brokenSource struct{ err error }
 
 func (b *brokenSource) Error() string { return b.err.Error() }
 func (b *brokenSource) Unwrap() error { return b.err }
 
-// Stream puts an object of what write writes, and returns its size. The context of write ends when the destination fails.
-// After an error there is no object, or the one that was there before.
+// Stream stores the data that write produces as an object, and returns its size. The context passed to write is cancelled if the
+// destination fails. A failure never leaves a partial object.
 //
-// Its error is that of write, or else that of Put.
+// Stream returns the error of write if that caused the failure, and otherwise the error of Put.
 func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error) (size int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -28,7 +28,7 @@ func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.
 	go func() {
 		err := write(ctx, w)
 		if err == nil {
-			_ = w.Close() // the end of the object
+			_ = w.Close() // marks the end of the object
 		} else {
 			_ = w.CloseWithError(&brokenSource{err})
 		}
@@ -36,7 +36,7 @@ func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.
 	}()
 	size, putErr := to.Put(ctx, name, r)
 	_ = r.CloseWithError(errEnded)
-	if putErr != nil { // the writing side may wait for what never comes
+	if putErr != nil { // cancel write, which may be blocked on something other than the pipe
 		select {
 		case err := <-wrote:
 			wrote <- err
@@ -47,7 +47,7 @@ func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.
 	switch writeErr := <-wrote; {
 	case putErr == nil:
 		return size, writeErr
-	case writeErr != nil && errors.Is(putErr, writeErr): // the destination only passes on what came to it
+	case writeErr != nil && errors.Is(putErr, writeErr): // Put failed only because write did
 		return 0, writeErr
 	default:
 		return 0, putErr

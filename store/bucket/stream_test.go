@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// deaf takes a part of an object and fails then.
-type deaf struct {
+// failingBucket is a Bucket whose Put fails after reading one byte.
+type failingBucket struct {
 	Bucket
 	err error
 }
 
-func (d *deaf) Put(_ context.Context, _ string, r io.Reader) (int64, error) {
+func (d *failingBucket) Put(_ context.Context, _ string, r io.Reader) (int64, error) {
 	if _, err := io.CopyN(io.Discard, r, 1); err != nil {
 		return 0, err
 	}
@@ -39,13 +39,13 @@ func TestStream(t *testing.T) {
 			t.Errorf("%s: a writer that fails: %v", name, err)
 		}
 		if !bytes.Equal(readAll(t, b, "x/one"), want) {
-			t.Errorf("%s: the object that was there is another one now", name)
+			t.Errorf("%s: the existing object was changed", name)
 		}
 	}
 }
 
-// TestStreamDestinationFails: a writer that waits for what never comes is told to end, and so is one that writes on.
-func TestStreamDestinationFails(t *testing.T) {
+// TestStreamStopsWriterWhenDestinationFails covers both a writer that is blocked and one that keeps writing.
+func TestStreamStopsWriterWhenDestinationFails(t *testing.T) {
 	broken := errors.New("the destination failed")
 	for name, write := range map[string]func(ctx context.Context, w io.Writer) error{
 		"waits": func(ctx context.Context, w io.Writer) error {
@@ -63,7 +63,7 @@ func TestStreamDestinationFails(t *testing.T) {
 			}
 		},
 	} {
-		if _, err := Stream(t.Context(), &deaf{err: broken}, "x", write); !errors.Is(err, broken) {
+		if _, err := Stream(t.Context(), &failingBucket{err: broken}, "x", write); !errors.Is(err, broken) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

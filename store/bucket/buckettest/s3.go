@@ -16,14 +16,14 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
-// The credentials that tests use; the server takes any.
+// The credentials that Serve puts in the environment. The server accepts any credentials.
 const (
 	AccessKey = "test"
 	SecretKey = "secret-of-the-test"
 )
 
-// Serve runs a server with an empty bucket "backups" until the test ends, sets the credentials in the environment, and
-// returns the bucket's address, with prefix behind it. wrap may put something in between; nil: nothing.
+// Serve runs a server with an empty bucket "backups" until the test ends, and sets the credentials in the environment. It returns the
+// address of prefix in that bucket. If wrap is not nil, it wraps the server's handler.
 func Serve(t *testing.T, prefix string, wrap func(http.Handler) http.Handler) string {
 	t.Helper()
 	backend := s3mem.New()
@@ -41,7 +41,7 @@ func Serve(t *testing.T, prefix string, wrap func(http.Handler) http.Handler) st
 	return fmt.Sprintf("s3://backups/%s?region=us-east-1&insecure=true&endpoint=%s", prefix, strings.TrimPrefix(server.URL, "http://"))
 }
 
-// unchunk takes the signed chunks apart in which a body comes without TLS: gofakes3 knows them only of whole objects.
+// unchunk decodes the signed chunked encoding that clients use without TLS. gofakes3 supports it only for single-part uploads.
 func unchunk(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") {
@@ -58,7 +58,7 @@ func unchunk(next http.Handler) http.Handler {
 	})
 }
 
-// readChunks reads lines "size;chunk-signature=…", each with so many bytes behind it; a size of 0 ends them.
+// readChunks decodes a body of chunks. Each is a line "size;chunk-signature=…" followed by size bytes. A chunk of size 0 ends the body.
 func readChunks(r *bufio.Reader) ([]byte, error) {
 	var out []byte
 	for {
@@ -71,7 +71,7 @@ func readChunks(r *bufio.Reader) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		chunk := make([]byte, size+2) // and the end of the line
+		chunk := make([]byte, size+2) // including the trailing CRLF
 		if _, err := io.ReadFull(r, chunk); err != nil {
 			return nil, err
 		}
