@@ -6,13 +6,13 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// patience is how often a reader looks anew when an archive is gone that was there a moment ago: whoever archives writes
-// small ones again together with what follows, and removes them then.
-const patience = 8
+// maxAttempts is how often a reader tries when a listed archive has disappeared. This is normal, because the archiver merges small archives
+// with later entries and then removes them.
+const maxAttempts = 8
 
-// again runs fn until it doesn't miss an object.
-func again(fn func() error) (err error) {
-	for range patience {
+// retryIfMissing calls fn until it returns something other than bucket.ErrNotFound, at most maxAttempts times.
+func retryIfMissing(fn func() error) (err error) {
+	for range maxAttempts {
 		if err = fn(); !errors.Is(err, bucket.ErrNotFound) {
 			return err
 		}

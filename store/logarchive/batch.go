@@ -10,16 +10,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Link is an end of the chain, where the next archive begins.
+// Link is the end of a chain of archives, which the next archive continues.
 type Link struct {
-	Index, Term uint64 // of the last entry; the term is 0 where it isn't known
-	// SHA256 is the digest of the plain body of the archive that ends there; empty: a full backup does.
+	Index, Term uint64 // of the last entry; Term is 0 if unknown
+	// SHA256 is the plain body's digest of the log archive that ends here. It is empty if a full backup ends here.
 	SHA256 string
-	// StateTime is the state's time after that entry.
+	// StateTime is the state time after the last entry.
 	StateTime task.Time
 }
 
-// LinkOf is where an archive ends, a full backup's or a log's.
+// LinkOf returns the end of a full backup or log archive.
 func LinkOf(m archive.Manifest) Link {
 	l := Link{Index: m.Index, Term: m.Term, StateTime: m.StateTime.UnixMicro()}
 	if m.Kind == archive.Log {
@@ -28,7 +28,7 @@ func LinkOf(m archive.Manifest) Link {
 	return l
 }
 
-// Batch collects entries for one archive, compressed, in memory.
+// Batch builds one log archive in memory, compressing entries as they are added.
 type Batch struct {
 	base, end Link
 	first     Entry // without its data
@@ -38,7 +38,7 @@ type Batch struct {
 	scratch   []byte
 }
 
-// NewBatch begins an archive behind the end of the chain.
+// NewBatch starts an archive that continues the chain after base.
 func NewBatch(base Link, o archive.Options) (*Batch, error) {
 	b := &Batch{base: base, end: base}
 	var err error
@@ -48,29 +48,30 @@ func NewBatch(base Link, o archive.Options) (*Batch, error) {
 	return b, nil
 }
 
-// Add takes the next entry. An error means that it doesn't follow the one before, or can't be written: the batch is of no
-// more use.
+// Add appends the next entry. It returns an error if e does not follow the previous entry or cannot be written, after which the batch must
+// be discarded.
 func (b *Batch) Add(e Entry) error {
-	if err := follows(b.end, e); err != nil {
+	if err := checkFollows(b.end, e); err != nil {
 		return err
 	}
 	b.scratch = appendRecord(b.scratch[:0], e)
 	if _, err := b.writer.Write(b.scratch); err != nil {
 		return err
 	}
-	if b.end.pass(e); b.first.Index == 0 {
+	if b.end.advance(e); b.first.Index == 0 {
 		b.first, b.begins = Entry{Index: e.Index, Term: e.Term}, b.end.StateTime
 	}
 	return nil
 }
 
-// Last is the last entry of the log that the archive has; where it has none, the one that it follows.
+// Last returns the index of the last entry in the batch or, if the batch is empty, of the entry that it follows.
 func (b *Batch) Last() uint64 { return b.end.Index }
 
-// Entries is how many there are.
+// Entries returns the number of entries in the batch.
 func (b *Batch) Entries() uint64 { return b.end.Index - b.base.Index }
 
-// Seal ends the archive and returns it as one object with its manifest, to which about adds whose it is.
+// Seal completes the archive and returns its bytes and manifest. about supplies the manifest fields that identify the source, such as the
+// cluster and timeline.
 func (b *Batch) Seal(about archive.Manifest) (object []byte, m archive.Manifest, err error) {
 	m = about
 	m.Kind = archive.Log
@@ -84,19 +85,19 @@ func (b *Batch) Seal(about archive.Manifest) (object []byte, m archive.Manifest,
 	return b.object.Bytes(), m, nil
 }
 
-// follows reports what keeps an entry from following an end of the chain.
-func follows(end Link, e Entry) error {
+// checkFollows returns an error unless e can be the next entry after end.
+func checkFollows(end Link, e Entry) error {
 	switch {
 	case e.Index != end.Index+1:
 		return fmt.Errorf("%w: entry %d follows entry %d", ErrGap, e.Index, end.Index)
 	case e.Term < end.Term:
-		return fmt.Errorf("%w: entry %d is of term %d, and the one before of term %d", ErrDiverged, e.Index, e.Term, end.Term)
+		return fmt.Errorf("%w: entry %d has term %d, but the previous entry has term %d", ErrDiverged, e.Index, e.Term, end.Term)
 	}
 	return nil
 }
 
-// pass moves the end behind an entry.
-func (l *Link) pass(e Entry) {
+// advance moves l to the entry e.
+func (l *Link) advance(e Entry) {
 	l.Index, l.Term, l.SHA256 = e.Index, e.Term, ""
 	if e.Type != raft.LogCommand {
 		return

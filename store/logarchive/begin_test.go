@@ -13,10 +13,10 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// TestBeforeTheBeginning: the first backup of a group that has just begun has no state time. It isn't the state of every moment of
-// the past: whoever mistypes the year would get an empty cluster.
-func TestBeforeTheBeginning(t *testing.T) {
-	s := newShelf(t)
+// TestTimeBeforeFirstBackupIsNotCovered uses the first backup of a new cluster, which has no state time. It must not cover all earlier
+// times, or an operator who mistypes the year would restore an empty cluster.
+func TestTimeBeforeFirstBackupIsNotCovered(t *testing.T) {
+	s := newTestBucket(t)
 	var object bytes.Buffer
 	w, err := archive.Create(&object, archive.Options{})
 	if err != nil {
@@ -36,7 +36,7 @@ func TestBeforeTheBeginning(t *testing.T) {
 	}
 	for _, second := range []uint64{1, 99} {
 		if _, err := MakePlan(t.Context(), s, Request{Target: Target{Time: at(second)}}, archive.Keys{}); !errors.Is(err, ErrNotCovered) {
-			t.Errorf("second %d, before the group began: %v", second, err)
+			t.Errorf("second %d, before the cluster began: got %v, want ErrNotCovered", second, err)
 		}
 	}
 	for _, second := range []uint64{100, 150, 200} {
@@ -46,8 +46,8 @@ func TestBeforeTheBeginning(t *testing.T) {
 	}
 }
 
-// TestUnknownTimes: a moment whose time isn't known is said to be so, and isn't in the year 1.
-func TestUnknownTimes(t *testing.T) {
+// TestUnknownTimeIsFormattedAsUnknown checks that a zero time is not shown as a date in the year 1.
+func TestUnknownTimeIsFormattedAsUnknown(t *testing.T) {
 	at := Point{Index: 7, Time: time.Date(2026, 5, 4, 10, 15, 0, 0, time.UTC)}
 	if got := describe([]Span{{From: at, To: Point{Index: 9}}}); got != "2026-05-04T10:15:00Z (index 7) to unknown (index 9)" {
 		t.Error(got)
@@ -58,9 +58,10 @@ func TestUnknownTimes(t *testing.T) {
 	}
 }
 
-// TestCutOffTail: one cut-off last archive blocks only the moments behind it, and says which is the last one before.
-func TestCutOffTail(t *testing.T) {
-	s := newShelf(t)
+// TestTruncatedLastArchiveLimitsCoverage checks that a truncated last archive makes only its own entries unrestorable, and that the error
+// names the last restorable index.
+func TestTruncatedLastArchiveLimitsCoverage(t *testing.T) {
+	s := newTestBucket(t)
 	full := s.full("c", archive.Timeline0, 10)
 	first := s.log(full, 20, 1, "x")
 	s.log(first, 30, 1, "x")
@@ -83,13 +84,13 @@ func TestCutOffTail(t *testing.T) {
 	}
 	for _, target := range []Target{{Time: at(25)}, {Index: 21}, {}} {
 		if _, err := MakePlan(t.Context(), s, Request{Target: target}, archive.Keys{}); !errors.Is(err, ErrNotCovered) {
-			t.Errorf("%s: %v", target, err)
+			t.Errorf("%s: got %v, want ErrNotCovered", target, err)
 		}
 	}
 	if _, err := MakePlan(t.Context(), s, Request{}, archive.Keys{}); err == nil || !strings.Contains(err.Error(), "--to-index 20") {
 		t.Errorf("the end: %v", err)
 	}
-	s.log(first, 40, 1, "x") // archived once more, with what follows
+	s.log(first, 40, 1, "x") // archive the entries again, with later ones
 	if p, err := MakePlan(t.Context(), s, Request{}, archive.Keys{}); err != nil || p.Covers.To.Index != 40 {
 		t.Errorf("archived once more: %+v, %v", p.Covers, err)
 	}

@@ -13,39 +13,40 @@ import (
 )
 
 var (
-	// ErrGap says that entries are missing between two archives.
+	// ErrGap means that entries are missing between two archives.
 	ErrGap = errors.New("entries of the log are missing")
-	// ErrDiverged says that two archives have different entries in the same place: they aren't of one history.
+	// ErrDiverged means that two archives have different entries at the same index, so they belong to different histories.
 	ErrDiverged = errors.New("the archives belong to different histories")
 )
 
-// Chain reads the entries behind a full backup from the log archives of one timeline, in their order.
+// Chain reads the entries after a full backup, in order, from the log archives of one timeline.
 //
-// Invariant: it returns only entries of an archive that was read and verified to its end, each once, with adjoining indexes
-// and terms that don't fall. Of what two archives have in common it has made sure that it is the same.
+// Invariant: it returns entries only from archives that it has read and verified completely. It returns each entry once, with consecutive
+// indexes and nondecreasing terms. Where consecutive archives overlap, it checks that their entries are equal.
 type Chain struct {
 	bucket   bucket.Bucket
 	keys     archive.Keys
 	segments []Segment
 	at       Link
-	sums     map[uint64]uint64 // of the archive that was read last, by index
+	sums     map[uint64]uint64 // entry checksums of the last archive read, by index
 }
 
-// NewChain begins behind a full backup's last entry. The segments are of its timeline, in any order.
+// NewChain returns a Chain that starts after full, the end of a full backup. The segments must belong to its timeline, and may be in any
+// order.
 func NewChain(b bucket.Bucket, segments []Segment, full Link, keys archive.Keys) *Chain {
 	return &Chain{bucket: b, keys: keys, segments: segments, at: full}
 }
 
-// End is the end of what was read.
+// End returns the position after the entries read so far.
 func (c *Chain) End() Link { return c.at }
 
-// Next returns the next entries: those of one archive that haven't been returned, and its manifest. What the caller keeps of
-// them is its own. io.EOF: nothing follows.
+// Next reads the next archive, and returns its manifest and the entries that have not been returned before. The caller may retain them.
+// Next returns io.EOF at the end of the chain.
 //
-// ErrGap: something follows, but not at once. ErrDiverged and the errors of archive: an archive is not to be trusted, and no
-// other one has its entries.
+// It returns ErrGap if later archives exist but none has the next entry. ErrDiverged, or an error of package archive, means that the next
+// archive cannot be trusted and no other can replace it.
 func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, err error) {
-	err = again(func() error {
+	err = retryIfMissing(func() error {
 		entries, m, err = c.next(ctx)
 		if errors.Is(err, bucket.ErrNotFound) {
 			err = errors.Join(err, c.refresh(ctx))
@@ -55,7 +56,7 @@ func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, 
 	return entries, m, err
 }
 
-// refresh lists the archives anew: one may have been written again, with what follows, and removed.
+// refresh lists the archives again, because one may have been merged into a larger archive and removed.
 func (c *Chain) refresh(ctx context.Context) error {
 	n := c.segments[0].archive
 	lines, err := List(ctx, c.bucket, n.ClusterID)
@@ -78,7 +79,7 @@ func (c *Chain) next(ctx context.Context) ([]Entry, archive.Manifest, error) {
 		if ctx.Err() != nil {
 			return nil, m, ctx.Err()
 		}
-		if err != nil { // another may have the same entries
+		if err != nil { // another archive may have the same entries
 			damaged = errors.Join(damaged, err)
 			continue
 		}
@@ -91,7 +92,7 @@ func (c *Chain) next(ctx context.Context) ([]Entry, archive.Manifest, error) {
 	return nil, archive.Manifest{}, damaged
 }
 
-// candidates are the archives that go on where the chain is, those that reach furthest first.
+// candidates returns the archives that contain the next entry, starting with the one that extends furthest.
 func (c *Chain) candidates() (list []Segment) {
 	for _, s := range c.segments {
 		if s.First <= c.at.Index+1 && s.Last > c.at.Index {
@@ -102,7 +103,7 @@ func (c *Chain) candidates() (list []Segment) {
 	return list
 }
 
-// end is what follows the last archive that adjoins: nothing, or a gap.
+// end returns the error for a chain that no archive continues: ErrGap if there are later archives, and otherwise io.EOF.
 func (c *Chain) end() error {
 	var next uint64
 	for _, s := range c.segments {
@@ -116,10 +117,10 @@ func (c *Chain) end() error {
 	return fmt.Errorf("%w: %d to %d", ErrGap, c.at.Index+1, next-1)
 }
 
-// join holds a sound archive against what was read before, and returns what is new in it.
+// join checks a verified archive against the entries read before, advances the chain, and returns the archive's new entries.
 func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) ([]Entry, error) {
 	if m.PrevIndex == c.at.Index {
-		if err := c.adjoins(ctx, m); err != nil {
+		if err := c.checkPredecessor(ctx, m); err != nil {
 			return nil, err
 		}
 	}
@@ -138,22 +139,22 @@ func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) (
 	for _, e := range entries {
 		c.sums[e.Index] = sum(e)
 		if e.Index > c.at.Index {
-			c.at.pass(e)
+			c.at.advance(e)
 		}
 	}
 	c.at.SHA256 = m.Body.PlainSHA256
 	return fresh, nil
 }
 
-// adjoins checks what an archive says of the one before it, which has just been read.
-func (c *Chain) adjoins(ctx context.Context, m archive.Manifest) error {
+// checkPredecessor checks that the predecessor named in m matches the end of the chain.
+func (c *Chain) checkPredecessor(ctx context.Context, m archive.Manifest) error {
 	if c.at.Term != 0 && m.PrevTerm != 0 && m.PrevTerm != c.at.Term {
 		return fmt.Errorf("%w: it follows an entry %d of term %d, not of term %d", ErrDiverged, m.PrevIndex, m.PrevTerm, c.at.Term)
 	}
 	if m.PrevSHA256 == "" || c.at.SHA256 == "" || m.PrevSHA256 == c.at.SHA256 {
 		return nil
 	}
-	for _, s := range c.segments { // others may end with the same entry
+	for _, s := range c.segments { // another archive may end with the same entry
 		if s.Last != m.PrevIndex {
 			continue
 		}

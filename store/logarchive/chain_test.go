@@ -18,32 +18,32 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// shelf is a bucket with archives of entries whose state time is their index in seconds.
-type shelf struct {
+// testBucket is a bucket of archives in which each entry's state time is its index in seconds.
+type testBucket struct {
 	bucket.Bucket
 	t *testing.T
 }
 
-func newShelf(t *testing.T) *shelf {
+func newTestBucket(t *testing.T) *testBucket {
 	t.Helper()
 	b, err := bucket.Open(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &shelf{Bucket: b, t: t}
+	return &testBucket{Bucket: b, t: t}
 }
 
-// at is the state's time after an entry.
+// at returns the state time after the entry at index.
 func at(index uint64) time.Time { return time.Unix(int64(index), 0).UTC() }
 
-// entry makes one: its data, but for the time, is the text.
+// entry returns a command entry whose data is a header followed by text.
 func entry(index, term uint64, text string) Entry {
 	data := task.AppendHeader(nil, task.Header{Time: at(index).UnixMicro()})
 	return Entry{Index: index, Term: term, Type: raft.LogCommand, Data: append(data, text...)}
 }
 
-// log archives entries of one term, behind a link, and returns where it ends.
-func (s *shelf) log(base Link, last, term uint64, text string) Link {
+// log archives the entries after base up to last, all with one term, and returns the archive's end.
+func (s *testBucket) log(base Link, last, term uint64, text string) Link {
 	s.t.Helper()
 	b, err := NewBatch(base, archive.Options{})
 	if err != nil {
@@ -63,12 +63,12 @@ func (s *shelf) log(base Link, last, term uint64, text string) Link {
 }
 
 // full archives a full backup.
-func (s *shelf) full(cluster, timeline string, index uint64) Link {
+func (s *testBucket) full(cluster, timeline string, index uint64) Link {
 	s.t.Helper()
 	return s.fullOf(archive.Manifest{ClusterID: cluster, Timeline: timeline, Index: index, StateTime: at(index)})
 }
 
-func (s *shelf) fullOf(m archive.Manifest) Link {
+func (s *testBucket) fullOf(m archive.Manifest) Link {
 	s.t.Helper()
 	var object bytes.Buffer
 	w, err := archive.Create(&object, archive.Options{})
@@ -84,15 +84,15 @@ func (s *shelf) fullOf(m archive.Manifest) Link {
 	return LinkOf(m)
 }
 
-func (s *shelf) put(m archive.Manifest, object []byte) {
+func (s *testBucket) put(m archive.Manifest, object []byte) {
 	s.t.Helper()
 	if _, err := s.Put(s.t.Context(), m.Name().String(), bytes.NewReader(object)); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// damage flips a bit in the middle of the archive that has the entries.
-func (s *shelf) damage(first, last uint64) {
+// damage flips a bit in the body of the archive of entries first to last.
+func (s *testBucket) damage(first, last uint64) {
 	s.t.Helper()
 	n := archive.Name{ClusterID: "c", Kind: archive.Log, Timeline: archive.Timeline0, First: first, Index: last}
 	path := filepath.Join(s.String(), filepath.FromSlash(n.String()))
@@ -106,8 +106,8 @@ func (s *shelf) damage(first, last uint64) {
 	}
 }
 
-// read reads the chain behind a full backup.
-func (s *shelf) read(from Link) (indexes []uint64, err error) {
+// read returns the indexes of the entries in the chain after from.
+func (s *testBucket) read(from Link) (indexes []uint64, err error) {
 	s.t.Helper()
 	lines, err := List(s.t.Context(), s, "")
 	if err != nil || len(lines) != 1 {
@@ -128,7 +128,7 @@ func (s *shelf) read(from Link) (indexes []uint64, err error) {
 	}
 }
 
-// to are the numbers from one to another.
+// to returns the numbers in [from, last].
 func to(from, last uint64) (list []uint64) {
 	for i := from; i <= last; i++ {
 		list = append(list, i)
@@ -139,82 +139,82 @@ func to(from, last uint64) (list []uint64) {
 func TestChain(t *testing.T) {
 	tests := []struct {
 		name string
-		make func(s *shelf, base Link)
+		make func(s *testBucket, base Link)
 		want []uint64
 		err  error
 	}{
-		{"nothing follows", func(*shelf, Link) {}, nil, nil},
-		{"one behind the other", func(s *shelf, b Link) { s.log(s.log(s.log(b, 20, 1, "x"), 30, 2, "x"), 31, 2, "x") }, to(11, 31), nil},
-		{"from before the full backup", func(s *shelf, b Link) { s.log(s.log(Link{Index: 5, Term: 1}, 15, 1, "x"), 20, 1, "x") }, to(11, 20), nil},
-		{"overlaps that are the same", func(s *shelf, b Link) {
+		{"nothing follows", func(*testBucket, Link) {}, nil, nil},
+		{"consecutive archives", func(s *testBucket, b Link) { s.log(s.log(s.log(b, 20, 1, "x"), 30, 2, "x"), 31, 2, "x") }, to(11, 31), nil},
+		{"from before the full backup", func(s *testBucket, b Link) { s.log(s.log(Link{Index: 5, Term: 1}, 15, 1, "x"), 20, 1, "x") }, to(11, 20), nil},
+		{"overlaps that are the same", func(s *testBucket, b Link) {
 			one := s.log(b, 20, 1, "x")
 			s.log(one, 25, 1, "x")
 			s.log(Link{Index: 15, Term: 1}, 30, 1, "x")
 			s.log(Link{Index: 22, Term: 1}, 24, 1, "x")
 		}, to(11, 30), nil},
-		{"overlaps of another text", func(s *shelf, b Link) {
+		{"overlaps of another text", func(s *testBucket, b Link) {
 			s.log(b, 20, 1, "x")
 			s.log(Link{Index: 15, Term: 1}, 30, 1, "y")
 		}, to(11, 20), ErrDiverged},
-		{"overlaps of another term", func(s *shelf, b Link) {
+		{"overlaps of another term", func(s *testBucket, b Link) {
 			s.log(b, 20, 1, "x")
 			s.log(Link{Index: 15, Term: 1}, 30, 2, "x")
 		}, to(11, 20), ErrDiverged},
-		{"a gap", func(s *shelf, b Link) {
+		{"a gap", func(s *testBucket, b Link) {
 			s.log(b, 20, 1, "x")
 			s.log(Link{Index: 22, Term: 1}, 30, 1, "x")
 		}, to(11, 20), ErrGap},
-		{"another history behind the full backup", func(s *shelf, b Link) { s.log(Link{Index: 10, Term: 3}, 20, 3, "x") }, nil, ErrDiverged},
-		{"an archive behind one that is another now", func(s *shelf, b Link) {
+		{"another history after the full backup", func(s *testBucket, b Link) { s.log(Link{Index: 10, Term: 3}, 20, 3, "x") }, nil, ErrDiverged},
+		{"a replaced predecessor", func(s *testBucket, b Link) {
 			one := s.log(b, 20, 1, "x")
 			s.log(one, 30, 1, "x")
 			s.log(b, 20, 1, "y")
 		}, to(11, 20), ErrDiverged},
-		{"a damaged one that others replace", func(s *shelf, b Link) {
+		{"a damaged archive that others replace", func(s *testBucket, b Link) {
 			one := s.log(b, 20, 1, "x")
 			s.log(one, 30, 1, "x")
 			s.log(one, 25, 1, "x")
 			s.log(Link{Index: 25, Term: 1}, 33, 1, "x")
 			s.damage(21, 30)
 		}, to(11, 33), nil},
-		{"a damaged one", func(s *shelf, b Link) {
+		{"a damaged archive", func(s *testBucket, b Link) {
 			s.log(s.log(b, 20, 1, "x"), 30, 1, "x")
 			s.damage(21, 30)
 		}, to(11, 20), archive.ErrDamaged},
-		{"a term that falls", func(s *shelf, b Link) {
+		{"a decreasing term", func(s *testBucket, b Link) {
 			s.log(s.log(b, 20, 4, "x"), 30, 4, "x")
 			s.log(Link{Index: 30, Term: 2}, 40, 2, "x")
 		}, to(11, 30), ErrDiverged},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := newShelf(t)
+			s := newTestBucket(t)
 			base := s.full("c", archive.Timeline0, 10)
 			tt.make(s, base)
 			got, err := s.read(base)
 			if !slices.Equal(got, tt.want) || !errors.Is(err, tt.err) || (err == nil) != (tt.err == nil) {
-				t.Errorf("read %v: %v", got, err)
+				t.Errorf("read %v, %v, want %v, %v", got, err, tt.want, tt.err)
 			}
 		})
 	}
 }
 
-// TestBatchTakesOnlyWhatFollows: nothing else gets into an archive.
-func TestBatchTakesOnlyWhatFollows(t *testing.T) {
+// TestBatchRejectsEntriesOutOfOrder adds entries with a wrong index or a lower term.
+func TestBatchRejectsEntriesOutOfOrder(t *testing.T) {
 	for _, bad := range []Entry{entry(12, 1, ""), entry(10, 1, ""), entry(11, 0, "")} {
 		b, err := NewBatch(Link{Index: 10, Term: 1}, archive.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := b.Add(bad); err == nil {
-			t.Errorf("entry %d of term %d is taken behind entry 10 of term 1", bad.Index, bad.Term)
+			t.Errorf("entry %d of term %d was accepted after entry 10 of term 1", bad.Index, bad.Term)
 		}
 	}
 }
 
-// TestSameEntriesMakeTheSame: the body is a function of the entries.
-func TestSameEntriesMakeTheSame(t *testing.T) {
-	s := newShelf(t)
+// TestBodyDependsOnlyOnEntries checks that equal entries give equal digests, whatever archive precedes them.
+func TestBodyDependsOnlyOnEntries(t *testing.T) {
+	s := newTestBucket(t)
 	a := s.log(Link{Index: 10, Term: 1, SHA256: strings.Repeat("0", 64)}, 20, 1, "x")
 	b := s.log(Link{Index: 10, Term: 1}, 20, 1, "x")
 	if a != b || a.SHA256 == "" || a.StateTime != at(20).UnixMicro() {
@@ -223,7 +223,7 @@ func TestSameEntriesMakeTheSame(t *testing.T) {
 }
 
 func TestSpansAndPlans(t *testing.T) {
-	s := newShelf(t)
+	s := newTestBucket(t)
 	one := s.log(s.full("c", archive.Timeline0, 10), 20, 1, "x")
 	s.full("c", archive.Timeline0, 15)
 	s.log(one, 30, 1, "x")
@@ -246,7 +246,7 @@ func TestSpansAndPlans(t *testing.T) {
 	}
 	tests := []struct {
 		request Request
-		full    uint64 // 0: ErrNotCovered
+		full    uint64 // index of the selected backup, or 0 for ErrNotCovered
 		say     string
 	}{
 		{Request{Target: Target{Index: 12}}, 10, ""},
@@ -279,10 +279,10 @@ func TestSpansAndPlans(t *testing.T) {
 	}
 }
 
-// TestFirstMoment: the first backup of a new cluster has no state time, and whoever made it may have a later clock than the leader.
-// All that Spans tells can be restored, from the first moment on.
-func TestFirstMoment(t *testing.T) {
-	s := newShelf(t)
+// TestFirstBackupCoversItsWholeSpan uses the first backup of a new cluster, which has no state time and whose creator's clock is ahead of
+// the leader's. Every time in the span that Spans reports must be restorable.
+func TestFirstBackupCoversItsWholeSpan(t *testing.T) {
+	s := newTestBucket(t)
 	s.log(s.fullOf(archive.Manifest{ClusterID: "c", Timeline: archive.Timeline0, Index: 3, StateTime: time.UnixMicro(0), Created: at(35)}), 30, 1, "x")
 	spans, err := Spans(t.Context(), s, "", archive.Keys{})
 	if err != nil || len(spans) != 1 {
@@ -294,13 +294,13 @@ func TestFirstMoment(t *testing.T) {
 		}
 	}
 	if _, err := MakePlan(t.Context(), s, Request{Target: Target{Time: spans[0].From.Time.Add(-1)}}, archive.Keys{}); !errors.Is(err, ErrNotCovered) {
-		t.Errorf("before the first moment: %v", err)
+		t.Errorf("before the first moment: got %v, want ErrNotCovered", err)
 	}
 }
 
-// TestChainFollowsWhatIsWrittenAgain: an archive that is part of another by now is read there.
-func TestChainFollowsWhatIsWrittenAgain(t *testing.T) {
-	s := newShelf(t)
+// TestChainFollowsMergedArchive checks that Chain finds the entries of an archive that was merged into another and removed.
+func TestChainFollowsMergedArchive(t *testing.T) {
+	s := newTestBucket(t)
 	base := s.full("c", archive.Timeline0, 10)
 	s.log(s.log(base, 20, 1, "x"), 25, 1, "x")
 	lines, err := List(t.Context(), s, "")
@@ -322,6 +322,6 @@ func TestChainFollowsWhatIsWrittenAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := NewChain(s, lines[0].Segments, base, archive.Keys{}).Next(t.Context()); !errors.Is(err, ErrGap) {
-		t.Errorf("an archive that is gone for good: %v", err)
+		t.Errorf("a permanently removed archive: got %v, want ErrGap", err)
 	}
 }

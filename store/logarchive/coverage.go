@@ -9,13 +9,13 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Point is a moment of the state.
+// Point is a point in the state's history.
 type Point struct {
 	Index uint64    `json:"index"`
-	Time  time.Time `json:"time,omitzero"` // zero: it isn't known
+	Time  time.Time `json:"time,omitzero"` // zero if unknown
 }
 
-// Clock is the time for people.
+// Clock formats the time for display.
 func (p Point) Clock() string {
 	if p.Time.IsZero() {
 		return "unknown"
@@ -23,8 +23,8 @@ func (p Point) Clock() string {
 	return p.Time.Format(time.RFC3339Nano)
 }
 
-// Span is a stretch of a timeline of which every moment can be restored: from a full backup to the end of the logs that go on
-// from there. Between a span and the next one of its timeline entries are missing.
+// Span is a range of a timeline in which every point can be restored. It extends from a full backup to the end of the consecutive log
+// archives after it. Entries are missing between two spans of a timeline.
 type Span struct {
 	ClusterID string `json:"cluster_id"`
 	Timeline  string `json:"timeline"`
@@ -33,17 +33,16 @@ type Span struct {
 	Fulls     int    `json:"fulls"`
 	Logs      int    `json:"logs"`
 	Bytes     int64  `json:"bytes"`
-	// Missing is how many entries are missing between the span before, of the same timeline, and this one.
+	// Missing is the number of entries between the end of the timeline's previous span and the start of this one.
 	Missing uint64 `json:"missing"`
-	// Problem says which archive can't be used: what lies behind To can't be had for that reason, or, where a time is zero, the times
-	// aren't known.
+	// Problem describes an unusable archive. It explains why the span ends at To or, if one of the times is zero, why that time is unknown.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Spans tells what a destination covers, by cluster, timeline and index. It reads the manifests at both ends of each span,
-// and no bodies: whether every archive is sound, a replay tells.
+// Spans returns the ranges that a destination covers, sorted by cluster, timeline and index. It reads only the manifests at both ends of
+// each span, so only a replay can show that every archive is intact.
 func Spans(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) (spans []Span, err error) {
-	err = again(func() error {
+	err = retryIfMissing(func() error {
 		spans, err = spansOf(ctx, b, cluster, keys)
 		return err
 	})
@@ -99,7 +98,7 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 		if n := len(spans); n > 0 {
 			s.Missing = s.From.Index - spans[n-1].To.Index
 		}
-		if err := s.date(ctx, b, first.Name, last, keys); err != nil {
+		if err := s.readTimes(ctx, b, first.Name, last, keys); err != nil {
 			return nil, err
 		}
 		spans = append(spans, s)
@@ -107,8 +106,8 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 	return spans, nil
 }
 
-// date reads the times of both ends.
-func (s *Span) date(ctx context.Context, b bucket.Bucket, first, last string, keys archive.Keys) error {
+// readTimes sets the times of both ends of s from the manifests of the archives first and last.
+func (s *Span) readTimes(ctx context.Context, b bucket.Bucket, first, last string, keys archive.Keys) error {
 	from, err1 := ReadManifest(ctx, b, first, keys)
 	to, err2 := ReadManifest(ctx, b, last, keys)
 	if ctx.Err() != nil {
@@ -124,14 +123,15 @@ func (s *Span) date(ctx context.Context, b bucket.Bucket, first, last string, ke
 		return nil
 	}
 	s.From.Time, s.To.Time = from.Moment(), to.Moment()
-	if !s.To.Time.IsZero() && s.To.Time.Before(s.From.Time) { // the cluster's clock and that of who made the first backup of it aren't the same
+	if !s.To.Time.IsZero() && s.To.Time.Before(s.From.Time) { // the clocks of the cluster and of the first backup's creator can differ
 		s.From.Time = s.To.Time
 	}
 	return nil
 }
 
-// Since is the moment from which on all that follows can be restored, up to the end of what a cluster's spans cover: its newest one's
-// beginning, or an earlier one's that it adjoins or to which a restore led. Zero: there is no span, or its times aren't known.
+// Since returns the earliest time from which a cluster's spans cover every point up to their end. That is the start of the newest span, or
+// of an earlier span that continues into it directly or through a restore. Since returns the zero time if there are no spans or their times
+// are unknown.
 func Since(spans []Span) (from time.Time) {
 	for i := len(spans) - 1; i >= 0; i-- {
 		s := &spans[i]

@@ -10,16 +10,16 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Line is what a destination holds of one timeline of one cluster.
+// Line lists the archives of one timeline of one cluster at a destination.
 type Line struct {
 	ClusterID string
 	Timeline  string
-	Fulls     []Full    // by index
-	Segments  []Segment // by their first entry
+	Fulls     []Full    // sorted by index
+	Segments  []Segment // sorted by first index
 }
 
-// List finds the timelines at a destination by the objects' names, by cluster and timeline. With a cluster ID it looks for
-// that one's only.
+// List returns the timelines at a destination, sorted by cluster and timeline. It uses only the object names. If cluster is not empty, it
+// lists only that cluster.
 func List(ctx context.Context, b bucket.Bucket, cluster string) ([]Line, error) {
 	prefix := ""
 	if cluster != "" {
@@ -66,11 +66,11 @@ func (l *Line) sort() {
 	slices.SortFunc(l.Segments, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last)) })
 }
 
-// Reach is the last entry up to which the log archives go on, by their names, behind an entry, without a gap; and the archive
-// that has it. With none it is the entry itself.
+// Reach returns the last index up to which the log archives continue without a gap after index from, and the archive that ends there. It
+// uses only their names. If no archive continues after from, it returns from and nil.
 func (l *Line) Reach(from uint64) (last uint64, end *Segment) {
 	last = from
-	for i := range l.Segments { // by their first entry
+	for i := range l.Segments { // sorted by first index
 		s := &l.Segments[i]
 		if s.First > last+1 {
 			break
@@ -82,7 +82,7 @@ func (l *Line) Reach(from uint64) (last uint64, end *Segment) {
 	return last, end
 }
 
-// Behind are the archives with entries behind an entry.
+// Behind returns the log archives that have entries after index.
 func (l *Line) Behind(index uint64) (list []Segment) {
 	for _, s := range l.Segments {
 		if s.Last > index {
@@ -92,8 +92,8 @@ func (l *Line) Behind(index uint64) (list []Segment) {
 	return list
 }
 
-// End is where the archives end: at the last entry of the logs behind the newest full backup, or at that itself. The line must
-// have one.
+// End returns the end of the consecutive log archives after the newest full backup or, if there are none, the end of that backup. The line
+// must have a full backup.
 func (l *Line) End(ctx context.Context, b bucket.Bucket, keys archive.Keys) (Link, error) {
 	full := l.Fulls[len(l.Fulls)-1]
 	name := full.Name
@@ -107,7 +107,7 @@ func (l *Line) End(ctx context.Context, b bucket.Bucket, keys archive.Keys) (Lin
 	return LinkOf(m), nil
 }
 
-// Newest reads the manifests of the last full backup and of the last log archive, as far as they can be used.
+// Newest returns the manifests of the newest full backup and the newest log archive, omitting either if it is missing or unusable.
 func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (list []archive.Manifest, err error) {
 	var names []string
 	if n := len(l.Fulls); n > 0 {
@@ -128,14 +128,14 @@ func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (
 	return list, nil
 }
 
-// Spoilt is a log archive that can't be used.
+// Spoilt is an unusable log archive, with the reason.
 type Spoilt struct {
 	Segment
 	Err error
 }
 
-// Sound is the line without the log archives at the end of a stretch that can't be used, as their manifests tell: only what those have
-// can't be had.
+// Sound returns the line without the unusable log archives at the end of each span, and lists those separately. It checks only their
+// manifests. The entries before them can still be restored.
 func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (sound Line, spoilt []Spoilt, err error) {
 	sound = *l
 	for _, full := range l.Fulls {
@@ -159,7 +159,7 @@ func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 	return sound, spoilt, nil
 }
 
-// unusable reports whether an error speaks against an archive, rather than against the way to it.
+// unusable reports whether err means that the archive itself is damaged or unreadable, as opposed to a failure to reach the destination.
 func unusable(err error) bool {
 	for _, reason := range []error{archive.ErrDamaged, archive.ErrTruncated, archive.ErrFormat, bucket.ErrUnreadable} {
 		if errors.Is(err, reason) {
@@ -169,8 +169,8 @@ func unusable(err error) bool {
 	return false
 }
 
-// Tail is where the log archives end that come before the newest full backup without reaching it; false: there are none, or they do.
-// Who goes on there, and not behind that full backup, leaves no gap.
+// Tail returns the end of the log archives if they stop short of the newest full backup. It reports false if there are none or they reach
+// the backup. An archiver that resumes at the tail, rather than after the backup, leaves no gap.
 func (l *Line) Tail(ctx context.Context, b bucket.Bucket, keys archive.Keys) (tail Link, ok bool, err error) {
 	newest := l.Fulls[len(l.Fulls)-1].Index
 	for i := len(l.Fulls) - 1; i >= 0; i-- {

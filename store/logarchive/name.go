@@ -7,27 +7,27 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Segment is a log archive as its name tells.
+// Segment describes a log archive, as far as a listing shows.
 type Segment struct {
-	Name        string // of the object
-	First, Last uint64 // of its entries
-	Size        int64  // of the object, in bytes
+	Name        string // object name
+	First, Last uint64 // indexes of the first and last entries
+	Size        int64  // object size in bytes
 	archive     archive.Name
 }
 
-// Full is a full backup as its name tells.
+// Full describes a full backup, as far as a listing shows.
 type Full struct {
-	Name      string // of the object
+	Name      string // object name
 	ClusterID string
 	Timeline  string
-	Index     uint64 // of the last entry that it has
+	Index     uint64 // index of the last entry included
 	Size      int64
 }
 
-// TimelineName is how names and manifests write a timeline.
+// TimelineName formats a timeline as it appears in names and manifests.
 func TimelineName(timeline uint64) string { return fmt.Sprintf("%016x", timeline) }
 
-// parse reads an object's name: of a full backup, of a log archive, or neither.
+// parse parses an object's name. It reports false unless it is a valid name of a full backup or log archive.
 func parse(o bucket.Info) (n archive.Name, ok bool) {
 	n, ok = archive.ParseName(o.Name)
 	if n.Kind == archive.Log && (n.First == 0 || n.Index < n.First) {

@@ -12,15 +12,15 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Target is the moment to bring back. The zero value is the last one that is covered.
+// Target is the point to restore. The zero value means the latest point that the archives cover.
 type Target struct {
-	// Index is an entry of the log: the state right after it.
+	// Index selects the state directly after this log entry.
 	Index uint64
-	// Time is a time of the state: what the last entry up to that time, inclusive, left.
+	// Time selects the state after the last entry whose state time is at or before this time.
 	Time time.Time
 }
 
-// String names it as flags do.
+// String describes the target in the terms of the command-line flags.
 func (t Target) String() string {
 	switch {
 	case t.Index != 0:
@@ -31,11 +31,11 @@ func (t Target) String() string {
 	return "the end"
 }
 
-// Request is what to look for at a destination.
+// Request describes what to restore from a destination.
 type Request struct {
-	// ClusterID is required where the destination has archives of more than one cluster.
+	// ClusterID is required if the destination has archives of more than one cluster.
 	ClusterID string
-	// Timeline is 16 hex digits; empty: the newest that had begun by the target.
+	// Timeline is 16 hex digits. If it is empty, the newest timeline that began at or before the target is used.
 	Timeline string
 	Target   Target
 }
@@ -43,20 +43,21 @@ type Request struct {
 // Plan is a full backup and the log archives that lead from there to a target.
 type Plan struct {
 	Full     Full
-	Manifest archive.Manifest // the full backup's
-	Segments []Segment        // behind it, of its timeline
+	Manifest archive.Manifest // manifest of the full backup
+	Segments []Segment        // log archives of the same timeline after the full backup
 	Target   Target
-	Covers   Span // the span that the target is in
+	Covers   Span // the span that contains the target
 }
 
-// ErrNotCovered says that a destination doesn't cover the moment that was asked for.
+// ErrNotCovered means that the archives at a destination do not cover the requested point.
 var ErrNotCovered = errors.New("not covered")
 
-// MakePlan chooses the newest full backup up to the target, and the logs behind it.
+// MakePlan selects the newest full backup at or before the target, and the log archives after it.
 //
-// ErrNotCovered, with what is covered: the target is before the first full backup, behind the end of the logs, or in a gap.
+// It returns ErrNotCovered if the target is before the first full backup, after the last log archive, or in a gap. The message lists the
+// ranges that are covered.
 func MakePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys) (p Plan, err error) {
-	err = again(func() error {
+	err = retryIfMissing(func() error {
 		p, err = makePlan(ctx, b, r, keys)
 		return err
 	})
@@ -86,7 +87,8 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	return Plan{}, errors.Join(fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans)), unread)
 }
 
-// Lines are the timelines to look at, those with a full backup, of one cluster, the newest last. ErrNotCovered: there is none.
+// Lines returns the timelines that match r and have a full backup, oldest first. It returns ErrNotCovered if there are none, and an error
+// if they belong to more than one cluster.
 func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	lines, err := List(ctx, b, r.ClusterID)
 	if err != nil {
@@ -107,13 +109,13 @@ func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	case len(clusters) == 0:
 		return nil, fmt.Errorf("%w: there is no full backup at %s", ErrNotCovered, b)
 	case len(clusters) > 1:
-		return nil, fmt.Errorf("%s has backups of %d clusters (%s): select one with --cluster-id; 'rowlock backup coverage' shows "+
-			"the period that each covers", b, len(clusters), strings.Join(clusters, ", "))
+		return nil, fmt.Errorf("%s has backups of %d clusters (%s): select one with --cluster-id; 'rowlock backup coverage' shows the period that each covers", b, len(clusters), strings.Join(clusters, ", "))
 	}
 	return lines, nil
 }
 
-// plan looks at one timeline; false: none of its full backups is early enough, and the error is what couldn't be read.
+// plan makes a plan within one timeline. It reports false if no usable full backup is early enough, and then err describes any backups that
+// could not be read.
 func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive.Keys) (p Plan, ok bool, err error) {
 	var unread error
 	for i := len(l.Fulls) - 1; i >= 0; i-- {
@@ -128,7 +130,7 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 		if err == nil && (m.Kind != archive.Full || m.Index != f.Index || m.Timeline != f.Timeline) {
 			err = fmt.Errorf("%s: %w: its manifest identifies a different archive", f.Name, ErrCorrupt)
 		}
-		if err != nil { // an earlier one leads there too
+		if err != nil { // an earlier backup can also reach the target
 			unread = errors.Join(unread, err)
 			continue
 		}
@@ -149,8 +151,8 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 	return Plan{}, false, unread
 }
 
-// begin is the first moment that a full backup covers, by what Spans tells, if its state had no time yet. Such a backup has only
-// the clock of whoever made it, which may be later than that of the first entries behind it. Zero: the state had a time.
+// begin returns the first time that a full backup without a state time covers, consistently with Spans. Such a backup has only its
+// creator's clock, which may be later than the times of the entries after it. begin returns the zero time if the backup has a state time.
 func (l *Line) begin(ctx context.Context, b bucket.Bucket, f Full, m archive.Manifest, keys archive.Keys) (time.Time, error) {
 	if m.StateTime.UnixMicro() > 0 {
 		return time.Time{}, nil
@@ -164,7 +166,7 @@ func (l *Line) begin(ctx context.Context, b bucket.Bucket, f Full, m archive.Man
 	return time.Time{}, err
 }
 
-// check makes sure that the logs reach the target.
+// check sets p.Covers, and returns an error unless the log archives reach the target.
 func (p *Plan) check(ctx context.Context, b bucket.Bucket, l *Line, keys archive.Keys) error {
 	spans, err := l.spans(ctx, b, keys)
 	if err != nil {
@@ -181,8 +183,7 @@ func (p *Plan) check(ctx context.Context, b bucket.Bucket, l *Line, keys archive
 	case !t.Time.IsZero() && p.Covers.To.Time.IsZero():
 		return errors.New(p.Covers.Problem)
 	case t == (Target{}) && p.Covers.Problem != "":
-		return fmt.Errorf("%w: the latest changes at %s cannot be restored, %s: "+
-			"--to-index %d is the last restorable point", ErrNotCovered, b, p.Covers.Problem, p.Covers.To.Index)
+		return fmt.Errorf("%w: the latest changes at %s cannot be restored, %s: --to-index %d is the last restorable point", ErrNotCovered, b, p.Covers.Problem, p.Covers.To.Index)
 	case !t.Time.IsZero() && t.Time.After(p.Covers.To.Time):
 	default:
 		return nil
@@ -190,7 +191,7 @@ func (p *Plan) check(ctx context.Context, b bucket.Bucket, l *Line, keys archive
 	return fmt.Errorf("%w: the archives at %s don't reach %s: they cover %s", ErrNotCovered, b, t, describe(spans))
 }
 
-// describe tells what is covered in words.
+// describe formats spans for an error message.
 func describe(spans []Span) string {
 	if len(spans) == 0 {
 		return "nothing"

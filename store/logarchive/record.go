@@ -24,13 +24,13 @@ type Entry struct {
 const (
 	recordHead = 8 + 8 + 1 + 4
 	recordCRC  = 4
-	// maxData is far above what an entry of the log carries, in bytes.
+	// maxData is the size limit of an entry's data in bytes. Real entries are much smaller.
 	maxData = 16 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrCorrupt says that the body of a log archive isn't what was written.
+// ErrCorrupt means that a log archive differs from what was written.
 var ErrCorrupt = errors.New("the log archive is damaged")
 
 // appendRecord encodes an entry.
@@ -44,12 +44,12 @@ func appendRecord(b []byte, e Entry) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// recordReader decodes what appendRecord wrote.
+// recordReader decodes the records that appendRecord encodes.
 type recordReader struct{ r *bufio.Reader }
 
 func newRecordReader(r io.Reader) *recordReader { return &recordReader{bufio.NewReader(r)} }
 
-// next returns the next entry, whose data is the caller's own. io.EOF: there is none. ErrCorrupt: it isn't what was written.
+// next returns the next entry, whose data the caller may retain. It returns io.EOF at the end, and ErrCorrupt if the record is damaged.
 func (r *recordReader) next() (Entry, error) {
 	var head [recordHead]byte
 	n, err := io.ReadFull(r.r, head[:])
@@ -57,7 +57,7 @@ func (r *recordReader) next() (Entry, error) {
 		return Entry{}, io.EOF
 	}
 	if err != nil {
-		return Entry{}, broken("a record's head", err)
+		return Entry{}, readError("a record header", err)
 	}
 	e := Entry{Index: binary.BigEndian.Uint64(head[:]), Term: binary.BigEndian.Uint64(head[8:]), Type: raft.LogType(head[16])}
 	size := binary.BigEndian.Uint32(head[17:])
@@ -66,7 +66,7 @@ func (r *recordReader) next() (Entry, error) {
 	}
 	rest := make([]byte, size+recordCRC)
 	if _, err := io.ReadFull(r.r, rest); err != nil {
-		return Entry{}, broken(fmt.Sprintf("entry %d", e.Index), err)
+		return Entry{}, readError(fmt.Sprintf("entry %d", e.Index), err)
 	}
 	e.Data = rest[:size:size]
 	sum := crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, e.Data)
@@ -76,21 +76,21 @@ func (r *recordReader) next() (Entry, error) {
 	return e, nil
 }
 
-// broken tells a body that ends too soon from one that can't be read.
-func broken(what string, err error) error {
+// readError returns ErrCorrupt if err means that the body ended early, and a read error otherwise.
+func readError(what string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends within %s", ErrCorrupt, what)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-// digest makes of entries what the manifest of an archive that has them, and no others, says of its plain body.
+// digest computes the Body.PlainSHA256 that an archive of exactly the added entries would have.
 type digest struct {
 	hash    hash.Hash
 	scratch []byte
 }
 
-// add takes the next entry.
+// add adds the next entry.
 func (d *digest) add(e Entry) {
 	if d.hash == nil {
 		d.hash = sha256.New()
@@ -99,5 +99,5 @@ func (d *digest) add(e Entry) {
 	d.hash.Write(d.scratch)
 }
 
-// sum is the digest, as manifests have it. There must have been an entry.
+// sum returns the digest in hex. At least one entry must have been added.
 func (d *digest) sum() string { return hex.EncodeToString(d.hash.Sum(nil)) }

@@ -48,7 +48,7 @@ func equalEntries(a, b []Entry) bool {
 	})
 }
 
-// TestRecordsAreWholeOrRefused: every cut but those between two records, and every flipped bit, is noticed.
+// TestRecordsAreWholeOrRefused checks that flipped bits are detected, as is truncation anywhere except between two records.
 func TestRecordsAreWholeOrRefused(t *testing.T) {
 	want := someEntries(5, 9)
 	b := records(want)
@@ -76,7 +76,7 @@ func TestRecordsAreWholeOrRefused(t *testing.T) {
 	}
 }
 
-// FuzzRecords: whatever is read encodes to the same bytes.
+// FuzzRecords checks that decoded entries encode to the same bytes.
 func FuzzRecords(f *testing.F) {
 	f.Add(records(someEntries(1, 3)))
 	f.Add([]byte{})

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxSegment bounds the plain body of a log archive that is read, in bytes: far above what is written.
+// maxSegment is the size limit in bytes of the plain body when a log archive is read. Real archives are much smaller.
 const maxSegment = 256 << 20
 
 // ReadManifest reads and checks the manifest of an object.
@@ -30,7 +30,7 @@ func ReadManifest(ctx context.Context, b bucket.Bucket, name string, keys archiv
 	return r.Manifest(), nil
 }
 
-// readSegment reads all of a log archive, and holds it against its name and its manifest. What it returns is sound.
+// readSegment reads a whole log archive, and verifies it against its name and its manifest.
 func readSegment(ctx context.Context, b bucket.Bucket, s Segment, keys archive.Keys) (m archive.Manifest, entries []Entry, err error) {
 	o, err := b.Open(ctx, s.Name)
 	if err != nil {
@@ -42,7 +42,7 @@ func readSegment(ctx context.Context, b bucket.Bucket, s Segment, keys archive.K
 		return m, nil, fmt.Errorf("%s: %w", s.Name, err)
 	}
 	m = r.Manifest()
-	if err := s.agrees(m); err != nil {
+	if err := s.checkManifest(m); err != nil {
 		return m, nil, fmt.Errorf("%s: %w", s.Name, err)
 	}
 	body, err := r.Body()
@@ -56,21 +56,20 @@ func readSegment(ctx context.Context, b bucket.Bucket, s Segment, keys archive.K
 	return m, entries, nil
 }
 
-// agrees holds a manifest against the name of its object.
-func (s Segment) agrees(m archive.Manifest) error {
+// checkManifest checks that m matches the object's name and is consistent.
+func (s Segment) checkManifest(m archive.Manifest) error {
 	switch {
 	case m.Name() != s.archive:
 		return fmt.Errorf("%w: its manifest identifies it as %s", ErrCorrupt, m.Name())
 	case m.PrevIndex != m.FirstIndex-1 || m.Entries != m.Index-m.PrevIndex:
-		return fmt.Errorf("%w: its manifest counts %d entries "+
-			"from %d to %d after %d", ErrCorrupt, m.Entries, m.FirstIndex, m.Index, m.PrevIndex)
+		return fmt.Errorf("%w: its manifest counts %d entries from %d to %d after %d", ErrCorrupt, m.Entries, m.FirstIndex, m.Index, m.PrevIndex)
 	case m.Body.PlainSize > maxSegment:
 		return fmt.Errorf("%w: its manifest claims %d bytes", ErrCorrupt, m.Body.PlainSize)
 	}
 	return nil
 }
 
-// readEntries reads a body to its end, where its digest is checked.
+// readEntries decodes all entries of a body. Reading to the end also verifies the body's digest.
 func readEntries(body io.Reader, m archive.Manifest) ([]Entry, error) {
 	at := Link{Index: m.PrevIndex, Term: m.PrevTerm}
 	r := newRecordReader(io.LimitReader(body, maxSegment+1))
@@ -83,23 +82,22 @@ func readEntries(body io.Reader, m archive.Manifest) ([]Entry, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := follows(at, e); err != nil {
+		if err := checkFollows(at, e); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
-		at.pass(e)
+		at.advance(e)
 		entries = append(entries, e)
 	}
 	if at.Index != m.Index || at.Term != m.Term {
-		return nil, fmt.Errorf("%w: it ends with entry %d of term %d, "+
-			"but its manifest says %d of term %d", ErrCorrupt, at.Index, at.Term, m.Index, m.Term)
+		return nil, fmt.Errorf("%w: it ends with entry %d of term %d, but its manifest says %d of term %d", ErrCorrupt, at.Index, at.Term, m.Index, m.Term)
 	}
 	return entries, nil
 }
 
-// sum is what tells an entry from another with its index.
+// sum returns a checksum that distinguishes e from other entries with the same index.
 func sum(e Entry) uint64 {
 	return e.Term<<32 ^ uint64(crc32.Update(crc32.Checksum([]byte{byte(e.Type)}, castagnoli), castagnoli, e.Data))
 }
 
-// timeOf is a state time as manifests have it.
+// timeOf converts a state time to the form that manifests use.
 func timeOf(t task.Time) time.Time { return time.UnixMicro(t).UTC() }

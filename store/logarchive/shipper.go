@@ -11,17 +11,17 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// batchBytes is about how much plain log goes into one archive.
+// batchBytes is the approximate uncompressed size limit of a log archive.
 const batchBytes = 16 << 20
 
-// Log reads a log back as it was executed. It hands the entries behind a link to take, in their order, until those of bytes have
-// been handed over or there are no more. What take keeps of the data is its own; its error ends the reading, and is returned as it is.
+// Log reads applied log entries. It calls take for each entry after behind, in order, until the entries total the given number of bytes or
+// the log ends. take may retain the data. If take returns an error, Log stops and returns it unchanged.
 type Log func(ctx context.Context, behind Link, bytes int, take func(Entry) error) error
 
-// Has reports whether the log has the entries that an archive has, and no others: another history may have the same indexes and
-// terms.
+// Has reports whether the log contains exactly the entries of the archive that m describes. It compares their contents, because another
+// history can have the same indexes and terms.
 //
-// ErrGap: the log ends before the archive does. The other errors are the log's.
+// Has returns ErrGap if the log ends before the archive does. Other errors come from the log.
 func (l Log) Has(ctx context.Context, m archive.Manifest) (bool, error) {
 	var body digest
 	size, last := int64(0), m.PrevIndex
@@ -38,13 +38,13 @@ func (l Log) Has(ctx context.Context, m archive.Manifest) (bool, error) {
 		return body.sum() == m.Body.PlainSHA256, nil
 	case err != nil:
 		return false, err
-	case size > 0 && size >= m.Body.PlainSize: // the archive hasn't so much
+	case size > 0 && size >= m.Body.PlainSize: // the log's entries are larger than the archive
 		return false, nil
 	}
-	return false, fmt.Errorf("%w: entry %d isn't reached", ErrGap, m.Index)
+	return false, fmt.Errorf("%w: the log ends before entry %d", ErrGap, m.Index)
 }
 
-// Shipper archives a log at a destination, one archive behind the other.
+// Shipper writes a log to a destination as a chain of archives.
 type Shipper struct {
 	To      bucket.Bucket
 	Options archive.Options
@@ -57,7 +57,7 @@ type Object struct {
 	Size     int64 // in bytes
 }
 
-// Collect reads what comes behind an end of the chain, as much as one archive gets. That may be nothing. The errors are the log's.
+// Collect reads up to one archive's worth of entries after end. The batch may be empty. Errors from the log are returned unchanged.
 func (s *Shipper) Collect(ctx context.Context, end Link) (*Batch, error) {
 	b, err := NewBatch(end, s.Options)
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Shipper) Collect(ctx context.Context, end Link) (*Batch, error) {
 	return b, nil
 }
 
-// Put writes what was collected as one object, with a manifest to which about adds whose it is. The batch is of no more use.
+// Put seals b with about (see Batch.Seal) and writes it to the destination. The batch must not be used afterwards.
 func (s *Shipper) Put(ctx context.Context, b *Batch, about archive.Manifest) (Object, error) {
 	object, m, err := b.Seal(about)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// logOf is a log with entries of these data, from index 1 on.
+// logOf returns a Log whose entries have the given data, starting at index 1.
 func logOf(data ...string) Log {
 	return func(_ context.Context, behind Link, bytes int, take func(Entry) error) error {
 		for i := behind.Index; i < uint64(len(data)) && bytes > 0; i++ {
@@ -21,7 +21,7 @@ func logOf(data ...string) Log {
 	}
 }
 
-// TestLogHas holds an archive against logs of its own history, of others, and of one that ends too soon.
+// TestLogHas compares an archive with a log of the same history, logs of other histories, and a log that is too short.
 func TestLogHas(t *testing.T) {
 	s := Shipper{Log: logOf("one", "two", "three")}
 	b, err := s.Collect(t.Context(), Link{Index: 1})

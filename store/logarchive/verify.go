@@ -12,25 +12,24 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Verified is a log archive that was read to its end.
+// Verified describes a log archive that passed Verify.
 type Verified struct {
 	Manifest archive.Manifest
-	// Before is the archive that it follows, a log's or a full backup; empty: that isn't at the destination (any more).
+	// Before is the name of the preceding log archive or full backup. It is empty if the destination does not have it.
 	Before string
 }
 
-// Verify proves a log archive: container, signature, digests, each entry's checksum, that the entries adjoin and can be decoded, and
-// that the archive which it follows, if it is there, is the one that it was written behind. What comes of executing the entries only
-// a replay tells.
+// Verify checks a log archive: its container, signature and digests, and that its entries are consecutive, intact and decodable. If the
+// destination has the preceding archive, Verify also checks that it matches. It does not apply the entries; only a replay does.
 //
-// The errors of archive, ErrCorrupt, ErrDiverged: it isn't to be trusted. Others are of reading.
+// ErrCorrupt, ErrDiverged and the errors of package archive mean that the archive cannot be trusted. Other errors are read errors.
 func Verify(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys) (v Verified, err error) {
 	m, err := ReadManifest(ctx, b, name, keys)
 	if err != nil {
 		return v, err
 	}
 	n, ok := archive.ParseName(name)
-	if !ok { // a copy that is called something else
+	if !ok { // a renamed copy
 		n = m.Name()
 	}
 	m, entries, err := readSegment(ctx, b, Segment{Name: name, archive: n}, keys)
@@ -46,14 +45,14 @@ func Verify(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys
 		}
 	}
 	v.Manifest = m
-	if v.Before, err = before(ctx, b, m, keys); err != nil {
+	if v.Before, err = findPredecessor(ctx, b, m, keys); err != nil {
 		return v, fmt.Errorf("%s: %w", name, err)
 	}
 	return v, nil
 }
 
-// before finds the archive that one follows.
-func before(ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archive.Keys) (string, error) {
+// findPredecessor returns the name of the archive that m follows, or "" if the destination does not have it.
+func findPredecessor(ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archive.Keys) (string, error) {
 	lines, err := List(ctx, b, m.ClusterID)
 	if err != nil {
 		return "", err
@@ -78,12 +77,11 @@ func before(ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archi
 	for _, name := range names {
 		p, err := ReadManifest(ctx, b, name, keys)
 		switch {
-		case errors.Is(err, bucket.ErrNotFound): // written again with what follows
+		case errors.Is(err, bucket.ErrNotFound): // merged into a larger archive since the listing
 		case err != nil:
 			other = errors.Join(other, err)
 		case m.PrevTerm != 0 && p.Term != m.PrevTerm || m.PrevSHA256 != "" && p.Body.PlainSHA256 != m.PrevSHA256:
-			other = errors.Join(other, fmt.Errorf("%w: %s ends where it begins, "+
-				"but is not the archive that it was written after", ErrDiverged, name))
+			other = errors.Join(other, fmt.Errorf("%w: %s ends where it begins, but is not the archive that it was written after", ErrDiverged, name))
 		default:
 			return name, nil
 		}
