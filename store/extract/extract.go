@@ -15,29 +15,29 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ErrKind refuses an archive that has no state, but a part of the log.
+// ErrKind means that the archive is a log archive, which contains no state.
 var ErrKind = errors.New("it is a log archive: tasks can only be extracted from a full backup")
 
-// Options say how to open an archive. Both may be left out.
+// Options configures Open. All fields are optional.
 type Options struct {
-	// Dir is where the temporary directory is made, which takes as much as the plain body; "": the system's.
+	// Dir is the parent of the temporary directory, which needs space for the unpacked body. Empty means the system's default.
 	Dir string
-	// Progress is told how many of the plain body's bytes have been copied.
+	// Progress is called with the number of bytes unpacked so far.
 	Progress func(done, total int64)
 }
 
-// Source is a state that was copied out of an archive.
+// Source is a temporary copy of the state in a backup.
 type Source struct {
 	at      time.Time
 	dir     string
-	remove  func() error // the directory
+	remove  func() error // removes dir
 	store   *store.Store
 	view    *store.View
 	catalog *store.Catalog
 }
 
-// Open copies the state out of an archive and verifies all of it: the digests of the manifest, and each checksum of the state file.
-// The caller closes the Source, which removes the copy.
+// Open unpacks the state from an archive, and verifies the manifest's digests and every checksum of the state file. The caller must close
+// the Source to remove the copy.
 func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err error) {
 	if r.Manifest().Kind != archive.Full {
 		return nil, ErrKind
@@ -53,8 +53,8 @@ func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err err
 	return s.open()
 }
 
-// OpenState takes a state file that was made of a backup, of the given state time, and verifies it. It stays the caller's, who must
-// not use it before the Source is closed, and removes it.
+// OpenState verifies and opens a state file that was built from a backup. at is its state time. The caller still owns the file and is
+// responsible for removing it, but must not use it until the Source is closed.
 func OpenState(path string, at time.Time) (*Source, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), "extract-*")
 	if err != nil {
@@ -100,26 +100,27 @@ func (s *Source) Close() error {
 	return errors.Join(err, s.remove())
 }
 
-// StateTime is the moment of the state.
+// StateTime returns the time of the state.
 func (s *Source) StateTime() time.Time { return s.at }
 
-// Index is the last entry of the log that the state has.
+// Index returns the index of the last log entry that the state includes.
 func (s *Source) Index() uint64 { return s.view.Position().Index }
 
-// Selection says which tasks are meant. All that is given must be true of a task.
+// Selection selects tasks. A task must satisfy every field that is set.
 type Selection struct {
-	// IDs are looked up; nil: all tasks are gone through.
+	// IDs lists the tasks to look up. If it is nil, all tasks are scanned.
 	IDs    []task.ID
 	Queue  string
 	Kind   string
-	States []task.State // none: all live ones, or with IDs any
-	// Match decides about a task that the rest selects; nil: yes. NeedsPayload says that it looks at payloads.
+	States []task.State // if empty, all live states, or any state if IDs is set
+	// Match filters the tasks that the other fields select. It may be nil. NeedsPayload must be set if Match reads payloads.
 	Match        func(t *task.Task) (bool, error)
 	NeedsPayload bool
 }
 
-// Tasks gives fn the selected tasks with their payloads, and stops with its error: live ones by ID, then finished ones in the order
-// in which they finished; with IDs in the order of these. missing are the IDs of which there is no task.
+// Tasks calls fn for each selected task, including its payload, and stops at the first error. It visits live tasks by ID, and then each
+// queue's finished tasks in the order in which they finished. If sel.IDs is set, it uses that order instead, and returns the IDs that were
+// not found.
 func (s *Source) Tasks(ctx context.Context, sel Selection, fn func(t *task.Task) error) (missing []task.ID, err error) {
 	take := func(t *task.Task) error {
 		if err := ctx.Err(); err != nil {
@@ -162,7 +163,7 @@ func (s *Source) Tasks(ctx context.Context, sel Selection, fn func(t *task.Task)
 	return nil, nil
 }
 
-// wants reports whether one of the states is of a sort.
+// wants reports whether sort is true for any of the selected states.
 func (sel *Selection) wants(sort func(task.State) bool) bool {
 	for _, st := range sel.States {
 		if sort(st) {

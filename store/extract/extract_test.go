@@ -17,14 +17,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// world is a state with tasks of all lives, and an archive of it.
-type world struct {
+// driver applies commands to a state machine.
+type driver struct {
 	t *testing.T
 	m *task.Machine
 	n uint64
 }
 
-func (w *world) apply(c task.Command) task.Result {
+func (w *driver) apply(c task.Command) task.Result {
 	w.t.Helper()
 	w.n++
 	entry := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: 1_700_000_000_000_000 + int64(w.n)}), c)
@@ -40,11 +40,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// build makes task 1 completed, 2 a dead letter of queue dead, 3 running, 4 pending with a large payload, 5 scheduled, 6 cancelled and 7
-// cancelled and deleted.
+// build returns a state in which task 1 is completed, 2 is a dead letter in queue dead, 3 is running, 4 is pending with a large payload, 5
+// is scheduled, 6 is cancelled, and 7 is cancelled and deleted.
 func build(t *testing.T) *task.Machine {
 	t.Helper()
-	w := &world{t: t, m: task.NewMachine()}
+	w := &driver{t: t, m: task.NewMachine()}
 	w.apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	w.apply(&task.SetQueue{Queue: "q", Fields: task.FieldDeadLetterQueue, Settings: task.QueueSettings{DeadLetterQueue: "dead"}})
 	w.apply(&task.OpenSession{Worker: "w1", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
@@ -100,7 +100,7 @@ func openBytes(b []byte, temp string) (*extract.Source, error) {
 	return extract.Open(context.Background(), r, extract.Options{Dir: temp})
 }
 
-func TestTasks(t *testing.T) {
+func TestTasksMatchSelection(t *testing.T) {
 	m := build(t)
 	temp := t.TempDir()
 	s, err := openBytes(pack(t, m, archive.Full), temp)
@@ -150,8 +150,8 @@ func TestTasks(t *testing.T) {
 	}
 }
 
-// TestRefused opens what isn't a sound full backup: it is refused, and nothing is left behind.
-func TestRefused(t *testing.T) {
+// TestOpenRejectsUnusableArchives checks that a log archive or a damaged backup is rejected, and leaves no temporary files.
+func TestOpenRejectsUnusableArchives(t *testing.T) {
 	good := pack(t, build(t), archive.Full)
 	flipped := bytes.Clone(good)
 	flipped[len(good)/2] ^= 4

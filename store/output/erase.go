@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// sweepPart is how many tasks are asked about at a time.
+// sweepPart is the number of tasks that Sweep checks at a time.
 const sweepPart = 256
 
-// Sweep overwrites the output of tasks that aren't there any more. gone tells which of some tasks these are.
+// Sweep overwrites the output of tasks that no longer exist. gone returns the subset of the given tasks that no longer exist.
 func (s *Store) Sweep(ctx context.Context, gone func(ctx context.Context, tasks []uint64) ([]uint64, error)) error {
 	s.mu.RLock()
 	all := slices.Clone(s.segments)
@@ -37,11 +37,11 @@ func (s *Store) Sweep(ctx context.Context, gone func(ctx context.Context, tasks 
 	return nil
 }
 
-// tasks are those that a segment has records of, sorted.
+// tasks returns the sorted IDs of the tasks that have records in a segment.
 func (s *Store) tasks(in *segment) (tasks []uint64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !slices.Contains(s.segments, in) { // it has been removed
+	if !slices.Contains(s.segments, in) { // the segment has been removed
 		return nil, nil
 	}
 	err = in.each(func(_ int, e entry) error {
@@ -54,7 +54,7 @@ func (s *Store) tasks(in *segment) (tasks []uint64, err error) {
 	return slices.Compact(tasks), err
 }
 
-// erase overwrites the records of some tasks, which are sorted, and then takes them out of the index.
+// erase overwrites the records of tasks, which must be sorted, and marks them as erased in the index.
 func (s *Store) erase(in *segment, tasks []uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

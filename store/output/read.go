@@ -10,28 +10,30 @@ import (
 // Query selects records of a task.
 type Query struct {
 	Task    uint64
-	Attempt uint32 // 0: all
-	// Token and Sequence are those of the record behind which to begin; zeros: with the first.
+	Attempt uint32 // 0 selects all attempts
+	// Token and Sequence identify the record after which to start. Zeros start at the first record.
 	Token    uint64
 	Sequence uint32
-	// Bytes is how much data to return at most, the first record aside; with Last the last records are returned, else the first.
+	// Bytes limits the data returned, except that at least one record is returned. If Last is set, the last records are returned instead of
+	// the first.
 	Bytes int
 	Last  bool
-	// Since is a time before which the task has written nothing.
+	// Since is a time before which the task wrote no output. Older segments are skipped.
 	Since time.Time
 }
 
-// found is a record in its segment.
-type found struct {
+// match is a record that a query selects, with its segment.
+type match struct {
 	entry
 	in *segment
 }
 
-// Read returns records in the order in which they were written, each once, and whether there are more. Damaged ones are left out.
+// Read returns the selected records, ordered by lease and sequence number and without duplicates, and reports whether there are more. It
+// omits damaged records.
 func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	var all []found
+	var all []match
 	for _, segment := range s.segments {
 		if segment.until.Before(q.Since) {
 			continue
@@ -40,9 +42,10 @@ func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 			return nil, false, err
 		}
 	}
-	// A worker that got no answer sends a record again, and another may go on writing under an earlier lease.
-	slices.SortStableFunc(all, func(a, b found) int { return a.compare(b.key) })
-	all = slices.CompactFunc(all, func(a, b found) bool { return a.compare(b.key) == 0 })
+	// Records can be duplicated, because a worker resends them if it gets no response. They can also be out of order, because a worker with
+	// an earlier lease may still be writing.
+	slices.SortStableFunc(all, func(a, b match) int { return a.compare(b.key) })
+	all = slices.CompactFunc(all, func(a, b match) bool { return a.compare(b.key) == 0 })
 	all, more = page(all, q.Bytes, q.Last)
 	for _, f := range all {
 		data, err := f.in.read(f.entry)
@@ -54,8 +57,8 @@ func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 	return records, more, nil
 }
 
-// page returns the first records, or the last, that have so many bytes together, and at least one.
-func page(all []found, bytes int, last bool) ([]found, bool) {
+// page returns the first or last records whose data fits in bytes, but at least one, and reports whether any were left out.
+func page(all []match, bytes int, last bool) ([]match, bool) {
 	for n := range all {
 		at := n
 		if last {
@@ -72,12 +75,12 @@ func page(all []found, bytes int, last bool) ([]found, bool) {
 	return all, false
 }
 
-// find adds the records of the segment that a query selects.
-func (s *segment) find(all []found, q *Query) ([]found, error) {
+// find appends the segment's records that q selects to all.
+func (s *segment) find(all []match, q *Query) ([]match, error) {
 	behind := key{task: q.Task, token: q.Token, sequence: q.Sequence}
 	add := func(e entry) {
 		if e.size > 0 && (q.Attempt == 0 || e.attempt == q.Attempt) {
-			all = append(all, found{e, s})
+			all = append(all, match{e, s})
 		}
 	}
 	if !s.sealed {

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// A file is magic, records, and once it is sealed their index and a trailer. All numbers are big-endian.
+// A segment file consists of magic and the records, followed by an index and a trailer once it is sealed. Integers are big-endian.
 //
-//	record:  checksum of what follows (4) | bytes of data (4) | key (24) | data
-//	index:   for each record, sorted: key (24) | offset (4) | bytes of data (4); no bytes: the record was erased
-//	trailer: checksum of what follows (4) | records (4) | offset of the index (8) | time of the last record (8) | sealMagic (8)
+//	record:  checksum of the rest (4) | data size (4) | key (24) | data
+//	index:   for each record, sorted by key: key (24) | offset (4) | data size (4), which is 0 if the record was erased
+//	trailer: checksum of the rest (4) | record count (4) | offset of the index (8) | time of the last record (8) | sealMagic (8)
 //
 // The key is task (8), token (8), attempt (4) and sequence (4). Task 0 marks an erased record.
 const (
@@ -26,16 +26,16 @@ const (
 	headerSize  = 32
 	entrySize   = 32
 	trailerSize = 32
-	// indexPart is how many entries of an index are read at a time.
+	// indexPart is the number of index entries that are read at a time.
 	indexPart = 512
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errDamaged means that a record isn't what was written.
+// errDamaged means that a record differs from what was written.
 var errDamaged = errors.New("output: a record is damaged")
 
-// key says whose record it is, and orders them: by task, lease and sequence.
+// key identifies a record. Keys are ordered by task, lease token and sequence number.
 type key struct {
 	task, token       uint64
 	attempt, sequence uint32
@@ -59,20 +59,20 @@ func readKey(b []byte) key {
 	}
 }
 
-// entry is a record's place.
+// entry is an index entry, which locates a record.
 type entry struct {
 	key
 	offset uint32
-	size   uint32 // of its data; 0: it was erased
+	size   uint32 // size of the data, or 0 if the record was erased
 }
 
-// segment is one file.
+// segment is an open segment file.
 type segment struct {
 	file  *os.File
-	end   int64     // behind the last record
-	size  int64     // of the file
+	end   int64     // offset after the last record
+	size  int64     // file size
 	until time.Time // when the last record was written
-	// entries are the index of a segment that isn't sealed, in the order of the file; count is the length of one that is.
+	// entries is the index of an unsealed segment, in file order. count is the number of index entries of a sealed segment.
 	entries []entry
 	count   int
 	sealed  bool
@@ -89,8 +89,8 @@ func createSegment(path string) (*segment, error) {
 	return &segment{file: file, end: int64(len(magic)), size: int64(len(magic)), until: time.Now()}, nil
 }
 
-// openSegment opens a file. Behind a record that was cut short, as by a crash, there are no more. What is no segment counts as one
-// without records: it goes when its time has come.
+// openSegment opens a segment file. It ignores everything from the first incomplete record on, which a crash can leave. A file that is not
+// a segment is treated as an empty one, and is removed when it expires.
 func openSegment(path string) (*segment, error) {
 	file, err := os.OpenFile(path, os.O_RDWR, 0o600)
 	if err != nil {
@@ -148,7 +148,7 @@ func (s *segment) scan() error {
 	return nil
 }
 
-// parse reads the record at the beginning of b.
+// parse decodes and verifies the record at the start of b.
 func parse(b []byte) (k key, size int, ok bool) {
 	if len(b) < headerSize {
 		return k, 0, false
@@ -160,7 +160,7 @@ func parse(b []byte) (k key, size int, ok bool) {
 	return readKey(b[8:]), size, true
 }
 
-// record is what a record is in the file.
+// record returns the encoding of a record.
 func record(k key, data []byte) []byte {
 	b := make([]byte, 4, headerSize+len(data))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(data)))
@@ -169,7 +169,7 @@ func record(k key, data []byte) []byte {
 	return b
 }
 
-// append writes a record. One that fails leaves nothing behind that counts.
+// append writes a record. After a failure, any partial data is ignored and later overwritten.
 func (s *segment) append(k key, data []byte, now time.Time) error {
 	b := record(k, data)
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
@@ -181,7 +181,7 @@ func (s *segment) append(k key, data []byte, now time.Time) error {
 	return nil
 }
 
-// seal writes the index. A segment for which there is no room keeps it in memory.
+// seal writes the index and the trailer. If that fails, for example on a full disk, the index stays in memory.
 func (s *segment) seal() error {
 	sorted := slices.Clone(s.entries)
 	slices.SortStableFunc(sorted, func(a, b entry) int { return a.compare(b.key) })
@@ -202,14 +202,14 @@ func (s *segment) seal() error {
 		return errors.Join(err, s.file.Truncate(s.end))
 	}
 	s.size = s.end + int64(len(b))
-	if err := s.file.Truncate(s.size); err != nil { // what a failed write may have left behind
+	if err := s.file.Truncate(s.size); err != nil { // remove any remains of a failed append
 		return err
 	}
 	s.count, s.sealed, s.entries = len(sorted), true, nil
 	return nil
 }
 
-// index returns entries of a sealed segment, from one on.
+// index reads up to most index entries of a sealed segment, starting at position from.
 func (s *segment) index(from, most int) ([]entry, error) {
 	b := make([]byte, min(most, s.count-from)*entrySize)
 	if _, err := s.file.ReadAt(b, s.end+int64(from)*entrySize); err != nil {

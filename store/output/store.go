@@ -14,40 +14,41 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Config is what a Store needs to know.
+// Config configures a Store.
 type Config struct {
-	// Dir has the segments and nothing else. It is made if it isn't there.
+	// Dir is a directory that contains only the segments. It is created if necessary.
 	Dir string
-	// Bytes is how large all segments together may be, and Age how long a record is kept at most.
+	// Bytes limits the total size of the segments. Age is how long a segment is kept after its last record.
 	Bytes int64
 	Age   time.Duration
-	// Space tells of the disk what is free and what must stay free for the log and the state; see disk.Room. Zeros: that can't be told.
+	// Space returns the disk's free and total bytes, and the reserve for the log and the state; see disk.Room. It returns zeros if they are
+	// unknown.
 	Space  func() (free, total, reserve uint64)
 	Logger *slog.Logger
 	Now    func() time.Time
 }
 
 const (
-	// segments is into how many parts what is kept is divided: so much of it goes at a time.
+	// segments is the number of segments into which Config.Bytes is divided. Output is removed one segment at a time.
 	segments                 = 16
 	minSegment, largeSegment = 64 << 10, 16 << 20
-	// spaceAge is how long a look at the disk is good for.
+	// spaceAge is how long a measurement of the free space is cached.
 	spaceAge = time.Second
 	suffix   = ".output"
 )
 
-// Store has the output that a member keeps.
+// Store holds the task output of one member.
 type Store struct {
 	config Config
 
-	mu       sync.RWMutex // guards what follows, and the segments
-	segments []*segment   // the oldest first; the last one is written
-	next     uint64       // number of the next segment
-	looked   time.Time    // at the disk
-	full     bool         // as it was then
+	mu        sync.RWMutex // guards the fields below and the contents of the segments
+	segments  []*segment   // oldest first; records are appended to the last
+	next      uint64       // number of the next segment
+	checkedAt time.Time    // when the free space was last measured
+	full      bool         // whether the disk was too full at checkedAt
 }
 
-// Open opens what is there.
+// Open opens the segments in c.Dir.
 func Open(c Config) (*Store, error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the output directory: %w", err)
@@ -88,9 +89,9 @@ func (s *Store) Close() error {
 	return errors.Join(errs...)
 }
 
-// Record is a piece of what an attempt wrote.
+// Record is a piece of an attempt's output.
 type Record struct {
-	// Task and Token are the lease's; Attempt is which attempt it is, and Sequence counts the lease's records.
+	// Task and Token identify the lease. Attempt is the attempt number, and Sequence numbers the records of the lease.
 	Task, Token       uint64
 	Attempt, Sequence uint32
 	Data              []byte
@@ -98,12 +99,12 @@ type Record struct {
 
 func (r *Record) key() key { return key{r.Task, r.Token, r.Attempt, r.Sequence} }
 
-// Append keeps a record. disk.ErrNoSpace: there is no room for any.
+// Append stores a record. It returns disk.ErrNoSpace if the disk is too full for any output.
 func (s *Store) Append(r *Record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.config.Now()
-	if s.makeRoom(now); s.full {
+	if s.freeSpace(now); s.full {
 		return disk.ErrNoSpace
 	}
 	for s.size()+headerSize+int64(len(r.Data)) > s.config.Bytes && len(s.segments) > 1 {
@@ -122,7 +123,7 @@ func (s *Store) Append(r *Record) error {
 	return nil
 }
 
-// last is the segment to write to. The caller holds mu.
+// last returns the segment to append to, creating it if necessary. The caller must hold s.mu.
 func (s *Store) last() (*segment, error) {
 	if n := len(s.segments); n > 0 && !s.segments[n-1].sealed && s.segments[n-1].end < largeSegment {
 		return s.segments[n-1], nil
@@ -142,7 +143,7 @@ func (s *Store) seal(segment *segment) {
 	}
 }
 
-// size is what all segments take. The caller holds mu.
+// size returns the total size of the segments. The caller must hold s.mu.
 func (s *Store) size() (bytes int64) {
 	for _, segment := range s.segments {
 		bytes += segment.size
@@ -150,7 +151,7 @@ func (s *Store) size() (bytes int64) {
 	return bytes
 }
 
-// Bytes is what all records take on the disk.
+// Bytes returns the total size of the segment files.
 func (s *Store) Bytes() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -166,7 +167,7 @@ func (s *Store) dropOldest() {
 	}
 }
 
-// Tend removes what is too old, and gives way where the disk is short of room. Call it now and then.
+// Tend removes expired output, and more if the disk is low on space. It should be called periodically.
 func (s *Store) Tend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,16 +175,17 @@ func (s *Store) Tend() {
 	for len(s.segments) > 0 && now.Sub(s.segments[0].until) > s.config.Age {
 		s.dropOldest()
 	}
-	s.makeRoom(now)
+	s.freeSpace(now)
 }
 
-// makeRoom gives up output, the oldest first, while the disk has less room than twice the reserve of the log and the state: before this
-// member refuses tasks or hands over the leadership. Where that isn't enough, nothing is taken. The caller holds mu.
-func (s *Store) makeRoom(now time.Time) {
-	if age := now.Sub(s.looked); age >= 0 && age < spaceAge {
+// freeSpace removes segments, oldest first, while the free space is less than twice the reserve for the log and the state. Output is
+// therefore given up before the member rejects tasks or transfers leadership. If that is not enough, freeSpace sets s.full, and Append
+// rejects records. The caller must hold s.mu.
+func (s *Store) freeSpace(now time.Time) {
+	if age := now.Sub(s.checkedAt); age >= 0 && age < spaceAge {
 		return
 	}
-	s.looked = now
+	s.checkedAt = now
 	free, total, reserve := s.config.Space()
 	if total == 0 {
 		return

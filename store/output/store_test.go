@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// testConfig is for a disk with room for all.
+// testConfig returns a Config for a disk with plenty of free space.
 func testConfig(dir string) Config {
 	return Config{
 		Dir: dir, Bytes: 1 << 20, Age: time.Hour, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
@@ -43,7 +43,7 @@ func write(t interface{ Fatal(...any) }, s *Store, records ...Record) {
 
 func sameRecord(a, b Record) bool { return a.key() == b.key() && bytes.Equal(a.Data, b.Data) }
 
-// stored is all that there is in the files.
+// stored returns the concatenated contents of all segment files.
 func stored(t *testing.T, dir string) (all []byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*"+suffix))
@@ -60,7 +60,7 @@ func stored(t *testing.T, dir string) (all []byte) {
 	return all
 }
 
-// TestModel holds a store against a list: records that are written again and late, restarts, tasks that go, and pages of any size.
+// TestModel compares a store with a list of records. It covers duplicate and late records, restarts, deleted tasks and pages of any size.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "output") //nolint:usetesting // the T of rapid has no TempDir
@@ -80,7 +80,7 @@ func TestModel(t *testing.T) {
 					Sequence: uint32(rapid.IntRange(1, 30).Draw(t, "sequence")),
 				}
 				r.Attempt = uint32(r.Token+1) / 2
-				r.Data = bytes.Repeat([]byte{byte(r.Sequence)}, int(r.Sequence)*100) // the same when it is sent again
+				r.Data = bytes.Repeat([]byte{byte(r.Sequence)}, int(r.Sequence)*100) // a resent record has the same data
 				write(t, s, r)
 				if !slices.ContainsFunc(model, func(m Record) bool { return sameRecord(m, r) }) {
 					model = append(model, r)
@@ -139,8 +139,8 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// TestDamage: a record that was cut short by a crash, or has a wrong bit, is left out, and all others are read and written on.
-func TestDamage(t *testing.T) {
+// TestDamagedRecordsAreSkipped checks that a truncated or corrupt record is omitted, and that other records can still be read and written.
+func TestDamagedRecordsAreSkipped(t *testing.T) {
 	c := testConfig(t.TempDir())
 	s := open(t, c)
 	for i := range 5 {
@@ -182,8 +182,8 @@ func TestDamage(t *testing.T) {
 	_ = s.Close()
 }
 
-// TestBounds: the oldest output goes when there is too much of it, or when it is too old.
-func TestBounds(t *testing.T) {
+// TestOldestOutputIsRemovedAtLimits checks the limits on size and age.
+func TestOldestOutputIsRemovedAtLimits(t *testing.T) {
 	c := testConfig(t.TempDir())
 	now := time.Now()
 	c.Now = func() time.Time { return now }
@@ -211,8 +211,9 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// TestFullDisk: output gives its room back before the log and the state miss any, and is taken again when there is some.
-func TestFullDisk(t *testing.T) {
+// TestOutputYieldsDiskSpace checks that output is removed before the reserve for the log and the state is touched, and is accepted again
+// when there is space.
+func TestOutputYieldsDiskSpace(t *testing.T) {
 	c := testConfig(t.TempDir())
 	now := time.Now()
 	c.Now = func() time.Time { return now }
@@ -251,12 +252,12 @@ func TestFullDisk(t *testing.T) {
 	}
 	others, now = 0, now.Add(time.Minute)
 	if err := fill(); err != nil {
-		t.Errorf("with room again: %v", err)
+		t.Errorf("with free space again: %v", err)
 	}
 }
 
-// TestSweepErases: what a task wrote that is gone isn't on the disk any more, whether its segment is sealed or not.
-func TestSweepErases(t *testing.T) {
+// TestSweepErasesDeletedTasks checks that a deleted task's output is overwritten on disk, in both sealed and unsealed segments.
+func TestSweepErasesDeletedTasks(t *testing.T) {
 	c := testConfig(t.TempDir())
 	s := open(t, c)
 	defer func() { _ = s.Close() }()

@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// aheadStep is how many bytes are asked for at a time.
+// aheadStep is the number of bytes per read-ahead request.
 const aheadStep = 4 << 20
 
-// readAhead has the system read a file from its beginning to its end, until stop is called. A tree's pages lie anywhere in it: after a
-// start of the machine, when nothing of it is in memory, reading one after the other takes a disk many times as long.
+// readAhead asks the kernel to read f sequentially in the background, until stop is called. The pages of a tree are scattered over the
+// file, so with a cold cache, as after a reboot, reading them in tree order would take many times longer.
 func readAhead(f *os.File, size int64) (stop func()) {
 	done := make(chan struct{})
 	var ahead sync.WaitGroup

@@ -4,5 +4,5 @@ package pages
 
 import "os"
 
-// readAhead leaves it to the system what it reads ahead.
+// readAhead does nothing on this platform.
 func readAhead(*os.File, int64) (stop func()) { return func() {} }

@@ -13,8 +13,8 @@ import (
 	"os"
 )
 
-// What bbolt writes, in the byte order of the machine: a page is header (id 8, flags 2, count 2, overflow 4), element
-// array, then the keys and values in the elements' order without gaps.
+// The bbolt file format, which uses the machine's byte order. A page consists of a header (id 8, flags 2, count 2, overflow 4), an array of
+// elements, and then the keys and values in element order, without gaps.
 const (
 	pageHeader    = 16
 	pageElement   = 16
@@ -36,23 +36,24 @@ const (
 
 var native = binary.NativeEndian
 
-// ErrCorrupt means that what the disk holds isn't what was written. The error's text names the place.
+// ErrCorrupt means that data on disk differs from what was written. The error message gives the location.
 var ErrCorrupt = errors.New("corrupt")
 
-// Visitor is told of what a walk finds: each bucket, and then its keys in order.
+// Visitor receives the contents of a file: each bucket, followed by its keys in order.
 type Visitor interface {
-	// Bucket returns how many bytes of its values Leaf wants to see.
+	// Bucket starts a bucket, and returns the number of leading bytes of each value to pass to Leaf.
 	Bucket(name string) (head int, err error)
-	// Leaf gets a key with the size of its value and the value's first bytes. They are valid during the call.
+	// Leaf receives a key, the leading bytes of its value, and the value's full size. The slices are valid only during the call.
 	Leaf(bucket string, key, head []byte, size int) error
 }
 
-// Check walks all pages of a bbolt file by reading it, and returns ErrCorrupt unless it is just what bbolt writes.
+// Check reads all reachable pages of a bbolt file, and returns ErrCorrupt unless they have exactly the layout that bbolt writes. v may be
+// nil.
 //
-// bbolt itself trusts its pages: a damaged one makes it panic, also on a goroutine of its own where nobody can recover,
-// or read the wrong key. A page that passes has the right ID and kind, elements packed without a gap and pages of just
-// their size, keys in order and in the range that its parent gives, and one parent; so that a flipped bit anywhere but
-// in values and keys, which have checksums of their own, shows. v may be nil.
+// bbolt does not validate its pages. A damaged page can make it return the wrong key or panic, even on an internal goroutine where the
+// panic cannot be recovered. Check therefore requires each page to have the right ID and type, contiguous elements, no more overflow pages
+// than it needs, ordered keys within the range that its parent specifies, and exactly one parent. This detects a flipped bit anywhere
+// except in keys and values, which the caller protects with checksums.
 func Check(path string, v Visitor) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -70,8 +71,8 @@ func Check(path string, v Visitor) error {
 	return nil
 }
 
-// Salvage walks what can be read of a damaged file. v gets all keys of sound pages, and lost is told of each part of a bucket that
-// can't be read. ErrCorrupt: nothing can be found, as both meta pages or the list of buckets are damaged.
+// Salvage reads as much of a damaged file as possible. It passes the keys of all intact pages to v, and calls lost for each unreadable part
+// of a bucket. It returns ErrCorrupt if nothing can be found, because both meta pages or the list of buckets are damaged.
 func Salvage(path string, v Visitor, lost func(bucket string, err error)) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -86,15 +87,15 @@ type checker struct {
 	file     *os.File
 	visitor  Visitor
 	pageSize int
-	end      uint64 // the first page that isn't in use
+	end      uint64 // first page ID after the pages in use
 	seen     []uint64
 	buffers  [maxDepth][]byte
 
-	// lost is told of what can't be read of a bucket, and the walk goes on with the rest; nil: the walk ends there.
+	// lost is called for each unreadable part of a bucket, after which the walk continues. If it is nil, damage ends the walk.
 	lost func(bucket string, err error)
 }
 
-// meta is what is needed of a meta page.
+// meta holds the fields of a meta page that the checker needs.
 type meta struct {
 	pageSize uint32
 	root     uint64
@@ -132,7 +133,7 @@ func (c *checker) check() error {
 	return nil
 }
 
-// readMeta chooses the meta page as bbolt does: the younger of the valid ones.
+// readMeta selects the meta page as bbolt does: the valid one with the higher transaction ID.
 func (c *checker) readMeta(size int64) (meta, error) {
 	var best meta
 	found := false
@@ -182,8 +183,8 @@ func (c *checker) metaAt(at, size int64) (meta, bool) {
 	return m, ok
 }
 
-// take marks pages as referenced.
-func (c *checker) take(id, count uint64) error {
+// markSeen marks count pages, starting at id, as referenced. It fails if one is out of bounds or already referenced.
+func (c *checker) markSeen(id, count uint64) error {
 	if id < 2 || id >= c.end || count > c.end-id {
 		return badPage(id, "out of bounds")
 	}
@@ -196,7 +197,7 @@ func (c *checker) take(id, count uint64) error {
 	return nil
 }
 
-// read fills b from a page's offset on.
+// read fills b from the given offset within page id.
 func (c *checker) read(b []byte, id uint64, offset int) error {
 	_, err := c.file.ReadAt(b, int64(id)*int64(c.pageSize)+int64(offset))
 	if errors.Is(err, io.EOF) {
@@ -205,22 +206,22 @@ func (c *checker) read(b []byte, id uint64, offset int) error {
 	return err
 }
 
-// pageRef is a page as its parent refers to it: its keys are at least low and below high (nil: no bound).
+// pageRef is a parent's reference to a page. The page's keys must be in [low, high). A nil bound is unlimited.
 type pageRef struct {
 	id        uint64
-	root      bool   // of the tree of buckets, whose values are all buckets
-	bucket    string // that it belongs to
-	head      int    // bytes of its values to show
+	root      bool   // whether the page is in the root tree, whose values are all buckets
+	bucket    string // the bucket that the page belongs to
+	head      int    // number of leading value bytes to pass to the visitor
 	low, high []byte
 	depth     int
 }
 
-// walk checks a page and all below it.
+// walk checks a page and its descendants.
 func (c *checker) walk(r pageRef) error {
 	if r.depth == maxDepth {
 		return badPage(r.id, "tree is too deep")
 	}
-	if err := c.take(r.id, 1); err != nil {
+	if err := c.markSeen(r.id, 1); err != nil {
 		return err
 	}
 	if c.buffers[r.depth] == nil {
@@ -234,7 +235,7 @@ func (c *checker) walk(r pageRef) error {
 	if native.Uint64(b) != r.id {
 		return badPage(r.id, "has the page ID %d", native.Uint64(b))
 	}
-	if err := c.take(r.id+1, overflow); overflow > 0 && err != nil {
+	if err := c.markSeen(r.id+1, overflow); overflow > 0 && err != nil {
 		return err
 	}
 	p := page{id: r.id, data: b, flags: native.Uint16(b[8:]), count: int(native.Uint16(b[10:])), size: (int(overflow) + 1) * c.pageSize}
@@ -257,16 +258,16 @@ func (c *checker) walk(r pageRef) error {
 	return nil
 }
 
-// page is a page's beginning, its elements at least.
+// page is a partly loaded page. data includes at least the header and the elements.
 type page struct {
 	id    uint64
 	data  []byte
 	flags uint16
 	count int
-	size  int // all bytes that it may use
+	size  int // size in bytes, including overflow pages
 }
 
-// bytes returns a part of the page; what isn't in memory is read.
+// bytes returns n bytes at offset at of the page, reading them from the file if they are not loaded.
 func (c *checker) bytes(p page, at, n int) ([]byte, error) {
 	if at+n <= len(p.data) {
 		return p.data[at : at+n : at+n], nil
@@ -275,7 +276,7 @@ func (c *checker) bytes(p page, at, n int) ([]byte, error) {
 	return b, c.read(b, p.id, at)
 }
 
-// elements checks the elements of a page and what they refer to. It returns where the last one ends.
+// elements checks the elements of a page and the pages that they refer to. It returns the offset after the last element's data.
 func (c *checker) elements(r pageRef, p page) (int, error) {
 	if p.flags != pageBranch && p.flags != pageLeaf {
 		return 0, badPage(r.id, "unexpected kind %#x", p.flags)
@@ -285,7 +286,7 @@ func (c *checker) elements(r pageRef, p page) (int, error) {
 	}
 	at := pageHeader + p.count*pageElement
 	var previous []byte
-	var child pageRef // waits for its upper bound
+	var child pageRef // visited once the next key gives its upper bound
 	for i := range p.count {
 		e := readElement(p, i)
 		if e.start != at || e.keySize == 0 || e.keySize > p.size-at || e.valueSize > p.size-at-e.keySize {
@@ -321,11 +322,11 @@ func (c *checker) elements(r pageRef, p page) (int, error) {
 	return at, nil
 }
 
-// element is one element of a page; offsets count from the page's beginning.
+// element is a decoded page element. start is an offset from the start of the page.
 type element struct {
 	start, keySize, valueSize int
-	flags                     uint32 // of a leaf
-	page                      uint64 // of a branch
+	flags                     uint32 // leaf elements only
+	page                      uint64 // child page ID; branch elements only
 }
 
 func readElement(p page, i int) element {
@@ -340,7 +341,7 @@ func readElement(p page, i int) element {
 	}
 }
 
-// leafElement checks a key of a bucket, or a whole bucket.
+// leafElement checks a leaf element, which is a whole bucket in the root tree and a single key elsewhere.
 func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) error {
 	if !r.root {
 		if e.flags != 0 {
@@ -365,7 +366,7 @@ func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) er
 		}
 	}
 	if child.id == 0 {
-		return c.spare(child.bucket, c.inline(child, value[bucketHeader:]))
+		return c.reportLost(child.bucket, c.inline(child, value[bucketHeader:]))
 	}
 	if e.valueSize != bucketHeader {
 		return badPage(p.id, "bucket %q is too long", key)
@@ -373,11 +374,12 @@ func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) er
 	return c.descend(child)
 }
 
-// descend walks a page that another one refers to.
-func (c *checker) descend(r pageRef) error { return c.spare(r.bucket, c.walk(r)) }
+// descend walks a child page.
+func (c *checker) descend(r pageRef) error { return c.reportLost(r.bucket, c.walk(r)) }
 
-// spare tells of damage below, if somebody wants to know, and else lets it end the walk.
-func (c *checker) spare(bucket string, err error) error {
+// reportLost passes corruption to c.lost and returns nil, so that the walk continues. It returns err unchanged if c.lost is nil or err is
+// not ErrCorrupt.
+func (c *checker) reportLost(bucket string, err error) error {
 	if err == nil || c.lost == nil || !errors.Is(err, ErrCorrupt) {
 		return err
 	}
@@ -385,7 +387,7 @@ func (c *checker) spare(bucket string, err error) error {
 	return nil
 }
 
-// inline checks a small bucket's only page, which stands in its parent's.
+// inline checks the only page of a small bucket, which is embedded in its parent page.
 func (c *checker) inline(r pageRef, b []byte) error {
 	if len(b) < pageHeader || native.Uint64(b) != 0 || native.Uint32(b[12:]) != 0 {
 		return badPage(r.id, "bad header of bucket %q", r.bucket)
@@ -401,10 +403,10 @@ func (c *checker) inline(r pageRef, b []byte) error {
 	return err
 }
 
-// checkFreelist checks the list of free pages that other tools leave.
+// checkFreelist checks a stored freelist. Rowlock does not write one, but other bbolt tools do.
 func (c *checker) checkFreelist(id uint64) error {
 	b := make([]byte, c.pageSize)
-	if err := c.take(id, 1); err != nil {
+	if err := c.markSeen(id, 1); err != nil {
 		return err
 	}
 	if err := c.read(b, id, 0); err != nil {
@@ -412,9 +414,9 @@ func (c *checker) checkFreelist(id uint64) error {
 	}
 	overflow, count := uint64(native.Uint32(b[12:])), uint64(native.Uint16(b[10:]))
 	if native.Uint64(b) != id || native.Uint16(b[8:]) != pageFreelist {
-		return badPage(id, "isn't the list of free pages")
+		return badPage(id, "not a freelist page")
 	}
-	if err := c.take(id+1, overflow); overflow > 0 && err != nil {
+	if err := c.markSeen(id+1, overflow); overflow > 0 && err != nil {
 		return err
 	}
 	b = make([]byte, (int(overflow)+1)*c.pageSize)
@@ -429,7 +431,7 @@ func (c *checker) checkFreelist(id uint64) error {
 		return badPage(id, "too many free pages")
 	}
 	for i := range count {
-		if err := c.take(native.Uint64(list[i*8:]), 1); err != nil {
+		if err := c.markSeen(native.Uint64(list[i*8:]), 1); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// content is what a walk finds: the sizes of the values by bucket and key.
+// content is a Visitor that records the size of each value by bucket and key.
 type content map[string]map[string]int
 
 func (c content) Bucket(name string) (int, error) {
@@ -30,8 +30,7 @@ func (c content) Leaf(bucket string, key, head []byte, size int) error {
 
 const pageSize = 4096
 
-// newFile makes a bbolt file with a bucket of many pages, one with a value larger than a page, one within its parent's page and an empty
-// one.
+// newFile creates a bbolt file with four buckets: one with many pages, one with a value larger than a page, an inline one and an empty one.
 func newFile(t *testing.T) (path string, want content) {
 	t.Helper()
 	path, want = filepath.Join(t.TempDir(), "file.db"), content{}
@@ -66,8 +65,8 @@ func (c content) equal(to content) bool {
 	return maps.EqualFunc(c, to, func(a, b map[string]int) bool { return maps.Equal(a, b) })
 }
 
-// TestCheck: a sound file passes, and all that it holds is told.
-func TestCheck(t *testing.T) {
+// TestCheckVisitsAllKeys checks that a valid file passes, and that the visitor receives its contents and can stop the walk.
+func TestCheckVisitsAllKeys(t *testing.T) {
 	path, want := newFile(t)
 	got := content{}
 	if err := Check(path, got); err != nil || !got.equal(want) {
@@ -84,8 +83,8 @@ type refusing struct{ err error }
 func (r refusing) Bucket(string) (int, error)             { return 0, r.err }
 func (r refusing) Leaf(string, []byte, []byte, int) error { return r.err }
 
-// TestSalvage damages a leaf of the bucket of many pages: Check refuses the file, and Salvage finds everything but that leaf.
-func TestSalvage(t *testing.T) {
+// TestSalvageSkipsDamagedLeaf damages one leaf. Check must reject the file, and Salvage must find everything except that leaf.
+func TestSalvageSkipsDamagedLeaf(t *testing.T) {
 	path, want := newFile(t)
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -102,12 +101,12 @@ func TestSalvage(t *testing.T) {
 	if damaged == 0 {
 		t.Fatal("no leaf with many keys")
 	}
-	data[damaged]++ // its own number
+	data[damaged]++ // change the page ID
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Check(path, nil); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("check: %v", err)
+		t.Errorf("check: got %v, want ErrCorrupt", err)
 	}
 	got, lost := content{}, []string{}
 	err = Salvage(path, got, func(bucket string, err error) {
@@ -125,13 +124,13 @@ func TestSalvage(t *testing.T) {
 	delete(got, "many")
 	delete(want, "many")
 	if !got.equal(want) {
-		t.Errorf("of the sound buckets it found %v, want %v", got, want)
+		t.Errorf("in the intact buckets, found %v, want %v", got, want)
 	}
 	clear(data[:2*pageSize])
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Salvage(path, got, nil); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("without meta pages: %v", err)
+		t.Errorf("without meta pages: got %v, want ErrCorrupt", err)
 	}
 }

@@ -12,37 +12,36 @@ import (
 	"syscall"
 )
 
-// begins is how the names of all scratch directories begin, and of nothing else: whatever has such a name, and no process that
-// holds it, is removed.
-const begins = "rowlock-scratch-"
+// namePrefix is the name prefix of scratch directories. Nothing else may use it, because an unlocked directory with this prefix is removed.
+const namePrefix = "rowlock-scratch-"
 
-// Dir is a directory that this process holds.
+// Dir is a scratch directory that this process has locked.
 type Dir struct {
 	path string
-	held *os.File // its lock
+	held *os.File // holds the lock
 }
 
-// New makes a directory below parent, or below the system's for temporary files where that is empty, and removes what dead
-// processes left there. use is part of its name, for who looks at a full disk.
+// New creates a scratch directory in parent, or in the system's temporary directory if parent is empty. It first removes any scratch
+// directories that dead processes left there. use becomes part of the name, to help an operator who investigates a full disk.
 func New(parent, use string) (*Dir, error) {
 	if parent == "" {
 		parent = os.TempDir()
 	}
 	sweep(parent)
 	for {
-		path, err := os.MkdirTemp(parent, begins+use+"-")
+		path, err := os.MkdirTemp(parent, namePrefix+use+"-")
 		if err != nil {
 			return nil, fmt.Errorf("create a temporary directory (set TMPDIR to use another location): %w", err)
 		}
 		f, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) { // swept before it was held
+		if errors.Is(err, fs.ErrNotExist) { // another process removed it before it was locked
 			continue
 		}
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("hold a temporary directory: %w", err), os.Remove(path))
+			return nil, errors.Join(fmt.Errorf("open a temporary directory: %w", err), os.Remove(path))
 		}
-		// Where there are no locks nobody can take it for a dead one's either.
-		if held, err := Hold(f); err == nil && (!held || !there(path, f)) {
+		// Ignore a locking error. If the file system has no locks, other processes cannot lock and remove the directory either.
+		if held, err := Hold(f); err == nil && (!held || !isSameFile(path, f)) {
 			f.Close()
 			continue
 		}
@@ -50,14 +49,14 @@ func New(parent, use string) (*Dir, error) {
 	}
 }
 
-// Path is the directory's.
+// Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// Remove removes it with all that is in it.
+// Remove removes the directory and its contents.
 func (d *Dir) Remove() error { return errors.Join(os.RemoveAll(d.path), d.held.Close()) }
 
-// there reports whether the path still leads to the open file.
-func there(path string, f *os.File) bool {
+// isSameFile reports whether path still refers to the open file f.
+func isSameFile(path string, f *os.File) bool {
 	found, err := os.Lstat(path)
 	if err != nil {
 		return false
@@ -66,11 +65,11 @@ func there(path string, f *os.File) bool {
 	return err == nil && os.SameFile(found, own)
 }
 
-// sweep removes the directories of this user that no process holds. What can't be removed isn't in the way.
+// sweep removes this user's unlocked scratch directories in parent. It ignores errors, because leftover directories are harmless.
 func sweep(parent string) {
 	entries, _ := os.ReadDir(parent)
 	for _, e := range entries {
-		if e.IsDir() && strings.HasPrefix(e.Name(), begins) {
+		if e.IsDir() && strings.HasPrefix(e.Name(), namePrefix) {
 			removeDead(filepath.Join(parent, e.Name()))
 		}
 	}
@@ -89,13 +88,13 @@ func removeDead(path string) {
 	if owner, ok := info.Sys().(*syscall.Stat_t); !ok || int(owner.Uid) != os.Geteuid() {
 		return
 	}
-	if held, err := Hold(f); err == nil && held && there(path, f) {
+	if held, err := Hold(f); err == nil && held && isSameFile(path, f) {
 		_ = os.RemoveAll(path)
 	}
 }
 
-// Hold takes an open file or directory for this process, until it is closed, at the latest with the process' end; false: another
-// has it. An error means that it lies where there are no locks.
+// Hold locks an open file or directory until it is closed or the process exits. It reports false if the lock is already held. An error
+// means that the file system does not support locks.
 func Hold(f *os.File) (bool, error) {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {

@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// TestNew removes what a dead process left, and leaves alone what is held or isn't a scratch directory.
-func TestNew(t *testing.T) {
+// TestNewRemovesAbandonedDirectories checks that New removes a dead process's directory, but not locked directories or unrelated files.
+func TestNewRemovesAbandonedDirectories(t *testing.T) {
 	parent := t.TempDir()
-	dead, other, file := filepath.Join(parent, begins+"verify-1"), filepath.Join(parent, "rowlock-other"), filepath.Join(parent, begins+"file")
+	dead, other, file := filepath.Join(parent, namePrefix+"verify-1"), filepath.Join(parent, "rowlock-other"), filepath.Join(parent, namePrefix+"file")
 	elsewhere := t.TempDir()
-	link := filepath.Join(parent, begins+"link")
+	link := filepath.Join(parent, namePrefix+"link")
 	for _, err := range []error{
 		os.MkdirAll(filepath.Join(dead, "deep"), 0o700), os.Mkdir(other, 0o700), os.WriteFile(file, nil, 0o600), os.Symlink(elsewhere, link),
 	} {
@@ -25,7 +25,7 @@ func TestNew(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Lstat(dead); err == nil {
-		t.Error("the dead process' directory is there still")
+		t.Error("the dead process's directory was not removed")
 	}
 	if err := os.WriteFile(filepath.Join(held.Path(), "state"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func TestNew(t *testing.T) {
 	}
 	for _, path := range []string{other, file, link, elsewhere, filepath.Join(held.Path(), "state")} {
 		if _, err := os.Lstat(path); err != nil {
-			t.Errorf("it is gone: %v", err)
+			t.Errorf("removed unexpectedly: %v", err)
 		}
 	}
 	for _, d := range []*Dir{held, next} {
@@ -44,13 +44,13 @@ func TestNew(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := os.Lstat(d.Path()); err == nil {
-			t.Errorf("%s is there still", d.Path())
+			t.Errorf("%s was not removed", d.Path())
 		}
 	}
 }
 
-// TestNewAtOnce makes many at the same time: each is there until its owner removes it.
-func TestNewAtOnce(t *testing.T) {
+// TestConcurrentNew checks that concurrent calls of New do not remove each other's directories.
+func TestConcurrentNew(t *testing.T) {
 	parent := t.TempDir()
 	var all sync.WaitGroup
 	for range 8 {

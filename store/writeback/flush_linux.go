@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flush has the disk begin to write from begin to end, and waits until it has written what it had begun before, from before on.
-// It asks for no flush of the disk's cache and commits no journal, as an fsync would, which those of others wait for.
+// flush waits for the previous range, [before, begin), to be written, and then starts writeback of [begin, end). Unlike fsync, it neither
+// flushes the disk's cache nor commits the journal, which would delay other fsyncs.
 func flush(file *os.File, before, begin, end int64) error {
 	err := control(file, func(fd int) error {
 		if begin > before {
@@ -18,7 +18,7 @@ func flush(file *os.File, before, begin, end int64) error {
 		}
 		return unix.SyncFileRange(fd, begin, end-begin, unix.SYNC_FILE_RANGE_WRITE)
 	})
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ESPIPE) { // a file system that can't
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ESPIPE) { // not supported for this file
 		return nil
 	}
 	if err != nil {

@@ -4,5 +4,5 @@ package writeback
 
 import "os"
 
-// flush leaves it to the system when to write.
+// flush does nothing on this platform.
 func flush(*os.File, int64, int64, int64) error { return nil }

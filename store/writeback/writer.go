@@ -2,20 +2,20 @@ package writeback
 
 import "os"
 
-// step is how much is handed to the disk at a time. About twice as much may lie in memory.
+// step is the number of bytes for which writeback is started at a time. About twice as many may be unwritten in memory.
 const step = 1 << 20
 
-// Writer writes a file from where it is on. It isn't for concurrent use, and doesn't close the file.
+// Writer writes a file sequentially. It is not safe for concurrent use, and does not close the file.
 type Writer struct {
 	file  *os.File
-	at    int64 // where the next byte goes
-	begun int64 // up to where the disk has been told to write
+	at    int64 // offset of the next byte
+	begun int64 // offset up to which writeback has been started
 }
 
-// New returns a Writer for a file that is written from a place on, 0 mostly, and by nobody else.
+// New returns a Writer for file, whose current offset must be at. Nothing else may write to the file.
 func New(file *os.File, at int64) *Writer { return &Writer{file: file, at: at, begun: at} }
 
-// Write writes, and waits for the disk when it is behind.
+// Write writes b, and blocks if the disk has fallen behind.
 func (w *Writer) Write(b []byte) (int, error) {
 	n, err := w.file.Write(b)
 	w.at += int64(n)

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestWriter: a file has what was written, in pieces of any size, from any place on.
-func TestWriter(t *testing.T) {
+// TestWriterWritesAllData covers different write sizes and starting offsets.
+func TestWriterWritesAllData(t *testing.T) {
 	want := bytes.Repeat([]byte("0123456789abcdef"), 5*step/16+7)
 	for _, piece := range []int{1000, step - 1, step, 3 * step, len(want)} {
 		for _, at := range []int64{0, 100, 2 * step} {
@@ -35,14 +35,14 @@ func TestWriter(t *testing.T) {
 			}
 			got, err := os.ReadFile(path)
 			if err != nil || !bytes.Equal(got[at:], want) {
-				t.Errorf("pieces of %d from %d: %d bytes of %d, or others: %v", piece, at, len(got), len(want), err)
+				t.Errorf("pieces of %d from %d: %d bytes, want %d with the same content: %v", piece, at, len(got), len(want), err)
 			}
 		}
 	}
 }
 
-// TestWriterFails: an error comes out, and what can't be handed to the disk in steps is written all the same.
-func TestWriterFails(t *testing.T) {
+// TestWriterErrors checks that a write error is returned, and that a file without writeback support, such as a pipe, is still written.
+func TestWriterErrors(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestWriterFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := w.Write(make([]byte, step)); !errors.Is(err, os.ErrClosed) {
-		t.Errorf("to a closed file: %v", err)
+		t.Errorf("to a closed file: got %v, want os.ErrClosed", err)
 	}
 	r, p, err := os.Pipe()
 	if err != nil {
@@ -60,7 +60,7 @@ func TestWriterFails(t *testing.T) {
 	}
 	read := make(chan int64, 1)
 	go func() {
-		n, _ := io.Copy(io.Discard, r) // the count tells
+		n, _ := io.Copy(io.Discard, r) // the test checks the count
 		read <- n
 	}()
 	if n, err := New(p, 0).Write(make([]byte, 2*step)); n != 2*step || err != nil {
