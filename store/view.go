@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"go.etcd.io/bbolt"
@@ -131,4 +132,57 @@ func (v *View) framed(bucket string, key []byte) []byte {
 		return b.Get(key)
 	}
 	return nil
+}
+
+// JournalValues reads the values of a live task's journal entries that are on disk.
+//
+// It returns ErrNotFound if a value is missing, and ErrCorrupt if its record is damaged.
+func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
+	name := bucketOf(task.KindJournalValue)
+	return guard(func() error {
+		for i := range entries {
+			e := &entries[i]
+			if !e.OnDisk {
+				continue
+			}
+			key := recordKey(task.KindJournalValue, task.JournalValueKey(id, e.Number))
+			framed := v.framed(name, key)
+			if framed == nil {
+				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, ErrNotFound)
+			}
+			record, err := unframe(name, key, framed)
+			if err != nil {
+				return err
+			}
+			if e.SetValue(record) != nil {
+				return corrupt(name, key, "the value does not match its journal entry")
+			}
+		}
+		return nil
+	})
+}
+
+// ParentResult returns a copy of the result of a finished task that live tasks depend on; see task.ParentOutcome.ResultOnDisk.
+//
+// It returns ErrNotFound if no live task depends on it, and ErrCorrupt if the record is damaged.
+func (v *View) ParentResult(id task.ID) (result []byte, err error) {
+	name, idKey := bucketOf(task.KindParent), taskKey(id)
+	key := recordKey(task.KindParent, idKey[:])
+	err = guard(func() error {
+		framed := v.framed(name, key)
+		if framed == nil {
+			return fmt.Errorf("result of task %s: %w", id, ErrNotFound)
+		}
+		record, err := unframe(name, key, framed)
+		if err != nil {
+			return err
+		}
+		stored, err := task.ReadParentResult(record)
+		if err != nil {
+			return corrupt(name, key, "the outcome can't be decoded")
+		}
+		result = slices.Clone(stored)
+		return nil
+	})
+	return result, err
 }

@@ -191,3 +191,6 @@ func (s *Source) selects(sel *Selection, t *task.Task) (bool, error) {
 	}
 	return sel.Match(t)
 }
+
+// Machine builds the state machine, which gives access to data other than tasks, such as queues and schedules.
+func (s *Source) Machine() (*task.Machine, error) { return s.view.Machine(task.SupportedLevel) }
