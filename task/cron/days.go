@@ -8,12 +8,12 @@ import (
 
 // everyDays fires at the same local time every few calendar days.
 type everyDays struct {
-	anchor time.Time // a reading of the zone's clock, as if it were UTC
+	anchor time.Time // the zone's wall clock time, represented as UTC
 	days   int
 	zone   *time.Location
 }
 
-// cutDays reads an interval such as 3d or 2w.
+// cutDays parses an interval such as 3d or 2w and returns its length in days.
 func cutDays(text string) (days int, ok bool) {
 	text = strings.TrimSpace(text)
 	for suffix, unit := range map[string]int{"d": 1, "w": 7} {
@@ -27,7 +27,7 @@ func cutDays(text string) (days int, ok bool) {
 
 func newEveryDays(days int, start time.Time, zone *time.Location) (rule, error) {
 	if days < 1 || days > int(maxEvery/day) {
-		return nil, wrong("expression", "@every %dd must be from 1 to %d days", days, maxEvery/day)
+		return nil, fieldErrorf("expression", "@every %dd must be from 1 to %d days", days, maxEvery/day)
 	}
 	anchor := time.Unix(0, 0).UTC()
 	if !start.IsZero() {
@@ -41,7 +41,7 @@ func (e *everyDays) next(after time.Time) time.Time {
 	reading := wall(after.In(e.zone))
 	for {
 		reading = readings.next(reading)
-		if at := firstReading(reading, e.zone); at.After(after) { // otherwise the clock repeats a reading that has fired
+		if at := firstInstantAt(reading, e.zone); at.After(after) { // otherwise the clock was set back, and this wall time has already fired
 			return at
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	netcron "github.com/netresearch/go-cron"
 )
 
-// Describe says in English when the schedule fires. It is derived from the parsed rule, so it is also right for older dialects.
+// Describe returns an English description of the schedule. It is derived from the parsed rule, so it is also correct for older dialects.
 func (s *Schedule) Describe() string {
-	rules, ok := s.rule.(several)
+	rules, ok := s.rule.(ruleUnion)
 	if !ok {
-		rules = several{s.rule}
+		rules = ruleUnion{s.rule}
 	}
 	text, local := rules.describe(), slices.ContainsFunc(rules, func(r rule) bool { _, elapsed := r.(every); return !elapsed })
 	if e, ok := rules[0].(*except); ok { // all lines share the dates
@@ -26,7 +26,7 @@ func (s *Schedule) Describe() string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
-func (s several) describe() string {
+func (s ruleUnion) describe() string {
 	parts := make([]string, len(s))
 	for i, r := range s {
 		parts[i] = r.describe()
@@ -36,7 +36,7 @@ func (s several) describe() string {
 
 func (e *except) describe() string { return e.rule.describe() }
 
-// namedRanges is how many excluded ranges a description names.
+// namedRanges is the maximum number of excluded ranges that a description lists.
 const namedRanges = 5
 
 func (x *exclusions) describe() string {
@@ -101,10 +101,10 @@ func (c *calendar) describe() string {
 	return strings.TrimSpace(times + " " + days)
 }
 
-// namedTimes is how many times of day a description lists.
+// namedTimes is the maximum number of times of day that a description lists.
 const namedTimes = 8
 
-// describeTimes describes the times of a day, and reports whether it lists them.
+// describeTimes describes the times of day, and reports whether the text lists each time individually.
 func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 	if len(seconds)*len(minutes)*len(hours) <= namedTimes {
 		var times []string

@@ -46,7 +46,7 @@ type dialect struct {
 	layout  string // the fields, for error messages
 	counts  []int  // the valid numbers of fields
 	seconds bool   // the first field is the second
-	// sunday is the lowest number of a weekday, which is Sunday, and lastWeekday is the highest.
+	// sunday and lastWeekday are the lowest and highest weekday numbers. The lowest always means Sunday.
 	sunday, lastWeekday int
 	// either reports whether one matching day field is enough if both are restricted. If it is nil, only one may be restricted.
 	either func(monthDay, weekday string) bool
@@ -96,12 +96,12 @@ var bareStar = regexp.MustCompile(`(^|,)[*?](/1)?(,|$)`)
 func Translate(name, line, seed string) (native string, warnings []string, err error) {
 	d, ok := dialects[name]
 	if !ok {
-		return "", nil, wrong("expression", "names the unknown dialect %.40q: want one of %s", name, strings.Join(Dialects(), ", "))
+		return "", nil, fieldErrorf("expression", "names the unknown dialect %.40q: want one of %s", name, strings.Join(Dialects(), ", "))
 	}
 	line = strings.TrimSpace(line)
 	t := translation{dialect: d, seed: seed}
 	if native, err = t.line(name, dashes.Replace(line)); err != nil {
-		return "", nil, wrong("expression", "%q can't be read in the %s dialect: %v", line, name, err)
+		return "", nil, fieldErrorf("expression", "%q can't be read in the %s dialect: %v", line, name, err)
 	}
 	return native, t.warnings, nil
 }
@@ -160,7 +160,7 @@ func (t *translation) fields(list []string) (string, error) {
 	switch restricted := out[atDay] != "*" && out[atWeekday] != "*"; {
 	case restricted && t.either == nil:
 		return "", errors.New("it restricts both the day of the month and the day of the week: one of them must be ?")
-	case either && !restricted: // one field matches every day
+	case either && !restricted: // one field matches every day, so the union of both does too
 		out[atDay], out[atWeekday] = "*", "*"
 	case either:
 		out[atDay] = strings.ReplaceAll(out[atDay], "*", "1-31")
@@ -278,8 +278,9 @@ func crontabItem(item string, position int, seed string) (string, error) {
 	return pick(randomItem, item, position, seed)
 }
 
-// pick resolves an item whose pattern captures the optional bounds and step of a range. It chooses a value in the range, or with a step the
-// first value. The choice depends only on the seed and the field, so putting a schedule again does not move it.
+// pick resolves an item whose pattern captures the optional bounds and step of a range. It chooses a value in the range or, if there is a
+// step, the value at which the steps start. The choice depends only on the seed and the field, so putting a schedule again does not change
+// its times.
 func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ string, err error) {
 	match := pattern.FindStringSubmatch(item)
 	if match == nil {
@@ -288,7 +289,7 @@ func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ str
 	f := nativeFields[position]
 	first, last := f.min, f.min+f.cycle()-1
 	if position == atDay {
-		last = 28 // every month has it
+		last = 28 // the last day that exists in every month
 	}
 	for i, bound := range []*int{&first, &last} {
 		if match[i+1] != "" {
@@ -314,7 +315,7 @@ func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ str
 	return fmt.Sprintf("%d-%d/%d", first, last, step), nil
 }
 
-// awsRate translates the argument of rate(…). A day has 24 hours there.
+// awsRate translates the argument of rate(…). In EventBridge, a day is always 24 hours.
 func awsRate(text string) (string, error) {
 	number, unit, _ := strings.Cut(strings.ToLower(text), " ")
 	n, err := strconv.ParseUint(number, 10, 32)

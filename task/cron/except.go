@@ -14,7 +14,7 @@ const (
 	exceptWord = "except"
 	// anyYear starts a date that is excluded every year.
 	anyYear = "*-"
-	// leapYear stands for any year, because it has all dates.
+	// leapYear represents "every year" in yearly ranges, because it contains every possible date.
 	leapYear = 2000
 )
 
@@ -27,7 +27,7 @@ type dateRange struct {
 // exclusions are the local dates on which a schedule does not fire.
 type exclusions struct {
 	ranges []dateRange
-	yearly [367]bool // by day of leapYear
+	yearly [367]bool // indexed by day of the year in leapYear
 }
 
 // IsExclusion reports whether a line of an expression lists excluded dates.
@@ -36,10 +36,10 @@ func IsExclusion(line string) bool {
 	return len(words) > 0 && strings.EqualFold(strings.TrimSuffix(words[0], ":"), exceptWord)
 }
 
-// cutExclusions separates the excluded dates of an expression, or nil, from its other lines.
+// cutExclusions separates an expression's excluded dates from its other lines. x is nil if no dates are excluded.
 func cutExclusions(expression string) (rest string, x *exclusions, err error) {
 	if len(expression) > task.MaxCalendarText {
-		return "", nil, wrong("expression", "has %d bytes, but may have at most %d in all its lines, or %d with excluded dates",
+		return "", nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines, or %d with excluded dates",
 			len(expression), maxExpressions, task.MaxCalendarText)
 	}
 	var lines []string
@@ -53,18 +53,18 @@ func cutExclusions(expression string) (rest string, x *exclusions, err error) {
 		}
 		items := strings.FieldsFunc(dashes.Replace(line), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })[1:]
 		if len(items) == 0 {
-			return "", nil, wrong("expression", "has no dates after %q", exceptWord)
+			return "", nil, fieldErrorf("expression", "has no dates after %q", exceptWord)
 		}
 		for _, item := range items {
 			r, err := parseDateRange(item)
 			if err != nil {
-				return "", nil, wrong("expression", "excludes %.40q: %v", item, err)
+				return "", nil, fieldErrorf("expression", "excludes %.40q: %v", item, err)
 			}
 			x.add(r)
 		}
 	}
 	if rest = strings.TrimSpace(strings.Join(lines, "")); rest == "" {
-		return "", nil, wrong("expression", "has only excluded dates: add a line with the times")
+		return "", nil, fieldErrorf("expression", "has only excluded dates: add a line with the times")
 	}
 	return rest, x, nil
 }
@@ -102,7 +102,7 @@ func (x *exclusions) add(r dateRange) {
 	}
 }
 
-// dated returns the end of a range with years that contains a date.
+// dated returns the last day of a non-yearly range that contains date.
 func (x *exclusions) dated(date time.Time) (last time.Time, found bool) {
 	for _, r := range x.ranges {
 		if !r.yearly && !date.Before(r.first) && !date.After(r.last) {
@@ -119,7 +119,7 @@ type except struct {
 	dates *exclusions
 }
 
-// exceptYears is how long yearly exclusions are searched for a tick. Weekdays and leap years repeat within it.
+// exceptYears limits the search for a tick that no yearly exclusion covers. Weekdays and leap years repeat within this many years.
 const exceptYears = 40
 
 func (e *except) next(after time.Time) time.Time {

@@ -13,12 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// field is one of an expression's.
+// field describes one field of a cron expression.
 type field struct {
 	name     string
 	min, max int
-	words    []string // by value from min on, in full: three letters of one are enough
-	day      bool     // ? stands for *
+	words    []string // full names of the values, starting at min; a three-letter prefix also matches
+	day      bool     // a day field, in which ? means *
 	anyStep  bool     // a step may exceed its range, and then selects the first value
 }
 
@@ -46,22 +46,22 @@ func weekdays() (names []string) {
 	return names
 }
 
-// star marks a day's field that begins with *, as go-cron has it.
+// star is the bit with which go-cron marks a day field that begins with *.
 const star = 1 << 63
 
-// descriptors are the names of usual expressions.
+// descriptors maps shorthands to their expressions.
 var descriptors = map[string]string{
 	"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *",
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
 }
 
-// dashes are what word processors make of a hyphen.
+// dashes replaces the typographic dashes that word processors substitute for a hyphen.
 var dashes = strings.NewReplacer("–", "-", "—", "-", "‑", "-", "−", "-")
 
 // bothDays, before the day of the week, requires both day fields to match. It is part of task.DialectCalendar.
 const bothDays = "&"
 
-// parseFields reads an expression of fields, or its name. What is wrong is said without the expression itself.
+// parseFields parses an expression of five or six fields, or a shorthand. Its errors do not quote the expression; the caller adds it.
 func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedule, error) {
 	if strings.HasPrefix(text, "@") {
 		known, ok := descriptors[strings.ToLower(text)]
@@ -80,7 +80,8 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 	default:
 		return nil, fmt.Errorf("it has %d fields: %s", len(list), grammar)
 	}
-	s := &netcron.SpecSchedule{Location: time.Local, MaxSearchYears: searchYears, DowOrDom: true} // time.Local: that of the time that is asked about
+	// With time.Local, go-cron uses the location of the time that is passed to Next.
+	s := &netcron.SpecSchedule{Location: time.Local, MaxSearchYears: searchYears, DowOrDom: true}
 	if rest, ok := strings.CutPrefix(list[5], bothDays); ok && rest != "" && dialect == task.DialectCalendar {
 		list[5], s.Dow = rest, star
 	}
@@ -96,9 +97,10 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 	return s, nil
 }
 
-// parse reads a field, which is a list.
+// parse parses a field, which is a comma-separated list of items, into set. Days that depend on the month are added to s.
 func (f field) parse(text string, set *uint64, s *netcron.SpecSchedule) error {
-	if f.day && (text[0] == '*' || text[0] == '?') { // crond looks at the first letter too, so that */2 and another day's field must both match
+	// Like crond, check only the first character. With */2 in one day field, both day fields must therefore match.
+	if f.day && (text[0] == '*' || text[0] == '?') {
 		*set = star
 	}
 	special := len(s.DomConstraints) + len(s.DowConstraints)
@@ -123,7 +125,8 @@ func (f field) parse(text string, set *uint64, s *netcron.SpecSchedule) error {
 	return nil
 }
 
-// parseSpecial reads what only days have: L, L-3, LW, 15W, tue#1, fri#L and friL.
+// parseSpecial parses the items that are valid only in day fields: L, L-3, LW, 15W, tue#1, fri#L and friL. It reports whether item has one
+// of these forms.
 func (f field) parseSpecial(item string, s *netcron.SpecSchedule) (bool, error) {
 	switch {
 	case !f.day:
@@ -160,7 +163,7 @@ func (f field) parseSpecial(item string, s *netcron.SpecSchedule) (bool, error) 
 	return true, nil
 }
 
-// parseDay reads a day of the month that depends on the month.
+// parseDay parses a day of the month that depends on the month, such as L or 15W.
 func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err error) {
 	before, isL := strings.CutPrefix(item, "l-")
 	number, isW := strings.CutSuffix(item, "w")
@@ -188,7 +191,7 @@ func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err erro
 // stride is one item of a field: every step-th of count values, starting at first.
 type stride struct{ first, count, step int }
 
-// parseItem reads *, a value or a range, and its step.
+// parseItem parses *, a value or a range, with an optional step, and returns the selected values as a bit set.
 func (f field) parseItem(item string) (set uint64, err error) {
 	s, err := f.stride(item)
 	if err != nil {
@@ -225,7 +228,7 @@ func (f field) stride(item string) (s stride, err error) {
 		}
 	}
 	s = stride{first: first, count: last - first + 1, step: 1}
-	if s.count <= 0 { // through the end, as in 22-2
+	if s.count <= 0 { // the range wraps around, as in 22-2
 		s.count += f.cycle()
 	}
 	if stepped {
@@ -255,7 +258,7 @@ func (f field) values(s stride) (values []int) {
 	return values
 }
 
-// value reads a number or a name.
+// value parses a number or a name.
 func (f field) value(text string) (int, error) {
 	if len(text) >= 3 {
 		for i, word := range f.words {

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// locations keeps the zones that were asked for; there are a few hundred.
+// locations caches time zones by name. It needs no eviction, because only a few hundred zones exist.
 var locations sync.Map
 
-// location returns the zone of a name.
+// location returns the time zone with the given IANA name, or UTC if name is empty.
 func location(name string) (*time.Location, error) {
 	if name == "" {
 		return time.UTC, nil
@@ -19,7 +19,7 @@ func location(name string) (*time.Location, error) {
 	}
 	l, err := time.LoadLocation(name)
 	if err != nil || strings.EqualFold(name, "local") { // members' local zones differ
-		return nil, wrong("time_zone", "%.80q is unknown: use an IANA time zone name such as Europe/Berlin or UTC", name)
+		return nil, fieldErrorf("time_zone", "%.80q is unknown: use an IANA time zone name such as Europe/Berlin or UTC", name)
 	}
 	locations.Store(name, l)
 	return l, nil

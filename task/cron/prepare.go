@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Prepare reads the spec of a schedule that is being put, and rewrites it into the form to store. The warnings describe valid input that
-// probably does not mean what its author intended. Errors are *FieldError.
+// Prepare parses the spec of a new or updated schedule and rewrites it in place into the form to store. The warnings describe valid input
+// that probably does not mean what its author intended. Errors are *FieldError.
 func Prepare(s *task.ScheduleSpec, name string, level uint32) (parsed *Schedule, warnings []string, err error) {
 	zone, err := location(s.TimeZone)
 	if err != nil {
@@ -92,7 +92,7 @@ func (p *preparation) line(text string) (native string, err error) {
 	return native, nil
 }
 
-// native checks a line that names no dialect, and rewrites what is unambiguous but not native.
+// native checks a line that has no dialect prefix. It rewrites foreign syntax if the meaning is unambiguous.
 func (p *preparation) native(text string) (string, error) {
 	if strings.HasPrefix(text, "@") {
 		return text, nil
@@ -101,17 +101,17 @@ func (p *preparation) native(text string) (string, error) {
 	list := slices.Clone(written)
 	if joined := joinLists(list); len(joined) < len(list) && len(joined) >= 5 {
 		if len(list) == 6 {
-			return "", wrong("expression", "%q has a space within a list, which makes its first field the second: write %q",
+			return "", fieldErrorf("expression", "%q has a space within a list, which makes its first field the second: write %q",
 				text, strings.Join(joined, " "))
 		}
 		list = joined
 	}
 	switch n := len(list); {
 	case n == 6 && (list[2] == "?" || list[4] == "?" || isYear(list[5])):
-		return "", wrong("expression", "%q looks like an AWS EventBridge expression, which starts with the minute and ends with the year: "+
+		return "", fieldErrorf("expression", "%q looks like an AWS EventBridge expression, which starts with the minute and ends with the year: "+
 			"write %q", text, "cron("+strings.Join(list, " ")+")")
 	case n == fieldsWithYear && weekdayNumber.MatchString(list[atWeekday]):
-		return "", wrong("expression", "%q has a year, as in Quartz, where day 1 of the week is Sunday and not Monday: "+
+		return "", fieldErrorf("expression", "%q has a year, as in Quartz, where day 1 of the week is Sunday and not Monday: "+
 			"use the day's name, or write %q", text, Quartz+": "+text)
 	case n == 6 && list[atDay] == "?" && weekdayNumber.MatchString(list[atWeekday]):
 		p.warn(text, "day 1 of the week is Monday here and in Spring, but Sunday in Quartz: use the day's name, or start the expression "+
@@ -158,7 +158,8 @@ func wholeSteps(list []string, fields []field) {
 	}
 }
 
-// every keeps an interval in days where the zone affects it and all members can read it. Other intervals are elapsed time.
+// every returns the form of an @every line to store. An interval in days is kept if the time zone affects it and all members can parse it.
+// Otherwise it is converted to elapsed time.
 func (p *preparation) every(line, interval string) string {
 	days, inDays := cutDays(interval)
 	length, _ := time.ParseDuration(strings.TrimSpace(interval)) // Read reports errors

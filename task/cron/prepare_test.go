@@ -18,7 +18,7 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// prepare also checks that what is stored can be put again without a change.
+// prepare calls cron.Prepare, and checks that the stored form can be put again without a change.
 func prepare(t failer, spec task.ScheduleSpec) (task.ScheduleSpec, *cron.Schedule, string) {
 	t.Helper()
 	parsed, warnings, err := cron.Prepare(&spec, "nightly", task.LevelScheduleCalendar)
@@ -143,7 +143,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestStoredMeaningIsKept: expressions that Prepare now refuses or rewrites fire as before, also after they are read and put again.
+// TestStoredMeaningIsKept checks that stored expressions that Prepare would refuse or rewrite keep their times, also when they are read and
+// put again.
 func TestStoredMeaningIsKept(t *testing.T) {
 	now := at(t, "2026-01-01T00:00:00Z")
 	for _, expression := range []string{"0 9, 17 * * *", "0 9 ,17 */2 * mon", "0 9 ? * * *", "0 30 8 ? * 6L", "@every 336h0m0s"} {
@@ -161,7 +162,7 @@ func TestStoredMeaningIsKept(t *testing.T) {
 	}
 }
 
-// TestOldMembersCanReadTranslations: only the features that need the newest dialect use it.
+// TestOldMembersCanReadTranslations checks that only the features that need the newest dialect use it.
 func TestOldMembersCanReadTranslations(t *testing.T) {
 	for written, calendar := range map[string]bool{
 		"0 */24 * * *": false, "quartz: 0 0 9 ? * 6L *": false, "H H * * *": false, "@every 2w": false,
@@ -203,7 +204,7 @@ func TestCalendarTicks(t *testing.T) {
 	}
 }
 
-// TestExclusionsFilterTicks compares excluded dates with a filter, in zones whose clocks change at midnight too.
+// TestExclusionsFilterTicks compares exclusions with filtering the ticks directly, including in zones whose clocks change at midnight.
 func TestExclusionsFilterTicks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.SampledFrom([]string{"UTC", "America/Havana", "America/Santiago", "Pacific/Auckland"}).Draw(t, "zone")
@@ -282,7 +283,7 @@ func TestDialectsMatchTheirRules(t *testing.T) {
 	})
 }
 
-// TestHashedValues: H stays within its range, keeps its step, and spreads schedules.
+// TestHashedValues checks that H stays within its range, keeps its step, and spreads schedules over different times.
 func TestHashedValues(t *testing.T) {
 	seen := map[string]bool{}
 	for i := range 200 {

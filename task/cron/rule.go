@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	// maxExpression is how long an expression may be, in bytes.
+	// maxExpression is the maximum length of one line of an expression, in bytes.
 	maxExpression = 256
-	// maxExpressions is how long all expressions of a schedule may be together.
+	// maxExpressions is the maximum total length of an expression's lines, in bytes, not counting excluded dates.
 	maxExpressions = 1024
 	// maxEvery is the longest duration of @every.
 	maxEvery = 366 * 24 * time.Hour
-	// searchYears is how far the next time is looked for: 29 February may be eight years away.
+	// searchYears limits the search for the next tick. The next 29 February can be eight years away.
 	searchYears = 9
-	// maxSegments bounds how many changes of a zone's offset are looked at within searchYears.
+	// maxSegments limits the number of changes of a zone's UTC offset that one search examines.
 	maxSegments = 64
 
 	day       = 24 * time.Hour
 	everyHour = 1<<24 - 1
 )
 
-// grammar is what an expression may be, for error messages.
+// grammar summarizes the valid expressions for error messages.
 const grammar = `want 5 or 6 fields such as "30 9 * * mon-fri", or @hourly, @daily, @weekly, @monthly, @yearly or "@every 90s"`
 
 func parseRule(spec Spec, zone *time.Location) (rule, error) {
 	text := strings.TrimSpace(spec.Expression)
 	switch {
 	case text == "":
-		return nil, wrong("expression", "is required: %s", grammar)
+		return nil, fieldErrorf("expression", "is required: %s", grammar)
 	case spec.Dialect == task.DialectFirst:
 		return parseLine(text, spec, zone)
 	}
@@ -45,9 +45,9 @@ func parseRule(spec Spec, zone *time.Location) (rule, error) {
 		}
 	}
 	if len(text) > maxExpressions {
-		return nil, wrong("expression", "has %d bytes, but may have at most %d in all its lines", len(text), maxExpressions)
+		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines", len(text), maxExpressions)
 	}
-	var all several
+	var all ruleUnion
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
@@ -67,13 +67,13 @@ func parseRule(spec Spec, zone *time.Location) (rule, error) {
 	return all, nil
 }
 
-// parseLine reads one expression.
+// parseLine parses one line of an expression.
 func parseLine(text string, spec Spec, zone *time.Location) (rule, error) {
 	switch {
 	case len(text) > maxExpression:
-		return nil, wrong("expression", "has %d bytes, but may have at most %d", len(text), maxExpression)
+		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d", len(text), maxExpression)
 	case strings.Contains(text, "TZ="):
-		return nil, wrong("expression", "%q names a time zone: set time_zone instead", text)
+		return nil, fieldErrorf("expression", "%q names a time zone: set time_zone instead", text)
 	}
 	if d, ok := strings.CutPrefix(text, "@every"); ok {
 		if days, ok := cutDays(d); ok && spec.Dialect == task.DialectCalendar {
@@ -86,21 +86,21 @@ func parseLine(text string, spec Spec, zone *time.Location) (rule, error) {
 	}
 	parse := func(text string) (*netcron.SpecSchedule, error) { return parseFields(text, spec.Dialect) }
 	if spec.Dialect == task.DialectFirst {
-		parse = parseFirst
+		parse = parseFirstDialect
 	}
 	fields, err := parse(text)
 	if err != nil {
-		return nil, wrong("expression", "%q can't be read: %v", text, err)
+		return nil, fieldErrorf("expression", "%q can't be read: %v", text, err)
 	}
 	c := &calendar{fields: fields, zone: zone, elapsed: fields.Hour&everyHour == everyHour}
 	if c.fields.Next(time.Unix(0, 0).UTC()).IsZero() {
-		return nil, wrong("expression", "%q never fires: no matching day occurs within %d years", text, searchYears)
+		return nil, fieldErrorf("expression", "%q never fires: no matching day occurs within %d years", text, searchYears)
 	}
 	return c, nil
 }
 
-// parseFirst reads an expression as the versions did that wrote it in task.DialectFirst.
-func parseFirst(text string) (*netcron.SpecSchedule, error) {
+// parseFirstDialect parses an expression in task.DialectFirst, exactly as the versions that stored that dialect did.
+func parseFirstDialect(text string) (*netcron.SpecSchedule, error) {
 	parser := netcron.MustNewParser(netcron.SecondOptional | netcron.Minute | netcron.Hour | netcron.Dom | netcron.Month |
 		netcron.Dow | netcron.Descriptor | netcron.DowOrDom).WithMaxSearchYears(searchYears)
 	parsed, err := parser.Parse(text)
@@ -118,10 +118,10 @@ func parseFirst(text string) (*netcron.SpecSchedule, error) {
 func parseEvery(text string, start time.Time) (rule, error) {
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		return nil, wrong("expression", "@every needs a duration such as 30s, 15m or 1h30m, not %q", text)
+		return nil, fieldErrorf("expression", "@every needs a duration such as 30s, 15m or 1h30m, not %q", text)
 	}
 	if d < time.Second || d > maxEvery || d%time.Second != 0 {
-		return nil, wrong("expression", "@every %s must be whole seconds, from 1s to %s", text, maxEvery)
+		return nil, fieldErrorf("expression", "@every %s must be whole seconds, from 1s to %s", text, maxEvery)
 	}
 	anchor := time.Unix(0, 0)
 	if !start.IsZero() {
@@ -130,10 +130,10 @@ func parseEvery(text string, start time.Time) (rule, error) {
 	return every{anchor: anchor.Unix(), period: int64(d / time.Second)}, nil
 }
 
-// several fires whenever one of its rules does.
-type several []rule
+// ruleUnion fires whenever one of its rules does.
+type ruleUnion []rule
 
-func (s several) next(after time.Time) (first time.Time) {
+func (s ruleUnion) next(after time.Time) (first time.Time) {
 	for _, r := range s {
 		if at := r.next(after); !at.IsZero() && (first.IsZero() || at.Before(first)) {
 			first = at
@@ -146,7 +146,7 @@ func (s several) next(after time.Time) (first time.Time) {
 type every struct{ anchor, period int64 }
 
 func (e every) next(after time.Time) time.Time {
-	passed := after.Unix() - e.anchor // rounded down, which the sum below makes up for
+	passed := after.Unix() - e.anchor // rounded down to a second; n+1 below is therefore strictly later than after
 	n := passed / e.period
 	if passed < 0 && passed%e.period != 0 {
 		n--
@@ -154,19 +154,19 @@ func (e every) next(after time.Time) time.Time {
 	return time.Unix(e.anchor+(n+1)*e.period, 0)
 }
 
-// calendar fires at the times of a wall clock that match fields.
+// calendar fires at the wall clock times that match fields.
 //
-// The fields are matched against the clock's reading as if it were UTC, one stretch of constant offset after the other: what
-// happens where the offset changes is decided here alone.
+// The fields are matched against the wall clock time represented as UTC, one period of constant UTC offset at a time. go-cron therefore
+// never sees a change of offset, and next alone determines the behavior at daylight saving transitions.
 type calendar struct {
 	fields  *netcron.SpecSchedule
 	zone    *time.Location
-	elapsed bool // every hour: what the clock skips is skipped, what it repeats is repeated
+	elapsed bool // all hours match, so skipped times do not fire and repeated times fire twice
 }
 
 func (c *calendar) next(after time.Time) time.Time {
 	at := after.In(c.zone)
-	reading := wall(at) // the clock must show more
+	reading := wall(at) // a match must be later than this wall time
 	for range maxSegments {
 		start, end := zoneBounds(at)
 		if seen := repeatedUntil(start); !c.elapsed && reading.Before(seen) {
@@ -176,13 +176,13 @@ func (c *calendar) next(after time.Time) time.Time {
 		if match.IsZero() {
 			return match
 		}
-		found := match.Add(wallLag(at))
+		found := match.Add(wallCorrection(at))
 		if end.IsZero() || found.Before(end) {
 			return found
 		}
 		at = end.In(c.zone)
 		reading = wall(at)
-		if !c.elapsed && match.Before(reading) { // the clock skips it
+		if !c.elapsed && match.Before(reading) { // the transition skips the matching time
 			return at
 		}
 		reading = reading.Add(-time.Nanosecond)
@@ -199,12 +199,12 @@ func zoneBounds(t time.Time) (start, end time.Time) {
 	return start, end
 }
 
-// firstReading returns the first time at which a zone's clock shows at least a reading, which is given as if it were UTC.
-func firstReading(reading time.Time, zone *time.Location) time.Time {
+// firstInstantAt returns the first instant at which the wall clock in zone shows reading or later. reading is represented as UTC.
+func firstInstantAt(reading time.Time, zone *time.Location) time.Time {
 	at := reading.Add(-day).In(zone)
 	for range maxSegments {
-		found := reading.Add(wallLag(at))
-		if found.Before(at) { // the clock skipped it
+		found := reading.Add(wallCorrection(at))
+		if found.Before(at) { // a transition skipped this wall time
 			break
 		}
 		_, end := zoneBounds(at)
@@ -216,22 +216,23 @@ func firstReading(reading time.Time, zone *time.Location) time.Time {
 	return at
 }
 
-// wall is what a clock shows, as if it were UTC.
+// wall returns the wall clock time of t, represented as UTC.
 func wall(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.UTC)
 }
 
-// wallLag is what has to be added to wall to get the time.
-func wallLag(t time.Time) time.Duration {
+// wallCorrection returns the duration to add to wall(t) to obtain t. It is the negated UTC offset.
+func wallCorrection(t time.Time) time.Duration {
 	_, offset := t.Zone()
 	return -time.Duration(offset) * time.Second
 }
 
-// repeatedUntil is the reading that the clock had already come to when a stretch began.
+// repeatedUntil returns the wall time that the clock had reached just before the offset changed at start. If the clock was set back, the
+// wall times before the result occur for the second time.
 func repeatedUntil(start time.Time) time.Time {
 	if start.IsZero() {
 		return start
 	}
 	before := start.Add(-time.Nanosecond)
-	return start.UTC().Add(-wallLag(before))
+	return start.UTC().Add(-wallCorrection(before))
 }

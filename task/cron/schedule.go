@@ -11,20 +11,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// MaxJitter is the largest bound of jitter that is taken.
+// MaxJitter is the largest valid Spec.Jitter.
 const MaxJitter = 24 * time.Hour
 
-// Spec is when a schedule fires, as its owner wrote it.
+// Spec specifies when a schedule fires, in the form that the user wrote.
 type Spec struct {
-	Expression string // several, one a line, fire at the times of each
+	Expression string // one expression per line; the schedule fires at the times of all lines
 	Dialect    task.ScheduleDialect
-	TimeZone   string        // of the IANA's database; empty: UTC
-	Jitter     time.Duration // by how much at most a tick comes later than its nominal time
-	Start      time.Time     // no tick before; zero: none
-	End        time.Time     // no tick after; zero: none
+	TimeZone   string        // an IANA name; empty means UTC
+	Jitter     time.Duration // the maximum delay of a tick after its nominal time
+	Start      time.Time     // the earliest time of a tick; zero means no bound
+	End        time.Time     // the latest time of a tick; zero means no bound
 }
 
-// FieldError says which field of a Spec is wrong, and how to mend it.
+// FieldError reports which field of a Spec is invalid and how to fix it.
 type FieldError struct {
 	Field   string // expression, time_zone, jitter, start or end
 	Problem string
@@ -32,11 +32,11 @@ type FieldError struct {
 
 func (e *FieldError) Error() string { return e.Field + " " + e.Problem }
 
-func wrong(field, format string, args ...any) error {
+func fieldErrorf(field, format string, args ...any) error {
 	return &FieldError{Field: field, Problem: fmt.Sprintf(format, args...)}
 }
 
-// rule finds the first time after another; the zero time: there is none.
+// rule computes the times of a schedule. next returns the first time after its argument, or the zero time if there is none.
 type rule interface {
 	next(after time.Time) time.Time
 	describe() string
@@ -49,7 +49,7 @@ type Schedule struct {
 	zone *time.Location
 }
 
-// Parse reads a Spec. Errors are *FieldError.
+// Parse validates and parses a Spec. Errors are *FieldError.
 func Parse(spec Spec) (*Schedule, error) {
 	zone, err := location(spec.TimeZone)
 	if err != nil {
@@ -57,9 +57,9 @@ func Parse(spec Spec) (*Schedule, error) {
 	}
 	switch {
 	case spec.Jitter < 0 || spec.Jitter > MaxJitter:
-		return nil, wrong("jitter", "must be 0 to 24 hours")
+		return nil, fieldErrorf("jitter", "must be 0 to 24 hours")
 	case !spec.End.IsZero() && spec.End.Before(spec.Start):
-		return nil, wrong("end", "is before start: no tick would ever fire")
+		return nil, fieldErrorf("end", "is before start: no tick would ever fire")
 	}
 	r, err := parseRule(spec, zone)
 	if err != nil {
@@ -68,7 +68,7 @@ func Parse(spec Spec) (*Schedule, error) {
 	return &Schedule{spec: spec, rule: r, zone: zone}, nil
 }
 
-// Next returns the first nominal time after another, in UTC and in whole seconds; false: there is none.
+// Next returns the first nominal time after the given time, in UTC and in whole seconds. It returns false if there is none.
 func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	if first := s.spec.Start.Add(-time.Nanosecond); !s.spec.Start.IsZero() && after.Before(first) {
 		after = first
@@ -80,8 +80,8 @@ func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	return at.UTC(), true
 }
 
-// Due is when the tick of a nominal time fires: up to the bound of jitter later, but before the next tick. It is the same
-// wherever it is asked for.
+// Due returns the time at which a tick fires: its nominal time plus jitter, but always before the next tick. The jitter is derived from the
+// schedule's name and the nominal time, so every member computes the same result.
 func (s *Schedule) Due(name string, nominal time.Time) time.Time {
 	bound := s.spec.Jitter.Microseconds()
 	if bound == 0 {
@@ -94,7 +94,7 @@ func (s *Schedule) Due(name string, nominal time.Time) time.Time {
 	return nominal.Add(time.Duration(h%uint64(bound+1)) * time.Microsecond)
 }
 
-// NextTimes returns up to n nominal times after another.
+// NextTimes returns up to n nominal times after the given time.
 func (s *Schedule) NextTimes(after time.Time, n int) []time.Time {
 	var times []time.Time
 	for len(times) < n {

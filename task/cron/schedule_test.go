@@ -33,11 +33,11 @@ func at(t *testing.T, text string) time.Time {
 	return v
 }
 
-// TestNext lists the ticks after a moment, as the zone's clock shows them.
-func TestNext(t *testing.T) {
+// TestNextTimes checks the ticks of many expressions, including across daylight saving transitions.
+func TestNextTimes(t *testing.T) {
 	for _, x := range []struct {
 		name, expression, zone, after string
-		want                          []string // in the zone
+		want                          []string // in the schedule's time zone
 	}{
 		{"five fields", "30 9 * * mon-fri", "", "2026-01-02T10:00:00Z", []string{"2026-01-05T09:30:00Z", "2026-01-06T09:30:00Z"}},
 		{"six fields", "*/20 * * * * *", "", "2026-01-02T10:00:00Z", []string{"2026-01-02T10:00:20Z", "2026-01-02T10:00:40Z", "2026-01-02T10:01:00Z"}},
@@ -113,8 +113,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestBounds keeps ticks between start and end; @every counts from the start.
-func TestBounds(t *testing.T) {
+// TestTicksStayWithinStartAndEnd checks the bounds of a schedule, and that @every counts from the start.
+func TestTicksStayWithinStartAndEnd(t *testing.T) {
 	start := at(t, "2026-01-02T10:00:07Z")
 	s := parse(t, cron.Spec{Expression: "@every 1h", Start: start, End: start.Add(2 * time.Hour)})
 	if got := s.NextTimes(at(t, "2020-01-01T00:00:00Z"), 5); len(got) != 3 || !got[0].Equal(start) || !got[2].Equal(start.Add(2*time.Hour)) {
@@ -126,8 +126,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// TestErrors names the field and says how to mend it.
-func TestErrors(t *testing.T) {
+// TestParseErrorsExplainTheProblem checks that each error names the field and says how to fix it.
+func TestParseErrorsExplainTheProblem(t *testing.T) {
 	now := time.Now()
 	long := strings.Repeat("1,", 60) + "1 * * * *\n"
 	for want, spec := range map[string]cron.Spec{
@@ -170,13 +170,13 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// TestDialects: what means the same in both is kept in the one that all versions know; what doesn't fires as its owner saw it, and is shown so
-// that it goes on doing so when it is put again.
-func TestDialects(t *testing.T) {
+// TestReadChoosesOldestDialect checks that an expression is stored in the first dialect if its meaning there is the same. It also checks
+// that Shown preserves the meaning of an expression that was stored in the first dialect.
+func TestReadChoosesOldestDialect(t *testing.T) {
 	for _, x := range []struct {
 		expression string
 		want       task.ScheduleDialect
-		shown      string // of one that was stored in the first dialect
+		shown      string // the result of Shown if stored in the first dialect; empty if unchanged
 	}{
 		{"30 2 * * mon-fri", task.DialectFirst, ""},
 		{"*/5 22-2 */3 jan-mar *", task.DialectFirst, ""},
@@ -192,12 +192,12 @@ func TestDialects(t *testing.T) {
 	} {
 		spec := task.ScheduleSpec{Expression: x.expression}
 		if s, err := cron.Read(&spec, task.LevelCorrected); (err == nil) == strings.HasPrefix(x.expression, "?") || spec.Dialect != x.want && err == nil {
-			t.Errorf("%q is kept in dialect %d: %v, %v", x.expression, spec.Dialect, s, err)
+			t.Errorf("%q is stored in dialect %d: %v, %v", x.expression, spec.Dialect, s, err)
 		}
 		spec.Dialect = task.DialectFirst
 		old, err := cron.Stored(&spec)
 		if err != nil {
-			continue // it is new
+			continue // the first dialect cannot express it
 		}
 		shown := task.ScheduleSpec{Expression: cron.Shown(&spec)}
 		if want := cmp.Or(x.shown, x.expression); shown.Expression != want {
@@ -214,12 +214,13 @@ func TestDialects(t *testing.T) {
 	}
 	mixed := task.ScheduleSpec{Expression: "0 0 */2 * mon"}
 	if _, err := cron.Read(&mixed, task.LevelFeatures); err != nil || mixed.Dialect != task.DialectFirst {
-		t.Errorf("beside older members it is kept in dialect %d: %v", mixed.Dialect, err)
+		t.Errorf("at an older feature level: got dialect %d (%v), want the first", mixed.Dialect, err)
 	}
 }
 
-// TestProperties: ticks ascend, are found again from any moment before them, and jitter keeps their order.
-func TestProperties(t *testing.T) {
+// TestTicksAreOrdered checks that ticks ascend, that Next finds a tick from any time after its predecessor, and that jitter preserves the
+// order.
+func TestTicksAreOrdered(t *testing.T) {
 	zones := []string{"", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "America/Sao_Paulo"}
 	expressions := []string{"0 6 L * *\n30 2 1W * tue#2,sunL", "*/7 * * * *", "30 2 * * *", "0 0 * * *", "15 1,2,3 * * sun", "@every 47s", "0 */3 1-7 * *", "*/13 */5 * * * *"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -241,11 +242,11 @@ func TestProperties(t *testing.T) {
 			}
 			between := times[i-1].Add(time.Duration(rapid.Int64Range(0, int64(times[i].Sub(times[i-1]))-1).Draw(t, "between")))
 			if again, _ := s.Next(between); !again.Equal(times[i]) {
-				t.Fatalf("from %v on %v comes next, from %v on %v", times[i-1], times[i], between, again)
+				t.Fatalf("Next(%v) = %v, but Next(%v) = %v", times[i-1], times[i], between, again)
 			}
 			due := s.Due("job", times[i-1])
 			if due.Before(times[i-1]) || !due.Before(times[i]) || !due.Equal(s.Due("job", times[i-1])) {
-				t.Fatalf("tick %v is due at %v, before it or not before %v", times[i-1], due, times[i])
+				t.Fatalf("tick %v is due at %v, want between its nominal time and %v", times[i-1], due, times[i])
 			}
 		}
 	})
@@ -271,7 +272,7 @@ func BenchmarkParse(b *testing.B) {
 	}
 }
 
-// FuzzParse feeds the parser arbitrary text: it doesn't panic, and what it takes fires.
+// FuzzParse checks that the parser never panics, and that every accepted expression fires.
 func FuzzParse(f *testing.F) {
 	for _, e := range []string{"* * * * *", "*/5 1-3,7 L * FRI#2", "@every 3s", "22-2/2 * ? * 7", "0 0 29 2 *"} {
 		f.Add(e, "UTC")
@@ -279,7 +280,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, expression, zone string) {
 		spec := task.ScheduleSpec{Expression: expression, TimeZone: zone}
 		s, err := cron.Read(&spec, task.LevelCorrected)
-		if err != nil || spec.Dialect == task.DialectCalendar { // its years may be over
+		if err != nil || spec.Dialect == task.DialectCalendar { // its years may be in the past
 			return
 		}
 		now := time.Unix(1_800_000_000, 0)
@@ -289,8 +290,9 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestReadAsBefore: what the first versions took is taken, and means the same, but for days that begin with */.
-func TestReadAsBefore(t *testing.T) {
+// TestFirstDialectKeepsItsMeaning checks that expressions that the first dialect accepts are still accepted with the same meaning. It omits
+// day fields that begin with */, whose meaning differs.
+func TestFirstDialectKeepsItsMeaning(t *testing.T) {
 	item := func(min, max int, names ...string) *rapid.Generator[string] {
 		return rapid.Custom(func(t *rapid.T) string {
 			value := func(label string) string {

@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Stored parses a spec as the state keeps it.
+// Stored parses a spec from the replicated state, in the dialect with which it was stored.
 func Stored(s *task.ScheduleSpec) (*Schedule, error) {
 	spec := Spec{Expression: s.Expression, Dialect: s.Dialect, TimeZone: s.TimeZone, Jitter: time.Duration(s.Jitter) * time.Microsecond}
 	if s.Start != 0 {
@@ -19,8 +19,7 @@ func Stored(s *task.ScheduleSpec) (*Schedule, error) {
 	return Parse(spec)
 }
 
-// Tick returns the first tick of a schedule after a time: its nominal time and when it is due, both in the state's units; 0: there
-// is none.
+// Tick returns the nominal and due times of the schedule's first tick after the given time. Both are 0 if there is no such tick.
 func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	next, ok := s.Next(time.UnixMicro(after))
 	if !ok {
@@ -29,7 +28,8 @@ func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	return next.UnixMicro(), s.Due(name, next).UnixMicro()
 }
 
-// Offset returns the offset of the schedule's time zone at a time, or 0 if commands cannot carry it at a feature level.
+// Offset returns the UTC offset of the schedule's time zone at the given time. It returns 0 if the zone is unknown, or if commands cannot
+// carry an offset at the feature level.
 func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
 	zone, err := location(s.TimeZone)
 	if err != nil || level < task.LevelScheduleCalendar {
@@ -39,8 +39,9 @@ func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
 	return task.ZoneOffset(seconds)
 }
 
-// Read parses what a schedule's owner wrote and notes its dialect: the first one where it means the same there, as every member of whatever
-// version knows that, and where the cluster's feature level has no other. It notes the newest dialect only where the expression needs it.
+// Read parses a spec that a user wrote and sets s.Dialect to the oldest suitable dialect. It chooses task.DialectFirst, which members of
+// every version understand, if the expression has the same meaning in it or if the feature level allows no other dialect. It chooses
+// task.DialectCalendar only if the expression requires it.
 func Read(s *task.ScheduleSpec, level uint32) (*Schedule, error) {
 	s.Dialect = task.DialectCrond
 	parsed, err := Stored(s)
@@ -68,7 +69,7 @@ func sameRule(a, b rule) bool {
 	return false
 }
 
-// Shown is a stored schedule's expression in today's dialect, so that it means the same when it is put again.
+// Shown returns a stored schedule's expression in the current dialect, so that putting the result does not change the schedule.
 func Shown(stored *task.ScheduleSpec) string {
 	s := new(*stored)
 	s.Expression = withoutStrayCommas(s.Expression)

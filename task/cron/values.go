@@ -12,7 +12,7 @@ func members(set uint64) (values []int) {
 	return values
 }
 
-// runs names ascending values. Three or more consecutive values become their first and last, joined by a separator.
+// runs formats ascending values. A run of three or more consecutive values becomes its first and last value, joined by separator.
 func runs(values []int, separator string, name func(int) string) (items []string) {
 	for i := 0; i < len(values); i++ {
 		end := i
@@ -33,7 +33,7 @@ func formatRuns(values []int, name func(int) string) string {
 	return strings.Join(runs(values, "-", name), ",")
 }
 
-// joinLists joins the fields that a space split next to a comma, hyphen or slash.
+// joinLists rejoins fields that were split by a space next to a comma, hyphen or slash.
 func joinLists(fields []string) (joined []string) {
 	for i, f := range fields {
 		if i > 0 && (strings.ContainsAny(f[:1], ",-") || f == "/" || strings.ContainsAny(fields[i-1][len(fields[i-1])-1:], ",-/")) {

@@ -21,7 +21,7 @@ func parseWithYear(list []string, spec Spec, zone *time.Location) (rule, error) 
 	last := len(list) - 1
 	years, err := parseYears(list[last])
 	if err != nil {
-		return nil, wrong("expression", "%q can't be read: it has 7 fields, so the last is the %v", strings.Join(list, " "), err)
+		return nil, fieldErrorf("expression", "%q can't be read: it has 7 fields, so the last is the %v", strings.Join(list, " "), err)
 	}
 	r, err := parseLine(strings.Join(list[:last], " "), spec, zone)
 	if err != nil {
@@ -62,9 +62,10 @@ func (y *inYears) next(after time.Time) time.Time {
 	}
 }
 
-// skipTo returns the time from which to search for ticks on or after a local date. It is never before a rejected tick.
+// skipTo returns the time from which to search for ticks on or after a local date. The result is never before the rejected tick, so the
+// search always advances.
 func skipTo(date time.Time, zone *time.Location, rejected time.Time) time.Time {
-	if before := firstReading(date, zone).Add(-time.Nanosecond); before.After(rejected) {
+	if before := firstInstantAt(date, zone).Add(-time.Nanosecond); before.After(rejected) {
 		return before
 	}
 	return rejected
