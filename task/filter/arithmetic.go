@@ -13,28 +13,29 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
-// The numbers of a payload are fractions to CEL, which doesn't calculate with a fraction and a whole number: payload.amount * 2 is an error.
-// An expression that comes to an error is evaluated once more, with arithmetic that does. So none that CEL has a value for means anything else.
+// CEL treats the numbers in a JSON payload as doubles and has no arithmetic between a double and an integer, so payload.amount * 2 is an
+// error. If an evaluation fails, the filter is therefore evaluated again with the mixed arithmetic in this file. Because that is only a
+// fallback, it never changes the result of an expression that standard CEL can evaluate.
 
-// arithmetic are CEL's operators for numbers.
+// arithmetic maps CEL's arithmetic operators to their standard implementations.
 var arithmetic = map[string]func(a, b ref.Val) ref.Val{
-	operators.Add:      func(a, b ref.Val) ref.Val { return by(a, b, traits.Adder.Add) },
-	operators.Subtract: func(a, b ref.Val) ref.Val { return by(a, b, traits.Subtractor.Subtract) },
-	operators.Multiply: func(a, b ref.Val) ref.Val { return by(a, b, traits.Multiplier.Multiply) },
-	operators.Divide:   func(a, b ref.Val) ref.Val { return by(a, b, traits.Divider.Divide) },
-	operators.Modulo:   func(a, b ref.Val) ref.Val { return by(a, b, traits.Modder.Modulo) },
+	operators.Add:      func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Adder.Add) },
+	operators.Subtract: func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Subtractor.Subtract) },
+	operators.Multiply: func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Multiplier.Multiply) },
+	operators.Divide:   func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Divider.Divide) },
+	operators.Modulo:   func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Modder.Modulo) },
 }
 
-// by applies an operator to what has it.
-func by[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.Val {
+// applyOperator calls calculate if a implements the operator's trait T, and otherwise returns an error value.
+func applyOperator[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.Val {
 	if a, ok := a.(T); ok {
 		return calculate(a, b)
 	}
 	return types.NoSuchOverloadErr()
 }
 
-// compileMixed compiles what CEL refuses only because whole numbers and fractions meet, as in priority * 1.5: numbers that are written there have no
-// type for it until they are calculated with. Nil: there is more that is wrong.
+// compileMixed compiles an expression that CEL rejects only because it mixes integers and doubles, such as priority * 1.5. It wraps numeric
+// literals in dyn(), which defers their type check to evaluation. It returns nil if the expression has other errors.
 func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 	for _, issue := range issues.Errors() {
 		if !strings.Contains(issue.Message, "'(int, double)'") && !strings.Contains(issue.Message, "'(double, int)'") {
@@ -71,16 +72,16 @@ func isEquality(operator string) bool {
 
 func isNumber(v ref.Val) bool { return v.Type() == types.IntType || v.Type() == types.DoubleType }
 
-// calculates reports whether an expression has arithmetic.
-func calculates(e ast.Expr) (found bool) {
+// hasArithmetic reports whether an expression contains an arithmetic operator.
+func hasArithmetic(e ast.Expr) (found bool) {
 	ast.PreOrderVisit(e, ast.NewExprVisitor(func(e ast.Expr) {
 		found = found || e.Kind() == ast.CallKind && arithmetic[e.AsCall().FunctionName()] != nil
 	}))
 	return found
 }
 
-// mixing puts arithmetic that takes whole numbers and fractions together in the place of CEL's.
-func mixing(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
+// mixedArithmetic is a decorator that replaces CEL's arithmetic operators with versions that accept an integer and a double together.
+func mixedArithmetic(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
 	call, ok := i.(interpreter.InterpretableCall)
 	if !ok || arithmetic[call.Function()] == nil || len(call.Args()) != 2 {
 		return i, nil
@@ -89,11 +90,11 @@ func mixing(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) 
 	return interpreter.NewCall(call.ID(), name, call.OverloadID(), call.Args(), func(args ...ref.Val) ref.Val {
 		a, b := args[0], args[1]
 		switch {
-		case name == operators.Modulo: // which only whole numbers have
-			a, b = whole(a), whole(b)
-		case isFraction(a) != isFraction(b):
-			a, b = fraction(a), fraction(b)
-			if name == operators.Divide && b.Equal(types.Double(0)) == types.True { // as of whole numbers
+		case name == operators.Modulo: // defined only for integers
+			a, b = toInt(a), toInt(b)
+		case isDouble(a) != isDouble(b):
+			a, b = toDouble(a), toDouble(b)
+			if name == operators.Divide && b.Equal(types.Double(0)) == types.True { // an error, as in integer division
 				return types.NewErr("division by zero")
 			}
 		}
@@ -101,19 +102,19 @@ func mixing(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) 
 	}), nil
 }
 
-func isFraction(v ref.Val) bool { return v.Type() == types.DoubleType }
+func isDouble(v ref.Val) bool { return v.Type() == types.DoubleType }
 
-// fraction returns a whole number as a fraction, and anything else as it is.
-func fraction(v ref.Val) ref.Val {
+// toDouble converts an integer to a double. It returns other values unchanged.
+func toDouble(v ref.Val) ref.Val {
 	if v.Type() == types.IntType || v.Type() == types.UintType {
 		return v.ConvertToType(types.DoubleType)
 	}
 	return v
 }
 
-// whole returns a fraction as the whole number that it is, and anything else as it is.
-func whole(v ref.Val) ref.Val {
-	if !isFraction(v) {
+// toInt converts a double to an integer if the conversion is exact. It returns other values unchanged.
+func toInt(v ref.Val) ref.Val {
+	if !isDouble(v) {
 		return v
 	}
 	if n := v.ConvertToType(types.IntType); n.Equal(v) == types.True {

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// And returns an expression that requires all the given ones. Blank expressions are ignored.
+// And returns the conjunction of the given expressions. Blank expressions are ignored.
 func And(expressions ...string) string {
 	var parts []string
 	only := ""
@@ -57,7 +57,8 @@ func FailedOnly(where string, namesStates bool) string {
 	return And(where, `state == "dead_letter" || retry_count > 0`)
 }
 
-// failedAt returns when a task became a dead letter or else last failed an attempt; 0 if it has done neither.
+// failedAt returns the time at which t became a dead letter or, for other tasks, the time of its last failed attempt. It returns 0 if there
+// is neither.
 func failedAt(t *task.Task) task.Time {
 	if t.State == task.DeadLetter {
 		return t.FinishedAt
@@ -68,7 +69,8 @@ func failedAt(t *task.Task) task.Time {
 	return 0
 }
 
-// changedAt returns when a task finished or became a dead letter; for other tasks, the latest enqueue, start or failure.
+// changedAt returns the time at which t finished or became a dead letter. For other tasks, it returns the time of the latest enqueue, start
+// or failure.
 func changedAt(t *task.Task) task.Time {
 	if t.FinishedAt != 0 {
 		return t.FinishedAt

@@ -15,18 +15,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// verdict is what a condition says of a task. Their order is what and and or rely on.
+// verdict is the result of evaluating a condition for a task. decidedBy and not depend on the order of the constants.
 type verdict uint8
 
 const (
-	no    verdict = iota
-	yes           // it holds
-	wrong         // the task lacks what it is about, which is an error in CEL
-	open          // not enough is known of the task
+	no verdict = iota
+	yes
+	invalid   // CEL would return an error, for example because the task lacks a field
+	undecided // the available information is not enough to decide
 )
 
-// condition is a part of an expression as a function: CEL takes some hundred times as long, which counts on a search through millions. It says
-// the same as CEL does.
+// condition is a subexpression compiled to a Go function. It must give the same result as CEL, which is a few hundred times slower and
+// would dominate a scan of millions of tasks.
 type condition func(s *subject) verdict
 
 func verdictOf(b bool) verdict {
@@ -36,23 +36,26 @@ func verdictOf(b bool) verdict {
 	return no
 }
 
-// conditions are what an expression says, as far as it can be said without CEL: all must hold.
+// conditions holds the terms of an expression that can be evaluated without CEL. A task matches only if all of them hold.
 type conditions struct {
-	quick  [Payload + 1][]condition // by the part of a task that they need: they take some microseconds at most, but for a long payload
-	slow   []condition              // they take as long as they like, and leave to CEL what they say is open
-	whole  bool                     // there is nothing else
-	label  task.Label               // a label that a condition requires; it has no key if there is none
-	search string                   // the text of the quick condition that is a search, which needs the whole task; "": none
-	sieve  sieve                    // for that search
-	sort   condition                // the expression for a task of which only its sort is known
+	// quick holds the conditions that take at most a few microseconds unless the payload is long. It is indexed by the part of the task
+	// that they need.
+	quick [Payload + 1][]condition
+	// slow holds the conditions without a time bound. If one is undecided, CEL evaluates the expression.
+	slow     []condition
+	complete bool       // the conditions cover the whole expression
+	label    task.Label // a label that every matching task has; its key is empty if none is known
+	search   string     // the text of the search among the quick conditions, or ""; it needs the whole task
+	sieve    sieve      // the prefilter for that search
+	bySort   condition  // the whole expression, for tasks of which only the task.Sort is known
 }
 
-// maxWork is how many texts the quick conditions look through together. Those of errors have 4 KiB.
+// maxWork limits the total number of strings that the quick conditions scan. The longest, an error message, has 4 KiB.
 const maxWork = 16
 
 func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
 	full, work := compiler{long: long, patterns: constant}, 0
-	c.whole = true
+	c.complete = true
 	for _, term := range terms(e) {
 		full.part, full.work = Outline, 0
 		one, ok := full.condition(term)
@@ -65,7 +68,7 @@ func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
 			continue
 		}
 		if !ok {
-			c.whole = false
+			c.complete = false
 			continue
 		}
 		c.label = cmp.Or(c.label, labelOf(term))
@@ -77,11 +80,11 @@ func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
 		c.quick[full.part] = append(c.quick[full.part], one)
 	}
 	sort := compiler{long: long, patterns: constant, sort: true}
-	c.sort, _ = sort.condition(e)
+	c.bySort, _ = sort.condition(e)
 	return c
 }
 
-// terms are the conditions that all must hold: those between the &&.
+// terms returns the operands of an expression's top-level && operators.
 func terms(e ast.Expr) []ast.Expr {
 	if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.LogicalAnd {
 		return []ast.Expr{e}
@@ -97,17 +100,17 @@ func terms(e ast.Expr) []ast.Expr {
 type compiler struct {
 	patterns patterns
 
-	long bool // the text is too long for its regular expressions to be surely within the limit of costs
-	sort bool // only a task.Sort is known; all else leaves it open
-	part Part // that the last one needs
-	work int  // how many texts it looks through
+	long bool // the expression exceeds maxPatterns, so CEL must track the cost of its regular expressions
+	sort bool // only a task.Sort is known; conditions on other fields are undecided
+	part Part // the part of a task that the last compiled condition needs
+	work int  // the number of strings that the last compiled condition scans
 
-	unfailed bool // the last one holds for tasks that haven't failed
+	unfailed bool // the last compiled condition is valid only for tasks that have not failed
 }
 
-func unknown(*subject) verdict { return open }
+func unknown(*subject) verdict { return undecided }
 
-// condition returns an expression as a condition; false: it takes CEL.
+// condition compiles e. It returns false if only CEL can evaluate e.
 func (p *compiler) condition(e ast.Expr) (condition, bool) {
 	c := p.try(e)
 	if p.unfailed {
@@ -120,14 +123,14 @@ func (p *compiler) condition(e ast.Expr) (condition, bool) {
 	return c, c != nil
 }
 
-// ifUnfailed is a condition on what isn't known of a task that has failed.
+// ifUnfailed makes c undecided for tasks that have failed, because a task.Sort does not include their errors and retry counts.
 func ifUnfailed(c condition) condition {
 	if c == nil {
 		return nil
 	}
 	return func(s *subject) verdict {
 		if s.failed {
-			return open
+			return undecided
 		}
 		return c(s)
 	}
@@ -144,7 +147,7 @@ func (p *compiler) try(e ast.Expr) condition {
 		if !s.IsTestOnly() {
 			return nil
 		}
-		if isField(s.Operand(), labelsField) && p.knows(labelsField) {
+		if isField(s.Operand(), labelsField) && p.useField(labelsField) {
 			return hasKey(s.FieldName())
 		}
 		return p.payloadHas(s)
@@ -195,7 +198,8 @@ func (p *compiler) call(c ast.CallExpr) condition {
 	return nil
 }
 
-// decidedBy is the first verdict that decides, whatever the others are; else the least certain one.
+// decidedBy implements && (decides is no) and || (decides is yes). The result is decides if any operand has that verdict, even if others
+// are invalid or undecided. Otherwise it is the least certain verdict among the operands.
 func decidedBy(decides verdict, all []condition) condition {
 	return func(s *subject) verdict {
 		most := yes - decides
@@ -220,7 +224,7 @@ func not(of condition) condition {
 	}
 }
 
-// comparisons say what the order of two values must be.
+// comparisons maps each comparison operator to a test of a three-way comparison's result.
 var comparisons = map[string]func(order int) bool{
 	operators.Equals:        func(o int) bool { return o == 0 },
 	operators.NotEquals:     func(o int) bool { return o != 0 },
@@ -230,7 +234,7 @@ var comparisons = map[string]func(order int) bool{
 	operators.GreaterEquals: func(o int) bool { return o >= 0 },
 }
 
-// comparison compares two values of one type.
+// comparison compiles a comparison of two values of the same type. It returns nil if only CEL can evaluate it.
 func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) condition {
 	if constant(a) != nil {
 		a, b = b, a
@@ -249,13 +253,14 @@ func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) conditi
 	if c := compare(p.number(a), p.number(b), cmp.Compare[int64], holds); c != nil {
 		return c
 	}
-	if c := compare(p.span(a), p.span(b), cmp.Compare[time.Duration], holds); c != nil {
+	if c := compare(p.duration(a), p.duration(b), cmp.Compare[time.Duration], holds); c != nil {
 		return c
 	}
-	return compare(p.moment(a), p.moment(b), time.Time.Compare, holds)
+	return compare(p.timestamp(a), p.timestamp(b), time.Time.Compare, holds)
 }
 
-// value is an expression that yields a value; false: the task lacks it, or it is none, as when something is divided by 0.
+// value is a compiled expression of type T. It returns false if the task lacks the field or the calculation fails, as in a division by
+// zero.
 type value[T any] func(s *subject) (T, bool)
 
 func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int) bool) condition {
@@ -266,33 +271,34 @@ func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int)
 		x, there := a(s)
 		y, too := b(s)
 		if !there || !too {
-			return wrong
+			return invalid
 		}
 		return verdictOf(holds(order(x, y)))
 	}
 }
 
-// fingerprint compares fingerprints as numbers: their texts take longer to make.
+// fingerprint compiles a comparison of the fingerprint field with a constant. It compares numbers, because formatting each fingerprint as a
+// string is slower.
 func (p *compiler) fingerprint(a, b ast.Expr, holds func(order int) bool) condition {
 	text, ok := constant(b).(types.String)
 	print, err := ParsePrint(string(text))
-	if !ok || err != nil || print.String() != string(text) || !isField(a, fingerprintField) || !p.knows(fingerprintField) {
+	if !ok || err != nil || print.String() != string(text) || !isField(a, fingerprintField) || !p.useField(fingerprintField) {
 		return nil
 	}
 	return func(s *subject) verdict { return verdictOf(holds(cmp.Compare(Fingerprint(s.task), print))) }
 }
 
-// made are the types of constants that are written as calls.
-var made = map[string]*types.Type{overloads.TypeConvertDuration: types.DurationType, overloads.TypeConvertTimestamp: types.TimestampType}
+// literalConversions lists the conversion functions that are used to write constants, with their result types.
+var literalConversions = map[string]*types.Type{overloads.TypeConvertDuration: types.DurationType, overloads.TypeConvertTimestamp: types.TimestampType}
 
-// constant is the value of a literal, or of a duration or time that is made of one; nil: it is none.
+// constant returns the value of a literal, or of duration() or timestamp() applied to a literal. It returns nil for other expressions.
 func constant(e ast.Expr) ref.Val {
 	switch e.Kind() {
 	case ast.LiteralKind:
 		return e.AsLiteral()
 	case ast.CallKind:
 		c := e.AsCall()
-		to := made[c.FunctionName()]
+		to := literalConversions[c.FunctionName()]
 		if to == nil || len(c.Args()) != 1 || c.Args()[0].Kind() != ast.LiteralKind {
 			return nil
 		}
@@ -303,8 +309,8 @@ func constant(e ast.Expr) ref.Val {
 	return nil
 }
 
-// knows reports whether a field may be asked for, and notes the part that it is in.
-func (p *compiler) knows(name string) bool {
+// useField reports whether a condition may read the named field, and records the part of the task that the field needs.
+func (p *compiler) useField(name string) bool {
 	if p.sort {
 		if name == errorField || name == retriesField {
 			p.unfailed = true
@@ -312,36 +318,36 @@ func (p *compiler) knows(name string) bool {
 		}
 		return name == queueField || name == kindField || name == stateField || name == priorityField
 	}
-	if name == fingerprintField { // a text is rewritten for it
+	if name == fingerprintField { // computing it normalizes the error message
 		p.work += maxWork / 2
 	}
 	p.part = max(p.part, fields[name].part)
 	return true
 }
 
-// text is an expression that yields a text: a constant, a field, a label. Nil: it is another one.
+// text compiles a string constant, a string field or a label. It returns nil for other expressions.
 func (p *compiler) text(e ast.Expr) value[string] {
 	if text, ok := constant(e).(types.String); ok {
 		return func(*subject) (string, bool) { return string(text), true }
 	}
 	if e.Kind() == ast.IdentKind {
-		if get := fields[e.AsIdent()].text; get != nil && p.knows(e.AsIdent()) {
+		if get := fields[e.AsIdent()].text; get != nil && p.useField(e.AsIdent()) {
 			p.work++
 			return func(s *subject) (string, bool) { return get(s), true }
 		}
 		return nil
 	}
-	if key, ok := labelKey(e); ok && p.knows(labelsField) {
+	if key, ok := labelKey(e); ok && p.useField(labelsField) {
 		p.work++
 		return func(s *subject) (string, bool) { return s.label(key) }
 	}
 	return nil
 }
 
-// in is about a text in a list of constants, or a key of the labels.
+// in compiles the in operator for a list of string constants or for the keys of the labels.
 func (p *compiler) in(e, list ast.Expr) condition {
 	if isField(list, labelsField) {
-		if key, ok := constant(e).(types.String); ok && p.knows(labelsField) {
+		if key, ok := constant(e).(types.String); ok && p.useField(labelsField) {
 			return hasKey(string(key))
 		}
 		return nil
@@ -364,13 +370,13 @@ func (p *compiler) in(e, list ast.Expr) condition {
 	return func(s *subject) verdict {
 		text, there := get(s)
 		if !there {
-			return wrong
+			return invalid
 		}
 		return verdictOf(slices.Contains(texts, text))
 	}
 }
 
-// search is about a text that contains another.
+// search compiles a call of contains, startsWith, endsWith or matches with a constant argument.
 func (p *compiler) search(function string, in, what ast.Expr) condition {
 	part, ok := constant(what).(types.String)
 	get := p.text(in)
@@ -397,7 +403,7 @@ func (p *compiler) search(function string, in, what ast.Expr) condition {
 		return func(s *subject) verdict {
 			text, there := get(s)
 			if !there {
-				return wrong
+				return invalid
 			}
 			return verdictOf(pattern.in(text, s))
 		}
@@ -408,7 +414,7 @@ func (p *compiler) search(function string, in, what ast.Expr) condition {
 	return func(s *subject) verdict {
 		text, there := get(s)
 		if !there {
-			return wrong
+			return invalid
 		}
 		return verdictOf(found(text, string(part)))
 	}
@@ -421,7 +427,7 @@ func hasKey(key string) condition {
 	}
 }
 
-// labelOf is the label that a condition asks for: labels.customer == "7".
+// labelOf returns the label that a term such as labels.customer == "7" requires, or the zero Label.
 func labelOf(e ast.Expr) (l task.Label) {
 	if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Equals {
 		return l
@@ -437,7 +443,7 @@ func labelOf(e ast.Expr) (l task.Label) {
 	return l
 }
 
-// labelKey is the key of labels.key or labels["key"].
+// labelKey returns the key in labels.key or labels["key"].
 func labelKey(e ast.Expr) (key string, ok bool) {
 	switch e.Kind() {
 	case ast.SelectKind:

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// atoms are conditions that are said without CEL.
+// atoms are conditions that are evaluated without CEL.
 var atoms = []string{
 	`queue == "mail"`, `"mail" != queue`, `kind.startsWith("se")`, `kind in ["send", "x"]`, `state == "pending"`, `state in ["dead_letter", "running"]`, `reason == ""`,
 	`priority > 5`, `5 >= priority`, `retry_count == 3`, `attempt < 1`, `worker_deaths != 0`, `payload_bytes <= 64`,
@@ -29,12 +29,12 @@ var atoms = []string{
 	`started_at != finished_at`, `started_at - enqueued_at > duration("1m")`, `finished_at - timestamp("0001-01-01T00:00:00Z") > duration("1s")`, `age > idle`,
 }
 
-// others take CEL, but for what is seen in the payload's bytes.
+// others are conditions that need CEL, apart from a hint on the payload's bytes.
 var others = []string{
 	`payload.items[0] == 1`, `payload.to.matches("^a")`, `payload.to + "a" == "adaa"`, `payload[kind] == 1`, `size(labels) > 1`, `age + idle > duration("1h")`, `(priority > 5) == true`, `labels.exists(k, k == "env")`, `priority > 5.5`,
 }
 
-// payloads have what is asked for in one form or another, or something else in its place.
+// payloads contain the values that the conditions read in various encodings, or other values in their place.
 var payloads = []string{
 	` { "amount" : 12 , "items" : [ 1 , { "to" : "x" } , "]" ] , "user" : { "a" : {} , "tier" : "gold" } , "to" : "ada" } `,
 	`{"none":null,"on":true,"off":false,"amount":-0,"to":""}`, `{"on":"true","off":0,"amount":"12.5","user":[{"tier":"gold"}]}`,
@@ -42,7 +42,7 @@ var payloads = []string{
 	`{"wide":"Ärger","to":"bob"}`, "{\"wide\":\"\xc4rger\",\"to\":\"ada\"}", `{" a key ":{"":1}}`, `{"a key":1}`, `"text"`, ` 7 `, `null`, `[]`, `{}`, `{"to":"ada"`, `{"to":"ada"} x`, ``, `{"user":{"tier":"gold"},"user":7}`,
 }
 
-// variedTasks are tasks that lack some things and have others.
+// variedTasks returns tasks with different sets of fields.
 func variedTasks() []task.Task {
 	seven, prod := task.Label{Key: "customer", Value: "7"}, task.Label{Key: "env", Value: "prod"}
 	tasks := []task.Task{
@@ -59,8 +59,8 @@ func variedTasks() []task.Task {
 	return tasks
 }
 
-// TestConditions: what is decided without CEL is what CEL says, whatever the conditions are about and however they are put together.
-func TestConditions(t *testing.T) {
+// TestConditionsAgreeWithCEL checks that conditions and random combinations of them give the same results natively and in CEL.
+func TestConditionsAgreeWithCEL(t *testing.T) {
 	tasks := variedTasks()
 	check := func(text string, whole bool) {
 		t.Helper()
@@ -68,13 +68,13 @@ func TestConditions(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		if f.quick.whole != whole {
-			t.Errorf("%s takes CEL: %t, want %t", text, !f.quick.whole, !whole)
+		if f.quick.complete != whole {
+			t.Errorf("%s takes CEL: %t, want %t", text, !f.quick.complete, !whole)
 		}
 		for i := range tasks {
 			x := &tasks[i]
 			judge := f.At(now, t.Context().Err)
-			judge.hold(x)
+			judge.reset(x)
 			want, err := judge.evaluate()
 			if err != nil {
 				t.Fatalf("%s: %v", text, err)
@@ -84,12 +84,12 @@ func TestConditions(t *testing.T) {
 			}
 			for part := range Payload + 1 {
 				if want && !judge.May(x, part) {
-					t.Errorf("%s matches task %d, and may not by part %d of it", text, i, part)
+					t.Errorf("%s matches task %d, but May rejects its part %d", text, i, part)
 				}
 			}
 			failed := x.Failures > 0 || len(x.Errors) > 0
 			if chance := judge.Chance(&task.Sort{Queue: x.Queue, Kind: x.Kind, State: x.State, Priority: x.Priority, Failed: failed}); chance == task.FullChance && !want || chance == task.NoChance && want {
-				t.Errorf("%s matches task %d: %t, and of all like it is said %d", text, i, want, chance)
+				t.Errorf("%s on task %d: Match = %t, but Chance = %d", text, i, want, chance)
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// compound puts conditions together at random.
+// compound combines conditions at random.
 func compound(r *rand.Rand, depth int, of []string) string {
 	if depth == 0 {
 		return of[r.IntN(len(of))]
@@ -119,8 +119,9 @@ func compound(r *rand.Rand, depth int, of []string) string {
 	return fmt.Sprintf([]string{"(%s && %s)", "(%s || %s)", "!(%s && %s)", "(!(%s) || %s)"}[r.IntN(4)], a, b)
 }
 
-// TestChance: what follows from queue, kind, state and priority, or from no attempt having failed, is known of all tasks at once.
-func TestChance(t *testing.T) {
+// TestChanceDecidesFromSort checks which filters are decided for a whole group of tasks by its queue, kind, state, priority and lack of
+// failures.
+func TestChanceDecidesFromSort(t *testing.T) {
 	for text, want := range map[string]task.Chance{
 		``:                                            task.FullChance,
 		`state == "pending"`:                          task.FullChance,
@@ -131,7 +132,7 @@ func TestChance(t *testing.T) {
 		`priority > 5`:                                task.NoChance,
 		`priority * 2 > 5`:                            task.FullChance,
 		`kind.matches("^[j-l]$")`:                     task.FullChance,
-		`kind.matches("^(a?){1000}$")`:                task.SomeChance, // that takes long for thousands of kinds
+		`kind.matches("^(a?){1000}$")`:                task.SomeChance, // too slow to run for thousands of kinds
 		`error.contains("timeout")`:                   task.NoChance,
 		`retry_count > 0 || error.matches("x")`:       task.NoChance,
 		`error == "" && retry_count == 0`:             task.FullChance,
@@ -156,8 +157,8 @@ func TestChance(t *testing.T) {
 	}
 }
 
-// TestLabel: a label that an expression asks for is seen in it.
-func TestLabel(t *testing.T) {
+// TestLabelReturnsRequiredLabel checks that Filter.Label returns a label only if every matching task must have it.
+func TestLabelReturnsRequiredLabel(t *testing.T) {
 	seven := task.Label{Key: "customer", Value: "7"}
 	for text, want := range map[string]task.Label{
 		`labels.customer == "7"`:                                  seven,
@@ -180,10 +181,10 @@ func TestLabel(t *testing.T) {
 	}
 }
 
-// TestLongPattern: a regular expression in a long text is CEL's, which bounds what it may cost.
-func TestLongPattern(t *testing.T) {
+// TestLongPatternUsesCEL checks that CEL, which limits the cost, evaluates the regular expressions of a long filter.
+func TestLongPatternUsesCEL(t *testing.T) {
 	f, err := Compile(`error.matches("[` + strings.Repeat("ab", maxPatterns/2) + `]")`)
-	if err != nil || f.quick.whole {
-		t.Errorf("it is done without CEL: %t, %v", f.quick.whole, err)
+	if err != nil || f.quick.complete {
+		t.Errorf("evaluated without CEL: got %t (%v), want false", f.quick.complete, err)
 	}
 }

@@ -25,8 +25,8 @@ const (
 	bytesPerUnit = 100
 )
 
-// sizeOf returns the size of a value, or any number above limit. Shared values count each time they occur, because comparisons
-// visit them each time.
+// sizeOf returns the size of a value. It stops counting once the size exceeds limit. Shared values count each time they occur, because
+// comparisons visit them each time.
 func sizeOf(v ref.Val, limit int) int {
 	switch v := v.(type) {
 	case types.String:
@@ -90,10 +90,10 @@ func (c *charged) Exec(frame *interpreter.ExecutionFrame) ref.Val {
 
 // build charges for a value, and reports whether the evaluation may continue.
 func (l *limits) build(size int) bool {
-	if l.built += size; l.built > maxBuilt && l.ended == nil {
-		l.ended = ErrCost
+	if l.built += size; l.built > maxBuilt && l.stopErr == nil {
+		l.stopErr = ErrCost
 	}
-	return l.ended == nil
+	return l.stopErr == nil
 }
 
 // operandCost charges for the calls that read their operands in full.

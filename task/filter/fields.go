@@ -13,28 +13,28 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Part says how much of a task an expression looks at, as a search through many has the first parts at once and the last one maybe on disk only.
+// Part identifies how much of a task an expression reads. A scan has the first parts in memory, but may have to read the payload from disk.
 type Part uint8
 
-// The parts, each with those before it.
+// Each part includes the parts before it.
 const (
-	Outline Part = iota // its queue, kind, state, times, counts
-	Whole               // all but its payload: labels, keys, errors
+	Outline Part = iota // the queue, kind, state, times and counts
+	Whole               // everything except the payload, including labels, keys and errors
 	Payload
 )
 
-// field is a variable of the expressions. A task that lacks it has get return nil: the filter is false for it, unless the
-// rest of the expression decides.
+// field is a variable that expressions can use. get returns nil if the task lacks the field. The filter then does not match, unless the
+// rest of the expression determines the result.
 type field struct {
 	kind *cel.Type
 	part Part
 	get  func(s *subject) any
 
-	// One of these is what get returns, for what does without CEL.
+	// Conditions use these typed accessors instead of get. At most one of them is set.
 	text   func(s *subject) string
 	number func(s *subject) int64
-	since  func(s *subject) task.Time // when that began which has lasted for so long; 0: never
-	at     func(s *subject) task.Time // 0: never
+	since  func(s *subject) task.Time // the start of a duration that ends now; 0 if the task lacks the field
+	at     func(s *subject) task.Time // a timestamp; 0 if the task lacks the field
 }
 
 func textOf(part Part, get func(s *subject) string) field {
@@ -45,16 +45,16 @@ func numberOf(get func(s *subject) int64) field {
 	return field{kind: cel.IntType, get: func(s *subject) any { return get(s) }, number: get}
 }
 
-func lasting(part Part, since func(s *subject) task.Time) field {
+func durationField(part Part, since func(s *subject) task.Time) field {
 	return field{kind: cel.DurationType, part: part, since: since, get: func(s *subject) any {
 		if since(s) == 0 {
 			return nil
 		}
-		return types.Duration{Duration: s.lasted(since(s))}
+		return types.Duration{Duration: s.elapsed(since(s))}
 	}}
 }
 
-func moment(at func(s *subject) task.Time) field {
+func timestampField(at func(s *subject) task.Time) field {
 	return field{kind: cel.TimestampType, at: at, get: func(s *subject) any {
 		if at(s) == 0 {
 			return nil
@@ -63,14 +63,14 @@ func moment(at func(s *subject) task.Time) field {
 	}}
 }
 
-// eventTime is a timestamp that depends on a task's errors.
+// eventTime returns a timestamp field that depends on a task's errors.
 func eventTime(at func(t *task.Task) task.Time) field {
-	f := moment(func(s *subject) task.Time { return at(s.task) })
+	f := timestampField(func(s *subject) task.Time { return at(s.task) })
 	f.part = Whole
 	return f
 }
 
-// fields are all variables by their names, which are those of the API's task where it has one.
+// fields holds all variables by name. A variable has the same name as the corresponding field of the API's task, if there is one.
 var fields = map[string]field{
 	"id":             textOf(Outline, func(s *subject) string { return s.task.ID.String() }),
 	queueField:       textOf(Outline, func(s *subject) string { return s.task.Queue }),
@@ -95,13 +95,13 @@ var fields = map[string]field{
 	"retry_of":       textOf(Whole, func(s *subject) string { return idOf(s.task.RetryOf) }),
 	"schedule":       textOf(Whole, func(s *subject) string { return s.task.Schedule }),
 	"origin_queue":   textOf(Whole, func(s *subject) string { return s.task.OriginQueue }),
-	"age":            lasting(Outline, func(s *subject) task.Time { return s.task.EnqueuedAt }),
-	"idle":           lasting(Whole, (*subject).idle),
-	"finished_age":   lasting(Outline, func(s *subject) task.Time { return s.task.FinishedAt }),
-	"enqueued_at":    moment(func(s *subject) task.Time { return s.task.EnqueuedAt }),
-	"started_at":     moment(func(s *subject) task.Time { return s.task.StartedAt }),
-	"finished_at":    moment(func(s *subject) task.Time { return s.task.FinishedAt }),
-	"run_at":         moment(func(s *subject) task.Time { return s.task.RunAt }),
+	"age":            durationField(Outline, func(s *subject) task.Time { return s.task.EnqueuedAt }),
+	"idle":           durationField(Whole, (*subject).idle),
+	"finished_age":   durationField(Outline, func(s *subject) task.Time { return s.task.FinishedAt }),
+	"enqueued_at":    timestampField(func(s *subject) task.Time { return s.task.EnqueuedAt }),
+	"started_at":     timestampField(func(s *subject) task.Time { return s.task.StartedAt }),
+	"finished_at":    timestampField(func(s *subject) task.Time { return s.task.FinishedAt }),
+	"run_at":         timestampField(func(s *subject) task.Time { return s.task.RunAt }),
 	changedField:     eventTime(changedAt),
 	"failed_at":      eventTime(failedAt),
 	"failure_times":  {kind: cel.ListType(cel.TimestampType), part: Whole, get: (*subject).failureTimes},
@@ -109,7 +109,7 @@ var fields = map[string]field{
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
 }
 
-// Fields that some expressions are looked at for.
+// The names of the fields that this package treats specially.
 const (
 	queueField       = "queue"
 	kindField        = "kind"
@@ -123,29 +123,29 @@ const (
 	changedField     = "changed_at"
 )
 
-// Fields are the names that an expression may use, in alphabetical order.
+// Fields returns the names that an expression may use, in alphabetical order.
 func Fields() []string { return slices.Sorted(maps.Keys(fields)) }
 
-// subject is the task that an expression is evaluated for. What is costly is made when it is asked for.
+// subject is the task for which an expression is evaluated. Expensive values are computed on first use.
 type subject struct {
 	task     *task.Task
 	now      task.Time
-	failed   bool    // only a task.Sort is known of it, which says so
-	exact    bool    // the payload has whole numbers that a float64 would round
-	rounded  bool    // round them
-	form     verdict // of the payload, see formOf; no: nobody has looked
+	failed   bool    // only a task.Sort is known, and its tasks have failed
+	exact    bool    // the payload has integers that a float64 would round
+	rounded  bool    // parse those integers as float64 anyway
+	form     verdict // the result of formOf for the payload; no until it is computed
 	parsed   parsedPayload
 	computed patterns // regular expressions that are not constants
 	limits
 
 	searches map[string]textSearch
-	readable func(queue string) bool // nil: all queues
+	readable func(queue string) bool // if nil, all queues are readable
 	found    string                  // the text of a search that is known to match
-	results  map[string]bool         // of the searches, during an evaluation
+	results  map[string]bool         // the result of each search, cached during an evaluation
 	document []byte                  // buffer for appendDocument
 }
 
-// subjectName is by which CEL's functions find the subject. No expression can name it.
+// subjectName is the variable through which CEL functions find the subject. It is not a valid identifier, so no expression can refer to it.
 const subjectName = "(subject)"
 
 // ResolveName implements interpreter.Activation.
@@ -175,7 +175,7 @@ func (s *subject) labels() any {
 	return m
 }
 
-// failureTimes returns when the kept attempts failed and when the task became a dead letter.
+// failureTimes returns the times of the recorded failed attempts and the time at which the task became a dead letter.
 func (s *subject) failureTimes() any {
 	times := make([]time.Time, 0, len(s.task.Errors)+1)
 	for i := range s.task.Errors {
@@ -187,7 +187,7 @@ func (s *subject) failureTimes() any {
 	return slices.CompactFunc(times, time.Time.Equal)
 }
 
-// label is the value of a label; false: the task hasn't got it.
+// label returns the value of a label and whether the task has it.
 func (s *subject) label(key string) (value string, ok bool) {
 	for i := range s.task.Labels {
 		if l := &s.task.Labels[i]; l.Key == key {
@@ -197,7 +197,7 @@ func (s *subject) label(key string) (value string, ok bool) {
 	return value, ok
 }
 
-// idOf is an ID as the API shows it; "" for none.
+// idOf formats an ID as the API does. It returns "" for the zero ID.
 func idOf(id task.ID) string {
 	if id == 0 {
 		return ""
@@ -205,12 +205,12 @@ func idOf(id task.ID) string {
 	return id.String()
 }
 
-// lasted is how long it is since a time.
-func (s *subject) lasted(since task.Time) time.Duration {
+// elapsed returns the time that has passed since the given time, or 0 if that is in the future.
+func (s *subject) elapsed(since task.Time) time.Duration {
 	return time.Duration(max(s.now-since, 0)) * time.Microsecond
 }
 
-// idle is since when a running task has shown no sign of progress.
+// idle returns the time at which a running task started or last reported progress. It returns 0 for other tasks.
 func (s *subject) idle() task.Time {
 	if s.task.State != task.Running {
 		return 0
@@ -218,7 +218,7 @@ func (s *subject) idle() task.Time {
 	return max(s.task.StartedAt, s.task.Progress.At)
 }
 
-// LastError is the text of a task's last failed attempt; "": none has failed.
+// LastError returns the error message of a task's last failed attempt, or "" if no attempt has failed.
 func LastError(t *task.Task) string {
 	if n := len(t.Errors); n > 0 {
 		return t.Errors[n-1].Message
@@ -226,5 +226,5 @@ func LastError(t *task.Task) string {
 	return ""
 }
 
-// fieldList is what a person who misspelt a field wants to see.
+// fieldList lists the field names for the error message about an unknown name.
 func fieldList() string { return strings.Join(Fields(), ", ") }

@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// MaxText is how long an expression may be, in bytes.
+	// MaxText is the maximum length of an expression, in bytes.
 	MaxText = 4 << 10
-	// costLimit is what one evaluation may cost, in CEL's units: about one for each step, and one for ten characters that a
-	// function on texts looks at.
+	// costLimit is the maximum cost of one evaluation, in CEL's units: about one per step, and one per ten characters that a string
+	// function reads.
 	costLimit = 200_000
-	// maxPatterns is how long an expression may be so that its regular expressions never exceed costLimit: the longest text of a field has
-	// some 4 KiB.
+	// maxPatterns is the expression length up to which regular expressions cannot exceed costLimit, given that the longest string field has
+	// about 4 KiB.
 	maxPatterns = 1 << 10
-	// maxDepth is how deep an expression may be nested.
+	// maxDepth is the maximum nesting depth of an expression.
 	maxDepth = 50
 )
 
-// ErrCost says that an expression was too costly to evaluate for a task.
+// ErrCost is returned if an expression is too expensive to evaluate for a task.
 var ErrCost = errors.New("the filter is too expensive to evaluate for this task: simplify it")
 
-// Filter is a compiled expression. It is safe for use by many goroutines.
+// Filter is a compiled expression. It is safe for concurrent use.
 type Filter struct {
 	text    string
-	program cel.Program // nil: selects all
-	mixed   cel.Program // the same, with arithmetic that takes whole numbers and fractions together; nil: it has none, or does without CEL
+	program cel.Program // nil if the filter selects all tasks
+	mixed   cel.Program // program with mixedArithmetic; nil if the expression has no arithmetic or never needs CEL
 	needs   Part
 	quick   conditions
 
@@ -43,7 +43,7 @@ type Filter struct {
 	readsError bool
 }
 
-// environment is what all expressions are compiled in; to make it takes some milliseconds.
+// environment returns the CEL environment that all expressions share. Creating it takes a few milliseconds.
 var environment = sync.OnceValues(func() (*cel.Env, error) {
 	options := []cel.EnvOption{
 		cel.ParserRecursionLimit(maxDepth), cel.ParserExpressionSizeLimit(MaxText), cel.CrossTypeNumericComparisons(true),
@@ -54,11 +54,12 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	return cel.NewEnv(append(options, searchOptions()...)...)
 })
 
-// Compile checks an expression, which must yield true or false; "" selects all tasks. The error says where in the text it
-// is, and what would be right.
+// Compile compiles a boolean expression. An empty expression selects all tasks. Errors give the position of the problem and, where
+// possible, a correction.
 func Compile(text string) (*Filter, error) { return compile(text, true) }
 
-// Stored compiles an expression that a version of this package has accepted: names that there aren't select nothing, as they did.
+// Stored compiles an expression that some version of this package has already accepted. Unlike Compile, it allows comparisons with unknown
+// state and reason names, so that a stored filter keeps its meaning.
 func Stored(text string) (*Filter, error) { return compile(text, false) }
 
 func compile(text string, strict bool) (*Filter, error) {
@@ -107,11 +108,11 @@ func compile(text string, strict bool) (*Filter, error) {
 	constant := patterns{}
 	f.quick = conditionsOf(ast.NativeRep().Expr(), len(text) > maxPatterns, constant)
 	f.program, err = newProgram(env, ast, cel.CustomDecoratorV2(constant.stoppable))
-	if err != nil { // a constant that a function doesn't take, such as a bad regular expression
+	if err != nil { // a function rejects a constant argument, such as an invalid regular expression
 		return nil, fmt.Errorf("the filter cannot be evaluated: %w%s", err, hint(err.Error()))
 	}
-	if !f.quick.whole && calculates(ast.NativeRep().Expr()) {
-		f.mixed, err = newProgram(env, ast, cel.CustomDecoratorV2(constant.stoppable), cel.CustomDecoratorV2(mixing))
+	if !f.quick.complete && hasArithmetic(ast.NativeRep().Expr()) {
+		f.mixed, err = newProgram(env, ast, cel.CustomDecoratorV2(constant.stoppable), cel.CustomDecoratorV2(mixedArithmetic))
 		if err != nil {
 			return nil, fmt.Errorf("the filter cannot be evaluated: %w", err)
 		}
@@ -134,10 +135,10 @@ func compiles(env *cel.Env, text string) bool {
 	return issues.Err() == nil
 }
 
-// sqlWord is an operator of SQL, or what has none: a text, or an operator of CEL.
+// sqlWord matches an SQL operator. It also matches string literals and CEL operators, so that fromSQL leaves their contents unchanged.
 var sqlWord = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[=!<>]=|<>|=|\b(?i:and|or|not)\b`)
 
-// fromSQL writes the operators of SQL as CEL has them.
+// fromSQL replaces SQL operators with their CEL equivalents.
 func fromSQL(text string) string {
 	return sqlWord.ReplaceAllStringFunc(text, func(word string) string {
 		switch strings.ToLower(word) {
@@ -156,7 +157,7 @@ func fromSQL(text string) string {
 	})
 }
 
-// hints say how to write what CEL's messages only name.
+// hints adds advice to the CEL error messages that contain a given substring.
 var hints = []struct{ in, say string }{
 	{"uration", `write durations as duration("1h30m")`},
 	{"imestamp", `write times as timestamp("2026-01-31T00:00:00Z")`},
@@ -167,11 +168,11 @@ var hints = []struct{ in, say string }{
 	{"token recognition error at: '“", `enclose strings in straight quotes, "…"`},
 }
 
-// expected is a list of all that a parser would take.
-var expected = regexp.MustCompile(` expecting \{.*\}`)
+// expectedTokens matches the list of acceptable tokens in a parser error.
+var expectedTokens = regexp.MustCompile(` expecting \{.*\}`)
 
-// plain says without the words of parsers what CEL's messages say.
-var plain = strings.NewReplacer("token recognition error at:", "unexpected", "extraneous input", "unexpected", "mismatched input", "unexpected",
+// plainWording replaces parser jargon in CEL's error messages.
+var plainWording = strings.NewReplacer("token recognition error at:", "unexpected", "extraneous input", "unexpected", "mismatched input", "unexpected",
 	"no viable alternative at input", "unexpected", " expecting <EOF>", ", expected the end of the filter", "'<EOF>'", "end")
 
 func hint(message string) string {
@@ -183,16 +184,16 @@ func hint(message string) string {
 	return ""
 }
 
-// maxIssues is how many errors of one text are told.
+// maxIssues is the maximum number of errors that are reported for one expression.
 const maxIssues = 3
 
-// describe says in one line what is wrong and where.
+// describe formats compilation errors and their positions as a single line.
 func describe(issues *cel.Issues, text string) error {
-	var said []string
+	var problems []string
 	fieldsToo := false
 	for i, e := range issues.Errors() {
 		if i == maxIssues {
-			said = append(said, "and more")
+			problems = append(problems, "and more")
 			break
 		}
 		message := strings.TrimSuffix(strings.TrimSpace(e.Message), " (in container '')")
@@ -202,56 +203,57 @@ func describe(issues *cel.Issues, text string) error {
 		if strings.Contains(text, "\n") {
 			at = fmt.Sprintf("line %d, %s", e.Location.Line(), at)
 		}
-		said = append(said, at+": "+plain.Replace(expected.ReplaceAllString(message, ": a value is missing"))+hint(message))
+		problems = append(problems, at+": "+plainWording.Replace(expectedTokens.ReplaceAllString(message, ": a value is missing"))+hint(message))
 	}
-	answer := "invalid filter at " + strings.Join(said, "; at ")
+	summary := "invalid filter at " + strings.Join(problems, "; at ")
 	if fieldsToo {
-		answer += ". The fields are " + fieldList()
+		summary += ". The fields are " + fieldList()
 	}
-	return errors.New(answer)
+	return errors.New(summary)
 }
 
-// String is the expression's text.
+// String returns the text of the expression.
 func (f *Filter) String() string { return f.text }
 
 // All reports whether the filter selects all tasks.
 func (f *Filter) All() bool { return f == nil || f.program == nil }
 
-// NeedsPayload reports whether the expression looks into payloads.
+// NeedsPayload reports whether evaluating the expression requires payloads.
 func (f *Filter) NeedsPayload() bool { return f != nil && (f.needs == Payload || len(f.searches) > 0) }
 
 // ReadsContents reports whether the expression refers to payloads or error messages. Searches do not count: see RestrictSearch.
 func (f *Filter) ReadsContents() bool { return f != nil && (f.needs == Payload || f.readsError) }
 
-// Label is one that all tasks have that match; without a key: it isn't known of any.
+// Label returns a label that every matching task has. Its key is empty if no such label is known.
 func (f *Filter) Label() task.Label { return f.quick.label }
 
-// Judge holds tasks against a filter, one after the other, as of a moment. It isn't for concurrent use.
+// Judge evaluates a filter for one task after another, at a fixed time. It is not safe for concurrent use.
 type Judge struct {
 	filter  *Filter
 	subject subject
-	sorted  task.Task // for Chance
+	sorted  task.Task // a placeholder task that Chance fills from a task.Sort
 }
 
-// At returns a judge of a moment, who works until over returns an error, such as a context's Err. Without a filter all tasks match.
+// At returns a Judge that evaluates the filter at the time now. Evaluation stops when over, which is typically a context's Err method,
+// returns an error. A nil filter matches all tasks.
 func (f *Filter) At(now task.Time, over func() error) *Judge {
 	if f == nil {
 		f = &Filter{}
 	}
-	return &Judge{filter: f, subject: subject{now: now, searches: f.searches, readable: f.readable, limits: limits{over: over}}}
+	return &Judge{filter: f, subject: subject{now: now, searches: f.searches, readable: f.readable, limits: limits{checkCancel: over}}}
 }
 
-// Chance says what is known of all tasks of a sort.
+// Chance reports whether the tasks described by s all match, cannot match, or must be evaluated individually.
 func (j *Judge) Chance(s *task.Sort) task.Chance {
 	if j.filter.program == nil {
 		return task.FullChance
 	}
 	j.sorted.Queue, j.sorted.Kind, j.sorted.State, j.sorted.Priority = s.Queue, s.Kind, s.State, s.Priority
-	j.hold(&j.sorted)
+	j.reset(&j.sorted)
 	j.subject.failed = s.Failed
-	says := j.filter.quick.sort(&j.subject)
+	says := j.filter.quick.bySort(&j.subject)
 	switch {
-	case j.subject.ended != nil || says == open:
+	case j.subject.stopErr != nil || says == undecided:
 		return task.SomeChance
 	case says == yes:
 		return task.FullChance
@@ -259,15 +261,15 @@ func (j *Judge) Chance(s *task.Sort) task.Chance {
 	return task.NoChance
 }
 
-// hold begins with another task.
-func (j *Judge) hold(t *task.Task) {
+// reset prepares the subject for evaluating t.
+func (j *Judge) reset(t *task.Task) {
 	s := &j.subject
 	s.found = ""
-	s.task, s.failed, s.exact, s.rounded, s.form, s.steps, s.ended = t, false, false, false, no, 0, nil
+	s.task, s.failed, s.exact, s.rounded, s.form, s.steps, s.stopErr = t, false, false, false, no, 0, nil
 }
 
-// May reports whether a task may match of which a part is known, and those before it, as far as that is seen within some microseconds. A long
-// payload takes longer.
+// May reports whether t may match, judging by the quick conditions for the given part. t must contain that part and the parts before it. A
+// call takes a few microseconds, or longer if it reads a long payload.
 func (j *Judge) May(t *task.Task, part Part) bool {
 	j.subject.task = t
 	for _, holds := range j.filter.quick.quick[part] {
@@ -278,21 +280,21 @@ func (j *Judge) May(t *task.Task, part Part) bool {
 	return true
 }
 
-// Asks reports whether May has something to look for in a part.
+// Asks reports whether May needs the given part of a task.
 func (j *Judge) Asks(part Part) bool {
 	return len(j.filter.quick.quick[part]) > 0 || part == Whole && j.filter.quick.search != ""
 }
 
-// Sure reports whether May says all that there is to say, without the payload.
+// Sure reports whether May alone determines the result, without the payload.
 func (j *Judge) Sure() bool { return j.decided() && j.filter.quick.search == "" }
 
 // decided reports whether a task matches if May holds for all its parts.
 func (j *Judge) decided() bool {
-	return j.filter.program == nil || j.filter.quick.whole && len(j.filter.quick.slow) == 0
+	return j.filter.program == nil || j.filter.quick.complete && len(j.filter.quick.slow) == 0
 }
 
-// Match reports whether a task matches. What it lacks, a label say, makes the expression false, as long as the rest doesn't decide otherwise.
-// The only errors are ErrCost and that of over.
+// Match reports whether t matches. If t lacks a value that the expression reads, such as a label, it does not match unless the rest of the
+// expression determines the result. The only errors are ErrCost and the error of the over function that was passed to At.
 func (j *Judge) Match(t *task.Task) (bool, error) {
 	for part := range j.filter.quick.quick {
 		if !j.May(t, Part(part)) {
@@ -302,27 +304,27 @@ func (j *Judge) Match(t *task.Task) (bool, error) {
 	return j.Decide(t)
 }
 
-// Decide is Match for a task that may match by all its parts.
+// Decide completes Match for a task that has passed May for every part.
 func (j *Judge) Decide(t *task.Task) (bool, error) {
 	if j.decided() {
 		return true, nil
 	}
-	if err := j.subject.over(); err != nil {
+	if err := j.subject.checkCancel(); err != nil {
 		return false, err
 	}
-	j.hold(t)
+	j.reset(t)
 	j.subject.found = j.filter.quick.search
 	for _, holds := range j.filter.quick.slow {
 		switch says := holds(&j.subject); {
-		case j.subject.ended != nil:
-			return false, j.subject.ended
-		case says == open:
+		case j.subject.stopErr != nil:
+			return false, j.subject.stopErr
+		case says == undecided:
 			return j.evaluate()
 		case says != yes:
 			return false, nil
 		}
 	}
-	if j.filter.quick.whole {
+	if j.filter.quick.complete {
 		return true, nil
 	}
 	return j.evaluate()
@@ -333,21 +335,21 @@ func (f *Filter) Match(t *task.Task, now task.Time, over func() error) (bool, er
 	return f.At(now, over).Match(t)
 }
 
-// evaluate asks CEL.
+// evaluate evaluates the whole expression with CEL.
 func (j *Judge) evaluate() (bool, error) {
 	s := &j.subject
 	defer func() { s.parsed, s.computed, s.results, s.built = parsedPayload{}, nil, nil, 0 }()
 	v, _, err := j.filter.program.Eval(s)
-	if err != nil && s.exact && s.ended == nil { // arithmetic with fractions has no place for whole numbers
+	if err != nil && s.exact && s.stopErr == nil { // the exact integers may have failed in arithmetic with doubles
 		s.rounded = true
 		v, _, err = j.filter.program.Eval(s)
 	}
-	if err != nil && j.filter.mixed != nil && s.ended == nil && !tooCostly(err) {
+	if err != nil && j.filter.mixed != nil && s.stopErr == nil && !tooCostly(err) {
 		s.rounded = false
 		v, _, err = j.filter.mixed.Eval(s)
 	}
-	if s.ended != nil {
-		return false, s.ended
+	if s.stopErr != nil {
+		return false, s.stopErr
 	}
 	if err != nil {
 		if tooCostly(err) {

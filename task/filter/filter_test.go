@@ -16,7 +16,7 @@ const (
 	now    = task.Time(1_700_000_000) * second
 )
 
-// dead is a dead letter with a value in every field that one has.
+// dead returns a dead letter with most of its fields set.
 func dead() *task.Task {
 	return &task.Task{
 		ID: 42, Queue: "mail", Kind: "send", State: task.DeadLetter, Reason: task.ReasonExhausted, Priority: 7,
@@ -29,8 +29,8 @@ func dead() *task.Task {
 	}
 }
 
-// TestWholeNumbers has IDs that are the same as a float64.
-func TestWholeNumbers(t *testing.T) {
+// TestLargeIntegersStayExact uses IDs that would be equal as float64 values.
+func TestLargeIntegersStayExact(t *testing.T) {
 	dead := dead()
 	dead.Payload = []byte(`{"id":9007199254740993,"low":-9007199254740993,"top":18446744073709551615,"ids":[9007199254740993],"small":5,"huge":1e300}`)
 	for text, want := range map[string]bool{
@@ -47,7 +47,7 @@ func TestWholeNumbers(t *testing.T) {
 		`payload.top == 18446744073709551615u`:            true,
 		`payload.top == 18446744073709551614u`:            false,
 		`payload.small == 5 && payload.small * 1.5 > 7.0`: true,
-		`payload.id / 2.0 > 1.0`:                          true, // as a fraction, where one is asked for
+		`payload.id / 2.0 > 1.0`:                          true, // converted to a double where one is needed
 		`payload.huge > 1e299`:                            true,
 		`payload.small * 2.0 > 9`:                         true,
 		`int(payload.small) % 10 == 5`:                    true,
@@ -63,7 +63,8 @@ func TestWholeNumbers(t *testing.T) {
 	}
 }
 
-// TestMixedArithmetic: people write whole numbers beside those of a payload, which are fractions to CEL. What CEL has a value for keeps it.
+// TestMixedArithmetic checks arithmetic between integers and payload numbers, which CEL treats as doubles. Expressions that standard CEL
+// can evaluate keep their results.
 func TestMixedArithmetic(t *testing.T) {
 	dead := dead()
 	dead.Payload = []byte(`{"n":6,"half":2.5,"none":0,"id":9007199254740993,"text":"6","items":[1,2,30]}`)
@@ -76,17 +77,17 @@ func TestMixedArithmetic(t *testing.T) {
 		`payload.n / 4 == 1.5`:                                  true,
 		`payload.n % 4 == 2`:                                    true,
 		`payload.n % payload.n == 0`:                            true,
-		`payload.half % 2 == 0`:                                 false, // it has none
+		`payload.half % 2 == 0`:                                 false, // the remainder of 2.5 is undefined
 		`payload.n / 0 > 1`:                                     false,
 		`10 / payload.none > 1`:                                 false,
-		`10.0 / payload.none > 1.0`:                             true, // as CEL says
+		`10.0 / payload.none > 1.0`:                             true, // standard CEL gives infinity
 		`payload.text * 2 == 12`:                                false,
 		`payload.missing * 2 > 1`:                               false,
 		`payload.missing * 2 > 1 || queue == "mail"`:            true,
 		`!(payload.n * 2 > 100)`:                                true,
 		`payload.items.exists(i, i * 2 > 50)`:                   true,
 		`payload.items[payload.none + 2] == 30`:                 true,
-		`payload.id % 10 == 3 && payload.n * 2 > 10`:            true, // exactly
+		`payload.id % 10 == 3 && payload.n * 2 > 10`:            true, // the ID is not rounded
 		`payload.id == 9007199254740992 && payload.n * 2 > 10`:  false,
 		`payload.id / 2.0 > 1.0`:                                true,
 		`(payload.n + 1) * (payload.half - 2) == 3.5`:           true,
@@ -105,8 +106,9 @@ func TestMixedArithmetic(t *testing.T) {
 	}
 }
 
-// A state that there isn't is refused with those that there are; in what was accepted before it selects what it did.
-func TestUnknownNames(t *testing.T) {
+// TestUnknownNamesAreRejected checks that Compile rejects an unknown state or reason and lists the valid names, and that Stored still
+// accepts it.
+func TestUnknownNamesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		`state != "Pending"`:                     `unknown state "Pending": use one of scheduled, blocked, pending, running, completed, cancelled, dead_letter`,
 		`queue == "q" && !("dead" == state)`:     `unknown state "dead"`,
@@ -158,10 +160,10 @@ func TestMatch(t *testing.T) {
 		`schedule == "nightly" && origin_queue == "orders"`:  true,
 		`age > duration("1h59m") && age < duration("3h")`:    true,
 		`finished_age == duration("1h")`:                     true,
-		`idle > duration("1s")`:                              false, // it isn't running
+		`idle > duration("1s")`:                              false, // the task is not running
 		`enqueued_at < timestamp("2023-11-14T21:00:00Z")`:    true,
 		`finished_at > started_at`:                           true,
-		`run_at > enqueued_at`:                               false, // it has none
+		`run_at > enqueued_at`:                               false, // the task has no run time
 		`payload_bytes > 60`:                                 true,
 		`payload.to == "ada"`:                                true,
 		`payload.amount > 12`:                                true,
@@ -187,9 +189,8 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-// TestEveryField: a task without anything has no field that makes the evaluation fail, and none is missing in the tests
-// above or the guide.
-func TestEveryField(t *testing.T) {
+// TestEveryFieldEvaluates checks that no field causes an evaluation error, even for an empty task or a payload that is not JSON.
+func TestEveryFieldEvaluates(t *testing.T) {
 	for _, name := range Fields() {
 		f, err := Compile(fmt.Sprintf("%s == %s", name, name))
 		if err != nil {
@@ -211,8 +212,8 @@ func TestEveryField(t *testing.T) {
 	}
 }
 
-// TestGuide: the guide's examples compile, and it has all fields.
-func TestGuide(t *testing.T) {
+// TestGuideMatchesImplementation checks that the guide's examples compile, and that the guide lists every field.
+func TestGuideMatchesImplementation(t *testing.T) {
 	text, err := os.ReadFile("../../docs/guides/filters.md")
 	if err != nil {
 		t.Fatal(err)
@@ -260,7 +261,7 @@ func TestCompileRefuses(t *testing.T) {
 	} {
 		_, err := Compile(text)
 		if err == nil {
-			t.Errorf("%.60s is taken", text)
+			t.Errorf("%.60s compiled, want an error", text)
 			continue
 		}
 		for _, w := range want {
@@ -274,8 +275,8 @@ func TestCompileRefuses(t *testing.T) {
 	}
 }
 
-// TestCost: what would take for ever ends with an error, and so does what would take long.
-func TestCost(t *testing.T) {
+// TestExpensiveFilterReturnsErrCost checks that the cost limit stops a filter with quadratic work.
+func TestExpensiveFilterReturnsErrCost(t *testing.T) {
 	x := dead()
 	x.Payload = []byte(`{"items":[` + strings.TrimSuffix(strings.Repeat("1,", 20_000), ",") + `]}`)
 	f, err := Compile(`payload.items.all(a, payload.items.all(b, a == b))`)
@@ -306,7 +307,7 @@ func FuzzCompile(f *testing.F) {
 		}
 		for i := range tasks {
 			judge := compiled.At(now, t.Context().Err)
-			judge.hold(&tasks[i])
+			judge.reset(&tasks[i])
 			want, err := judge.evaluate()
 			if err != nil {
 				continue // too expensive for CEL

@@ -10,13 +10,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Print is the fingerprint of an error: equal for texts that differ in nothing but numbers, names and places.
+// Print is the fingerprint of an error. Messages that differ only in details such as numbers, IDs and paths have the same fingerprint.
 type Print uint64
 
-// String returns the 16 hexadecimal digits that people and programs see.
+// String returns the fingerprint as 16 hexadecimal digits, which is its form in the API and in command output.
 func (p Print) String() string { return fmt.Sprintf("%016x", uint64(p)) }
 
-// ParsePrint reads what String wrote.
+// ParsePrint parses the result of Print.String.
 func ParsePrint(s string) (Print, error) {
 	v, err := strconv.ParseUint(s, 16, 64)
 	if err != nil || len(s) != 16 {
@@ -25,8 +25,8 @@ func ParsePrint(s string) (Print, error) {
 	return Print(v), nil
 }
 
-// Fingerprint is that of a task's last error. One that no attempt of which failed has the fingerprint of its reason, such
-// as expired.
+// Fingerprint returns the fingerprint of a task's last error. If no attempt has failed, it returns the fingerprint of the task's reason,
+// such as "expired".
 func Fingerprint(t *task.Task) Print {
 	if text := LastError(t); text != "" {
 		return PrintOf(text)
@@ -34,7 +34,7 @@ func Fingerprint(t *task.Task) Print {
 	return reasonPrints()[t.Reason]
 }
 
-// reasonPrints are those of the reasons: most tasks have no error, and a search asks for the fingerprints of all.
+// reasonPrints caches the fingerprint of each reason, because a scan computes the fingerprint of every task and most tasks have no error.
 var reasonPrints = sync.OnceValue(func() (prints [256]Print) {
 	for r := range prints {
 		prints[r] = PrintOf(task.Reason(r).String())
@@ -42,44 +42,44 @@ var reasonPrints = sync.OnceValue(func() (prints [256]Print) {
 	return prints
 })
 
-// Prints takes the fingerprints of many tasks. What fails often mostly fails with the same text, so that it remembers those of the last ones. One
-// goroutine uses it at a time.
-type Prints struct{ known [1024]knownPrint }
+// Prints computes the fingerprints of many tasks. It caches recent results, because frequent failures usually have identical messages. It
+// is not safe for concurrent use.
+type Prints struct{ cache [1024]cachedPrint }
 
-// knownPrint is a fingerprint and the hash of the text that it was taken of.
-type knownPrint struct {
+// cachedPrint is a fingerprint and the hash of the message from which it was computed.
+type cachedPrint struct {
 	text  uint64
 	print Print
 }
 
-// Of is Fingerprint.
+// Of returns Fingerprint(t), from the cache if possible.
 func (p *Prints) Of(t *task.Task) Print {
 	text := LastError(t)
 	if text == "" {
 		return Fingerprint(t)
 	}
 	sum := xxhash.Sum64String(text)
-	k := &p.known[sum%uint64(len(p.known))]
+	k := &p.cache[sum%uint64(len(p.cache))]
 	if k.text != sum || k.print == 0 {
-		*k = knownPrint{sum, PrintOf(text)}
+		*k = cachedPrint{sum, PrintOf(text)}
 	}
 	return k.print
 }
 
-// PrintOf is the fingerprint of an error's text.
+// PrintOf returns the fingerprint of an error message.
 func PrintOf(text string) Print {
 	var buffer [512]byte
 	return Print(xxhash.Sum64(normalize(buffer[:0], text)))
 }
 
-// Normalize returns the text that a fingerprint is taken of. What differs from one failure to the next is masked:
+// Normalize returns the text from which a fingerprint is computed. It masks the details that vary between failures:
 //
-//   - a text in quotes: <text>
-//   - a path or URL: <path>
-//   - a UUID, a number in hexadecimal, a word of eight hexadecimal digits or more, or of twelve characters or more that mixes
-//     letters and digits: <id>
-//   - what begins with a digit, such as numbers, times, addresses, spans: <n>
-//   - digits within other words: #
+//   - Quoted text becomes <text>.
+//   - A path or URL becomes <path>.
+//   - A UUID, a 0x number, a word of at least eight hexadecimal digits, or a word of at least twelve characters that mixes letters and
+//     digits becomes <id>.
+//   - A word that begins with a digit, such as a number, time, address or duration, becomes <n>.
+//   - Digits within other words become #.
 //
-// and any white space is one space.
+// Each run of white space becomes one space.
 func Normalize(text string) string { return string(normalize(nil, text)) }

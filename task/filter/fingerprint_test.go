@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestNormalize has texts as programs in Go, Python and Java write them.
+// TestNormalize uses error messages typical of Go, Python and Java programs.
 func TestNormalize(t *testing.T) {
 	for text, want := range map[string]string{
 		// Go
@@ -31,7 +31,7 @@ func TestNormalize(t *testing.T) {
 		`java.lang.NullPointerException: Cannot invoke "String.length()" because "<local1>" is null`:                                                                                                        `java.lang.NullPointerException: Cannot invoke <text> because <text> is null`,
 		"java.sql.SQLTransientConnectionException: HikariPool-1 - Connection is not available, request timed out after 30001ms.\n\tat com.zaxxer.hikari.pool.HikariPool.getConnection(HikariPool.java:197)": `java.sql.SQLTransientConnectionException: HikariPool-<n> - Connection is not available, request timed out after <n>. at com.zaxxer.hikari.pool.HikariPool.getConnection(HikariPool.java:<n>)`,
 		`com.example.OrderException: Order ORD20260114X77 of tenant_12 failed at 2026-01-14T10:11:12.345Z`:                                                                                                  `com.example.OrderException: Order <id> of tenant_# failed at <n>`,
-		// and what isn't to be masked
+		// Text that must not be masked, and edge cases
 		`can't connect, didn't answer`:                `can't connect, didn't answer`,
 		`it's the server's fault`:                     `it's the server's fault`,
 		`and/or a/b`:                                  `and/or a/b`,
@@ -49,8 +49,8 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
-// TestFingerprint: errors of one kind meet, and those of two don't.
-func TestFingerprint(t *testing.T) {
+// TestFingerprintGroupsSimilarErrors checks that similar errors share a fingerprint and different errors do not.
+func TestFingerprintGroupsSimilarErrors(t *testing.T) {
 	same := [][2]string{
 		{"dial tcp 10.0.0.7:5432: i/o timeout", "dial tcp 192.168.1.1:80: i/o timeout"},
 		{`no user "ada"`, `no user "bob smith"`},
@@ -71,16 +71,16 @@ func TestFingerprint(t *testing.T) {
 	}
 	for _, bad := range []string{"", "12", "x123456789abcdef", "0123456789abcdef0"} {
 		if _, err := ParsePrint(bad); err == nil {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("%q was accepted, want an error", bad)
 		}
 	}
 	expired := &task.Task{State: task.DeadLetter, Reason: task.ReasonExpired}
 	if Fingerprint(expired) != PrintOf("expired") {
-		t.Error("a task that never failed hasn't the fingerprint of its reason")
+		t.Error("a task that never failed does not have the fingerprint of its reason")
 	}
 }
 
-// FuzzNormalize: no text makes it panic or grow beyond what its masks can add.
+// FuzzNormalize checks that Normalize never panics, and that its output grows only by the size of the masks.
 func FuzzNormalize(f *testing.F) {
 	for _, text := range []string{`dial "x" /a/b 12.5`, `'`, `\\\\a`, "a://b", "0x", "\xff\xfe1"} {
 		f.Add(text)
@@ -92,8 +92,8 @@ func FuzzNormalize(f *testing.F) {
 	})
 }
 
-// Prints gives the fingerprints that Fingerprint gives, also where texts take each other's place.
-func TestPrints(t *testing.T) {
+// TestPrintsMatchesFingerprint checks that the cache returns correct results, including when entries evict each other.
+func TestPrintsMatchesFingerprint(t *testing.T) {
 	var p Prints
 	for i := range 10_000 {
 		x := &task.Task{State: task.DeadLetter, Errors: []task.AttemptError{{Message: fmt.Sprintf("disk%d of host %d: gone", i%3000, i%7)}}}
@@ -102,7 +102,7 @@ func TestPrints(t *testing.T) {
 		}
 	}
 	if expired := (&task.Task{State: task.DeadLetter, Reason: task.ReasonExpired}); p.Of(expired) != Fingerprint(expired) {
-		t.Error("a task that never failed hasn't the fingerprint of its reason")
+		t.Error("a task that never failed does not have the fingerprint of its reason")
 	}
 }
 
@@ -114,7 +114,7 @@ func BenchmarkFingerprint(b *testing.B) {
 	}
 }
 
-// BenchmarkPrints: errors that come again, and errors that differ in a number each.
+// BenchmarkPrints measures both repeated messages and messages that all differ in a number.
 func BenchmarkPrints(b *testing.B) {
 	for _, texts := range []int{20, 100_000} {
 		b.Run(fmt.Sprint("texts=", texts), func(b *testing.B) {

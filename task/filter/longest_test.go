@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-// TestLongest: a filter may be as long as the bound says, and one byte more is too much.
-func TestLongest(t *testing.T) {
+// TestMaxTextIsTheExactLimit checks that a filter of MaxText bytes compiles, and that a longer one does not.
+func TestMaxTextIsTheExactLimit(t *testing.T) {
 	const frame = `queue == ""`
 	longest := `queue == "` + strings.Repeat("x", MaxText-len(frame)) + `"`
 	if _, err := Compile(longest); err != nil {
 		t.Errorf("%d bytes: %v", len(longest), err)
 	}
 	if _, err := Compile(longest + " "); err == nil {
-		t.Errorf("%d bytes are taken", len(longest)+1)
+		t.Errorf("a filter of %d bytes compiled, want an error", len(longest)+1)
 	}
 	many := strings.TrimSuffix(strings.Repeat(`id == "0000000000001" || `, MaxText/25), " || ")
 	if _, err := Compile(many); err != nil {

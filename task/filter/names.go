@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// named are the fields that have one of a few names, and those names.
-var named = map[string][]string{"state": stateNames(), "reason": reasonNames()}
+// enumFields lists the valid values of the fields that are enumerations.
+var enumFields = map[string][]string{"state": stateNames(), "reason": reasonNames()}
 
 func stateNames() (names []string) {
 	for s := task.Scheduled; s <= task.DeadLetter; s++ {
@@ -28,7 +28,8 @@ func reasonNames() (names []string) {
 	return names
 }
 
-// checkNames refuses to compare a field with a name that it never has: state != "Pending" would be true for all tasks.
+// checkNames rejects comparisons of an enumeration field with a value that it can never have. Otherwise a typo such as state != "Pending"
+// would select all tasks.
 func checkNames(expression *ast.AST) error {
 	for _, call := range ast.MatchDescendants(ast.NavigateAST(expression), ast.KindMatcher(ast.CallKind)) {
 		args := call.AsCall().Args()
@@ -36,7 +37,7 @@ func checkNames(expression *ast.AST) error {
 			continue
 		}
 		for i, arg := range args {
-			if arg.Kind() != ast.IdentKind || named[arg.AsIdent()] == nil {
+			if arg.Kind() != ast.IdentKind || enumFields[arg.AsIdent()] == nil {
 				continue
 			}
 			if err := checkNamed(arg.AsIdent(), args[1-i]); err != nil {
@@ -60,8 +61,8 @@ func checkNamed(field string, with ast.Expr) error {
 		return nil
 	}
 	name, ok := with.AsLiteral().Value().(string)
-	if !ok || slices.Contains(named[field], name) || name == "" && field == "reason" {
+	if !ok || slices.Contains(enumFields[field], name) || name == "" && field == "reason" {
 		return nil
 	}
-	return fmt.Errorf("unknown %s %q: use one of %s", field, name, strings.Join(named[field], ", "))
+	return fmt.Errorf("unknown %s %q: use one of %s", field, name, strings.Join(enumFields[field], ", "))
 }

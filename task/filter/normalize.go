@@ -3,22 +3,23 @@ package filter
 import "strings"
 
 const (
-	// maxQuoted is the longest text in quotes that is masked: beyond it the quote may well be an apostrophe.
+	// maxQuoted is the maximum length of quoted text that is masked. If the closing quote is further away, the opening one is probably an
+	// apostrophe.
 	maxQuoted = 1024
-	// minHex is how many hexadecimal digits make a word a number.
+	// minHex is the minimum length at which a word of hexadecimal digits is masked as an ID.
 	minHex = 8
-	// minID is how long a word that mixes letters and digits must be to be an ID as a whole.
+	// minID is the minimum length at which a word that mixes letters and digits is masked as an ID.
 	minID = 12
 )
 
-// normalize appends the text that a fingerprint is taken of. It goes through the text once, stops only where something may have to be masked, and
-// copies all else in pieces: a list of causes takes the fingerprints of all dead letters.
+// normalize appends the normalized text to b; see Normalize. It must be fast, because grouping dead letters by cause fingerprints all of
+// them. It makes a single pass, stops only at characters that can start a mask, and copies the rest in chunks.
 func normalize(b []byte, text string) []byte {
 	text = strings.TrimSpace(text)
-	kept := 0 // from here on the text is as it was
+	kept := 0 // the start of the text that has not been appended yet
 	for i := 0; i < len(text); {
 		c := classes[text[i]]
-		if c&(digit|space|quote|mark|link) == 0 {
+		if c&(digit|space|quote|pathStart|joiner) == 0 {
 			i++
 			continue
 		}
@@ -30,7 +31,7 @@ func normalize(b []byte, text string) []byte {
 			if n = uuid(text[from:], length); n > 0 {
 				mask = idMask
 			} else if mask, n = number(text[from:], length, has); mask == "" {
-				b = appendCounted(append(b, text[kept:from]...), text[from:from+length])
+				b = appendMaskedDigits(append(b, text[kept:from]...), text[from:from+length])
 				i = from + length
 				kept = i
 				continue
@@ -43,7 +44,7 @@ func normalize(b []byte, text string) []byte {
 			if n = quoted(text, i); n > 0 {
 				mask = textMask
 			}
-		case c&mark != 0:
+		case c&pathStart != 0:
 			if isPath(text, i) {
 				mask, n = pathMask, pathLength(text[i:])
 			}
@@ -51,7 +52,7 @@ func normalize(b []byte, text string) []byte {
 			if from = scheme(text, kept, i); from < i {
 				mask, n = pathMask, pathLength(text[from:])
 			}
-		default: // a hyphen, maybe of a UUID that begins with eight letters
+		default: // a hyphen, possibly in a UUID that begins with eight letters
 			if from = wordStart(text, kept, i); from < i {
 				if n = uuid(text[from:], i-from); n > 0 {
 					mask = idMask
@@ -69,7 +70,7 @@ func normalize(b []byte, text string) []byte {
 	return append(b, text[kept:]...)
 }
 
-// wordStart is where the word begins that goes on, or ends, at i.
+// wordStart returns the start of the word that contains or ends at position i. The result is not less than kept.
 func wordStart(text string, kept, i int) int {
 	for i > kept && isWord(text[i-1]) {
 		i--
@@ -77,7 +78,7 @@ func wordStart(text string, kept, i int) int {
 	return i
 }
 
-// What is masked.
+// The placeholders for masked text.
 const (
 	textMask = "<text>"
 	pathMask = "<path>"
@@ -85,20 +86,20 @@ const (
 	nMask    = "<n>"
 )
 
-// class says what a character is, by bits.
+// class is a bit set of character classes.
 type class uint8
 
 const (
 	digit     class = 1 << iota
 	hexLetter       // a to f
-	letter          // others
+	letter          // all other letters
 	underscore
 	space
 	quote
-	mark // that a path may begin with
-	link // a colon or hyphen: what is before it may belong to a path or an ID
+	pathStart // a character that can start a path
+	joiner    // a colon or hyphen; the preceding text may be part of a path or an ID
 
-	wordy = digit | hexLetter | letter | underscore
+	wordChar = digit | hexLetter | letter | underscore
 )
 
 var classes = func() (of [256]class) {
@@ -119,22 +120,22 @@ var classes = func() (of [256]class) {
 		of[c] = quote
 	}
 	for _, c := range []byte(`/.~\`) {
-		of[c] = mark
+		of[c] = pathStart
 	}
-	of[':'], of['-'] = link, link
+	of[':'], of['-'] = joiner, joiner
 	return of
 }()
 
 func isSpace(c byte) bool { return classes[c]&space != 0 }
 func isDigit(c byte) bool { return classes[c]&digit != 0 }
 func isHex(c byte) bool   { return classes[c]&(digit|hexLetter) != 0 }
-func isWord(c byte) bool  { return classes[c]&wordy != 0 }
+func isWord(c byte) bool  { return classes[c]&wordChar != 0 }
 
-// word is how long the word at the beginning of s is, and what characters it has.
+// word returns the length of the word at the start of s and the classes of its characters.
 func word(s string) (n int, has class) {
 	for ; n < len(s); n++ {
 		c := classes[s[n]]
-		if c&wordy == 0 {
+		if c&wordChar == 0 {
 			break
 		}
 		has |= c
@@ -149,7 +150,7 @@ func spaces(s string) (n int) {
 	return n
 }
 
-// quoted is how long the text in quotes is that begins at i; 0: there is none, as with an apostrophe.
+// quoted returns the length of the quoted text that begins at i, including the quotes. It returns 0 if there is none, as for an apostrophe.
 func quoted(text string, i int) int {
 	if i > 0 && isWord(text[i-1]) {
 		return 0
@@ -166,12 +167,12 @@ func quoted(text string, i int) int {
 	return 0
 }
 
-// isPath reports whether a path begins with the mark at i: /a, ./a, ../a, ~/a, \\a.
+// isPath reports whether a path begins at i, as in /a, ./a, ../a, ~/a or \\a.
 func isPath(text string, i int) bool {
-	if i > 0 && !freeBefore(text[i-1]) {
+	if i > 0 && !canPrecedePath(text[i-1]) {
 		return false
 	}
-	for _, start := range starts {
+	for _, start := range pathPrefixes {
 		if rest, ok := strings.CutPrefix(text[i:], start); ok && rest != "" && (isWord(rest[0]) || rest[0] == '.') {
 			return true
 		}
@@ -179,10 +180,11 @@ func isPath(text string, i int) bool {
 	return false
 }
 
-// freeBefore reports whether a path may begin after a character.
-func freeBefore(c byte) bool { return !isWord(c) && c != '/' && c != '>' }
+// canPrecedePath reports whether a path may begin after the character c.
+func canPrecedePath(c byte) bool { return !isWord(c) && c != '/' && c != '>' }
 
-// scheme is where the path begins whose scheme or drive ends at i, as in scheme://a or C:\a; i: there is none.
+// scheme returns the start of the URL scheme or drive letter that ends with the colon at i, as in scheme://a or C:\a. It returns i if there
+// is none.
 func scheme(text string, kept, i int) int {
 	drive := strings.HasPrefix(text[i:], `:\`) && i+2 < len(text)
 	if !drive && !strings.HasPrefix(text[i:], "://") {
@@ -192,16 +194,16 @@ func scheme(text string, kept, i int) int {
 	for from > kept && classes[text[from-1]]&(letter|hexLetter) != 0 {
 		from--
 	}
-	if from > 0 && !freeBefore(text[from-1]) || drive && from != i-1 {
+	if from > 0 && !canPrecedePath(text[from-1]) || drive && from != i-1 {
 		return i
 	}
 	return from
 }
 
-// starts are how paths begin that have no scheme or drive.
-var starts = [...]string{"/", "./", "../", "~/", `\\`}
+// pathPrefixes are the prefixes of paths without a scheme or drive letter.
+var pathPrefixes = [...]string{"/", "./", "../", "~/", `\\`}
 
-// endsPath are the characters that no path has.
+// endsPath is the set of characters that end a path.
 var endsPath = func() (ends [256]bool) {
 	for _, c := range []byte("\"'`()<>[]{},; \t\n\v\f\r") {
 		ends[c] = true
@@ -209,7 +211,7 @@ var endsPath = func() (ends [256]bool) {
 	return ends
 }()
 
-// pathLength is how long the path at the beginning of s is. A colon, comma or dot at its end isn't part of it.
+// pathLength returns the length of the path at the start of s, excluding a trailing colon, comma or dot.
 func pathLength(s string) int {
 	n := 0
 	for n < len(s) && !endsPath[s[n]] {
@@ -221,7 +223,7 @@ func pathLength(s string) int {
 	return n
 }
 
-// uuid is 36 if s begins with a UUID, else 0. Its first word is so long.
+// uuid returns the length of the UUID at the start of s, or 0 if there is none. first is the length of the first word of s.
 func uuid(s string, first int) int {
 	const length = 36
 	if first != 8 || len(s) < length || s[first] != '-' || len(s) > length && isWord(s[length]) {
@@ -235,20 +237,21 @@ func uuid(s string, first int) int {
 	return length
 }
 
-// number is the mask of the word at the beginning of s, which has digits, and how much of s it covers. "": only its digits are masked.
+// number returns the mask for the word at the start of s, which has length n and contains digits, and the number of bytes that the mask
+// replaces. An empty mask means that only the word's digits are masked.
 func number(s string, n int, has class) (mask string, covers int) {
 	letters := has&^digit != 0
 	switch {
 	case n > 2 && s[0] == '0' && s[1]|0x20 == 'x', letters && has&(letter|underscore) == 0 && n >= minHex, n >= minID && (letters || s[0] == '0') && has&underscore == 0:
 		return idMask, n
 	case isDigit(s[0]):
-		return nMask, span(s, n)
+		return nMask, numberLength(s, n)
 	}
 	return "", 0
 }
 
-// appendCounted appends a word with a # in place of each number in it.
-func appendCounted(b []byte, s string) []byte {
+// appendMaskedDigits appends s with each run of digits replaced by #.
+func appendMaskedDigits(b []byte, s string) []byte {
 	for i := range len(s) {
 		switch {
 		case !isDigit(s[i]):
@@ -260,9 +263,9 @@ func appendCounted(b []byte, s string) []byte {
 	return b
 }
 
-// span extends a word that begins with a digit over what belongs to dates, times, addresses, decimals and spans: marks
-// that stand between two characters of words.
-func span(s string, n int) int {
+// numberLength extends the word s[:n], which begins with a digit, across the punctuation within dates, times, addresses, decimals and
+// durations. It returns the new length.
+func numberLength(s string, n int) int {
 	for n+1 < len(s) && strings.IndexByte(".:,-+", s[n]) >= 0 && isWord(s[n+1]) && (isDigit(s[n+1]) || s[n] == '.') {
 		for n++; n < len(s) && isWord(s[n]); n++ {
 		}

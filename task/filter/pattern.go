@@ -15,19 +15,20 @@ import (
 )
 
 const (
-	// maxSteps is how many steps the regular expressions of a filter may take for a task: some seconds. CEL's costs say little of them: a short
-	// one with repeats is large.
+	// maxSteps limits the steps that a filter's regular expressions may take for one task, to a few seconds of work. CEL's cost does not
+	// bound this work, because a short pattern with repetitions can compile to a large program.
 	maxSteps = 1 << 28
-	// blindSteps is after how many somebody looks whether it is to go on: they take some milliseconds.
-	blindSteps = 1 << 18
-	// maxSortSteps is how large one may be that is asked about thousands of kinds.
+	// stepsPerCheck is the number of steps between checks for cancellation. They take a few milliseconds.
+	stepsPerCheck = 1 << 18
+	// maxSortSteps is the largest program size of a regular expression that Judge.Chance evaluates, because it may run for thousands of
+	// kinds.
 	maxSortSteps = 1000
 )
 
-// pattern is a regular expression that ends when nobody waits for it any more.
+// pattern is a regular expression whose matching can be cancelled.
 type pattern struct {
 	text  *regexp.Regexp
-	steps int // that each character of a text takes, at most
+	steps int // the maximum number of steps per input character
 	size  int // see maxPatternSize
 }
 
@@ -37,7 +38,7 @@ const maxPatternSize = 20_000
 
 var errPatternSize = fmt.Errorf("its regular expressions are too large: the limit is %d characters with repetitions expanded", maxPatternSize)
 
-// patterns are compiled regular expressions by their source.
+// patterns caches compiled regular expressions by their source.
 type patterns map[string]*pattern
 
 func (ps patterns) get(text string) (*pattern, error) {
@@ -64,7 +65,7 @@ func newPattern(text string, available int) (*pattern, error) {
 		return nil, err
 	}
 	const base = 8
-	size := base + expandedSize(tree)*(1+tree.MaxCap()/16) // every thread of the matcher has room for all groups
+	size := base + expandedSize(tree)*(1+tree.MaxCap()/16) // each thread of the matcher stores all capture groups
 	if size > available {
 		return nil, errPatternSize
 	}
@@ -103,24 +104,24 @@ func (s *subject) computedPattern(text string) (*pattern, error) {
 	p, err := s.computed.get(text)
 	// An invalid pattern is not cached, so each attempt to parse it is charged.
 	if errors.Is(err, errPatternSize) || err != nil && !s.build(len(text)*maxBuilt/maxPatternSize) {
-		s.ended = ErrCost
+		s.stopErr = ErrCost
 	}
 	return p, err
 }
 
-// in reports whether it is found in a text. The subject knows whether it came to its end.
+// in reports whether the pattern matches text. The result is meaningless if s.stopErr is set afterwards.
 func (p *pattern) in(text string, s *subject) bool {
-	if len(text) < blindSteps/p.steps {
+	if len(text) < stepsPerCheck/p.steps {
 		return s.spend(len(text)*p.steps) && p.text.MatchString(text)
 	}
-	return p.text.MatchReader(&interruptible{text: text, every: blindSteps/p.steps + 1, steps: p.steps, subject: s})
+	return p.text.MatchReader(&interruptible{text: text, every: stepsPerCheck/p.steps + 1, steps: p.steps, subject: s})
 }
 
-// interruptible is a text that ends early if nobody waits for what is read in it.
+// interruptible is an io.RuneReader that returns io.EOF early if the evaluation is cancelled or exceeds maxSteps.
 type interruptible struct {
 	text    string
-	every   int // characters between two looks
-	steps   int // that each takes
+	every   int // the number of characters between checks
+	steps   int // the steps charged per character
 	read    int
 	subject *subject
 }
@@ -135,38 +136,38 @@ func (t *interruptible) ReadRune() (rune, int, error) {
 	return r, size, nil
 }
 
-// limits are until when an evaluation may go on.
+// limits tracks the resources that an evaluation has used and whether it must stop.
 type limits struct {
-	over  func() error // an error: nobody waits for it any more
-	steps int          // of regular expressions, at most
-	built int          // see maxBuilt
-	ended error        // it was stopped: what it says is wrong
+	checkCancel func() error // returns an error once the caller has given up
+	steps       int          // an upper bound on the steps that regular expressions have taken
+	built       int          // see maxBuilt
+	stopErr     error        // the reason that the evaluation was stopped; its result is then meaningless
 }
 
-// spend reports whether there may be so many further steps.
+// spend charges for steps, and reports whether the evaluation may continue.
 func (l *limits) spend(steps int) bool {
-	if l.steps += steps; l.ended == nil {
-		l.ended = l.over()
+	if l.steps += steps; l.stopErr == nil {
+		l.stopErr = l.checkCancel()
 	}
-	if l.ended == nil && l.steps > maxSteps {
-		l.ended = ErrCost
+	if l.stopErr == nil && l.steps > maxSteps {
+		l.stopErr = ErrCost
 	}
-	return l.ended == nil
+	return l.stopErr == nil
 }
 
-// matching is CEL's function matches, with patterns that can be stopped.
-type matching struct {
+// matchesCall implements CEL's matches function with patterns that can be cancelled.
+type matchesCall struct {
 	call     interpreter.InterpretableCall
-	constant *pattern // nil: it is made anew each time
+	constant *pattern // nil if the pattern is computed for each task
 }
 
-// stoppable puts a matching in the place of a call of matches.
+// stoppable is a decorator that replaces each call of matches with a matchesCall.
 func (ps patterns) stoppable(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
 	call, ok := i.(interpreter.InterpretableCall)
 	if !ok || call.Function() != overloads.Matches || len(call.Args()) != 2 {
 		return i, nil
 	}
-	m := &matching{call: call}
+	m := &matchesCall{call: call}
 	if c, ok := call.Args()[1].(interpreter.InterpretableConst); ok {
 		text, ok := c.Value().(types.String)
 		if !ok {
@@ -181,10 +182,10 @@ func (ps patterns) stoppable(i interpreter.InterpretableV2) (interpreter.Interpr
 }
 
 // ID implements interpreter.Interpretable.
-func (m *matching) ID() int64 { return m.call.ID() }
+func (m *matchesCall) ID() int64 { return m.call.ID() }
 
 // Eval implements interpreter.Interpretable.
-func (m *matching) Eval(vars interpreter.Activation) ref.Val {
+func (m *matchesCall) Eval(vars interpreter.Activation) ref.Val {
 	frame, err := interpreter.NewExecutionFrame(vars)
 	if err != nil {
 		return types.WrapErr(err)
@@ -194,7 +195,7 @@ func (m *matching) Eval(vars interpreter.Activation) ref.Val {
 }
 
 // Exec implements interpreter.InterpretableV2.
-func (m *matching) Exec(frame *interpreter.ExecutionFrame) ref.Val {
+func (m *matchesCall) Exec(frame *interpreter.ExecutionFrame) ref.Val {
 	return interpreter.NewCall(m.call.ID(), m.call.Function(), m.call.OverloadID(), m.call.Args(), func(args ...ref.Val) ref.Val {
 		self, _ := frame.ResolveName(subjectName)
 		s, _ := self.(*subject)
@@ -204,7 +205,7 @@ func (m *matching) Exec(frame *interpreter.ExecutionFrame) ref.Val {
 			return types.NoSuchOverloadErr()
 		}
 		if !s.spend(0) {
-			return types.WrapErr(s.ended)
+			return types.WrapErr(s.stopErr)
 		}
 		p := m.constant
 		if p == nil {

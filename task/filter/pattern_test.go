@@ -8,10 +8,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// endless are expressions that take minutes for a task, which CEL's costs don't say.
+// endless are expressions that would take minutes for one task, although CEL assigns them a low cost.
 var endless = []string{
 	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b")`,
-	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b") || kind == "` + strings.Repeat("x", maxPatterns) + `"`, // in a long text it is CEL's
+	// A long filter is evaluated by CEL.
+	`error.matches("` + strings.Repeat("(a?){1000}", 3) + `b") || kind == "` + strings.Repeat("x", maxPatterns) + `"`,
 	`labels.all(k, error.matches(labels[k]))`,
 }
 
@@ -22,12 +23,12 @@ func endlessTask() *task.Task {
 	}
 }
 
-// TestEndlessPatterns: an expression that takes long ends as soon as its caller goes away, and says nothing of the task.
-func TestEndlessPatterns(t *testing.T) {
+// TestSlowPatternIsCancelled checks that a slow match stops with an error as soon as its caller gives up.
+func TestSlowPatternIsCancelled(t *testing.T) {
 	for _, text := range endless {
 		f, err := Compile(text)
 		if err != nil {
-			t.Fatalf("it was taken once: %v", err)
+			t.Fatalf("Compile rejects a filter that it used to accept: %v", err)
 		}
 		looks := 0
 		gone := errors.New("nobody waits")
@@ -42,8 +43,8 @@ func TestEndlessPatterns(t *testing.T) {
 	}
 }
 
-// TestMostSteps: nor does it go on for ever with one task, so that a search comes to the next.
-func TestMostSteps(t *testing.T) {
+// TestSlowPatternHitsStepLimit checks that a slow match ends with ErrCost, so that a scan can continue with the next task.
+func TestSlowPatternHitsStepLimit(t *testing.T) {
 	f, err := Compile(`error.matches("^(` + strings.Repeat("(x{1000})", 14) + `|.*b)$")`)
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +58,8 @@ func TestMostSteps(t *testing.T) {
 	}
 }
 
-// TestQuick: what may take long isn't asked while others wait.
-func TestQuick(t *testing.T) {
+// TestSlowConditionsAreNotQuick checks that May, which runs under the read lock, leaves potentially slow conditions undecided.
+func TestSlowConditionsAreNotQuick(t *testing.T) {
 	for text, quick := range map[string]bool{
 		`kind.matches("^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$")`:  false,
 		`queue == "a" && kind.matches("x")`:                            false,
@@ -71,7 +72,7 @@ func TestQuick(t *testing.T) {
 	} {
 		f, err := Compile(text)
 		if err != nil || f.At(now, t.Context().Err).Sure() != quick {
-			t.Errorf("%.80s is quick: %t, %v", text, !quick, err)
+			t.Errorf("%.80s: Sure() = %t (error %v), want %t", text, !quick, err, quick)
 		}
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"cel.dev/cel-go/common/types"
 )
 
-// maxFloat is up to where every whole number has a float64 of its own.
+// maxFloat is the bound up to which a float64 represents every integer exactly.
 const maxFloat = 1 << 53
 
-// maxDigits is how many digits a number has that a float64 may round.
+// maxDigits is the smallest number of digits of an integer that a float64 may round.
 const maxDigits = len("9007199254740992")
 
 // parsedPayload caches a payload during an evaluation, which may refer to it thousands of times.
@@ -31,8 +31,8 @@ func (s *subject) payload() any {
 	return s.parsed.value
 }
 
-// parsePayload is what the payload says if it is JSON. Its numbers are float64, but for whole ones that would be rounded: IDs that differ
-// stay different.
+// parsePayload decodes the payload, or returns nil if it is not JSON. Numbers become float64, except for integers that would be rounded, so
+// that distinct IDs remain distinct.
 func (s *subject) parsePayload() any {
 	var v any
 	if s.rounded || !longNumber(s.task.Payload) {
@@ -53,7 +53,7 @@ func (s *subject) parsePayload() any {
 	return v
 }
 
-// longNumber reports whether a payload may have a number that a float64 rounds: one with as many digits.
+// longNumber reports whether a payload contains a run of maxDigits digits, and so may contain an integer that a float64 would round.
 func longNumber(payload []byte) bool {
 	digits := 0
 	for _, c := range payload {
@@ -66,7 +66,7 @@ func longNumber(payload []byte) bool {
 	return false
 }
 
-// numbers puts numbers in the places of their texts. It is false for one that is too large even for a float64.
+// numbers replaces each json.Number in v with its numeric value. It returns false if a number is too large even for a float64.
 func (s *subject) numbers(v any) (any, bool) {
 	var ok bool
 	switch v := v.(type) {
@@ -103,8 +103,8 @@ func (s *subject) number(text string) (any, bool) {
 	return n, err == nil
 }
 
-// payloadHint is for a condition that compares something in the payload with a text, which then is in the payload's bytes too, unless
-// these spell characters in other ways. Nil: there is no such hint.
+// payloadHint returns a cheap necessary condition for a term that tests a payload value for equality with a string: the payload must
+// contain the quoted string or an escape sequence. It returns nil for other terms.
 func payloadHint(e ast.Expr) condition {
 	if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Equals {
 		return nil
@@ -112,7 +112,7 @@ func payloadHint(e ast.Expr) condition {
 	args := e.AsCall().Args()
 	for i, arg := range args {
 		text, ok := constant(args[len(args)-1-i]).(types.String)
-		if !ok || !inPayload(arg) || strings.ContainsFunc(string(text), spelt) {
+		if !ok || !inPayload(arg) || strings.ContainsFunc(string(text), notVerbatim) {
 			continue
 		}
 		quoted := []byte(`"` + string(text) + `"`)
@@ -123,10 +123,11 @@ func payloadHint(e ast.Expr) condition {
 	return nil
 }
 
-// spelt reports whether JSON has a character otherwise than as it is, or for what isn't one.
-func spelt(r rune) bool { return r < ' ' || r == '"' || r == '\\' || r == utf8.RuneError }
+// notVerbatim reports whether r can occur in a decoded JSON string without occurring in its encoding, because JSON escapes it or because it
+// replaces invalid UTF-8.
+func notVerbatim(r rune) bool { return r < ' ' || r == '"' || r == '\\' || r == utf8.RuneError }
 
-// inPayload reports whether an expression is the payload, or something in it.
+// inPayload reports whether an expression refers to the payload or to a value within it.
 func inPayload(e ast.Expr) bool {
 	switch e.Kind() {
 	case ast.SelectKind:

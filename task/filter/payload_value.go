@@ -14,9 +14,9 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 )
 
-// What is asked of a single value in the payload is answered from its bytes, without a tree of all that it says.
+// This file evaluates conditions on a single payload value directly from the payload's bytes, without decoding the whole document.
 
-// payloadKeys are those on the way to a value in the payload, as in payload.user["tier"]; false: the expression is another one.
+// payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns false for other expressions.
 func payloadKeys(e ast.Expr) (keys []string, ok bool) {
 	switch e.Kind() {
 	case ast.IdentKind:
@@ -37,10 +37,10 @@ func payloadKeys(e ast.Expr) (keys []string, ok bool) {
 	return nil, false
 }
 
-// payloadIs is a condition on a value in the payload. Nil: the expression is about something else.
+// payloadIs returns a condition that applies holds to the payload value that e refers to. It returns nil if e is not such a reference.
 func (p *compiler) payloadIs(e ast.Expr, holds func(value []byte) verdict) condition {
 	keys, ok := payloadKeys(e)
-	if !ok || !p.knows(payloadField) {
+	if !ok || !p.useField(payloadField) {
 		return nil
 	}
 	return func(s *subject) verdict {
@@ -52,7 +52,7 @@ func (p *compiler) payloadIs(e ast.Expr, holds func(value []byte) verdict) condi
 	}
 }
 
-// payloadComparison compares a value in the payload with a constant.
+// payloadComparison compiles a comparison of a payload value with a constant.
 func (p *compiler) payloadComparison(a, b ast.Expr, holds func(order int) bool) condition {
 	with := constant(b)
 	switch with.(type) {
@@ -60,7 +60,7 @@ func (p *compiler) payloadComparison(a, b ast.Expr, holds func(order int) bool) 
 	default:
 		return nil
 	}
-	equality := holds(1) == holds(-1) // == or !=, which take values of any two types
+	equality := holds(1) == holds(-1) // == or !=, which accept operands of different types
 	return p.payloadIs(a, func(value []byte) verdict {
 		order, ok := compareJSON(value, with)
 		switch {
@@ -69,11 +69,11 @@ func (p *compiler) payloadComparison(a, b ast.Expr, holds func(order int) bool) 
 		case equality:
 			return verdictOf(holds(1))
 		}
-		return wrong
+		return invalid
 	})
 }
 
-// compareJSON is the order of a plain JSON value and a constant; false: they have none.
+// compareJSON compares a JSON value without escape sequences to a constant. It returns false if they are not comparable.
 func compareJSON(value []byte, with ref.Val) (order int, ok bool) {
 	switch value[0] {
 	case '"':
@@ -99,30 +99,30 @@ func compareJSON(value []byte, with ref.Val) (order int, ok bool) {
 	return int(compared), ok && err == nil
 }
 
-// payloadHas is a condition on the presence of a key: has(payload.user.tier).
+// payloadHas compiles a test for the presence of a key, such as has(payload.user.tier).
 func (p *compiler) payloadHas(s ast.SelectExpr) condition {
 	return p.payloadIs(s.Operand(), func(object []byte) verdict {
 		switch object[0] {
 		case '{':
 			return verdictOf(member(object, s.FieldName()) != nil)
 		case '[':
-			return wrong
+			return invalid
 		}
 		return no
 	})
 }
 
-// payloadSearch is a condition on a text in the payload.
+// payloadSearch returns a condition that applies holds to a string in the payload.
 func (p *compiler) payloadSearch(e ast.Expr, holds func(text string) bool) condition {
 	return p.payloadIs(e, func(value []byte) verdict {
 		if value[0] != '"' {
-			return wrong
+			return invalid
 		}
 		return verdictOf(holds(string(unquoted(value))))
 	})
 }
 
-// payloadIn is a condition on a text in the payload, which is one of several.
+// payloadIn returns a condition that holds if a payload value is one of the given strings.
 func (p *compiler) payloadIn(e ast.Expr, texts []string) condition {
 	return p.payloadIs(e, func(value []byte) verdict {
 		return verdictOf(value[0] == '"' && slices.Contains(texts, string(unquoted(value))))
@@ -131,7 +131,8 @@ func (p *compiler) payloadIn(e ast.Expr, texts []string) condition {
 
 func unquoted(text []byte) []byte { return text[1 : len(text)-1] }
 
-// value is what the payload has behind some keys, if it is yes. Wrong: it has nothing there. Open: that takes a decoder.
+// value returns the encoded payload value at a path of keys. found is yes if the value exists, invalid if it does not, and undecided if the
+// payload needs a full JSON decoder.
 func (s *subject) value(keys []string) (value []byte, found verdict) {
 	if s.form == no {
 		s.form = formOf(s.task.Payload)
@@ -139,79 +140,80 @@ func (s *subject) value(keys []string) (value []byte, found verdict) {
 	if s.form != yes {
 		return nil, s.form
 	}
-	from := blank(s.task.Payload, 0)
-	if value = s.task.Payload[from:end(s.task.Payload, from)]; value[0] == 'n' {
-		return nil, wrong
+	from := skipSpace(s.task.Payload, 0)
+	if value = s.task.Payload[from:valueEnd(s.task.Payload, from)]; value[0] == 'n' {
+		return nil, invalid
 	}
 	for _, key := range keys {
 		if value[0] != '{' {
-			return nil, wrong
+			return nil, invalid
 		}
 		if value = member(value, key); value == nil {
-			return nil, wrong
+			return nil, invalid
 		}
 	}
 	return value, yes
 }
 
-// formOf says whether a payload is JSON whose texts stand there as they are and whose numbers are floats as they are: yes. Wrong: it is no JSON. Open:
-// it takes a decoder, whatever it is.
+// formOf classifies a payload. It returns yes for JSON that can be read in place: its strings need no decoding, and its numbers fit a
+// float64. It returns undecided if the payload needs a full decoder, even to validate it, and invalid if it is not JSON.
 func formOf(payload []byte) verdict {
 	isText, isWide, digits := false, false, 0
 	for _, c := range payload {
 		switch {
 		case c == '\\':
-			return open
+			return undecided
 		case c == '"':
 			isText, digits = !isText, 0
 		case isText:
 			isWide = isWide || c >= utf8.RuneSelf
 		case '0' <= c && c <= '9':
 			if digits++; digits == maxDigits {
-				return open
+				return undecided
 			}
-		case c|0x20 == 'e' && digits > 0: // maybe more than a float can be
-			return open
+		case c|0x20 == 'e' && digits > 0: // an exponent may overflow a float64
+			return undecided
 		default:
 			digits = 0
 		}
 	}
 	switch {
 	case isWide && !utf8.Valid(payload):
-		return open
+		return undecided
 	case !json.Valid(payload):
-		return wrong
+		return invalid
 	}
 	return yes
 }
 
-// member is the value of a key in an object that is valid JSON without backslashes; the last one, as decoders have it. Nil: it has none.
+// member returns the value of a key in an object, or nil if the key is absent. If the key is repeated, the last value wins, as in
+// encoding/json. The object must be valid JSON without backslashes.
 func member(object []byte, key string) (value []byte) {
-	for i := blank(object, 1); object[i] != '}'; {
-		name := object[i+1 : end(object, i)-1]
-		colon := blank(object, i+len(name)+2)
-		from := blank(object, colon+1)
-		to := end(object, from)
+	for i := skipSpace(object, 1); object[i] != '}'; {
+		name := object[i+1 : valueEnd(object, i)-1]
+		colon := skipSpace(object, i+len(name)+2)
+		from := skipSpace(object, colon+1)
+		to := valueEnd(object, from)
 		if string(name) == key {
 			value = object[from:to]
 		}
-		if i = blank(object, to); object[i] == ',' {
-			i = blank(object, i+1)
+		if i = skipSpace(object, to); object[i] == ',' {
+			i = skipSpace(object, i+1)
 		}
 	}
 	return value
 }
 
-// blank is where the white space ends that may begin at i.
-func blank(b []byte, i int) int {
+// skipSpace returns the index of the first byte at or after i that is not white space.
+func skipSpace(b []byte, i int) int {
 	for i < len(b) && (b[i] == ' ' || b[i] == '\n' || b[i] == '\t' || b[i] == '\r') {
 		i++
 	}
 	return i
 }
 
-// end is where the value ends that begins at i.
-func end(b []byte, i int) int {
+// valueEnd returns the index just past the JSON value that begins at i.
+func valueEnd(b []byte, i int) int {
 	switch b[i] {
 	case '"':
 		return i + 2 + bytes.IndexByte(b[i+1:], '"')
@@ -219,7 +221,7 @@ func end(b []byte, i int) int {
 		for depth := 0; ; i++ {
 			switch b[i] {
 			case '"':
-				i = end(b, i) - 1
+				i = valueEnd(b, i) - 1
 			case '{', '[':
 				depth++
 			case '}', ']':

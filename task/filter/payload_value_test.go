@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// FuzzPayload: of any payload, what is read from its bytes is what CEL says of the decoded one.
+// FuzzPayload checks that conditions on a payload's bytes agree with CEL on the decoded payload.
 func FuzzPayload(f *testing.F) {
 	for _, payload := range payloads {
 		f.Add([]byte(payload), "user", "tier")
@@ -21,13 +21,13 @@ func FuzzPayload(f *testing.F) {
 			text := fmt.Sprintf(form, first, second)
 			f, err := Compile(text)
 			if err != nil {
-				return // JSON spells some characters as CEL doesn't
+				return // JSON has escapes that CEL lacks
 			}
 			judge := f.At(now, t.Context().Err)
-			judge.hold(x)
+			judge.reset(x)
 			want, err := judge.evaluate()
 			if err != nil {
-				continue // too costly for CEL
+				continue // too expensive for CEL
 			}
 			if got, err := judge.Match(x); err != nil || got != want {
 				t.Errorf("%s of %q: %t, %v, want %t", text, payload, got, err, want)
@@ -36,7 +36,7 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-// BenchmarkPayload is a comparison of a number in a payload.
+// BenchmarkPayload measures a comparison with a number in a payload.
 func BenchmarkPayload(b *testing.B) {
 	for _, text := range []string{`payload.amount > 12`, `payload.amount * 1.0 > 12.0`} {
 		b.Run(text, func(b *testing.B) {

@@ -126,7 +126,7 @@ func newTerm(word []byte, equals int) searchTerm {
 	return t
 }
 
-// matches is the search as a condition. The subject's task must include its payload.
+// matches evaluates the search as a condition. The subject's task must include its payload.
 func (search textSearch) matches(s *subject) verdict {
 	s.document = appendDocument(s.document[:0], s.task, s.readable == nil || s.readable(s.task.Queue))
 	for i := range search {
@@ -194,7 +194,8 @@ func containsMember(document, key, value []byte) bool {
 	}
 }
 
-// appendDocument appends the searchable fields of a task in lower case, each followed by a zero byte. Contents are errors and the payload.
+// appendDocument appends the searchable fields of a task in lower case, separated by zero bytes. If contents is true, it includes the
+// errors and the payload.
 func appendDocument(b []byte, t *task.Task, contents bool) []byte {
 	for _, text := range [...]string{t.Queue, t.Kind, t.UniqueKey, t.FairKey, t.SingletonKey, t.StickyKey, t.Schedule, t.Ref} {
 		if text != "" {

@@ -12,7 +12,8 @@ import (
 // encoding contains each needle, apart from case and from escapes in the payload.
 type sieve struct {
 	needles [][]byte // folded
-	// aliases are the folded non-ASCII letters whose lower case is an ASCII letter of a needle. A task that has one is not rejected.
+	// aliases are the folded non-ASCII letters whose lower case is an ASCII letter in a needle. A task that contains an alias is never
+	// rejected.
 	aliases [][]byte
 }
 
@@ -20,7 +21,8 @@ type sieve struct {
 var asciiAliases = []rune{'\u0130', '\u212a'}
 
 func newSieve(search textSearch) (s sieve) {
-	// A label's key and value are stored apart, and fold cannot equate the cases of a non-ASCII letter.
+	// Split each term at the characters that the encoding may not contain as written. A label's key and value are stored without the =, and
+	// fold cannot match a non-ASCII letter in its other case.
 	splits := func(r rune) bool {
 		return r == '=' || r == utf8.RuneError || r >= utf8.RuneSelf && unicode.SimpleFold(r) != r
 	}

@@ -11,7 +11,7 @@ import (
 	"cel.dev/cel-go/common/types"
 )
 
-// number is an expression that yields a whole number. Nil: it is another one.
+// number compiles an integer expression. It returns nil if e is not one, or if only CEL can evaluate it.
 func (p *compiler) number(e ast.Expr) value[int64] {
 	switch e.Kind() {
 	case ast.LiteralKind:
@@ -19,7 +19,7 @@ func (p *compiler) number(e ast.Expr) value[int64] {
 			return func(*subject) (int64, bool) { return int64(n), true }
 		}
 	case ast.IdentKind:
-		if get := fields[e.AsIdent()].number; get != nil && p.knows(e.AsIdent()) {
+		if get := fields[e.AsIdent()].number; get != nil && p.useField(e.AsIdent()) {
 			return func(s *subject) (int64, bool) { return get(s), true }
 		}
 	case ast.CallKind:
@@ -34,7 +34,7 @@ func (p *compiler) number(e ast.Expr) value[int64] {
 	return nil
 }
 
-// size is how many characters a text has.
+// size compiles a call of size on a string, which counts characters.
 func (p *compiler) size(c ast.CallExpr) value[int64] {
 	of := c.Args()
 	if c.IsMemberFunction() {
@@ -53,39 +53,39 @@ func (p *compiler) size(c ast.CallExpr) value[int64] {
 	}
 }
 
-// span is an expression that yields a duration. Nil: it is another one.
-func (p *compiler) span(e ast.Expr) value[time.Duration] {
+// duration compiles a duration expression. It returns nil if e is not one, or if only CEL can evaluate it.
+func (p *compiler) duration(e ast.Expr) value[time.Duration] {
 	if d, ok := constant(e).(types.Duration); ok {
 		return func(*subject) (time.Duration, bool) { return d.Duration, true }
 	}
 	switch e.Kind() {
 	case ast.IdentKind:
-		if since := fields[e.AsIdent()].since; since != nil && p.knows(e.AsIdent()) {
+		if since := fields[e.AsIdent()].since; since != nil && p.useField(e.AsIdent()) {
 			return func(s *subject) (time.Duration, bool) {
 				at := since(s)
-				return s.lasted(at), at != 0
+				return s.elapsed(at), at != 0
 			}
 		}
 	case ast.CallKind:
 		if c := e.AsCall(); c.FunctionName() == operators.Subtract && len(c.Args()) == 2 {
-			return combine(p.moment(c.Args()[0]), p.moment(c.Args()[1]), func(a, b time.Time) (time.Duration, bool) {
+			return combine(p.timestamp(c.Args()[0]), p.timestamp(c.Args()[1]), func(a, b time.Time) (time.Duration, bool) {
 				d := a.Sub(b)
-				return d, d != math.MinInt64 && d != math.MaxInt64 // it would be longer
+				return d, d != math.MinInt64 && d != math.MaxInt64 // Sub saturates on overflow
 			})
 		}
 	}
 	return nil
 }
 
-// moment is an expression that yields a time. Nil: it is another one.
-func (p *compiler) moment(e ast.Expr) value[time.Time] {
+// timestamp compiles a timestamp constant or field. It returns nil for other expressions.
+func (p *compiler) timestamp(e ast.Expr) value[time.Time] {
 	if t, ok := constant(e).(types.Timestamp); ok {
 		return func(*subject) (time.Time, bool) { return t.Time, true }
 	}
 	if e.Kind() != ast.IdentKind {
 		return nil
 	}
-	if get := fields[e.AsIdent()].at; get != nil && p.knows(e.AsIdent()) {
+	if get := fields[e.AsIdent()].at; get != nil && p.useField(e.AsIdent()) {
 		return func(s *subject) (time.Time, bool) {
 			at := get(s)
 			return time.UnixMicro(at), at != 0
@@ -108,7 +108,7 @@ func combine[A, B any](a, b value[A], with func(a, b A) (B, bool)) value[B] {
 	}
 }
 
-// calculations are those with whole numbers; false: the result is none, or has no room in 64 bits.
+// calculations implements integer arithmetic. Each function returns false if the result is undefined or overflows 64 bits.
 var calculations = map[string]func(a, b int64) (int64, bool){
 	operators.Add:      func(a, b int64) (int64, bool) { return a + b, (a+b > a) == (b > 0) },
 	operators.Subtract: func(a, b int64) (int64, bool) { return a - b, (a-b < a) == (b > 0) },
