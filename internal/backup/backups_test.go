@@ -35,13 +35,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// startNode runs a group of one until the test ends.
+// startNode runs a single-member cluster until the test ends.
 func startNode(t *testing.T) *raftfsm.Node {
 	n, _ := startArchiving(t, nil)
 	return n
 }
 
-// startArchiving runs a group of one that archives its log, until it is stopped or the test ends.
+// startArchiving runs a single-member cluster that archives its log, until stop is called or the test ends.
 func startArchiving(t *testing.T, to *raftfsm.ArchiveConfig) (n *raftfsm.Node, stop func()) {
 	t.Helper()
 	n, err := raftfsm.Open(raftfsm.Config{
@@ -68,7 +68,7 @@ func startArchiving(t *testing.T, to *raftfsm.ArchiveConfig) (n *raftfsm.Node, s
 	return n, stop
 }
 
-// enqueue makes tasks, and returns the first one's ID.
+// enqueue enqueues count tasks and returns the ID of the first.
 func enqueue(t *testing.T, n *raftfsm.Node, queue string, count int) task.ID {
 	t.Helper()
 	c := &task.Enqueue{}
@@ -92,7 +92,7 @@ func opts() SaveOptions { return SaveOptions{Now: time.Now} }
 
 func source(n *raftfsm.Node) Source { return FromNode(n, "test", time.Minute) }
 
-// verify opens and proves a backup.
+// verify opens and test-restores a backup.
 func verify(t *testing.T, b bucket.Bucket, name string, keys archive.Keys) (Verified, error) {
 	o, err := OpenAt(t.Context(), b, name, keys)
 	if err != nil {
@@ -139,7 +139,7 @@ func TestSaveAndVerify(t *testing.T) {
 			for _, which := range []string{"", Latest, saved.Name, fmt.Sprint(saved.Manifest.Index), filepath.Base(saved.Name)} {
 				o, err := Find(t.Context(), addressOf(t, b), which, "", keys)
 				if name == "s3" {
-					continue // its address lacks the endpoint
+					continue // the bucket's address does not include the endpoint
 				}
 				must(t, err)
 				if o.Name != saved.Name {
@@ -158,8 +158,8 @@ func addressOf(t *testing.T, b bucket.Bucket) string {
 	return b.String()
 }
 
-// TestFlippedBackup flips bits of a backup: each is found, at the latest by the trial restore.
-func TestFlippedBackup(t *testing.T) {
+// TestVerifyDetectsFlippedBits checks that opening or test-restoring a backup detects any single flipped bit.
+func TestVerifyDetectsFlippedBits(t *testing.T) {
 	n := startNode(t)
 	enqueue(t, n, "mail", 20)
 	b := directory(t)
@@ -180,8 +180,8 @@ func TestFlippedBackup(t *testing.T) {
 	}
 }
 
-// TestAnotherState: an archive that is whole but holds another state than its manifest says is refused.
-func TestAnotherState(t *testing.T) {
+// TestVerifyRejectsManifestMismatch checks that an intact archive is rejected if its state differs from its manifest.
+func TestVerifyRejectsManifestMismatch(t *testing.T) {
 	n := startNode(t)
 	enqueue(t, n, "mail", 3)
 	lie := func(change func(*archive.Manifest)) Source {
@@ -207,8 +207,9 @@ func TestAnotherState(t *testing.T) {
 	}
 }
 
-// TestTwoClusters: at a destination of two clusters one can say whose backup is meant, and is told where one didn't.
-func TestTwoClusters(t *testing.T) {
+// TestFindSelectsCluster checks that a cluster ID selects among the clusters at one destination, and that an ambiguous request asks for
+// one.
+func TestFindSelectsCluster(t *testing.T) {
 	b := directory(t)
 	for _, id := range []string{"c", "d"} {
 		_, err := Save(t.Context(), func(ctx context.Context) (*State, error) {
@@ -225,7 +226,7 @@ func TestTwoClusters(t *testing.T) {
 		o, err := Find(t.Context(), b.String(), Latest, cluster, archive.Keys{})
 		must(t, err)
 		if o.Manifest().ClusterID != want.of || len(o.Clusters) != want.clusters {
-			t.Errorf("of %q: it is %s's, among %v", cluster, o.Manifest().ClusterID, o.Clusters)
+			t.Errorf("cluster %q: got a backup of %s, among %v", cluster, o.Manifest().ClusterID, o.Clusters)
 		}
 		must(t, o.Close())
 	}
@@ -233,11 +234,11 @@ func TestTwoClusters(t *testing.T) {
 	must(t, err)
 	must(t, o.Close())
 	if _, err := Find(t.Context(), b.String(), "7", "", archive.Keys{}); !errors.Is(err, ErrNone) || !strings.Contains(err.Error(), "--cluster-id") {
-		t.Errorf("entry 7 of either: %v", err)
+		t.Errorf("an ambiguous index: got %v, want ErrNone that mentions --cluster-id", err)
 	}
 }
 
-// fake is a source of so many bytes that fails at the end with an error, or has a verdict.
+// fake returns a source of a five-byte state. Reading it ends with err if that is not nil, and its verdict is agreed and reason.
 func fake(err error, agreed *archive.Agreed, reason string) Source {
 	return func(context.Context) (*State, error) {
 		var from io.Reader = strings.NewReader("state")
@@ -260,8 +261,8 @@ func (f failing) Read([]byte) (int, error) { return 0, f.err }
 
 var agreed = &archive.Agreed{Index: 8, Hash: archive.HashText(2)}
 
-// TestSaveFails: a backup that fails leaves nothing; one whose member went away is begun again.
-func TestSaveFails(t *testing.T) {
+// TestSaveFailureHandling checks that a failed backup leaves no object, and that a backup is retried if its member becomes unavailable.
+func TestSaveFailureHandling(t *testing.T) {
 	b := directory(t)
 	broken := errors.New("broken")
 	if _, err := Save(t.Context(), fake(broken, agreed, ""), b, opts()); !errors.Is(err, broken) {
@@ -283,9 +284,9 @@ func TestSaveFails(t *testing.T) {
 	if err != nil || attempts != 1 {
 		t.Errorf("%+v after %d failures: %v", saved, attempts, err)
 	}
-	// One that nobody agrees on doesn't take the place of one that is good, and has a place of its own otherwise.
+	// A backup that the members did not agree on never replaces a good one, but is saved if its name is free.
 	if _, err := Save(t.Context(), fake(nil, nil, "nobody answers"), b, opts()); !errors.Is(err, ErrNotAgreed) {
-		t.Errorf("over a good one: %v", err)
+		t.Errorf("overwriting a good backup: got %v, want ErrNotAgreed", err)
 	}
 	if list, err := List(t.Context(), b, "c", archive.Keys{}); err != nil || len(list) != 1 || !list[0].Good() {
 		t.Errorf("%+v, %v", list, err)
@@ -296,8 +297,8 @@ func TestSaveFails(t *testing.T) {
 	}
 }
 
-// TestBucketFails: a bucket that fails midway is an error, ends the source, and has nothing to show.
-func TestBucketFails(t *testing.T) {
+// TestSaveToFullBucketLeavesNoObject checks that a failed upload returns an error and stores nothing, and that a later one succeeds.
+func TestSaveToFullBucketLeavesNoObject(t *testing.T) {
 	var refuses atomic.Bool
 	refuses.Store(true)
 	address := buckettest.Serve(t, "", func(h http.Handler) http.Handler {
@@ -325,12 +326,12 @@ func TestBucketFails(t *testing.T) {
 	}
 }
 
-// TestLatest: the newest good backup is meant, whatever came after it.
-func TestLatest(t *testing.T) {
+// TestLatestIsNewestGoodBackup checks that Latest skips a newer backup that the members did not agree on.
+func TestLatestIsNewestGoodBackup(t *testing.T) {
 	n := startNode(t)
 	b := directory(t)
 	if _, err := Find(t.Context(), b.String(), Latest, "", archive.Keys{}); !errors.Is(err, ErrNone) {
-		t.Errorf("of none: %v", err)
+		t.Errorf("an empty destination: got %v, want ErrNone", err)
 	}
 	good, err := Save(t.Context(), source(n), b, opts())
 	must(t, err)

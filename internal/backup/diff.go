@@ -13,28 +13,28 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The changes between two backups.
+// The kinds of change between two backups.
 const (
-	Added    = "added"    // not in the first
-	Changed  = "changed"  // live in both, but not the same
-	Finished = "finished" // live in the first, in the history of the second
-	Removed  = "removed"  // not in the second any more, neither live nor in its history
+	Added    = "added"    // absent from the first backup
+	Changed  = "changed"  // live in both backups, but different
+	Finished = "finished" // live in the first backup, and in the history of the second
+	Removed  = "removed"  // absent from the second backup, including its history
 )
 
-// Difference is what changed from one backup to another. Tasks are those that are live in one of them.
+// Difference describes the changes from one backup to another. It covers the tasks that are live in at least one of them.
 type Difference struct {
 	Tasks     []TaskCount
-	Examples  []TaskChange // the first of them, up to the limit
+	Examples  []TaskChange // the first changed tasks, up to the limit
 	Queues    []Change
 	Schedules []Change
-	Unchanged uint64 // live tasks that are the same
-	More      uint64 // changes that aren't among the examples
+	Unchanged uint64 // the number of live tasks that are identical in both
+	More      uint64 // the number of changed tasks omitted from Examples
 }
 
-// TaskCount counts the tasks of a queue with a change.
+// TaskCount is the number of tasks in one queue that changed in the same way.
 type TaskCount struct {
 	Queue, Change string
-	From, To      task.State // None: it isn't there
+	From, To      task.State // task.None if the task is absent from that backup
 	Count         uint64
 }
 
@@ -43,18 +43,18 @@ type TaskChange struct {
 	ID            task.ID
 	Queue, Change string
 	From, To      task.State
-	// Was and Is are the task in both backups, with its payload; nil: it isn't there.
+	// Was and Is are the task, including its payload, in the first and second backup. Each is nil if the task is absent from that backup.
 	Was, Is *task.Task
 }
 
-// Change is that of a queue or a schedule, with the settings that differ.
+// Change describes a change to a queue or a schedule, and lists the settings that differ.
 type Change struct {
 	Name, Change string
 	Fields       []string
 }
 
-// Diff compares two states. It goes through both at once, by ID, so that it takes little memory, however many tasks there are. Of up to
-// limit tasks that changed it keeps what they were and are.
+// Diff compares two states. It iterates over both in ID order, so its memory use does not depend on the number of tasks. The result
+// includes both versions of up to limit changed tasks.
 func Diff(ctx context.Context, a, b *extract.Source, limit int) (Difference, error) {
 	d := &differ{limit: limit, counts: map[TaskCount]uint64{}, second: b}
 	nextA, stopA := iter.Pull2(live(ctx, a))
@@ -81,9 +81,9 @@ func Diff(ctx context.Context, a, b *extract.Source, limit int) (Difference, err
 	return d.finish(a, b)
 }
 
-// live are a state's live tasks by ID.
+// live iterates over a state's live tasks in ID order.
 func live(ctx context.Context, s *extract.Source) iter.Seq2[*task.Task, error] {
-	stopped := errors.New("no more are wanted")
+	stopped := errors.New("iteration stopped")
 	return func(yield func(*task.Task, error) bool) {
 		_, err := s.Tasks(ctx, extract.Selection{}, func(t *task.Task) error {
 			if !yield(t, nil) {
@@ -97,7 +97,7 @@ func live(ctx context.Context, s *extract.Source) iter.Seq2[*task.Task, error] {
 	}
 }
 
-// differ collects.
+// differ accumulates a Difference.
 type differ struct {
 	Difference
 	limit  int
@@ -105,22 +105,22 @@ type differ struct {
 	second *extract.Source
 }
 
-// compare takes the next task: one that is live in the first state, the second, or both.
+// compare compares the next task. first and second report in which of the two states it is live.
 func (d *differ) compare(ctx context.Context, was, is *task.Task, first, second bool) error {
 	switch {
 	case !first:
-		d.note(TaskChange{ID: is.ID, Queue: is.Queue, Change: Added, To: is.State, Is: is})
+		d.record(TaskChange{ID: is.ID, Queue: is.Queue, Change: Added, To: is.State, Is: is})
 	case !second:
-		return d.left(ctx, was)
+		return d.recordDeparted(ctx, was)
 	case reflect.DeepEqual(was, is):
 		d.Unchanged++
 	default:
-		d.note(TaskChange{ID: is.ID, Queue: is.Queue, Change: Changed, From: was.State, To: is.State, Was: was, Is: is})
+		d.record(TaskChange{ID: is.ID, Queue: is.Queue, Change: Changed, From: was.State, To: is.State, Was: was, Is: is})
 	}
 	return nil
 }
 
-func (d *differ) note(c TaskChange) {
+func (d *differ) record(c TaskChange) {
 	d.counts[TaskCount{Queue: c.Queue, Change: c.Change, From: c.From, To: c.To}]++
 	if len(d.Examples) < d.limit {
 		d.Examples = append(d.Examples, c)
@@ -129,19 +129,19 @@ func (d *differ) note(c TaskChange) {
 	}
 }
 
-// left finds out what became of a task that isn't live any more.
-func (d *differ) left(ctx context.Context, was *task.Task) error {
+// recordDeparted records whether a task that is live only in the first state has finished or was removed.
+func (d *differ) recordDeparted(ctx context.Context, was *task.Task) error {
 	gone, err := d.second.Tasks(ctx, extract.Selection{IDs: []task.ID{was.ID}}, func(is *task.Task) error {
-		d.note(TaskChange{ID: was.ID, Queue: was.Queue, Change: Finished, From: was.State, To: is.State, Was: was, Is: is})
+		d.record(TaskChange{ID: was.ID, Queue: was.Queue, Change: Finished, From: was.State, To: is.State, Was: was, Is: is})
 		return nil
 	})
 	if len(gone) > 0 {
-		d.note(TaskChange{ID: was.ID, Queue: was.Queue, Change: Removed, From: was.State, Was: was})
+		d.record(TaskChange{ID: was.ID, Queue: was.Queue, Change: Removed, From: was.State, Was: was})
 	}
 	return err
 }
 
-// finish sorts the counts and compares the rest.
+// finish sorts the task counts and compares the queues and schedules.
 func (d *differ) finish(a, b *extract.Source) (Difference, error) {
 	for c, n := range d.counts {
 		c.Count = n
@@ -165,7 +165,7 @@ func (d *differ) finish(a, b *extract.Source) (Difference, error) {
 	return d.Difference, err
 }
 
-// queuesOf are the queues' settings.
+// queuesOf returns the mode and settings of each queue.
 func queuesOf(m *task.Machine) map[string]any {
 	out := map[string]any{}
 	for _, q := range m.Queues("", math.MaxInt) {
@@ -177,7 +177,7 @@ func queuesOf(m *task.Machine) map[string]any {
 	return out
 }
 
-// schedulesOf are the schedules as they were put.
+// schedulesOf returns the definition of each schedule, without its progress.
 func schedulesOf(m *task.Machine) map[string]any {
 	out := map[string]any{}
 	for _, s := range m.Schedules("", "", math.MaxInt) {
@@ -191,7 +191,7 @@ func schedulesOf(m *task.Machine) map[string]any {
 	return out
 }
 
-// compare finds what differs between things of the same name.
+// compare returns the changes between two sets of named values, sorted by name.
 func compare(a, b map[string]any) ([]Change, error) {
 	var out []Change
 	for name, old := range a {

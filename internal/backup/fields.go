@@ -8,15 +8,17 @@ import (
 	"slices"
 )
 
-// Field is one that differs between two things, by its name in JSON, with both values as JSON; empty: it isn't there.
+// Field is a field that differs between two values. Name is its JSON name. From and To are encoded as JSON, and are empty if the field is
+// absent.
 type Field struct{ Name, From, To string }
 
-// String tells it in one line.
+// String formats the difference as one line.
 func (f Field) String() string {
 	return fmt.Sprintf("%s: %s -> %s", f.Name, cmp.Or(f.From, "none"), cmp.Or(f.To, "none"))
 }
 
-// Fields tells which fields differ between two things in their JSON, by name. Those of objects in it have the names of both, with a dot.
+// Fields returns the fields that differ between the JSON encodings of a and b, sorted by name. The names of nested fields are joined with
+// dots.
 func Fields(a, b any) ([]Field, error) {
 	was, err := flat(a)
 	if err != nil {

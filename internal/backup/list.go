@@ -18,32 +18,32 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Unknown is the kind of what can't be looked at: a directory, say, in which there may be archives.
+// Unknown is the kind of an entry that cannot be inspected, such as an unreadable directory that may contain archives.
 const Unknown = "unknown"
 
 // Entry is an archive at a destination.
 type Entry struct {
-	Name      string // the object's
+	Name      string // the object name
 	ClusterID string
 	Kind      string // archive.Full, archive.Log or Unknown
 	Timeline  string
-	First     uint64 // of the log: the first entry
+	First     uint64 // the first entry of a log archive
 	Index     uint64 // the last entry covered
 
 	Size     int64
 	Modified time.Time
-	Manifest archive.Manifest // of a full backup, unless Err
-	Signer   string           // the public key that it is signed by; empty: none
-	Err      error            // why a full backup can't be used
-	Verified time.Time        // when a trial restore of it last succeeded, as far as that was noted
+	Manifest archive.Manifest // set for a full backup, unless Err is set
+	Signer   string           // the public key of the signature; empty if the archive is unsigned
+	Err      error            // the reason that a full backup is unusable
+	Verified time.Time        // the time of the last recorded successful test restore
 }
 
-// Good reports whether it is a full backup that can be opened and that the members agreed on.
+// Good reports whether the entry is a full backup that can be opened and whose state the members agreed on.
 func (e *Entry) Good() bool {
 	return e.Kind == archive.Full && e.Err == nil && e.Manifest.Agreed != nil
 }
 
-// At is when it was taken; when it was written, where that isn't known.
+// At returns the time at which the backup was taken or, if that is unknown, the object's modification time.
 func (e *Entry) At() time.Time {
 	if e.Manifest.Created.IsZero() {
 		return e.Modified
@@ -51,17 +51,17 @@ func (e *Entry) At() time.Time {
 	return e.Manifest.Created
 }
 
-// listers is how many manifests are read at a time.
-const listers = 8
+// manifestReaders is the number of manifests that are read concurrently.
+const manifestReaders = 8
 
-// inOrder compares where archives of a cluster end, by timeline and entry: what the members executed later comes later, whatever
-// their clocks said.
+// inOrder orders a cluster's archives by timeline and last log index. Unlike timestamps, this order is correct even if a member's clock was
+// wrong.
 func inOrder(a, b *Entry) int {
 	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Index, b.Index))
 }
 
-// List returns the archives at a destination, of one cluster or, where cluster is empty, of all: by cluster, kind, timeline and entry.
-// The manifests of full backups are read.
+// List returns the archives of a cluster at a destination, or those of all clusters if cluster is empty. They are sorted by cluster, kind,
+// timeline and index. List reads the manifest of each full backup.
 func List(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) ([]Entry, error) {
 	objects, err := b.List(ctx, prefixOf(cluster))
 	if err != nil {
@@ -70,7 +70,7 @@ func List(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Key
 	return entries(ctx, b, objects, keys)
 }
 
-// prefixOf is how the names of a cluster's archives begin; empty: of all.
+// prefixOf returns the common prefix of a cluster's object names, or "" if cluster is empty.
 func prefixOf(cluster string) string {
 	if cluster == "" {
 		return ""
@@ -93,7 +93,7 @@ func entries(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys a
 		}
 	}
 	var readers errgroup.Group
-	readers.SetLimit(listers)
+	readers.SetLimit(manifestReaders)
 	for i := range list {
 		e := &list[i]
 		if e.Kind != archive.Full || e.Err != nil {
@@ -122,12 +122,12 @@ func (e *Entry) fill(n archive.Name) {
 	e.ClusterID, e.Kind, e.Timeline, e.First, e.Index = n.ClusterID, n.Kind, n.Timeline, n.First, n.Index
 }
 
-// read reads the manifest. What speaks against the archive is noted in Err; an error is one of reading.
+// read reads the manifest. A problem with the archive itself is stored in e.Err. The returned error is a failure to access the destination.
 func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) error {
 	o, err := OpenAt(ctx, b, e.Name, keys)
 	switch {
 	case err == nil:
-		defer func() { _ = o.Close() }() // only read
+		defer func() { _ = o.Close() }() // the object was only read
 		e.Manifest = o.Manifest()
 		if key := o.Signer(); key != nil {
 			e.Signer = archive.KeyText(key)
@@ -137,7 +137,7 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 		}
 	case Refused(err):
 		e.Err = err
-	case errors.Is(err, ErrNone): // removed a moment ago
+	case errors.Is(err, ErrNone): // removed since it was listed
 		e.Err = err
 	default:
 		return err
@@ -145,7 +145,7 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 	return nil
 }
 
-// Refused reports whether an error speaks against one archive, rather than against the way to all.
+// Refused reports whether err concerns a single archive, as opposed to access to the whole destination.
 func Refused(err error) bool {
 	for _, reason := range []error{archive.ErrTruncated, archive.ErrDamaged, archive.ErrFormat, archive.ErrSignature, archive.ErrKey, bucket.ErrUnreadable} {
 		if errors.Is(err, reason) {
@@ -155,7 +155,7 @@ func Refused(err error) bool {
 	return false
 }
 
-// mark is what is noted of a trial restore that succeeded, in an object of its own.
+// mark records a successful test restore. It is stored as a separate object.
 type mark struct {
 	Name       string    `json:"name"`
 	BodySHA256 string    `json:"body_sha256"`
@@ -165,12 +165,13 @@ type mark struct {
 const (
 	markDir    = "/verified/"
 	markSuffix = ".json"
-	// maxMark bounds a mark, in bytes.
+	// maxMark is the maximum size of a mark, in bytes.
 	maxMark = 4 << 10
 )
 
-// verified tells by a backup's mark when a trial restore of it succeeded; zero: that was of another one, which had its name. What counts
-// is the digest in the mark: a copy of a destination has other times. A mark that can't be read counts if it isn't older.
+// verified returns the time of the backup's last successful test restore, according to its mark o. It returns the zero time if the mark
+// belongs to a different backup with the same name. The digest in the mark decides this, because copying a destination changes modification
+// times. An unreadable mark is accepted if it is not older than the backup.
 func (e *Entry) verified(ctx context.Context, b bucket.Bucket, o bucket.Info) time.Time {
 	var m mark
 	text, err := readMark(ctx, b, o.Name)
@@ -186,7 +187,7 @@ func (e *Entry) verified(ctx context.Context, b bucket.Bucket, o bucket.Info) ti
 	return m.Verified
 }
 
-// readMark reads a small object.
+// readMark reads up to maxMark bytes of an object.
 func readMark(ctx context.Context, b bucket.Bucket, name string) ([]byte, error) {
 	o, err := b.Open(ctx, name)
 	if err != nil {
@@ -196,13 +197,13 @@ func readMark(ctx context.Context, b bucket.Bucket, name string) ([]byte, error)
 	return io.ReadAll(io.NewSectionReader(o, 0, min(o.Size(), maxMark)))
 }
 
-// markName is the name of the mark of an archive.
+// markName returns the object name of an archive's mark.
 func markName(name string) string {
 	cluster, _, _ := strings.Cut(name, "/")
 	return cluster + markDir + strings.TrimSuffix(path.Base(name), archive.Suffix) + markSuffix
 }
 
-// markOf is the name of the full backup that a mark is of; false: the name isn't a mark's.
+// markOf returns the name of the full backup to which a mark belongs. It returns false if name is not a mark's name.
 func markOf(name string) (string, bool) {
 	cluster, base, ok := strings.Cut(name, markDir)
 	if !ok || !strings.HasSuffix(base, markSuffix) {
@@ -211,9 +212,9 @@ func markOf(name string) (string, bool) {
 	return path.Join(cluster, archive.Full, strings.TrimSuffix(base, markSuffix)+archive.Suffix), true
 }
 
-// Mark notes at the destination that a trial restore succeeded, for List and for whoever leads next.
+// Mark records a successful test restore at the destination, where List and later leaders find it.
 func Mark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, now time.Time) error {
-	if m.Name().String() != name { // a single file
+	if m.Name().String() != name { // a standalone file, outside the layout of a destination
 		return nil
 	}
 	text, err := json.Marshal(mark{Name: name, BodySHA256: m.Body.SHA256, Verified: now.UTC()})

@@ -7,33 +7,36 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// The steps that can fail, by which failures are counted.
+// The values of the failure counter's step label.
 const (
-	stepLook      = "look" // what is at the destination
+	stepLook      = "look" // listing the destination
 	stepSave      = "save"
 	stepVerify    = "verify"
 	stepVerifyLog = "verify_log"
 	stepPrune     = "prune"
 )
 
-// metrics are those of the schedule. All but the failures are told while this member leads, and is the one to know.
+// metrics are the backup schedule's metrics. Except for the failure counter, they are exported only while this member is the leader,
+// because only the leader keeps them current.
 type metrics struct {
 	failures *prometheus.CounterVec
 
 	success, verified, logVerified, since, foreignDesc, trialRestores, size, duration *prometheus.Desc
 
-	log, restores bool // the log is archived there too; backups are proved by trial restores. Set once
+	// archivesLog is set if the log is archived at the same destination, and restores if backups are test-restored. Register sets both
+	// once.
+	archivesLog, restores bool
 
-	mu      sync.Mutex // guards the rest
-	leads   bool
-	foreign bool      // another history is at the destination
-	last    time.Time // zero: there is none
-	proved  time.Time
-	// logProved is the state's time up to which a trial replay of the log succeeded.
-	logProved time.Time
-	reaches   time.Time // every moment from there on can be restored
-	bytes     int64
-	took      time.Duration // of the last one that this member saved
+	mu           sync.Mutex // guards the rest
+	leads        bool
+	foreign      bool      // the destination holds a different history
+	last         time.Time // when the newest good backup was taken; zero if there is none
+	lastVerified time.Time
+	// lastLogVerified is the state time up to which a test replay of the log succeeded.
+	lastLogVerified time.Time
+	restorableSince time.Time // the start of the continuous recovery window
+	bytes           int64
+	took            time.Duration // the duration of the last backup that this member saved
 }
 
 func newMetrics() *metrics {
@@ -87,10 +90,10 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	}
 	gauge := func(d *prometheus.Desc, v float64) { to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v) }
 	gauge(m.success, unix(m.last))
-	gauge(m.verified, unix(m.proved))
-	if m.log {
-		gauge(m.logVerified, unix(m.logProved))
-		gauge(m.since, unix(m.reaches))
+	gauge(m.verified, unix(m.lastVerified))
+	if m.archivesLog {
+		gauge(m.logVerified, unix(m.lastLogVerified))
+		gauge(m.since, unix(m.restorableSince))
 	}
 	gauge(m.foreignDesc, flag(m.foreign))
 	gauge(m.trialRestores, flag(m.restores))

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// TestSavePaced: a save takes no more than it was told to. The time is synctest's.
-func TestSavePaced(t *testing.T) {
+// TestSaveHonorsRateLimit checks SaveOptions.BytesPerSecond, using synctest's clock.
+func TestSaveHonorsRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 4 << 20
 		from := func(context.Context) (*State, error) {
@@ -39,25 +39,25 @@ func TestSavePaced(t *testing.T) {
 	})
 }
 
-// TestProofPaced: the trial restore of a scheduled backup waits for the member's pacer, and so does reading one back that can't be
-// decrypted here.
-func TestProofPaced(t *testing.T) {
+// TestScheduledVerificationIsPaced checks that both the test restore of a scheduled backup and the read-back of an encrypted one wait for
+// the member's pacer.
+func TestScheduledVerificationIsPaced(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Run("restored", func(t *testing.T) { proofPaced(t, nil) })
-	t.Run("read back", func(t *testing.T) { proofPaced(t, []age.Recipient{identity.Recipient()}) })
+	t.Run("restored", func(t *testing.T) { checkVerificationPaced(t, nil) })
+	t.Run("read back", func(t *testing.T) { checkVerificationPaced(t, []age.Recipient{identity.Recipient()}) })
 }
 
-func proofPaced(t *testing.T, to []age.Recipient) {
+func checkVerificationPaced(t *testing.T, to []age.Recipient) {
 	t.Helper()
 	n := startNode(t)
 	b, c := directory(t), &clock{}
 	c.at.Store(time.Now().Unix())
 	m := newMember(t, n, b, c)
-	m.Pace = disk.NewPacer(1, nil)                          // it would take days
-	if err := m.Pace.Wait(t.Context(), 1<<20); err != nil { // the first piece passes at once
+	m.Pace = disk.NewPacer(1, nil)                          // at one byte per second, verification cannot finish
+	if err := m.Pace.Wait(t.Context(), 1<<20); err != nil { // use up the initial burst
 		t.Fatal(err)
 	}
 	m.Archive.Recipients = to
@@ -74,7 +74,7 @@ func proofPaced(t *testing.T, to []age.Recipient) {
 	for m.Pace.Waited() == 0 {
 		select {
 		case <-done:
-			t.Fatal("it ended without waiting")
+			t.Fatal("the step ended without waiting for the pacer")
 		case <-tick.C:
 		}
 	}
@@ -85,7 +85,7 @@ func proofPaced(t *testing.T, to []age.Recipient) {
 	}
 }
 
-func TestScheduledReplayPaced(t *testing.T) {
+func TestScheduledReplayIsPaced(t *testing.T) {
 	m, n, s, c := archiving(t)
 	m.step(t.Context())
 	enqueue(t, n, "mail", 1)

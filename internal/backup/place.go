@@ -15,10 +15,11 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// ErrNone means that there is no backup of that description.
+// ErrNone means that no backup matches the request.
 var ErrNone = errors.New("no such backup")
 
-// Target says where a backup goes: a destination, and the object's name if the address names it: it ends in archive.Suffix.
+// Target opens the destination that an address refers to. If the address ends in archive.Suffix and is not a directory, it names a single
+// object, and Target also returns that name.
 func Target(ctx context.Context, address string) (to bucket.Bucket, name string, err error) {
 	if !strings.HasSuffix(strings.SplitN(address, "?", 2)[0], archive.Suffix) {
 		to, err = bucket.Open(ctx, address)
@@ -42,24 +43,26 @@ func Target(ctx context.Context, address string) (to bucket.Bucket, name string,
 	return to, name, err
 }
 
-// Opened is an archive that was found.
+// Opened is an open archive.
 type Opened struct {
 	Bucket bucket.Bucket
 	Name   string
 	Size   int64
-	// Clusters are those of which there are full backups at the destination, where the newest was looked for among all.
+	// Clusters lists the clusters that have full backups at the destination. It is set only if the latest backup was requested.
 	Clusters []string
 	*archive.Reader
 	object bucket.Object
 }
 
-// Close ends reading.
+// Close releases the underlying object.
 func (o *Opened) Close() error { return o.object.Close() }
 
-// Find opens one backup: the address of an object, or at a destination one that `which` names: the object's name, its index
-// or "latest", the newest full backup that can be opened. With a cluster ID only that one's are looked at.
+// Find opens one backup. from is the address of either an object or a destination. At a destination, which selects the backup by object
+// name, by index, or as Latest, the newest full backup that can be opened. If cluster is not empty, only that cluster's backups are
+// considered.
 //
-// ErrNone: there is none. bucket.ErrMissing: there is no such destination. Those of archive.Open: it, or none of them, can be used.
+// Find returns ErrNone if no backup matches, bucket.ErrMissing if the destination does not exist, and the errors of archive.Open if no
+// matching backup is usable.
 func Find(ctx context.Context, from, which, cluster string, keys archive.Keys) (*Opened, error) {
 	b, name, err := Target(ctx, from)
 	if err != nil {
@@ -101,7 +104,7 @@ func Find(ctx context.Context, from, which, cluster string, keys archive.Keys) (
 	}
 }
 
-// Latest is the word for the newest full backup.
+// Latest selects the newest full backup.
 const Latest = "latest"
 
 // OpenAt opens an archive by its name.
@@ -121,8 +124,8 @@ func OpenAt(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys
 	return &Opened{Bucket: b, Name: name, Size: object.Size(), Reader: r, object: object}, nil
 }
 
-// latest opens the newest good full backup, or where none is good the newest that can be opened. Of a cluster the newest has the last
-// entry; of several clusters it is the one that was made last.
+// latest opens the newest good full backup or, if none is good, the newest one that can be opened. Backups of one cluster are compared by
+// log position, and backups of different clusters by creation time.
 func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys archive.Keys) (*Opened, error) {
 	list, err := entries(ctx, b, objects, keys)
 	if err != nil {
@@ -137,7 +140,7 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 	}
 	for _, fits := range []func(e *Entry) bool{(*Entry).Good, func(e *Entry) bool { return e.Err == nil }} {
 		var newest *Entry
-		for i := range list { // by cluster, and each one's in their order
+		for i := range list { // sorted by cluster, then by log position
 			if e := &list[i]; fits(e) && (newest == nil || newest.ClusterID == e.ClusterID || !e.At().Before(newest.At())) {
 				newest = e
 			}

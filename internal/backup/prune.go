@@ -11,36 +11,40 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// Policy says which full backups are kept: the last of each of so many of the newest hours, days, weeks and months that have
-// one, in UTC, and the last ones whatever their time. Moments is for how long every moment stays restorable, whatever full backups
-// come and go: with the log that is archived at the same destination.
+// Policy specifies which archives are kept.
+//
+// Last keeps that many of the newest full backups, regardless of their age. Hourly, Daily, Weekly and Monthly keep the last full backup in
+// each of that many of the most recent periods that have a backup. Periods are in UTC.
+//
+// Moments is the length of the recovery window. If the log is archived at the same destination, every point in the window remains
+// restorable, whichever full backups the other fields keep.
 type Policy struct {
 	Last, Hourly, Daily, Weekly, Monthly int
 
 	Moments time.Duration
-	// Bounded says that the log before those moments goes, though an older full backup stays.
+	// Bounded removes the log archives that precede the recovery window, even if an older full backup is kept.
 	Bounded bool
 }
 
-// IsZero reports whether no full backup is kept by it.
+// IsZero reports whether the policy selects no full backups.
 func (p Policy) IsZero() bool { return max(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) == 0 }
 
-// Decision is what becomes of an archive.
+// Decision states whether an archive is kept or removed.
 type Decision struct {
 	*Entry
 	Remove bool
-	Why    string // it is kept, or removed
+	Why    string // the reason for keeping or removing it
 }
 
-// Plan decides on archives, by cluster. The newest is the last in the order of timelines and entries: clocks may have been wrong.
-// What it keeps, whatever the policy:
+// Plan decides which archives to remove, separately for each cluster. Archives are ordered by timeline and log index, because clocks may
+// have been wrong. Regardless of the policy, Plan keeps:
 //
-//   - the newest good full backup of a cluster, and the newest that a trial restore succeeded with;
-//   - all of a cluster that has no good one;
-//   - what can't be opened: that is for a person to look at;
-//   - all of a cluster of which a directory can't be read: what is in it may need the rest;
-//   - log archives with entries behind the oldest full backup that is kept, and those of later timelines;
-//   - the full backups that such log archives begin with, as behind a gap or a restore.
+//   - each cluster's newest good full backup, and its newest backup that passed a test restore;
+//   - all archives of a cluster that has no good full backup;
+//   - full backups that cannot be opened, so that an operator can inspect them;
+//   - all archives of a cluster that has an unreadable directory, whose contents may depend on them;
+//   - log archives with entries after the oldest retained full backup, including those of later timelines;
+//   - the full backups from which such log archives start, for example after a gap or a restore.
 func Plan(list []Entry, p Policy) []Decision {
 	var out []Decision
 	for len(list) > 0 {
@@ -62,7 +66,7 @@ func planCluster(list []Entry, p Policy) []Decision {
 		}
 		return out
 	}
-	var fulls []*Decision // those that can be opened, the newest first
+	var fulls []*Decision // the full backups that can be opened, newest first
 	for i := range list {
 		out[i].Entry = &list[i]
 		switch {
@@ -95,7 +99,7 @@ func planCluster(list []Entry, p Policy) []Decision {
 	return out
 }
 
-// keepBy gives a reason to those that the policy keeps. In each period it is the last good one, or the last if none is good.
+// keepBy sets Why on the backups that the policy keeps. In each period it keeps the last good backup, or the last backup if none is good.
 func keepBy(fulls []*Decision, p Policy) {
 	for i, d := range fulls {
 		if i < p.Last {
@@ -130,8 +134,8 @@ func keepBy(fulls []*Decision, p Policy) {
 	}
 }
 
-// Remove removes what was decided so: log archives and the marks of verification first, so that nothing is left that needs what
-// has gone. It returns how many archives are gone, also with an error.
+// Remove deletes the archives that the plan marks for removal. It deletes log archives and verification marks before their full backups, so
+// that an interruption leaves nothing that depends on a deleted object. It returns the number of deleted archives even if it fails.
 func Remove(ctx context.Context, b bucket.Bucket, plan []Decision) (removed int, err error) {
 	for _, kind := range []string{archive.Log, archive.Full} {
 		for i := range plan {

@@ -8,16 +8,17 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// prunedLine is what there is of a timeline that may be needed.
-type prunedLine struct {
-	fulls []*Decision // that can be opened
+// timelineArchives holds the archives of one timeline that may still be needed.
+type timelineArchives struct {
+	fulls []*Decision // only those that can be opened
 	logs  []*Decision
 }
 
-// keepLogs decides on log archives, once it is known which full backups the policy keeps, and keeps those that such logs begin with.
+// keepLogs decides which log archives to keep, after the policy has selected the full backups. It also keeps the full backups from which
+// the retained logs start.
 //
-// Invariant: every moment behind the oldest full backup that stays, and where the policy bounds them every moment of the time that it
-// states, can be restored, if it could be before.
+// Invariant: every point after the oldest retained full backup that was restorable before pruning remains restorable. If the policy is
+// Bounded, this holds for every point in the recovery window instead.
 func keepLogs(all []Decision, p Policy) {
 	oldest := oldestKept(all)
 	base := windowBase(all, p.Moments)
@@ -27,10 +28,10 @@ func keepLogs(all []Decision, p Policy) {
 	if base != nil && (p.Bounded || inOrder(base.Entry, oldest.Entry) < 0) {
 		oldest = base
 	}
-	lines := map[string]*prunedLine{}
-	line := func(d *Decision) *prunedLine {
+	lines := map[string]*timelineArchives{}
+	line := func(d *Decision) *timelineArchives {
 		if lines[d.Timeline] == nil {
-			lines[d.Timeline] = &prunedLine{}
+			lines[d.Timeline] = &timelineArchives{}
 		}
 		return lines[d.Timeline]
 	}
@@ -56,7 +57,7 @@ func keepLogs(all []Decision, p Policy) {
 	}
 }
 
-// oldestKept is the full backup that stays and can be opened from which the fewest entries were executed. There is one.
+// oldestKept returns the retained, readable full backup with the earliest log position. The caller guarantees that there is one.
 func oldestKept(all []Decision) (oldest *Decision) {
 	for i := range all {
 		d := &all[i]
@@ -67,12 +68,12 @@ func oldestKept(all []Decision) (oldest *Decision) {
 	return oldest
 }
 
-// longestPause is the longest time between two archives that counts: the log is archived once a day at least. A clock that jumps, or a
-// destination that was copied, then doesn't make what was archived a moment ago old.
-const longestPause = 25 * time.Hour
+// maxArchiveGap caps the time that windowBase counts between two consecutive archives. The log is archived at least once a day, so a longer
+// gap may come from a clock jump or a copied destination. The cap prevents such a gap from making recent archives look old.
+const maxArchiveGap = 25 * time.Hour
 
-// windowBase is the full backup with which the last moments of a length begin; nil: there is no log that leads to any. Their age is
-// what went by at the destination between one archive and the next.
+// windowBase returns the full backup from which a recovery window of the given length starts. It returns nil if there is no window, no log
+// archive or no readable full backup. A backup's age is the sum of the gaps between the modification times of the archives that follow it.
 func windowBase(all []Decision, length time.Duration) (base *Decision) {
 	list := make([]*Decision, 0, len(all))
 	logs := false
@@ -84,11 +85,11 @@ func windowBase(all []Decision, length time.Duration) (base *Decision) {
 		return nil
 	}
 	slices.SortFunc(list, func(a, b *Decision) int { return inOrder(b.Entry, a.Entry) })
-	var unagreed *Decision // of those that are old enough; one that the members agreed on is better to begin with
+	var unagreed *Decision // the newest backup that is old enough, used only if no good one is
 	age, since := time.Duration(0), list[0].Modified
 	for _, d := range list {
 		if d.Modified.Before(since) {
-			age, since = age+min(since.Sub(d.Modified), longestPause), d.Modified
+			age, since = age+min(since.Sub(d.Modified), maxArchiveGap), d.Modified
 		}
 		switch {
 		case d.Kind != archive.Full || d.Err != nil:
@@ -103,9 +104,9 @@ func windowBase(all []Decision, length time.Duration) (base *Decision) {
 	return cmp.Or(unagreed, base)
 }
 
-// keepBases keeps each full backup behind which there are logs to which no other one leads that stays: without it these would be
-// of no use.
-func (l *prunedLine) keepBases() {
+// keepBases keeps a full backup if log archives follow it that no other retained backup reaches. Without the backup, those archives could
+// not be restored.
+func (l *timelineArchives) keepBases() {
 	slices.SortFunc(l.fulls, func(a, b *Decision) int { return inOrder(a.Entry, b.Entry) })
 	slices.SortFunc(l.logs, func(a, b *Decision) int { return cmp.Compare(a.First, b.First) })
 	covered := uint64(0)
@@ -120,8 +121,8 @@ func (l *prunedLine) keepBases() {
 	}
 }
 
-// reach is the last entry up to which the logs go on behind an entry, without a gap.
-func (l *prunedLine) reach(from uint64) uint64 {
+// reach returns the last index of the contiguous archived log that follows the index from.
+func (l *timelineArchives) reach(from uint64) uint64 {
 	for _, g := range l.logs {
 		if g.First > from+1 {
 			break

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// full is a full backup of so many days ago.
+// full returns a good full backup that was taken daysAgo days ago.
 func full(index uint64, daysAgo int, change ...func(*Entry)) Entry {
 	at := time.Date(2026, 11, 26, 3, 0, 0, 0, time.UTC).AddDate(0, 0, -daysAgo)
 	n := archive.Name{ClusterID: "c", Kind: archive.Full, Timeline: archive.Timeline0, Index: index}
@@ -39,12 +39,12 @@ func logs(timeline string, first, last uint64) Entry {
 }
 
 func unagreed(e *Entry) { e.Manifest.Agreed = nil }
-func damagedOne(e *Entry) {
+func markDamaged(e *Entry) {
 	e.Err, e.Manifest = errors.New("damaged"), archive.Manifest{}
 }
-func provenOne(e *Entry) { e.Verified = e.Modified }
+func markVerified(e *Entry) { e.Verified = e.Modified }
 
-// kept are the indexes of what stays.
+// kept lists the indexes of the archives that a plan keeps.
 func kept(plan []Decision) string {
 	var out []string
 	for _, d := range plan {
@@ -59,10 +59,10 @@ func kept(plan []Decision) string {
 	return strings.Join(out, " ")
 }
 
-func TestPlan(t *testing.T) {
+func TestPlanAppliesRetentionPolicy(t *testing.T) {
 	const later = "0000000000000001"
 	var month []Entry
-	for i := range 40 { // one a day, of indexes 100 to 4000
+	for i := range 40 { // one backup per day, with indexes 100 to 4000
 		month = append(month, full(uint64(100*(i+1)), 39-i))
 	}
 	for name, c := range map[string]struct {
@@ -77,16 +77,16 @@ func TestPlan(t *testing.T) {
 			[]Entry{full(1, 9), full(2, 8), full(3, 7, unagreed)}, Policy{Last: 1}, "2 3",
 		},
 		"the last that is proven": {
-			[]Entry{full(1, 9), full(2, 8, provenOne), full(3, 7), full(4, 6)}, Policy{Last: 1}, "2 4",
+			[]Entry{full(1, 9), full(2, 8, markVerified), full(3, 7), full(4, 6)}, Policy{Last: 1}, "2 4",
 		},
 		"the last by its entry, though a clock was ahead": {
-			[]Entry{full(1, 9), full(2, -30, provenOne), full(3, 7), full(4, 6, provenOne)}, Policy{Last: 1}, "4",
+			[]Entry{full(1, 9), full(2, -30, markVerified), full(3, 7), full(4, 6, markVerified)}, Policy{Last: 1}, "4",
 		},
 		"nothing is good": {
 			[]Entry{full(1, 9, unagreed), full(2, 8, unagreed), logs(archive.Timeline0, 1, 2)}, Policy{Last: 1}, "1 2 log 1-2",
 		},
 		"what can't be opened": {
-			[]Entry{full(1, 9, damagedOne), full(2, 8), full(3, 7)}, Policy{Last: 1}, "1 3",
+			[]Entry{full(1, 9, markDamaged), full(2, 8), full(3, 7)}, Policy{Last: 1}, "1 3",
 		},
 		"of two in a day the good one": {
 			[]Entry{full(1, 1), full(2, 1, unagreed), full(3, 0)}, Policy{Daily: 2}, "1 3",
@@ -100,7 +100,7 @@ func TestPlan(t *testing.T) {
 			Policy{Daily: 2}, "10 30 50 log 11-40 log 51-60",
 		},
 		"what the logs behind a restore begin with": {
-			[]Entry{full(10, 2, provenOne), full(30, 1, func(e *Entry) { e.Timeline = later }), full(50, 0, func(e *Entry) { e.Timeline = later }),
+			[]Entry{full(10, 2, markVerified), full(30, 1, func(e *Entry) { e.Timeline = later }), full(50, 0, func(e *Entry) { e.Timeline = later }),
 				logs(archive.Timeline0, 11, 25), logs(later, 31, 60)},
 			Policy{Last: 1}, "10 30 50 log 11-25 log 31-60",
 		},
@@ -115,9 +115,9 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestPlanMoments: every moment of a stated time stays restorable, whatever full backups come and go, and the log before it can go apart
-// from the full backups.
-func TestPlanMoments(t *testing.T) {
+// TestPlanKeepsRecoveryWindow checks that every point in the recovery window stays restorable, and that older log archives can be removed
+// independently of the full backups.
+func TestPlanKeepsRecoveryWindow(t *testing.T) {
 	const day, later = 24 * time.Hour, "0000000000000001"
 	log := func(timeline string, first, last uint64, daysAgo int) Entry {
 		e := logs(timeline, first, last)
@@ -127,7 +127,7 @@ func TestPlanMoments(t *testing.T) {
 	restored := func(e *Entry) { e.Timeline = later }
 	week := Policy{Daily: 1, Moments: 7 * day}
 	bounded := Policy{Last: 1, Weekly: 4, Moments: 2 * day, Bounded: true}
-	var month []Entry // a full backup each day, and the log between them
+	var month []Entry // one full backup per day, and the log between them
 	for i := range 28 {
 		month = append(month, full(uint64(100*i+1), 27-i), log(archive.Timeline0, uint64(100*i+2), uint64(100*i+101), 27-i))
 	}
@@ -163,8 +163,8 @@ func TestPlanMoments(t *testing.T) {
 	}
 }
 
-// TestPlanByCluster: each cluster's last good one stays.
-func TestPlanByCluster(t *testing.T) {
+// TestPlanKeepsLastBackupOfEachCluster checks that the policy applies to each cluster separately.
+func TestPlanKeepsLastBackupOfEachCluster(t *testing.T) {
 	a, b := full(1, 9), full(2, 8)
 	b.ClusterID = "d"
 	if got := kept(Plan([]Entry{a, b}, Policy{Last: 1})); got != "1 2" {
@@ -172,7 +172,7 @@ func TestPlanByCluster(t *testing.T) {
 	}
 }
 
-func TestRemove(t *testing.T) {
+func TestRemoveDeletesBackupAndMark(t *testing.T) {
 	b := directory(t)
 	saved, err := Save(t.Context(), fake(nil, agreed, ""), b, opts())
 	must(t, err)
@@ -188,9 +188,9 @@ func TestRemove(t *testing.T) {
 	}
 }
 
-// TestCopiedDestination: a copy of a destination, in which all files are as old as the copy, has the marks of what is proven, and the newest
-// is that with the last entry, though the clock of an older one was ahead.
-func TestCopiedDestination(t *testing.T) {
+// TestCopiedDestinationKeepsOrderAndMarks checks that a copy of a destination, whose modification times have all changed, keeps its
+// verification marks. The newest backup is still the one with the highest index, even if an older one was taken with a fast clock.
+func TestCopiedDestinationKeepsOrderAndMarks(t *testing.T) {
 	n := startNode(t)
 	from, to := directory(t), directory(t)
 	o := opts()
@@ -203,7 +203,7 @@ func TestCopiedDestination(t *testing.T) {
 	}
 	objects, err := from.List(t.Context(), "")
 	must(t, err)
-	slices.SortFunc(objects, func(a, b bucket.Info) int { return strings.Compare(b.Name, a.Name) }) // the marks first
+	slices.SortFunc(objects, func(a, b bucket.Info) int { return strings.Compare(b.Name, a.Name) }) // copy the marks first
 	for i, object := range objects {
 		r, err := from.Open(t.Context(), object.Name)
 		must(t, err)
@@ -222,7 +222,7 @@ func TestCopiedDestination(t *testing.T) {
 	if newest.Name != list[1].Name || newest.Name < list[0].Name {
 		t.Errorf("the newest of %s and %s is %s", list[0].Name, list[1].Name, newest.Name)
 	}
-	// Another backup under the name of one that was proven isn't.
+	// A mark does not apply to a different backup with the same name.
 	enqueue(t, n, "mail", 1)
 	other, err := Save(t.Context(), source(n), directory(t), opts())
 	must(t, err)
@@ -231,6 +231,6 @@ func TestCopiedDestination(t *testing.T) {
 	marks, err := to.List(t.Context(), strings.TrimSuffix(markName(list[1].Name), markSuffix))
 	must(t, err)
 	if len(marks) != 1 || !list[1].verified(t.Context(), to, marks[0]).IsZero() {
-		t.Errorf("of %d marks one counts for another backup", len(marks))
+		t.Errorf("got %d marks, want 1 that does not apply to the other backup", len(marks))
 	}
 }

@@ -18,43 +18,47 @@ import (
 )
 
 const (
-	// saveAttempts is how often a backup is begun anew, at another member perhaps, when the one that sends it is gone.
+	// saveAttempts is the maximum number of attempts if the sending member becomes unavailable. Each attempt starts from the beginning,
+	// possibly on another member.
 	saveAttempts = 5
 	savePause    = time.Second
 )
 
-// SaveOptions say how a backup is written.
+// SaveOptions configures Save.
 type SaveOptions struct {
-	// Name is the object's; empty: archive.Name.
+	// Name is the object name. The default is the archive.Name derived from the manifest.
 	Name    string
 	Archive archive.Options
 	Now     func() time.Time
-	// BytesPerSecond bounds how fast the state is taken; 0: only the member does. At least disk.MinBackupRate.
+	// BytesPerSecond limits the rate at which the state is read. It must be at least disk.MinBackupRate, or 0 to apply only the member's
+	// own limit.
 	BytesPerSecond int64
-	// Progress is told how many bytes of the state have been taken; it begins again from 0 with each attempt. May be nil.
+	// Progress is called with the number of bytes of the state that have been read. The count restarts at 0 with each attempt. It may be
+	// nil.
 	Progress func(done, total int64)
-	// Retrying is told why an attempt failed that is made again. May be nil.
+	// Retrying is called with the error of each attempt that will be retried. It may be nil.
 	Retrying func(err error)
 }
 
 // Saved is a backup that is durable at its destination.
 type Saved struct {
 	Name     string
-	Size     int64 // of the object
+	Size     int64 // the size of the object in bytes
 	Manifest archive.Manifest
-	// Reason is why the members didn't agree on the state; empty: they did.
+	// Reason explains why the members did not agree on the state. It is empty if they agreed.
 	Reason string
 }
 
-// ErrNotAgreed means that a backup on which the members don't agree would take the place of one that is there.
+// ErrNotAgreed means that the members did not agree on the state of a backup. Save returns it instead of overwriting an existing backup
+// with such a backup.
 var ErrNotAgreed = errors.New("the members do not agree on the state")
 
-// Save takes a backup and writes it to the destination. Where the members didn't agree it is saved all the same, and says
-// so: it is the caller's to decide what that is worth.
+// Save takes a backup and writes it to the destination. If the members do not agree on the state, the backup is still saved and
+// Saved.Reason is set. The caller decides whether that is acceptable.
 func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Saved, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := saveOnce(ctx, from, to, o)
-		if err == nil || attempt == saveAttempts || !passing(err) || ctx.Err() != nil {
+		if err == nil || attempt == saveAttempts || !isTransient(err) || ctx.Err() != nil {
 			return s, err
 		}
 		if o.Retrying != nil {
@@ -68,13 +72,13 @@ func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Sa
 	}
 }
 
-// passing reports whether it was the member that failed, as when it stops or loses its network.
-func passing(err error) bool {
+// isTransient reports whether err means that the member became unavailable, for example because it stopped or lost its network.
+func isTransient(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		status.Code(err) == codes.Unavailable
 }
 
-// saveOnce is one attempt. After an error there is no object, or the one that was there before.
+// saveOnce makes one attempt. If it fails, the destination is unchanged.
 func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Saved, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -94,7 +98,7 @@ func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions)
 	return s, nil
 }
 
-// write writes the archive.
+// write streams the state into an archive, waits for the members to compare their hashes, and finishes the archive with its manifest.
 func (s *Saved) write(ctx context.Context, w io.Writer, state *State, to bucket.Bucket, o SaveOptions) error {
 	a, err := archive.Create(w, o.Archive)
 	if err != nil {
@@ -132,7 +136,7 @@ func (s *Saved) write(ctx context.Context, w io.Writer, state *State, to bucket.
 		return err
 	}
 	if m.Agreed == nil {
-		if err := spare(ctx, to, s.Name, s.Reason); err != nil {
+		if err := refuseOverwrite(ctx, to, s.Name, s.Reason); err != nil {
 			return err
 		}
 	}
@@ -141,8 +145,8 @@ func (s *Saved) write(ctx context.Context, w io.Writer, state *State, to bucket.
 	return err
 }
 
-// spare refuses to put a backup without a verdict in the place of one that is there.
-func spare(ctx context.Context, to bucket.Bucket, name, reason string) error {
+// refuseOverwrite returns ErrNotAgreed if the object exists, so that a backup on which the members did not agree never replaces another.
+func refuseOverwrite(ctx context.Context, to bucket.Bucket, name, reason string) error {
 	there, err := to.Open(ctx, name)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return nil

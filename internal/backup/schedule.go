@@ -17,52 +17,53 @@ import (
 )
 
 const (
-	// lookEvery is how often it is looked whether this member leads, and whether a backup is due.
-	lookEvery = time.Second
-	// retryAfter is how long after a failure it is tried again; sooner where backups are more frequent.
+	// pollInterval is how often the schedule checks whether this member is the leader and whether a backup is due.
+	pollInterval = time.Second
+	// retryAfter is the delay after a failure. Schedule.Every is used instead if it is shorter.
 	retryAfter = 5 * time.Minute
-	// lookAgain is how often it is looked anew at what lies at the destination, where others may have proved a backup.
-	lookAgain = time.Hour
+	// refreshInterval is how often the destination is listed again, because another process may have verified a backup.
+	refreshInterval = time.Hour
 )
 
-// Schedule backs up a cluster while this member leads it. What is due is known from what lies at the destination, so that with a
-// new leader none is doubled and none is missed.
+// Schedule backs up a cluster while this member is its leader. It determines whether a backup is due from the contents of the destination,
+// so a leader change neither repeats nor skips a backup.
 type Schedule struct {
 	Source    Source
 	To        bucket.Bucket
 	ClusterID func() string
-	// SameHistory is an error that is raftfsm.ErrOtherHistory where the destination belongs to another history under the same cluster
-	// ID, such as that of which this cluster is a copy; nil: nobody looks. Nothing is written or removed there then.
+	// SameHistory returns raftfsm.ErrOtherHistory if the destination belongs to a different history with the same cluster ID, such as the
+	// cluster from which this one was copied. The schedule then writes and removes nothing there. It may be nil, which skips the check.
 	SameHistory func(ctx context.Context, b bucket.Bucket, keys archive.Keys) error
-	// Leads reports whether this member leads, and the cluster isn't suspended.
+	// Leads reports whether this member is the leader and the cluster is not suspended.
 	Leads func() bool
 	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may be nil.
 	Unused  func() bool
 	Every   time.Duration
 	Policy  Policy
 	Archive archive.Options
-	// Keys decrypt what was saved, to prove it. Where they don't, only that it lies at the destination as it was sent is proved.
+	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies only that an encrypted backup was
+	// stored intact.
 	Keys    archive.Keys
 	TempDir string
-	// Log says that the servers archive the log to the same place: it is proved as well, after each backup. LogEncrypted says that
-	// they encrypt it.
+	// Log is set if the servers archive the log at the same destination. The log is then also verified after each backup. LogEncrypted is
+	// set if the servers encrypt it.
 	Log, LogEncrypted bool
 	// Pace throttles test restores and test replays. It may be nil.
 	Pace   *disk.Pacer
 	Now    func() time.Time
 	Logger *slog.Logger
 
-	metrics  *metrics
-	holdoff  logarchive.Holdoff
-	known    bool             // what lies at the destination
-	looked   time.Time        // when
-	last     time.Time        // of the newest good backup there
-	failed   time.Time        // the last attempt, if it failed
-	unproven *Entry           // the newest good backup, if a trial restore of it is still to be made
-	saved    archive.Manifest // of the last backup that this member proved
-	logDue   bool             // the log up to that one is to be proved
-	logNext  time.Time        // when it is tried
-	pruneDue bool             // old backups are to go, once all is proved
+	metrics    *metrics
+	holdoff    logarchive.Holdoff
+	listed     bool             // the destination has been listed during this leadership
+	listedAt   time.Time        // when it was last listed
+	last       time.Time        // when the newest good backup was taken
+	failed     time.Time        // when the last attempt failed; zero if it succeeded
+	unverified *Entry           // the newest good backup, if it still needs verification
+	saved      archive.Manifest // the manifest of the last backup that this member verified
+	logDue     bool             // the log up to that backup still needs verification
+	logNext    time.Time        // the earliest time of the next attempt to verify the log
+	pruneDue   bool             // old backups must be pruned once verification is complete
 }
 
 // Register registers the metrics. Call it once, before Run.
@@ -72,13 +73,13 @@ func (s *Schedule) Register(r prometheus.Registerer) error {
 			"or run 'rowlock backup verify' on a host that has the key")
 	}
 	s.metrics = newMetrics()
-	s.metrics.log, s.metrics.restores = s.Log, !s.storedOnly()
+	s.metrics.archivesLog, s.metrics.restores = s.Log, !s.storedOnly()
 	return r.Register(s.metrics)
 }
 
-// Run works until ctx is done.
+// Run runs the schedule until ctx is done.
 func (s *Schedule) Run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -90,10 +91,10 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
-// step does what is due.
+// step performs any work that is due, if this member is the leader.
 func (s *Schedule) step(ctx context.Context) {
 	if !s.Leads() {
-		s.known, s.unproven, s.logDue, s.pruneDue = false, nil, false, false
+		s.listed, s.unverified, s.logDue, s.pruneDue = false, nil, false, false
 		s.metrics.set(func() { s.metrics.leads = false })
 		return
 	}
@@ -106,8 +107,8 @@ func (s *Schedule) step(ctx context.Context) {
 	if s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger) {
 		return
 	}
-	if age := now.Sub(s.looked); !s.known || age < 0 || age >= lookAgain {
-		if err := s.look(ctx); err != nil {
+	if age := now.Sub(s.listedAt); !s.listed || age < 0 || age >= refreshInterval {
+		if err := s.refresh(ctx); err != nil {
 			s.fail(ctx, stepLook, err)
 			return
 		}
@@ -120,28 +121,29 @@ func (s *Schedule) step(ctx context.Context) {
 	s.failed = time.Time{}
 }
 
-// due does one thing after the other. Nothing is pruned before the last backup, and the log up to it, are proved.
+// due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that are not due. It never prunes before both
+// verifications have finished. On failure, it returns the name of the failed step.
 func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err error) {
-	if age := now.Sub(s.last); s.last.IsZero() || age < -s.Every || age >= s.Every { // one from far ahead is a clock's error
-		if err := s.own(ctx); err != nil {
+	if age := now.Sub(s.last); s.last.IsZero() || age < -s.Every || age >= s.Every { // a time far in the future is a clock error
+		if err := s.checkHistory(ctx); err != nil {
 			return stepLook, err
 		}
 		if err := s.backUp(ctx); err != nil {
 			return stepSave, err
 		}
 	}
-	if e := s.unproven; e != nil {
-		if err := s.prove(ctx, e.Name, e.Manifest); err != nil {
-			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) { // which another backup would be as well
-				s.last = time.Time{} // it is no use: try again
+	if e := s.unverified; e != nil {
+		if err := s.verifyBackup(ctx, e.Name, e.Manifest); err != nil {
+			if !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, bucket.ErrRefused) { // these would affect a new backup too
+				s.last = time.Time{} // the backup is unusable, so take another
 			}
 			return stepVerify, err
 		}
-		s.unproven, s.saved = nil, e.Manifest
+		s.unverified, s.saved = nil, e.Manifest
 		s.logDue, s.logNext, s.pruneDue = s.Log, now, !s.Policy.IsZero()
 	}
 	if s.logDue && !now.Before(s.logNext) {
-		done, err := s.proveLog(ctx)
+		done, err := s.verifyLog(ctx)
 		s.logDue, s.logNext = !done, s.nextLogCheck(now)
 		if err != nil {
 			s.pruneDue = s.pruneDue && !done
@@ -158,13 +160,14 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 	return "", nil
 }
 
-// whileLeading ends with this member's leadership: another one's backup mustn't be doubled.
+// whileLeading returns a context that is cancelled when this member loses leadership, so that it does not duplicate the next leader's
+// backup.
 func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		tick := time.NewTicker(lookEvery)
+		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		for s.Leads() {
 			select {
@@ -183,7 +186,7 @@ func (s *Schedule) whileLeading(ctx context.Context) (context.Context, func()) {
 
 var errLeadershipLost = errors.New("this member is no longer the leader")
 
-// fail notes a failure. That of a member that stops or has lost its leadership is none.
+// fail records and logs a failure. An error caused by shutdown or loss of leadership does not count as a failure.
 func (s *Schedule) fail(ctx context.Context, step string, err error) {
 	s.failed = s.Now()
 	if ctx.Err() != nil {
@@ -200,23 +203,23 @@ func (s *Schedule) fail(ctx context.Context, step string, err error) {
 	s.Logger.Error("the scheduled backup failed; retrying", at...)
 }
 
-// own makes sure that the destination belongs to this cluster's history.
-func (s *Schedule) own(ctx context.Context) error {
+// checkHistory returns an error unless the destination belongs to this cluster's history.
+func (s *Schedule) checkHistory(ctx context.Context) error {
 	if s.SameHistory == nil {
 		return nil
 	}
 	err := s.SameHistory(ctx, s.To, s.Keys)
 	s.metrics.set(func() { s.metrics.foreign = errors.Is(err, raftfsm.ErrOtherHistory) })
-	if s.metrics.foreign { // what lies there isn't this cluster's
-		s.known = false
-		s.note(nil)
+	if s.metrics.foreign { // the backups there are not this cluster's
+		s.listed = false
+		s.record(nil)
 	}
 	return err
 }
 
-// look finds out what lies at the destination.
-func (s *Schedule) look(ctx context.Context) error {
-	if err := s.own(ctx); err != nil {
+// refresh lists the destination and updates the schedule's state and metrics.
+func (s *Schedule) refresh(ctx context.Context) error {
+	if err := s.checkHistory(ctx); err != nil {
 		return err
 	}
 	list, err := List(ctx, s.To, s.ClusterID(), s.Keys)
@@ -228,16 +231,16 @@ func (s *Schedule) look(ctx context.Context) error {
 			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", e.Name, "error", e.Err)
 		}
 	}
-	s.note(list)
-	if err := s.noteLog(ctx, list); err != nil {
+	s.record(list)
+	if err := s.recordLog(ctx, list); err != nil {
 		return err
 	}
-	s.known, s.looked = true, s.Now()
+	s.listed, s.listedAt = true, s.Now()
 	return nil
 }
 
-// noteLog takes down up to where the log of the newest timeline is proved.
-func (s *Schedule) noteLog(ctx context.Context, list []Entry) error {
+// recordLog updates the metrics with the time up to which the newest timeline's log has been verified.
+func (s *Schedule) recordLog(ctx context.Context, list []Entry) error {
 	timeline := ""
 	for i := range list {
 		if list[i].Kind == archive.Full {
@@ -247,56 +250,56 @@ func (s *Schedule) noteLog(ctx context.Context, list []Entry) error {
 	if !s.Log || timeline == "" {
 		return nil
 	}
-	proved, err := readLogMark(ctx, s.To, s.ClusterID(), timeline)
+	verified, err := readLogMark(ctx, s.To, s.ClusterID(), timeline)
 	if err != nil {
 		return err
 	}
-	s.metrics.set(func() { s.metrics.logProved = proved })
-	return s.noteReach(ctx)
+	s.metrics.set(func() { s.metrics.lastLogVerified = verified })
+	return s.recordWindow(ctx)
 }
 
-// noteReach takes down how far back every moment can be restored.
-func (s *Schedule) noteReach(ctx context.Context) error {
+// recordWindow updates the metrics with the start of the continuous recovery window.
+func (s *Schedule) recordWindow(ctx context.Context) error {
 	if !s.Log {
 		return nil
 	}
 	spans, err := logarchive.Spans(ctx, s.To, s.ClusterID(), s.Keys)
 	if err == nil {
-		s.metrics.set(func() { s.metrics.reaches = logarchive.Since(spans) })
+		s.metrics.set(func() { s.metrics.restorableSince = logarchive.Since(spans) })
 	}
 	return err
 }
 
-// note takes down the newest of a list.
-func (s *Schedule) note(list []Entry) {
-	var good, proved *Entry
-	for i := range list { // in their order
+// record updates the schedule's state and metrics from the newest good and the newest verified backup in list.
+func (s *Schedule) record(list []Entry) {
+	var good, verified *Entry
+	for i := range list { // oldest first
 		e := &list[i]
 		if !e.Good() {
 			continue
 		}
 		good = e
 		if !e.Verified.IsZero() {
-			proved = e
+			verified = e
 		}
 	}
-	s.last, s.unproven = time.Time{}, nil
+	s.last, s.unverified = time.Time{}, nil
 	if good != nil && good.Verified.IsZero() && !s.storedOnly() {
-		s.unproven = good
+		s.unverified = good
 	}
 	s.metrics.set(func() {
-		s.metrics.leads, s.metrics.last, s.metrics.proved, s.metrics.bytes = true, time.Time{}, time.Time{}, 0
+		s.metrics.leads, s.metrics.last, s.metrics.lastVerified, s.metrics.bytes = true, time.Time{}, time.Time{}, 0
 		if good != nil {
 			s.last = good.At()
 			s.metrics.last, s.metrics.bytes = good.At(), good.Size
 		}
-		if proved != nil {
-			s.metrics.proved = proved.At()
+		if verified != nil {
+			s.metrics.lastVerified = verified.At()
 		}
 	})
 }
 
-// backUp saves.
+// backUp saves a backup and marks it for verification.
 func (s *Schedule) backUp(ctx context.Context) error {
 	start := time.Now()
 	saved, err := Save(ctx, s.Source, s.To, SaveOptions{Archive: s.Archive, Now: s.Now})
@@ -312,17 +315,18 @@ func (s *Schedule) backUp(ctx context.Context) error {
 		s.metrics.last, s.metrics.bytes, s.metrics.took = s.last, saved.Size, took
 	})
 	s.Logger.Info("saved a backup", "to", s.To.String(), "name", saved.Name, "index", saved.Manifest.Index, "bytes", saved.Size, "after", took)
-	s.unproven = &Entry{Name: saved.Name, Manifest: saved.Manifest}
+	s.unverified = &Entry{Name: saved.Name, Manifest: saved.Manifest}
 	return nil
 }
 
-// storedOnly reports that what is encrypted can't be read here: only that it lies at the destination as it was sent is proved.
+// storedOnly reports whether backups are encrypted and this member cannot decrypt them. It can then verify only that they were stored
+// intact.
 func (s *Schedule) storedOnly() bool {
 	return len(s.Archive.Recipients) > 0 && len(s.Keys.Identities) == 0
 }
 
-// prove verifies a backup that was saved.
-func (s *Schedule) prove(ctx context.Context, name string, m archive.Manifest) error {
+// verifyBackup test-restores a saved backup and marks it as verified. Without a decryption key, it checks only the stored bytes.
+func (s *Schedule) verifyBackup(ctx context.Context, name string, m archive.Manifest) error {
 	if s.storedOnly() {
 		return VerifyStored(ctx, s.To, name, m, s.Pace)
 	}
@@ -330,16 +334,16 @@ func (s *Schedule) prove(ctx context.Context, name string, m archive.Manifest) e
 	if err != nil {
 		return err
 	}
-	defer func() { _ = o.Close() }() // only read
+	defer func() { _ = o.Close() }() // the object was only read
 	if _, err := Verify(ctx, o.Reader, VerifyOptions{Dir: s.TempDir, Now: s.Now, Pace: s.Pace}); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	s.metrics.set(func() { s.metrics.proved = m.Created })
+	s.metrics.set(func() { s.metrics.lastVerified = m.Created })
 	return Mark(ctx, s.To, name, m, s.Now())
 }
 
 func (s *Schedule) prune(ctx context.Context) error {
-	if err := s.own(ctx); err != nil {
+	if err := s.checkHistory(ctx); err != nil {
 		return err
 	}
 	list, err := List(ctx, s.To, s.ClusterID(), s.Keys)
@@ -350,5 +354,5 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if n > 0 {
 		s.Logger.Info("removed old backups and logs", "at", s.To.String(), "archives", n)
 	}
-	return errors.Join(err, s.noteReach(ctx))
+	return errors.Join(err, s.recordWindow(ctx))
 }

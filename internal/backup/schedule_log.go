@@ -21,13 +21,13 @@ func (s *Schedule) nextLogCheck(now time.Time) time.Time {
 	return now.Add(min(max(now.Sub(s.saved.Created), firstLogPause), logPause))
 }
 
-// proveLog replays the log at the destination from the full backup before the last one on, through the last one. done: what there is to
-// find out has been found out; an error then speaks against the archives.
+// verifyLog replays the archived log from the previous full backup through the newest one. If done is true, the result is final, and an
+// error means that the log cannot be restored with the available archives and keys. Otherwise the caller should try again later.
 //
-// Moments behind the last full backup are proved together with the next one.
-func (s *Schedule) proveLog(ctx context.Context) (done bool, err error) {
+// The log after the newest full backup is verified together with the next backup.
+func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 	if s.storedOnly() || len(s.Keys.Identities) == 0 && s.LogEncrypted {
-		return true, nil // the metric says that it isn't proved
+		return true, nil // the metric shows that the log is unverified
 	}
 	lines, err := logarchive.Request{ClusterID: s.ClusterID(), Timeline: s.saved.Timeline}.Lines(ctx, s.To)
 	if err != nil {
@@ -56,12 +56,12 @@ func (s *Schedule) proveLog(ctx context.Context) (done bool, err error) {
 		return true, fmt.Errorf("the log after %s: %w", from, err)
 	}
 	end, _ := t.End()
-	s.metrics.set(func() { s.metrics.logProved = end.Time })
+	s.metrics.set(func() { s.metrics.lastLogVerified = end.Time })
 	s.Logger.Info("verified the archived log", "at", s.To.String(), "behind", from, "index", end.Index, "until", end.Time)
 	return true, MarkLog(ctx, s.To, t, s.Now())
 }
 
-// archivedTo reports whether the archives of a line go up to an entry, whatever is missing before.
+// archivedTo reports whether a timeline's log archives reach the given index. It ignores earlier gaps.
 func archivedTo(line *logarchive.Line, index uint64) bool {
 	for _, g := range line.Segments {
 		if g.Last >= index {
@@ -71,7 +71,7 @@ func archivedTo(line *logarchive.Line, index uint64) bool {
 	return false
 }
 
-// logMark is what is noted of a trial replay that succeeded, in an object of its own for each timeline.
+// logMark records a successful test replay. Each timeline has one, stored as a separate object.
 type logMark struct {
 	Timeline string           `json:"timeline"`
 	From     logarchive.Point `json:"from"`
@@ -83,7 +83,7 @@ func logMarkName(cluster, timeline string) string {
 	return cluster + markDir + "log-" + timeline + markSuffix
 }
 
-// MarkLog notes at the destination up to where a trial replay succeeded, for whoever leads next.
+// MarkLog records at the destination how far a test replay succeeded, for later leaders.
 func MarkLog(ctx context.Context, b bucket.Bucket, t *Timeline, now time.Time) error {
 	last := t.Replays[len(t.Replays)-1]
 	text, err := json.Marshal(logMark{Timeline: t.Name, From: last.From, To: last.To, Verified: now.UTC()})
@@ -94,7 +94,7 @@ func MarkLog(ctx context.Context, b bucket.Bucket, t *Timeline, now time.Time) e
 	return err
 }
 
-// readLogMark reads up to where a trial replay of a timeline last succeeded; the zero time: that isn't noted.
+// readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero time if none is recorded.
 func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string) (time.Time, error) {
 	text, err := readMark(ctx, b, logMarkName(cluster, timeline))
 	if errors.Is(err, bucket.ErrNotFound) {
@@ -107,5 +107,5 @@ func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string)
 	if json.Unmarshal(text, &m) == nil && m.Timeline == timeline {
 		return m.To.Time, nil
 	}
-	return time.Time{}, nil // not a mark: the next proof writes it again
+	return time.Time{}, nil // the mark is invalid; the next verification overwrites it
 }

@@ -19,14 +19,14 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// member is a schedule with a clock, of a member that leads or not.
+// member is a Schedule whose leadership the test controls.
 type member struct {
 	*Schedule
 	registry *prometheus.Registry
 	leads    atomic.Bool
 }
 
-// clock is what all members' schedules take for the time.
+// clock is a fake clock that the members' schedules share.
 type clock struct{ at atomic.Int64 }
 
 func (c *clock) now() time.Time          { return time.Unix(c.at.Load(), 0) }
@@ -43,7 +43,7 @@ func newMember(t *testing.T, n *raftfsm.Node, b bucket.Bucket, c *clock) *member
 	return m
 }
 
-// value is that of a metric; false: it isn't told.
+// value returns the value of a metric, and whether it is exported.
 func (m *member) value(t *testing.T, name string) (v float64, ok bool) {
 	t.Helper()
 	families, err := m.registry.Gather()
@@ -66,8 +66,9 @@ func saves(t *testing.T, b bucket.Bucket) []Entry {
 	return list
 }
 
-// TestSchedule: one backup a day, whoever leads; each is proven; old ones go.
-func TestSchedule(t *testing.T) {
+// TestScheduleBacksUpDailyAcrossLeaders checks that one backup is taken per day regardless of leader changes, that each is verified, and
+// that old ones are pruned.
+func TestScheduleBacksUpDailyAcrossLeaders(t *testing.T) {
 	n := startNode(t)
 	b, c := directory(t), &clock{}
 	c.at.Store(time.Now().Unix())
@@ -80,39 +81,39 @@ func TestSchedule(t *testing.T) {
 		two.step(t.Context())
 	}
 	step()
-	step() // none is due
+	step() // no backup is due
 	if list := saves(t, b); len(list) != 1 || !list[0].Good() || list[0].Verified.IsZero() {
 		t.Fatalf("%+v", list)
 	}
 	one.leads.Store(false)
 	two.leads.Store(true)
 	c.advance(23 * time.Hour)
-	step() // the new leader sees that there is one
+	step() // the new leader finds the existing backup
 	if list := saves(t, b); len(list) != 1 {
-		t.Fatalf("%d backups after a change of leaders", len(list))
+		t.Fatalf("got %d backups after a leader change, want 1", len(list))
 	}
 	if _, ok := one.value(t, "rowlock_backup_last_success_timestamp_seconds"); ok {
-		t.Error("a member that doesn't lead tells of backups")
+		t.Error("a follower exports the backup metrics")
 	}
 	c.advance(2 * time.Hour)
 	step()
 	list := saves(t, b)
 	if len(list) != 2 {
-		t.Fatalf("%d backups after a day", len(list))
+		t.Fatalf("got %d backups after a day, want 2", len(list))
 	}
 	for _, name := range []string{"rowlock_backup_last_success_timestamp_seconds", "rowlock_backup_last_verified_timestamp_seconds"} {
 		if v, _ := two.value(t, name); v != unix(list[1].At()) {
-			t.Errorf("%s is %v, the newest is of %v", name, v, unix(list[1].At()))
+			t.Errorf("%s is %v, want %v", name, v, unix(list[1].At()))
 		}
 	}
 	c.advance(25 * time.Hour)
 	step()
 	if list = saves(t, b); len(list) != 2 || list[0].Index == 0 {
-		t.Errorf("%d backups after two days, of which two are kept", len(list))
+		t.Errorf("got %d backups after two days, want 2", len(list))
 	}
 }
 
-// gone is a bucket that fails.
+// gone is a bucket whose Put fails with err, if that is set.
 type gone struct {
 	bucket.Bucket
 	err error
@@ -125,8 +126,9 @@ func (g *gone) Put(ctx context.Context, name string, r io.Reader) (int64, error)
 	return g.Bucket.Put(ctx, name, r)
 }
 
-// TestScheduleOfACopy: at the destination of another history nothing is saved and nothing pruned, and the metrics say so.
-func TestScheduleOfACopy(t *testing.T) {
+// TestScheduleLeavesOtherHistoryAlone checks that nothing is saved or pruned at a destination that belongs to another history, and that a
+// metric reports this.
+func TestScheduleLeavesOtherHistoryAlone(t *testing.T) {
 	n := startNode(t)
 	b, c := directory(t), &clock{}
 	c.at.Store(time.Now().Unix())
@@ -135,7 +137,7 @@ func TestScheduleOfACopy(t *testing.T) {
 	m.SameHistory = func(context.Context, bucket.Bucket, archive.Keys) error { return refusal }
 	m.step(t.Context())
 	before := saves(t, b)
-	refusal = raftfsm.ErrOtherHistory // since the last look
+	refusal = raftfsm.ErrOtherHistory // changes after the destination was listed
 	enqueue(t, n, "mail", 1)
 	m.Policy = Policy{Last: 1}
 	m.pruneDue = true
@@ -147,21 +149,21 @@ func TestScheduleOfACopy(t *testing.T) {
 		t.Errorf("prune: %v", err)
 	}
 	if after := saves(t, b); len(after) != 1 || after[0].Name != before[0].Name {
-		t.Errorf("%d backups, of another history", len(after))
+		t.Errorf("got %d backups at another history's destination, want only the original", len(after))
 	}
 	if v, _ := m.value(t, "rowlock_backup_other_history"); v != 1 {
-		t.Error("the metrics don't tell")
+		t.Error("rowlock_backup_other_history is not 1")
 	}
 	refusal = nil
 	c.advance(25 * time.Hour)
 	m.step(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_other_history"); v != 0 || len(saves(t, b)) != 1 || saves(t, b)[0].Name == before[0].Name {
-		t.Errorf("%d backups once the destination is this group's again", len(saves(t, b)))
+		t.Errorf("got %d backups after the conflict ended, want 1 new backup and no conflict metric", len(saves(t, b)))
 	}
 }
 
-// TestScheduleFails: a failure is counted, and tried again a while later.
-func TestScheduleFails(t *testing.T) {
+// TestScheduleRetriesAfterFailure checks that a failure is counted and retried after a delay.
+func TestScheduleRetriesAfterFailure(t *testing.T) {
 	n := startNode(t)
 	c := &clock{}
 	c.at.Store(time.Now().Unix())
@@ -178,7 +180,7 @@ func TestScheduleFails(t *testing.T) {
 	if list := saves(t, g); len(list) != 1 {
 		t.Errorf("%d backups", len(list))
 	}
-	// One on which the members don't agree is a failure too, and doesn't count as the day's.
+	// A backup that the members do not agree on also counts as a failure.
 	m.Source = func(ctx context.Context) (*State, error) {
 		s, err := source(n)(ctx)
 		if err == nil {
@@ -194,8 +196,8 @@ func TestScheduleFails(t *testing.T) {
 	}
 }
 
-// TestScheduleGivesUp: a member that loses its leadership doesn't finish what the next leader begins anew.
-func TestScheduleGivesUp(t *testing.T) {
+// TestScheduleAbortsOnLeadershipLoss checks that a member abandons its backup when it loses leadership, without counting a failure.
+func TestScheduleAbortsOnLeadershipLoss(t *testing.T) {
 	n := startNode(t)
 	c := &clock{}
 	c.at.Store(time.Now().Unix())
@@ -203,7 +205,7 @@ func TestScheduleGivesUp(t *testing.T) {
 	m := newMember(t, n, b, c)
 	m.Source = func(ctx context.Context) (*State, error) {
 		m.leads.Store(false)
-		<-ctx.Done() // as if the state were large
+		<-ctx.Done() // simulates a large state
 		return nil, ctx.Err()
 	}
 	m.step(t.Context())
@@ -215,7 +217,7 @@ func TestScheduleGivesUp(t *testing.T) {
 	}
 }
 
-// archiving is a member whose log is archived, by the test, to where its schedule backs it up to.
+// archiving returns a member that expects its log to be archived at the backup destination. The test does the archiving.
 func archiving(t *testing.T) (*member, *raftfsm.Node, *shelf, *clock) {
 	t.Helper()
 	s, c := &shelf{Bucket: directory(t), t: t}, &clock{}
@@ -229,7 +231,7 @@ func archiving(t *testing.T) (*member, *raftfsm.Node, *shelf, *clock) {
 	return m, n, s, c
 }
 
-// archive archives the log behind an entry, and returns the last one.
+// archive archives the log after the given index, and returns the last archived index.
 func (s *shelf) archive(n *raftfsm.Node, behind uint64) uint64 {
 	s.t.Helper()
 	all, err := n.ReadIndex(s.t.Context())
@@ -246,8 +248,9 @@ func (s *shelf) archive(n *raftfsm.Node, behind uint64) uint64 {
 	return last
 }
 
-// TestScheduleProvesTheLog: behind each backup the log up to it is replayed, once it is archived, and old backups go only then.
-func TestScheduleProvesTheLog(t *testing.T) {
+// TestScheduleVerifiesLogBeforePruning checks that the log up to each backup is replayed once it is archived, and that old backups are
+// pruned only afterwards.
+func TestScheduleVerifiesLogBeforePruning(t *testing.T) {
 	m, n, s, c := archiving(t)
 	proved := func() float64 {
 		v, _ := m.value(t, "rowlock_backup_log_verified_timestamp_seconds")
@@ -255,43 +258,44 @@ func TestScheduleProvesTheLog(t *testing.T) {
 	}
 	m.step(t.Context())
 	if v := proved(); v != 0 || !m.logDue {
-		t.Fatalf("proved up to %v without a log", v)
+		t.Fatalf("the log is verified up to %v before it is archived, want 0", v)
 	}
 	enqueue(t, n, "mail", 1)
 	end := s.archive(n, s.line().Fulls[0].Index)
-	m.step(t.Context()) // it looks now and then only
+	m.step(t.Context()) // the next check of the log is not due yet
 	if proved() != 0 {
-		t.Error("it looks at every step")
+		t.Error("the log was verified before the next check was due")
 	}
 	c.advance(logPause)
 	m.step(t.Context())
 	first := proved()
 	if first == 0 || m.logDue {
-		t.Fatalf("proved up to %v", first)
+		t.Fatalf("the log is verified up to %v", first)
 	}
 	other := newMember(t, n, s, c)
-	other.Log, other.metrics.log = true, true
-	must(t, other.look(t.Context()))
+	other.Log, other.metrics.archivesLog = true, true
+	must(t, other.refresh(t.Context()))
 	if v, _ := other.value(t, "rowlock_backup_log_verified_timestamp_seconds"); v != first {
-		t.Errorf("the next leader knows that the log is proved up to %v, not %v", v, first)
+		t.Errorf("the next leader reports the log as verified up to %v, want %v", v, first)
 	}
 	enqueue(t, n, "mail", 5)
 	m.Policy = Policy{Last: 1}
 	c.advance(25 * time.Hour)
 	m.step(t.Context())
 	if n := len(s.line().Fulls); n != 2 {
-		t.Fatalf("%d full backups before the log is proved", n)
+		t.Fatalf("got %d full backups before the log is verified, want 2", n)
 	}
 	s.archive(n, end)
 	c.advance(firstLogPause)
 	m.step(t.Context())
 	if v, _ := m.value(t, "rowlock_backup_failures_total"); proved() <= first || v != 0 || len(s.line().Fulls) != 1 {
-		t.Errorf("proved up to %v, before up to %v; %v failures; %d full backups", proved(), first, v, len(s.line().Fulls))
+		t.Errorf("verified up to %v (previously %v) with %v failures and %d full backups, want progress, 0 and 1",
+			proved(), first, v, len(s.line().Fulls))
 	}
 }
 
-// TestScheduleFindsAGap: entries that are missing between two backups are a failure, once, and nothing is pruned.
-func TestScheduleFindsAGap(t *testing.T) {
+// TestScheduleReportsLogGap checks that missing entries between two backups count as one failure and prevent pruning.
+func TestScheduleReportsLogGap(t *testing.T) {
 	m, n, s, c := archiving(t)
 	m.step(t.Context())
 	enqueue(t, n, "mail", 1)
@@ -310,15 +314,15 @@ func TestScheduleFindsAGap(t *testing.T) {
 		t.Errorf("%v failures", v)
 	}
 	if v, _ := m.value(t, "rowlock_backup_log_verified_timestamp_seconds"); v != 0 {
-		t.Errorf("proved up to %v", v)
+		t.Errorf("the log is verified up to %v", v)
 	}
 	if n := len(s.line().Fulls); n != 2 {
-		t.Errorf("%d full backups are there", n)
+		t.Errorf("got %d full backups, want 2", n)
 	}
 }
 
-// TestScheduleProvesWhatIsThere: a good backup that nobody has proved yet, as when a leader was gone right after it saved one.
-func TestScheduleProvesWhatIsThere(t *testing.T) {
+// TestScheduleVerifiesExistingBackup checks that a new leader verifies a backup that its predecessor saved but did not verify.
+func TestScheduleVerifiesExistingBackup(t *testing.T) {
 	n := startNode(t)
 	b, c := directory(t), &clock{}
 	c.at.Store(time.Now().Unix())
@@ -331,12 +335,13 @@ func TestScheduleProvesWhatIsThere(t *testing.T) {
 		t.Errorf("%+v", list)
 	}
 	if v, _ := m.value(t, "rowlock_backup_last_verified_timestamp_seconds"); v == 0 {
-		t.Error("it isn't told to be proven")
+		t.Error("the metrics do not report the backup as verified")
 	}
 }
 
-// TestStoredIsntProven: a backup that can't be read here is good, but isn't told to be proven.
-func TestStoredIsntProven(t *testing.T) {
+// TestUndecryptableBackupIsNotReportedVerified checks that a backup that the member cannot decrypt counts as saved, but as verified only
+// after another process marks it.
+func TestUndecryptableBackupIsNotReportedVerified(t *testing.T) {
 	n := startNode(t)
 	c := &clock{}
 	c.at.Store(time.Now().Unix())
@@ -355,7 +360,7 @@ func TestStoredIsntProven(t *testing.T) {
 			t.Error("there is no backup")
 		}
 		if v, _ := m.value(t, "rowlock_backup_last_verified_timestamp_seconds"); (v != 0) != readable {
-			t.Errorf("readable %t: proven at %v", readable, v)
+			t.Errorf("readable %t: verified at %v", readable, v)
 		}
 		if v, ok := m.value(t, "rowlock_backup_trial_restores"); !ok || (v == 1) != readable {
 			t.Errorf("readable %t: trial restores %v", readable, v)
@@ -364,11 +369,11 @@ func TestStoredIsntProven(t *testing.T) {
 			continue
 		}
 		e := saves(t, m.To)[0]
-		must(t, Mark(t.Context(), m.To, e.Name, e.Manifest, c.now())) // as somebody who has the key does
-		c.advance(lookAgain)
+		must(t, Mark(t.Context(), m.To, e.Name, e.Manifest, c.now())) // as a host that has the key would
+		c.advance(refreshInterval)
 		m.step(t.Context())
 		if v, _ := m.value(t, "rowlock_backup_last_verified_timestamp_seconds"); v == 0 {
-			t.Error("what another has proven isn't known an hour later")
+			t.Error("a verification by another process is not reported after a refresh")
 		}
 	}
 }

@@ -13,21 +13,22 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// State is a member's state on its way into an archive.
+// State is a member's state, as a stream to be written to an archive.
 type State struct {
-	Manifest archive.Manifest // all but Agreed, Created and Body
-	Size     int64            // bytes that are read
+	Manifest archive.Manifest // complete except for Agreed, Created and Body
+	Size     int64            // the number of bytes that Reader returns
 	io.Reader
-	// Verdict, called once all has been read, tells whether the members agree on the state: nil and the reason if not.
+	// Verdict reports whether the members agree on the state. If they do not, it returns nil and the reason. Call it after reading the
+	// whole state.
 	Verdict func(ctx context.Context) (*archive.Agreed, string, error)
 	Close   func()
 }
 
-// Source hands out a state, as of now. It may be called again, for a newer one.
+// Source returns the current state. Each call returns a new copy.
 type Source func(ctx context.Context) (*State, error)
 
-// FromNode backs up the member of this process. The members get patience to agree.
-func FromNode(n *raftfsm.Node, version string, patience time.Duration) Source {
+// FromNode returns a Source for the member in this process. timeout limits the wait for the members to agree on the state.
+func FromNode(n *raftfsm.Node, version string, timeout time.Duration) Source {
 	return func(ctx context.Context) (*State, error) {
 		b, err := n.Backup(ctx)
 		if err != nil {
@@ -36,7 +37,7 @@ func FromNode(n *raftfsm.Node, version string, patience time.Duration) Source {
 		return &State{
 			Manifest: b.Manifest(version), Size: b.Size(), Reader: b, Close: func() { _ = b.Close() },
 			Verdict: func(ctx context.Context) (*archive.Agreed, string, error) {
-				ctx, cancel := context.WithTimeout(ctx, patience)
+				ctx, cancel := context.WithTimeout(ctx, timeout)
 				defer cancel()
 				c, err := n.AwaitVerdict(ctx, b)
 				if err != nil {
@@ -48,7 +49,7 @@ func FromNode(n *raftfsm.Node, version string, patience time.Duration) Source {
 	}
 }
 
-// FromMember backs up the member that a client talks to.
+// FromMember returns a Source for the member to which c is connected.
 func FromMember(c rowlockv1.BackupServiceClient) Source {
 	return func(ctx context.Context) (*State, error) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -79,11 +80,11 @@ func FromMember(c rowlockv1.BackupServiceClient) Source {
 	}
 }
 
-// streamReader reads the state file out of a stream.
+// streamReader reads the state file from a SaveBackup stream.
 type streamReader struct {
 	stream rowlockv1.BackupService_SaveBackupClient
 	chunk  []byte
-	left   int64 // of the state file
+	left   int64 // the bytes of the state file that have not been received yet
 }
 
 func (r *streamReader) Read(b []byte) (int, error) {

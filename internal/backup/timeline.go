@@ -18,30 +18,32 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Replay is a part of a timeline that a trial replay went through: from a full backup to the end of the log after it, or to where
-// that can't be gone on from. Every moment in it can be restored.
+// Replay is a range of a timeline that a test replay covered: from a full backup to the end of the log, or to the point at which the replay
+// could not continue. Every point in the range can be restored.
 type Replay struct {
-	Full     logarchive.Full // that it began with
+	Full     logarchive.Full // the backup from which the replay started
 	From, To logarchive.Point
-	Entries  uint64 // executed
-	Fulls    int    // other full backups on the way, whose state hash is the replayed state's
-	Compared uint64 // the last entry after which the state is known to be what a majority of the members had; 0: the log doesn't tell
-	Hash     string // of the state at To; empty: the entry behind it couldn't be executed
-	// LiveTasks are those at To.
+	Entries  uint64 // the number of entries applied
+	Fulls    int    // the number of later full backups whose state hash matched the replayed state
+	// Compared is the last index at which the replayed state is known to equal that of a majority of the members. It is 0 if the log has no
+	// such record.
+	Compared uint64
+	Hash     string // the state hash at To; empty if the entry after To could not be applied
+	// LiveTasks is the number of live tasks at To.
 	LiveTasks uint64
-	// Missing is how many entries between the part before and this one can't be had: no moment there can be restored.
+	// Missing is the number of unavailable entries between the previous range and this one. No point in that gap can be restored.
 	Missing uint64
-	// Problem says what is wrong with the full backup, or with what follows To; nil: nothing follows.
+	// Problem describes what is wrong with the full backup or with the log after To. It is nil if the log ends at To.
 	Problem error
 }
 
-// Timeline is what a trial replay of a timeline found.
+// Timeline is the result of a test replay of a timeline.
 type Timeline struct {
 	ClusterID, Name string
-	Replays         []Replay // at least one, by index
+	Replays         []Replay // at least one, ordered by index
 }
 
-// Err is what keeps a moment behind the first full backup from being restored; nil: every moment can be. It is an ErrUnsound.
+// Err returns nil if every point after the first full backup can be restored. Otherwise it returns the problems, wrapped in ErrUnsound.
 func (t *Timeline) Err() error {
 	var errs []error
 	for _, r := range t.Replays {
@@ -58,7 +60,7 @@ func (t *Timeline) Err() error {
 	return fmt.Errorf("%w: %w", ErrUnsound, errors.Join(errs...))
 }
 
-// End is the last moment that can be restored; false: none can be.
+// End returns the last point that can be restored. It returns false if there is none.
 func (t *Timeline) End() (logarchive.Point, bool) {
 	for i := len(t.Replays) - 1; i >= 0; i-- {
 		if to := t.Replays[i].To; to.Index > 0 {
@@ -68,29 +70,31 @@ func (t *Timeline) End() (logarchive.Point, bool) {
 	return logarchive.Point{}, false
 }
 
-// LogOptions say which timeline is verified, and how.
+// LogOptions configures VerifyLog.
 type LogOptions struct {
-	// ClusterID is required where the destination has archives of more than one cluster; Timeline, 16 hex digits, empty: the newest.
+	// ClusterID is required if the destination has archives of several clusters. Timeline is 16 hexadecimal digits, and defaults to the
+	// newest timeline.
 	ClusterID, Timeline string
-	// From is the full backup to begin with, by its object's name; empty: the oldest of the timeline.
+	// From is the object name of the full backup to start from. It defaults to the timeline's oldest.
 	From string
 	Keys archive.Keys
-	// Dir is where the states are made; see VerifyOptions.
+	// Dir is the parent of the temporary directory; see VerifyOptions.
 	Dir string
-	// Pace throttles the replay where a serving member runs it. It may be nil.
+	// Pace throttles the replay when it runs on a serving member. It may be nil.
 	Pace *disk.Pacer
-	// Unpacking is told how many bytes of a full backup have been read, and Replaying which entry has been executed, of those up to
-	// the last. May be nil.
+	// Unpacking is called with the number of bytes of a full backup that have been read. Replaying is called with the index of the applied
+	// entry and the last index to apply. Both may be nil.
 	Unpacking func(done, total int64)
 	Replaying func(index, last uint64)
 }
 
-// VerifyLog proves that every moment of a timeline can be restored: it makes the state of a full backup in a temporary directory and
-// executes the log behind it, up to its end. All archives are read and verified, the hashes in the log and of the full backups on the
-// way are compared with the state's, and at the end all invariants are checked. Where it can't go on, it begins anew with the
-// next full backup. What it finds is in the Timeline, not in the error.
+// VerifyLog checks that every point of a timeline can be restored. It restores a full backup in a temporary directory and applies the
+// following log to its end. It reads and verifies every archive, compares the replayed state with the hashes in the log and in later full
+// backups, and finally checks all invariants. If the replay cannot continue, it restarts from the next full backup. Problems with the
+// archives are reported in the Timeline, not in the error.
 //
-// ErrNone, logarchive.ErrNotCovered: there is no such full backup. Other errors are of this machine, or of the way to the destination.
+// VerifyLog returns ErrNone or logarchive.ErrNotCovered if the requested full backup does not exist. Other errors are local failures or
+// failures to access the destination.
 func VerifyLog(ctx context.Context, b bucket.Bucket, o LogOptions) (*Timeline, error) {
 	lines, err := logarchive.Request{ClusterID: o.ClusterID, Timeline: o.Timeline}.Lines(ctx, b)
 	if err != nil {
@@ -107,7 +111,7 @@ func VerifyLog(ctx context.Context, b bucket.Bucket, o LogOptions) (*Timeline, e
 	if err != nil {
 		return nil, fmt.Errorf("create a directory for the test replay: %w", err)
 	}
-	defer temp.Remove() //nolint:errcheck // what stays is removed by the next
+	defer temp.Remove() //nolint:errcheck // the next verification removes any leftovers
 	t := &Timeline{ClusterID: line.ClusterID, Name: line.Timeline}
 	var reached uint64
 	for at < len(line.Fulls) {
@@ -118,7 +122,7 @@ func VerifyLog(ctx context.Context, b bucket.Bucket, o LogOptions) (*Timeline, e
 		if n := len(t.Replays); n > 0 && reached > 0 {
 			r.Missing = r.From.Index - reached
 			if errors.Is(t.Replays[n-1].Problem, logarchive.ErrGap) {
-				t.Replays[n-1].Problem = nil // it is the same
+				t.Replays[n-1].Problem = nil // Missing reports the same gap
 			}
 		}
 		t.Replays = append(t.Replays, r)
@@ -141,7 +145,7 @@ func findFull(lines []logarchive.Line, name string) (*logarchive.Line, int) {
 	return nil, 0
 }
 
-// replay goes from one full backup of a line as far as it can.
+// replay replays the log from the full backup line.Fulls[at] as far as possible.
 func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int, dir string, o LogOptions) (Replay, error) {
 	full := line.Fulls[at]
 	r := Replay{Full: full, From: logarchive.Point{Index: full.Index}}
@@ -151,12 +155,12 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 	}
 	if err != nil {
 		r.Problem = err
-		return r, archivesFault(err)
+		return r, unlessArchiveFault(err)
 	}
 	r.From.Time = m.StateTime
 	hashes := map[uint64]string{}
 	for _, f := range line.Fulls[at+1:] {
-		if other, err := logarchive.ReadManifest(ctx, b, f.Name, o.Keys); err == nil { // else it is told when it is needed
+		if other, err := logarchive.ReadManifest(ctx, b, f.Name, o.Keys); err == nil { // errors are reported if a replay starts there
 			hashes[f.Index] = other.Hash
 		}
 	}
@@ -190,11 +194,11 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 		return r, nil
 	}
 	r.Problem = err
-	return r, archivesFault(err)
+	return r, unlessArchiveFault(err)
 }
 
-// archivesFault is nil for an error that speaks against archives, and for any other, such as a key that isn't here, the error itself.
-func archivesFault(err error) error {
+// unlessArchiveFault returns nil if err is caused by the archives themselves. It returns other errors, such as a missing key, unchanged.
+func unlessArchiveFault(err error) error {
 	if Refused(err) && !errors.Is(err, archive.ErrKey) {
 		return nil
 	}

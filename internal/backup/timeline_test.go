@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// shelf is a destination with the archives of a group that doesn't work any more.
+// shelf is a destination that holds the archives of a stopped cluster.
 type shelf struct {
 	bucket.Bucket
 	t *testing.T
@@ -44,7 +44,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// reach waits until the log is archived up to an entry.
+// reach waits until the log is archived up to index.
 func (s *shelf) reach(index uint64) {
 	s.t.Helper()
 	eventually(s.t, "the log is archived", func() bool {
@@ -58,7 +58,8 @@ func (s *shelf) reach(index uint64) {
 	})
 }
 
-// newShelf has a group work, archive, and be backed up in the middle: a full backup, the log, another full backup, the log.
+// newShelf runs a cluster that archives its log, and stops it. The destination then has a full backup, a log, a second full backup and more
+// log.
 func newShelf(t *testing.T) *shelf {
 	t.Helper()
 	s := &shelf{Bucket: directory(t), t: t}
@@ -81,7 +82,7 @@ func newShelf(t *testing.T) *shelf {
 	return s
 }
 
-// rewrite archives the log behind the first full backup anew, with one archive for each run of entries that edit returns.
+// rewrite replaces the log archives after the first full backup, writing one archive for each run of entries that edit returns.
 func (s *shelf) rewrite(edit func(entries []logarchive.Entry) [][]logarchive.Entry) {
 	s.t.Helper()
 	line := s.line()
@@ -110,7 +111,7 @@ func (s *shelf) rewrite(edit func(entries []logarchive.Entry) [][]logarchive.Ent
 	}
 }
 
-// proof is what VerifyLog finds, which leaves nothing behind.
+// proof runs VerifyLog and checks that it leaves no temporary files.
 func (s *shelf) proof(from string) *Timeline {
 	s.t.Helper()
 	dir := s.t.TempDir()
@@ -122,7 +123,7 @@ func (s *shelf) proof(from string) *Timeline {
 	return p
 }
 
-func TestVerifyLog(t *testing.T) {
+func TestVerifyLogReplaysWholeTimeline(t *testing.T) {
 	s := newShelf(t)
 	line := s.line()
 	first, second := line.Fulls[0], line.Fulls[1]
@@ -136,13 +137,13 @@ func TestVerifyLog(t *testing.T) {
 		t.Errorf("%+v of entries %d to %d", r, first.Index, last)
 	}
 	if end, ok := p.End(); !ok || end != r.To || !end.Time.After(r.From.Time) {
-		t.Errorf("it ends at %+v", end)
+		t.Errorf("the timeline ends at %+v, want the end of the replay", end)
 	}
 	if p = s.proof(second.Name); p.Err() != nil || p.Replays[0].From.Index != second.Index || p.Replays[0].To.Index != last {
 		t.Errorf("from the second full backup: %+v: %v", p, p.Err())
 	}
 	if _, err := VerifyLog(t.Context(), s, LogOptions{From: "no/full/such"}); !errors.Is(err, ErrNone) {
-		t.Errorf("from none: %v", err)
+		t.Errorf("from a missing backup: got %v, want ErrNone", err)
 	}
 	for _, g := range line.Segments {
 		v, err := logarchive.Verify(t.Context(), s, g.Name, archive.Keys{})
@@ -152,15 +153,16 @@ func TestVerifyLog(t *testing.T) {
 	}
 }
 
-// TestVerifyLogFindsWhatIsWrong spoils the archives: each time it is said up to where a restore is possible, and why not further.
-func TestVerifyLogFindsWhatIsWrong(t *testing.T) {
+// TestVerifyLogReportsDamage damages the archives in several ways, and checks that the result says how far a restore is possible and why.
+func TestVerifyLogReportsDamage(t *testing.T) {
 	split := func(entries []logarchive.Entry, at uint64) (before, behind []logarchive.Entry) {
 		n := at - entries[0].Index + 1
 		return entries[:n], entries[n:]
 	}
 	tests := map[string]struct {
 		spoil func(s *shelf, second uint64)
-		// ends is where each replay ends, behind the second full backup or, below 0, before it. The last is the end of the log.
+		// ends has the end of each replay, relative to the second full backup's index. Replays after the first must reach the end of the
+		// log.
 		ends []int64
 		err  error
 	}{
@@ -226,7 +228,7 @@ func TestVerifyLogFindsWhatIsWrong(t *testing.T) {
 				want = last
 			}
 			if r.To.Index != want {
-				t.Errorf("%s: replay %d reaches entry %d, not %d; the second full backup is at %d: %v", name, i, r.To.Index, want, second, r.Problem)
+				t.Errorf("%s: replay %d reaches entry %d, want %d; the second full backup is at %d: %v", name, i, r.To.Index, want, second, r.Problem)
 			}
 		}
 	}
@@ -242,8 +244,8 @@ func flip(s *shelf, name string) {
 	must(s.t, os.WriteFile(path, b, 0o600))
 }
 
-// TestVerifyLogArchive reads one archive of the log.
-func TestVerifyLogArchive(t *testing.T) {
+// TestVerifyLogArchiveDetectsCorruption checks the verification of a single log archive.
+func TestVerifyLogArchiveDetectsCorruption(t *testing.T) {
 	s := newShelf(t)
 	s.rewrite(func(all []logarchive.Entry) [][]logarchive.Entry {
 		all[len(all)-1].Data = []byte("no entry")

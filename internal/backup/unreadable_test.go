@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// hide puts a link to itself in the place of an object, which nobody can read, root included.
+// hide replaces an object with a symbolic link to itself, which even root cannot read.
 func hide(t *testing.T, b bucket.Bucket, name string) {
 	t.Helper()
 	path := filepath.Join(addressOf(t, b), filepath.FromSlash(name))
@@ -19,8 +19,8 @@ func hide(t *testing.T, b bucket.Bucket, name string) {
 	must(t, os.Symlink(filepath.Base(path), path))
 }
 
-// TestUnreadableBackup: one backup that can't be read is told of and left, and the schedule goes on.
-func TestUnreadableBackup(t *testing.T) {
+// TestScheduleSkipsUnreadableBackup checks that an unreadable backup is listed and kept, and does not stop the schedule.
+func TestScheduleSkipsUnreadableBackup(t *testing.T) {
 	n := startNode(t)
 	b, c := directory(t), &clock{}
 	c.at.Store(time.Now().Unix())
@@ -46,7 +46,7 @@ func TestUnreadableBackup(t *testing.T) {
 		}
 	}
 	if good != 2 || hidden != 1 {
-		t.Errorf("%d good ones, %d that can't be read", good, hidden)
+		t.Errorf("got %d good and %d unreadable backups, want 2 and 1", good, hidden)
 	}
 	if o, err := Find(t.Context(), addressOf(t, b), Latest, "", archive.Keys{}); err != nil {
 		t.Errorf("latest: %v", err)
@@ -55,8 +55,8 @@ func TestUnreadableBackup(t *testing.T) {
 	}
 }
 
-// TestUnreadableDirectory: nothing is pruned of a cluster while it isn't known what else there is of it.
-func TestUnreadableDirectory(t *testing.T) {
+// TestUnreadableDirectoryPreventsPruning checks that none of a cluster's archives are pruned while one of its directories is unreadable.
+func TestUnreadableDirectoryPreventsPruning(t *testing.T) {
 	b := directory(t)
 	saved, err := Save(t.Context(), fake(nil, agreed, ""), b, opts())
 	must(t, err)

@@ -20,34 +20,34 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ErrUnsound means that what an archive holds isn't what its manifest promises.
+// ErrUnsound means that an archive cannot be restored, or that its contents do not match its manifest.
 var ErrUnsound = errors.New("the backup cannot be restored")
 
-// VerifyOptions say how a backup is verified.
+// VerifyOptions configures Verify.
 type VerifyOptions struct {
-	// Dir is where the trial restore takes place, in a directory of its own that is removed; empty: the system's for temporary
-	// files. It needs as much room as the state.
+	// Dir is the parent of the test restore's temporary directory, and needs as much free space as the state. The default is the system's
+	// directory for temporary files.
 	Dir string
 	Now func() time.Time
-	// Progress is told how many bytes of the state have been read. May be nil.
+	// Progress is called with the number of bytes of the state that have been read. It may be nil.
 	Progress func(done, total int64)
-	// Pace bounds how fast the state is unpacked, where that is done by a member at work; nil: nothing does.
+	// Pace throttles unpacking when it runs on a serving member. It may be nil.
 	Pace *disk.Pacer
 }
 
-// Verified is what a trial restore found.
+// Verified is the result of a successful test restore.
 type Verified struct {
 	Manifest  archive.Manifest
-	Hash      string // of the state
+	Hash      string // the state hash
 	LiveTasks uint64
 	Queues    uint64
-	Timeline  string // that a restore would begin
+	Timeline  string // the timeline that a restore would start
 }
 
-// Verify proves a full backup by restoring it beside: all digests, all checksums of the state file, its load, every invariant of
-// the machine, the state's hash, and the beginning of a new timeline. Nobody serves what comes of it, and it is removed.
+// Verify test-restores a full backup in a temporary directory. It checks the archive's digests and the state file's checksums, loads the
+// state, checks its invariants and hash, and starts a new timeline. The restored state is never served, and is removed afterwards.
 //
-// ErrUnsound, and those of package archive: the backup can't be used. Other errors are of this machine.
+// ErrUnsound and the errors of package archive mean that the backup is unusable. Other errors are local failures.
 func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) (Verified, error) {
 	m := from.Manifest()
 	if m.Kind != archive.Full {
@@ -57,7 +57,7 @@ func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) (Verifie
 	if err != nil {
 		return Verified{}, fmt.Errorf("create a directory for the test restore: %w", err)
 	}
-	defer temp.Remove() //nolint:errcheck // what stays is removed by the next
+	defer temp.Remove() //nolint:errcheck // the next verification removes any leftovers
 	path := filepath.Join(temp.Path(), "state.db")
 	if err := from.UnpackThrough(ctx, path, o.Progress, func(body io.Reader) io.Reader { return disk.Paced(ctx, body, o.Pace) }); err != nil {
 		return Verified{}, err
@@ -94,14 +94,14 @@ func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) (Verifie
 	}, nil
 }
 
-// VerifyStored reads the object of a backup back and holds it against the manifest as it was written: what lies at the
-// destination is what was sent there. It needs no key, and is as fast as the pacer allows.
+// VerifyStored reads a backup back from the destination and checks it against the manifest m with which it was written. This shows that the
+// upload is intact, and needs no key. pace throttles the read.
 func VerifyStored(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, pace *disk.Pacer) error {
 	o, err := OpenAt(ctx, b, name, archive.Keys{})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = o.Close() }() // only read
+	defer func() { _ = o.Close() }() // the object was only read
 	if o.Manifest().Body != m.Body || o.Manifest().Index != m.Index {
 		return fmt.Errorf("%w: %s differs from the backup that was written", ErrUnsound, name)
 	}
