@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Alert is what is known of an alert.
+// Alert is the output form of an alert.
 type Alert struct {
 	Name        string       `json:"name"`
 	Queues      []string     `json:"queues"`
@@ -23,7 +23,7 @@ type Alert struct {
 	Problem     string       `json:"problem,omitempty"`
 }
 
-// AlertCause is what it fires for.
+// AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	Queue     string     `json:"queue"`
 	Condition string     `json:"condition"`
@@ -31,7 +31,7 @@ type AlertCause struct {
 	Since     *time.Time `json:"since,omitempty"`
 }
 
-// NewAlert views an alert.
+// NewAlert converts an alert from the API.
 func NewAlert(a *rowlockv1.Alert) Alert {
 	out := Alert{
 		Name: a.GetName(), Queues: a.GetQueues(), FailureRate: a.FailureRate, AgeSeconds: a.AgeSeconds, DeadLetters: a.DeadLetters,
@@ -46,7 +46,7 @@ func NewAlert(a *rowlockv1.Alert) Alert {
 	return out
 }
 
-// NewAlerts views the alerts of a page.
+// NewAlerts converts a page of alerts.
 func NewAlerts(list []*rowlockv1.Alert) []Alert {
 	out := make([]Alert, len(list))
 	for i, a := range list {
@@ -55,7 +55,7 @@ func NewAlerts(list []*rowlockv1.Alert) []Alert {
 	return out
 }
 
-// when says when it fires.
+// when describes the alert's thresholds.
 func (a *Alert) when() string {
 	var parts []string
 	if a.FailureRate != nil {
@@ -70,7 +70,7 @@ func (a *Alert) when() string {
 	return strings.Join(parts, ", ")
 }
 
-// state says whether it fires, and for which queues.
+// state describes whether the alert is firing, and for which queues.
 func (a *Alert) state() string {
 	if len(a.Causes) == 0 {
 		return "quiet"
@@ -84,7 +84,7 @@ func (a *Alert) state() string {
 	return "fires: " + strings.Join(queues, ", ")
 }
 
-// Table shows one alert.
+// Table adds the alert's details to table.
 func (a *Alert) Table(table *Table) {
 	table.Pair("name", a.Name)
 	table.Pair("queues", strings.Join(a.Queues, ", "))
@@ -94,7 +94,7 @@ func (a *Alert) Table(table *Table) {
 	table.Pair("problem", a.Problem)
 }
 
-// Alerts is a table with a row for each alert.
+// Alerts returns a function that adds a row for each alert.
 func Alerts(now time.Time) func(*Table, []Alert) {
 	return func(table *Table, list []Alert) {
 		table.Head("name", "queues", "when", "state", "last sent", "webhook", "problem")

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// AuditRecord is one action, as it is printed and kept in files.
+// AuditRecord is one audited action, in the form used for output and in audit files.
 type AuditRecord struct {
 	Sequence uint64    `json:"sequence"`
 	At       time.Time `json:"at"`
@@ -26,7 +26,7 @@ type AuditRecord struct {
 	Hash     string    `json:"hash"`
 }
 
-// NewAuditRecords views the records of a page.
+// NewAuditRecords converts a page of audit records.
 func NewAuditRecords(list []*rowlockv1.AuditRecord) []AuditRecord {
 	out := make([]AuditRecord, len(list))
 	for i, r := range list {
@@ -39,7 +39,7 @@ func NewAuditRecords(list []*rowlockv1.AuditRecord) []AuditRecord {
 	return out
 }
 
-// Recorded is what the cluster recorded, to be verified.
+// Recorded converts the record back to the form that the cluster hashed, so that it can be verified.
 func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 	out := task.AuditRecord{
 		Sequence: r.Sequence, Position: task.EndOf(r.LogIndex), Time: r.At.UnixMicro(), Code: task.Code(r.Code), Changed: r.Changed,
@@ -52,7 +52,7 @@ func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 	return out, nil
 }
 
-// Audit is a table of actions.
+// Audit adds a row for each audit record.
 func Audit(table *Table, list []AuditRecord) {
 	table.Head("at", "who", "from", "action", "target", "changed", "reason", "error")
 	for _, r := range list {

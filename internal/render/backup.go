@@ -36,7 +36,7 @@ type Backup struct {
 	Problem      string     `json:"problem,omitempty"`
 }
 
-// NewBackup renders a manifest.
+// NewBackup converts an archive's manifest.
 func NewBackup(name string, size int64, m archive.Manifest, signer string) Backup {
 	b := Backup{
 		Name: name, Kind: m.Kind, ClusterID: m.ClusterID, Timeline: m.Timeline, FirstIndex: m.FirstIndex, Index: m.Index,
@@ -53,7 +53,7 @@ func NewBackup(name string, size int64, m archive.Manifest, signer string) Backu
 	return b
 }
 
-// When is a time, or nil where it isn't set.
+// When returns t in UTC, or nil if t is zero.
 func When(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -62,7 +62,7 @@ func When(t time.Time) *time.Time {
 	return &t
 }
 
-// Table shows one backup to people.
+// Table adds the backup's details to t.
 func (b Backup) Table(t *Table, now time.Time) {
 	t.Pair("name", b.Name)
 	t.Pair("kind", b.Kind)

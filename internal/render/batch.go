@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Batch is a batch as programs see it.
+// Batch is the output form of a batch.
 type Batch struct {
 	ID              string         `json:"id"`
 	Name            string         `json:"name"`
@@ -45,7 +45,7 @@ type BatchCallback struct {
 	NextAt   *time.Time `json:"next_at,omitempty"`
 }
 
-// NewBatch renders the API's batch.
+// NewBatch converts a batch from the API.
 func NewBatch(b *rowlockv1.Batch) Batch {
 	return Batch{
 		ID: b.GetId(), Name: b.GetName(), State: b.GetState().String(), CancelRequested: b.GetCancelRequested(), Total: b.GetTotal(),
@@ -57,7 +57,7 @@ func NewBatch(b *rowlockv1.Batch) Batch {
 	}
 }
 
-// NewBatches renders a page.
+// NewBatches converts a page of batches.
 func NewBatches(bs []*rowlockv1.Batch) []Batch {
 	batches := make([]Batch, len(bs))
 	for i, b := range bs {
@@ -76,7 +76,7 @@ func callback(c *rowlockv1.BatchCallback) *BatchCallback {
 	}
 }
 
-// Batches shows batches to people.
+// Batches returns a function that adds a row for each batch.
 func Batches(now time.Time) func(*Table, []Batch) {
 	return func(t *Table, page []Batch) {
 		t.Head("id", "name", "state", "total", "waiting", "running", "completed", "cancelled", "deleted", "dead letter", "age")
@@ -96,7 +96,7 @@ func (b Batch) state() string {
 	return b.State
 }
 
-// Table shows one batch to people.
+// Table adds the batch's details to t.
 func (b Batch) Table(t *Table, now time.Time) {
 	t.Pair("id", b.ID)
 	t.Pair("name", b.Name)
@@ -119,12 +119,12 @@ func (b Batch) Table(t *Table, now time.Time) {
 	if b.ResultsDropped {
 		t.Pair("results", "incomplete: some finished tasks have left the history")
 	}
-	t.Pair("on success", b.over(b.OnSuccess, now, b.CancelRequested))
-	t.Pair("on death", b.over(b.OnDeath, now, b.DeadLetter == 0))
+	t.Pair("on success", b.callbackText(b.OnSuccess, now, b.CancelRequested))
+	t.Pair("on death", b.callbackText(b.OnDeath, now, b.DeadLetter == 0))
 	t.Pair("on complete", b.OnComplete.text(now))
 }
 
-// text is empty for none.
+// text describes the callback. It returns "" if c is nil.
 func (c *BatchCallback) text(now time.Time) string {
 	if c == nil {
 		return ""
@@ -148,8 +148,8 @@ func (c *BatchCallback) text(now time.Time) string {
 	return what + ": waiting"
 }
 
-// over is the text of a callback which, once the batch has ended, may never come any more.
-func (b Batch) over(c *BatchCallback, now time.Time, never bool) string {
+// callbackText describes a callback. If the batch has ended and never is true, a waiting callback is shown as not needed.
+func (b Batch) callbackText(c *BatchCallback, now time.Time, never bool) string {
 	if c != nil && c.State == rowlockv1.BatchCallback_waiting.String() && b.EndedAt != nil && never {
 		return strings.TrimSuffix(c.text(now), "waiting") + "not needed"
 	}

@@ -33,10 +33,10 @@ type Cluster struct {
 	Archive         *Archive   `json:"archive,omitempty"`
 }
 
-// Archive is how the continuous archive of the log does.
+// Archive is the status of the continuous log archive.
 type Archive struct {
 	Destination string     `json:"destination"`
-	Active      bool       `json:"active"` // by the member that answers
+	Active      bool       `json:"active"` // the responding member is archiving the log
 	Index       uint64     `json:"index"`
 	Time        *time.Time `json:"time"`
 	LagSeconds  float64    `json:"lag_seconds"`
@@ -54,7 +54,7 @@ func newArchive(a *rowlockv1.ArchiveStatus) *Archive {
 	}
 }
 
-// line says it to people. What the leader alone knows, others leave out.
+// line describes the status in one line. It includes the lag only if the member is archiving, because only the leader knows it.
 func (a *Archive) line(now time.Time) string {
 	if a == nil {
 		return ""
@@ -77,7 +77,7 @@ func (a *Archive) line(now time.Time) string {
 	return text
 }
 
-// Timeline is a stretch of the cluster's life, from its beginning or a restore on.
+// Timeline is a period of the cluster's history that starts at bootstrap or at a restore.
 type Timeline struct {
 	ID     string     `json:"id"`
 	Parent string     `json:"parent,omitempty"`
@@ -96,7 +96,7 @@ func (l Timeline) text(now time.Time) string {
 	return fmt.Sprintf("%s, restored from %s at entry %d, %s", l.ID, l.Parent, l.Index, Clock(l.Time, now))
 }
 
-// suspension tells of a suspension, and how it ends; empty: there is none.
+// suspension describes the cluster's suspension and how to resume. It returns "" if the cluster is not suspended.
 func (c Cluster) suspension(now time.Time) string {
 	if c.SuspendedSince == nil {
 		return ""
@@ -121,7 +121,7 @@ func newMember(m *rowlockv1.Member) Member {
 	return Member{ID: m.GetId(), ServerID: m.GetServerId(), Address: m.GetAddress(), Role: m.GetRole(), Leader: m.GetLeader()}
 }
 
-// NewCluster renders the API's answer.
+// NewCluster converts a status response.
 func NewCluster(s *rowlockv1.GetStatusResponse) Cluster {
 	c := Cluster{
 		ClusterID: s.GetClusterId(), NodeID: s.GetNodeId(), Role: s.GetRole(), LeaderID: s.GetLeaderId(), LeaderAddress: s.GetLeaderAddress(),
@@ -137,7 +137,7 @@ func NewCluster(s *rowlockv1.GetStatusResponse) Cluster {
 	return c
 }
 
-// Table shows the cluster to people.
+// Table adds the cluster's status to t.
 func (c Cluster) Table(t *Table, now time.Time) {
 	t.Pair("cluster", c.ClusterID)
 	t.Pair("answered by", fmt.Sprintf("%s (%s), version %s", c.NodeID, c.Role, orDash(c.Version)))

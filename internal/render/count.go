@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Count writes a number of things: 1 task, 2 tasks, 1 entry, 0 entries. The noun is a regular one, in the singular; of several words
-// the last one gets the ending: 2 dead letters.
+// Count formats a number with a noun, as in "1 task", "2 tasks" and "0 entries". The noun must be singular and have a regular plural. If it
+// has several words, the last is pluralized, as in "2 dead letters".
 func Count[N int | int64 | uint32 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -17,7 +17,7 @@ func Count[N int | int64 | uint32 | uint64](n N, noun string) string {
 func plural(noun string) string {
 	stem, y := strings.CutSuffix(noun, "y")
 	switch {
-	case y && !strings.HasSuffix(stem, "e") && !strings.HasSuffix(stem, "a"): // entry, but key and day
+	case y && !strings.HasSuffix(stem, "e") && !strings.HasSuffix(stem, "a"): // "entries", but "keys" and "days"
 		return stem + "ies"
 	case strings.HasSuffix(noun, "ch") || strings.HasSuffix(noun, "s"):
 		return noun + "es"

@@ -2,7 +2,7 @@ package render
 
 import "testing"
 
-func TestCount(t *testing.T) {
+func TestCountPluralizes(t *testing.T) {
 	for want, got := range map[string]string{
 		"0 tasks":         Count(0, "task"),
 		"1 task":          Count(uint64(1), "task"),

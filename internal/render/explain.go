@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Explanation says why a task isn't running.
+// Explanation explains why a task is not running.
 type Explanation struct {
 	ID      string   `json:"id"`
 	Queue   string   `json:"queue"`
@@ -17,7 +17,7 @@ type Explanation struct {
 	Reasons []Reason `json:"reasons"`
 }
 
-// Reason is one thing that holds a task back.
+// Reason is one condition that prevents a task from running.
 type Reason struct {
 	Code     string     `json:"code"`
 	Message  string     `json:"message"`
@@ -25,7 +25,7 @@ type Reason struct {
 	Position uint64     `json:"position,omitempty"`
 }
 
-// NewExplanation renders the API's answer.
+// NewExplanation converts an ExplainTask response.
 func NewExplanation(e *rowlockv1.ExplainTaskResponse) Explanation {
 	x := Explanation{ID: e.GetTask().GetId(), Queue: e.GetTask().GetQueue(), State: e.GetTask().GetState().String(), Summary: e.GetSummary(), Reasons: []Reason{}}
 	for _, r := range e.GetReasons() {
@@ -34,7 +34,7 @@ func NewExplanation(e *rowlockv1.ExplainTaskResponse) Explanation {
 	return x
 }
 
-// Text tells people what holds the task back, each reason once, the most important first.
+// Text returns one sentence for each reason, with the most important first.
 func (x Explanation) Text(now time.Time) string {
 	var text strings.Builder
 	whose := "Task " + x.ID
@@ -49,7 +49,7 @@ func (x Explanation) Text(now time.Time) string {
 	return text.String()
 }
 
-// text is the message, with how soon the task may start.
+// text returns the message and, if it is known, the time until the task can start.
 func (r *Reason) text(now time.Time) string {
 	if r.Until == nil {
 		return r.Message

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestExplanation: each reason is told once, and a time that its message names isn't written a second time.
-func TestExplanation(t *testing.T) {
+// TestExplanationText checks that each reason gets one sentence, and that a time in its message is not repeated.
+func TestExplanationText(t *testing.T) {
 	until := time.Date(2030, 1, 31, 8, 0, 0, 0, time.UTC)
 	delayed := Reason{Message: "is retried at 2030-01-31 08:00:00 UTC; the last error was: no", Until: &until}
 	for want, reasons := range map[string][]Reason{

@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Format is how a command prints its data. It is a pflag.Value.
+// Format is a command's output format. It implements pflag.Value.
 type Format string
 
 // The formats.
@@ -37,7 +37,7 @@ func (f *Format) Set(s string) error {
 	return errors.New("want table, json or yaml")
 }
 
-// Write prints a value as JSON or YAML. The YAML has the JSON's names, in the same order.
+// Write prints a value as JSON or YAML. Both use the same field names and order.
 func Write(w io.Writer, format Format, value any) error {
 	text, err := encode(value, "")
 	if err != nil {
@@ -52,7 +52,7 @@ func Write(w io.Writer, format Format, value any) error {
 	return err
 }
 
-// Line prints one value of a stream that has no end: a line of JSON, or an item of a YAML sequence.
+// Line prints one value of an unbounded stream, as a line of JSON or an item of a YAML sequence.
 func Line(w io.Writer, format Format, value any) error {
 	if format == YAML {
 		return Write(w, YAML, []any{value})
@@ -65,7 +65,7 @@ func Line(w io.Writer, format Format, value any) error {
 	return nil
 }
 
-// encode writes indented JSON that ends with a line feed, and leaves <, > and & as they are.
+// encode returns indented JSON with a trailing newline. It does not escape <, > and &.
 func encode(value any, prefix string) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -77,7 +77,7 @@ func encode(value any, prefix string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// toYAML reads JSON as the YAML that it also is, which keeps the order of the fields, and writes it in block style.
+// toYAML converts JSON to block-style YAML. It parses the JSON as a YAML document, which preserves the order of the fields.
 func toYAML(text []byte) ([]byte, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(text, &doc); err != nil {

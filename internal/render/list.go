@@ -5,25 +5,24 @@ import (
 	"io"
 )
 
-// List prints items page by page as one list, so that a long one needs no memory: one JSON array, one YAML sequence, or
-// one table.
+// List prints pages of items as a single JSON array, YAML sequence or table. It holds only one page in memory.
 type List[T any] struct {
 	w      io.Writer
 	format Format
-	// table prints a page for people; the head stands above the first one.
+	// table formats a page as a table. Only the first page's header is printed.
 	table func(t *Table, page []T)
 	count int
 }
 
-// NewList begins a list.
+// NewList returns a List that writes to w.
 func NewList[T any](w io.Writer, format Format, table func(t *Table, page []T)) *List[T] {
 	return &List[T]{w: w, format: format, table: table}
 }
 
-// Len is how many items there were.
+// Len returns the number of items printed so far.
 func (l *List[T]) Len() int { return l.count }
 
-// Page adds items.
+// Page prints the next items.
 func (l *List[T]) Page(items []T) error {
 	if len(items) == 0 {
 		return nil
@@ -59,7 +58,7 @@ func (l *List[T]) pageJSON(items []T, first bool) error {
 	return err
 }
 
-// Close ends the list. People are told that an empty one is empty.
+// Close ends the list. In table format, it prints the message empty if there were no items.
 func (l *List[T]) Close(empty string) error {
 	text := ""
 	switch {

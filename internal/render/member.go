@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// MemberState is a member and how the leader finds it.
+// MemberState is a member and its health as seen by the leader.
 type MemberState struct {
 	Member
 	Reachable          bool    `json:"reachable"`
@@ -19,12 +19,12 @@ type MemberState struct {
 	LastIndex          uint64  `json:"last_index"`
 	AppliedIndex       uint64  `json:"applied_index"`
 	LastContactSeconds float64 `json:"last_contact_seconds"`
-	// SilentSeconds is for how long it hasn't answered the leader.
+	// SilentSeconds is the time since the member last responded to the leader.
 	SilentSeconds float64    `json:"silent_seconds,omitempty"`
 	Condition     *Condition `json:"condition,omitempty"`
 }
 
-// Condition is how a member does, as it tells itself.
+// Condition is the health that a member reports about itself.
 type Condition struct {
 	Degraded         string  `json:"degraded,omitempty"`
 	Unfit            string  `json:"unfit,omitempty"`
@@ -39,7 +39,7 @@ type Condition struct {
 	MemoryBudgetBytes uint64 `json:"memory_budget_bytes,omitempty"`
 }
 
-// newCondition renders what a member tells; nil: it tells nothing.
+// newCondition converts a member's condition. It returns nil if the member reported none.
 func newCondition(c *rowlockv1.Condition) *Condition {
 	if c == nil {
 		return nil
@@ -51,7 +51,7 @@ func newCondition(c *rowlockv1.Condition) *Condition {
 	}
 }
 
-// health says in a few words how the leader finds a member.
+// health summarizes the member's health in a few words.
 func (m MemberState) health() string {
 	c := m.Condition
 	switch {
@@ -67,7 +67,7 @@ func (m MemberState) health() string {
 	return "lags"
 }
 
-// NewMembers renders the API's members.
+// NewMembers converts members from the API.
 func NewMembers(list []*rowlockv1.MemberState) []MemberState {
 	out := make([]MemberState, 0, len(list))
 	for _, m := range list {
@@ -81,7 +81,7 @@ func NewMembers(list []*rowlockv1.MemberState) []MemberState {
 	return out
 }
 
-// Members shows members to people.
+// Members adds a row for each member.
 func Members(t *Table, list []MemberState) {
 	t.Head("member", "role", "health", "api", "raft", "version", "level", "applied")
 	for _, m := range list {

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// Operations shows bulk operations to people.
+// Operations returns a function that adds a row for each bulk operation.
 func Operations(now time.Time) func(*Table, []*client.OperationInfo) {
 	return func(t *Table, page []*client.OperationInfo) {
 		t.Head("id", "action", "state", "changed", "failed", "started", "name", "tasks")
@@ -19,7 +19,7 @@ func Operations(now time.Time) func(*Table, []*client.OperationInfo) {
 	}
 }
 
-// selected says in a few words which tasks are meant.
+// selected summarizes a selection of tasks.
 func selected(s client.Selection) string {
 	var parts []string
 	add := func(name, value string) {
@@ -38,7 +38,7 @@ func selected(s client.Selection) string {
 	return strings.Join(parts, ", ")
 }
 
-// Operation shows one bulk operation to people.
+// Operation adds a bulk operation's details to table.
 func Operation(table *Table, o *client.OperationInfo, now time.Time) {
 	table.Pair("id", o.ID)
 	table.Pair("action", string(o.Action))
@@ -67,26 +67,26 @@ func Operation(table *Table, o *client.OperationInfo, now time.Time) {
 			table.Pair("last stage", fmt.Sprintf("%d of %d failed again", o.CanaryFailed, o.CanaryTasks))
 		}
 	}
-	table.Pair("started", Clock(set(o.StartedAt), now))
-	table.Pair("last step", Clock(set(o.UpdatedAt), now))
+	table.Pair("started", Clock(optionalTime(o.StartedAt), now))
+	table.Pair("last step", Clock(optionalTime(o.UpdatedAt), now))
 	if !o.State.Ended() && o.NextAt.After(now) {
-		table.Pair("continues", Clock(set(o.NextAt), now))
+		table.Pair("continues", Clock(optionalTime(o.NextAt), now))
 	}
-	table.Pair("ended", Clock(set(o.EndedAt), now))
+	table.Pair("ended", Clock(optionalTime(o.EndedAt), now))
 	for _, e := range o.Errors {
 		table.Pair("error", fmt.Sprintf("task %s: %s", e.TaskID, e.Message))
 	}
 }
 
-// set is nil for a time that isn't.
-func set(t time.Time) *time.Time {
+// optionalTime returns a pointer to t, or nil if t is zero.
+func optionalTime(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
 	}
 	return &t
 }
 
-// Groups shows groups of dead letters to people.
+// Groups returns a function that adds a row for each group of dead letters.
 func Groups(now time.Time) func(*Table, []client.DeadLetterGroup) {
 	return func(t *Table, page []client.DeadLetterGroup) {
 		t.Head("fingerprint", "tasks", "queue", "kind", "first", "last", "example", "error")
@@ -95,7 +95,7 @@ func Groups(now time.Time) func(*Table, []client.DeadLetterGroup) {
 			if text == "" {
 				text = g.ExampleReason
 			}
-			t.Row(g.Fingerprint, g.Tasks, g.Queue, orDash(g.Kind), age(set(g.FirstAt), now), age(set(g.LastAt), now), g.ExampleID, text)
+			t.Row(g.Fingerprint, g.Tasks, g.Queue, orDash(g.Kind), age(optionalTime(g.FirstAt), now), age(optionalTime(g.LastAt), now), g.ExampleID, text)
 		}
 	}
 }

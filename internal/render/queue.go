@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Queue is a queue as programs see it.
+// Queue is the output form of a queue.
 type Queue struct {
 	Name                string        `json:"name"`
 	Paused              bool          `json:"paused"`
@@ -32,7 +32,7 @@ type Queue struct {
 	Settings            QueueSettings `json:"settings"`
 }
 
-// QueueSettings are the defaults of a queue's tasks. What isn't there has the built-in default.
+// QueueSettings holds a queue's limits and task defaults. An omitted field has its built-in default.
 type QueueSettings struct {
 	MaxAttempts      uint32   `json:"max_attempts,omitempty"`
 	MaxWorkerDeaths  uint32   `json:"max_worker_deaths,omitempty"`
@@ -56,7 +56,7 @@ type QueueSettings struct {
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"`
 }
 
-// Rate is how fast tasks start.
+// Rate is a limit on how fast tasks start.
 type Rate struct {
 	Tasks      uint32  `json:"tasks"`
 	PerSeconds float64 `json:"per_seconds"`
@@ -70,7 +70,7 @@ func newRate(r *rowlockv1.Rate) *Rate {
 	return &Rate{Tasks: r.GetTasks(), PerSeconds: r.GetPerSeconds(), Burst: r.GetBurst()}
 }
 
-// text is empty for none.
+// text describes the rate. It returns "" if r is nil.
 func (r *Rate) text() string {
 	if r == nil {
 		return ""
@@ -82,7 +82,7 @@ func (r *Rate) text() string {
 	return text
 }
 
-// NewQueue renders the API's queue.
+// NewQueue converts a queue from the API.
 func NewQueue(q *rowlockv1.Queue) Queue {
 	s := q.GetSettings()
 	return Queue{
@@ -104,7 +104,7 @@ func NewQueue(q *rowlockv1.Queue) Queue {
 	}
 }
 
-// NewQueues renders a page.
+// NewQueues converts a page of queues.
 func NewQueues(qs []*rowlockv1.Queue) []Queue {
 	queues := make([]Queue, len(qs))
 	for i, q := range qs {
@@ -123,7 +123,7 @@ func (q Queue) mode() string {
 	return "open"
 }
 
-// Queues shows queues to people.
+// Queues returns a function that adds a row for each queue.
 func Queues(now time.Time) func(*Table, []Queue) {
 	return func(t *Table, page []Queue) {
 		t.Head("name", "mode", "pending", "running", "scheduled", "blocked", "dead letter", "completed", "workers", "oldest")
@@ -133,7 +133,7 @@ func Queues(now time.Time) func(*Table, []Queue) {
 	}
 }
 
-// Table shows one queue to people.
+// Table adds the queue's details to t.
 func (q Queue) Table(t *Table, now time.Time) {
 	t.Pair("name", q.Name)
 	t.Pair("mode", q.mode())
@@ -156,16 +156,16 @@ func (q Queue) Table(t *Table, now time.Time) {
 	}
 	t.Pair("oldest pending", Clock(q.OldestPendingAt, now))
 	t.Pair("history", fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes)))
-	t.Pair("live tasks", fill(q.live(), q.Settings.MaxTasks, func(n uint64) string { return fmt.Sprint(n) }))
-	t.Pair("live payloads", fill(q.LiveBytes, q.Settings.MaxBytes, Size))
+	t.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, func(n uint64) string { return fmt.Sprint(n) }))
+	t.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
 	q.Settings.table(t)
 }
 
-// live is how many tasks count for the queue's bound.
+// live returns the number of tasks that count towards the queue's MaxTasks limit.
 func (q Queue) live() uint64 { return q.Pending + q.Running + q.Scheduled + q.Blocked }
 
-// fill shows how much of a bound is used; 0: there is none.
-func fill(n, most uint64, text func(uint64) string) string {
+// usage formats n and its share of the limit most. A limit of 0 means unlimited.
+func usage(n, most uint64, text func(uint64) string) string {
 	if most == 0 {
 		return text(n)
 	}
@@ -220,7 +220,7 @@ func (b *Backoff) text() string {
 	return fmt.Sprintf("initial %s, maximum %s, multiplier %g", seconds(b.InitialSeconds), seconds(b.MaximumSeconds), b.Multiplier)
 }
 
-// Size shows a number of bytes to people.
+// Size formats a number of bytes with a binary unit.
 func Size(n uint64) string {
 	const unit = 1024
 	if n < unit {

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// NewRecord renders a task for a line of a file: as NewTask, with payload and result in base64 wherever their bytes would not be the
-// same again when they are read.
+// NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any payload, result or journal value that would not
+// be read back byte for byte as embedded JSON.
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
 	r.Payload, r.PayloadBase64 = exact(t.GetPayload())
@@ -27,7 +27,7 @@ func NewRecord(t *rowlockv1.Task) Task {
 	return r
 }
 
-// exact returns JSON that is written without a space too much as it is, and other bytes as such.
+// exact returns b as JSON if it is compact JSON, and otherwise as raw bytes.
 func exact(b Bytes) (json.RawMessage, []byte) {
 	var compact bytes.Buffer
 	if text := b.asJSON(); text != nil && json.Compact(&compact, text) == nil && bytes.Equal(compact.Bytes(), b) {
@@ -38,7 +38,7 @@ func exact(b Bytes) (json.RawMessage, []byte) {
 
 var optionsToProto = taskoption.Copier[rowlockv1.Task, Task]()
 
-// Proto is the API's task of a line. It says which field is wrong.
+// Proto converts an exported task back to the API's form. Errors name the invalid field.
 func (t Task) Proto() (*rowlockv1.Task, error) {
 	state, known := rowlockv1.Task_State_value[t.State]
 	if !known || state == 0 {
@@ -57,7 +57,7 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 	if t.PayloadBytes > 0 && len(t.Payload) == 0 && len(t.PayloadBase64) == 0 {
 		return nil, fmt.Errorf("payload is missing: payload_bytes says that the task has one of %d bytes", t.PayloadBytes)
 	}
-	p.PayloadBytes = 0 // whoever edits a payload needn't count
+	p.PayloadBytes = 0 // users who edit a payload need not update its length
 	var err error
 	if p.Payload, err = oneOf("payload", t.Payload, t.PayloadBase64); err != nil {
 		return nil, err
@@ -78,10 +78,10 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 			At: stampOf(e.At), Attempt: e.Attempt, Cause: e.Cause, Message: e.Message, WorkerId: e.WorkerID,
 		})
 	}
-	return p, t.setKin(p)
+	return p, t.setDependencies(p)
 }
 
-func (t Task) setKin(p *rowlockv1.Task) error {
+func (t Task) setDependencies(p *rowlockv1.Task) error {
 	for i, d := range t.Dependencies {
 		when, known := rowlockv1.Dependency_When_value[d.When]
 		if !known {
@@ -107,7 +107,7 @@ func oneOf(field string, text json.RawMessage, raw []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// stampOf is the API's time; nil where it isn't set.
+// stampOf converts a time to a protobuf timestamp. It returns nil if t is nil or zero.
 func stampOf(t *time.Time) *timestamppb.Timestamp {
 	if t == nil || t.IsZero() {
 		return nil
@@ -115,10 +115,10 @@ func stampOf(t *time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(*t)
 }
 
-// Bytes is a payload or a result: shown as JSON where it is JSON, else as base64.
+// Bytes is a payload or a result. It is printed as JSON if it is valid JSON, and otherwise as base64.
 type Bytes []byte
 
-// asJSON returns the value where the bytes are JSON.
+// asJSON returns b if it is valid JSON, and otherwise nil.
 func (b Bytes) asJSON() json.RawMessage {
 	if len(b) > 0 && utf8.Valid(b) && json.Valid(b) {
 		return json.RawMessage(b)
@@ -126,7 +126,7 @@ func (b Bytes) asJSON() json.RawMessage {
 	return nil
 }
 
-// asBase64 returns the bytes, which encoding/json writes as base64, where they aren't JSON.
+// asBase64 returns b, which encoding/json writes as base64, unless it is valid JSON.
 func (b Bytes) asBase64() []byte {
 	if b.asJSON() != nil {
 		return nil
@@ -134,7 +134,7 @@ func (b Bytes) asBase64() []byte {
 	return b
 }
 
-// text shows the bytes to people, cut to most characters.
+// text formats b for a table, truncated to most characters.
 func (b Bytes) text(most int) string {
 	if len(b) == 0 {
 		return ""

@@ -86,7 +86,7 @@ func TestListIsOneArrayOverItsPages(t *testing.T) {
 	}
 }
 
-func TestTablesForPeople(t *testing.T) {
+func TestTableOutput(t *testing.T) {
 	var b bytes.Buffer
 	list := NewList(&b, People, Tasks(now))
 	for range 2 {
@@ -99,7 +99,7 @@ func TestTablesForPeople(t *testing.T) {
 		t.Errorf("got %q", lines)
 	}
 	if strings.ContainsRune(b.String(), '\x1b') {
-		t.Errorf("an error's text drives the terminal: %q", b.String())
+		t.Errorf("the output contains an escape character: %q", b.String())
 	}
 	b.Reset()
 	if err := NewList(&b, People, Tasks(now)).Close("No tasks."); err != nil || b.String() != "No tasks.\n" {

@@ -8,20 +8,20 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Result is what became of one task of a call for many.
+// Result is the result for one task of a request that names several.
 type Result struct {
 	ID    string  `json:"id"`
 	NewID string  `json:"new_id,omitempty"`
 	Error *Status `json:"error,omitempty"`
 }
 
-// Status is why a part of a call was refused.
+// Status is the error for one item of a request.
 type Status struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 }
 
-// NewStatus renders the API's status; nil where it says OK.
+// NewStatus converts a status from the API. It returns nil if the status is OK.
 func NewStatus(s *rowlockv1.Status) *Status {
 	if s.GetCode() == int32(codes.OK) {
 		return nil
@@ -29,7 +29,7 @@ func NewStatus(s *rowlockv1.Status) *Status {
 	return &Status{Code: codes.Code(s.GetCode()).String(), Message: s.GetMessage()}
 }
 
-// NewResults renders the API's results.
+// NewResults converts task results from the API.
 func NewResults(rs []*rowlockv1.TaskResult) []Result {
 	results := make([]Result, len(rs))
 	for i, r := range rs {
@@ -38,7 +38,7 @@ func NewResults(rs []*rowlockv1.TaskResult) []Result {
 	return results
 }
 
-// Results shows results to people; done is the word for a success.
+// Results returns a function that adds a row for each result. done is the text for a success.
 func Results(done string) func(*Table, []Result) {
 	return func(t *Table, page []Result) {
 		t.Head("id", "result")
@@ -58,6 +58,6 @@ func Results(done string) func(*Table, []Result) {
 // Enqueued is one accepted task.
 type Enqueued struct {
 	TaskID string `json:"task_id"`
-	// Existing: the unique key was taken; this is the task that has it.
+	// Existing is set if the unique key was taken. TaskID is then the task that holds the key.
 	Existing bool `json:"existing"`
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Schedule is a schedule with what its ticks make.
+// Schedule is the output form of a schedule, including the template for its tasks.
 type Schedule struct {
 	Name          string       `json:"name"`
 	Expression    string       `json:"expression"`
@@ -48,7 +48,7 @@ type Schedule struct {
 	UpdatedAt     *time.Time   `json:"updated_at,omitempty"`
 }
 
-// Template is the task that a tick makes; what isn't there comes from the queue.
+// Template is the task that a tick enqueues. Omitted fields use the queue's defaults.
 type Template struct {
 	Queue           string            `json:"queue"`
 	Kind            string            `json:"kind,omitempty"`
@@ -69,7 +69,7 @@ type Template struct {
 	Backoff         *Backoff          `json:"backoff,omitempty"`
 }
 
-// NewSchedule renders the API's schedule.
+// NewSchedule converts a schedule from the API.
 func NewSchedule(s *rowlockv1.Schedule) Schedule {
 	out := Schedule{
 		Name: s.GetName(), Expression: s.GetSpec().GetExpression(), TimeZone: s.GetSpec().GetTimeZone(),
@@ -116,7 +116,7 @@ func stamps(list []*timestamppb.Timestamp) []*time.Time {
 	return out
 }
 
-// NewSchedules renders a page.
+// NewSchedules converts a page of schedules.
 func NewSchedules(ss []*rowlockv1.Schedule) []Schedule {
 	schedules := make([]Schedule, len(ss))
 	for i, s := range ss {
@@ -125,7 +125,7 @@ func NewSchedules(ss []*rowlockv1.Schedule) []Schedule {
 	return schedules
 }
 
-// Schedules shows schedules to people.
+// Schedules returns a function that adds a row for each schedule.
 func Schedules(now time.Time) func(*Table, []Schedule) {
 	return func(t *Table, page []Schedule) {
 		t.Head("name", "expression", "zone", "queue", "kind", "next", "live", "overlap", "misfire")
@@ -152,7 +152,7 @@ func (s Schedule) next(now time.Time) string {
 	return s.local(s.NextAt, now)
 }
 
-// local shows a time on the clock of the schedule's zone.
+// local formats a time in the schedule's time zone.
 func (s Schedule) local(t *time.Time, now time.Time) string {
 	if t == nil {
 		return ""
@@ -171,13 +171,13 @@ func (s Schedule) misfire() string {
 	return hyphens(s.Misfire)
 }
 
-// hyphens writes a word of the API as the flags do.
+// hyphens converts an API name to the spelling that flags use.
 func hyphens(word string) string { return strings.ReplaceAll(word, "_", "-") }
 
-// shownTasks is how many of a schedule's live tasks people see; -o json has all.
+// shownTasks is the maximum number of a schedule's tasks that a table lists. JSON output has all of them.
 const shownTasks = 10
 
-// Table shows one schedule to people.
+// Table adds the schedule's details to t.
 func (s Schedule) Table(t *Table, now time.Time) {
 	t.Pair("name", s.Name)
 	for line := range strings.Lines(s.Expression) {
@@ -226,7 +226,7 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	t.Pair("updated", Clock(s.UpdatedAt, now))
 }
 
-// task shows the one that a tick makes.
+// task adds the schedule's task template to t.
 func (s Schedule) task(t *Table) {
 	t.Pair("queue", s.Task.Queue)
 	t.Pair("kind", s.Task.Kind)
@@ -244,7 +244,7 @@ func (s Schedule) task(t *Table) {
 	t.Pair("backoff", s.Task.Backoff.text())
 }
 
-// Tick is what became of a tick of a schedule.
+// Tick is the outcome of one tick of a schedule.
 type Tick struct {
 	NominalAt     *time.Time `json:"nominal_at"`
 	Outcome       string     `json:"outcome"`
@@ -252,7 +252,7 @@ type Tick struct {
 	TaskID        string     `json:"task_id,omitempty"`
 	WorkflowID    string     `json:"workflow_id,omitempty"`
 	BatchID       string     `json:"batch_id,omitempty"`
-	State         string     `json:"state,omitempty"` // of what it made; empty: that is no longer known
+	State         string     `json:"state,omitempty"` // the state of the task, workflow or batch; empty if it is no longer known
 	LateSeconds   float64    `json:"late_seconds"`
 	Reason        string     `json:"reason,omitempty"`
 	Message       string     `json:"message,omitempty"`
@@ -260,24 +260,24 @@ type Tick struct {
 	LastNominalAt *time.Time `json:"last_nominal_at,omitempty"`
 }
 
-// Fired is the outcome of a tick that made its task, workflow or batch.
+// Fired is the outcome of a tick that created its task, workflow or batch.
 const Fired = "fired"
 
-// TaskEnded says what became of the tick's task.
+// TaskEnded sets State from the tick's task, which may be nil.
 func (k *Tick) TaskEnded(t *rowlockv1.Task) {
 	if t != nil {
 		k.State = t.GetState().String()
 	}
 }
 
-// WorkflowEnded says what became of its workflow.
+// WorkflowEnded sets State from the tick's workflow, which may be nil.
 func (k *Tick) WorkflowEnded(w *rowlockv1.Workflow) {
 	if w != nil {
 		k.State = w.GetState().String()
 	}
 }
 
-// BatchEnded says what became of its batch, in the words of a workflow.
+// BatchEnded sets State from the tick's batch, which may be nil. It uses the names of the workflow states.
 func (k *Tick) BatchEnded(b *rowlockv1.Batch) {
 	state := rowlockv1.Workflow_running
 	switch {
@@ -294,7 +294,7 @@ func (k *Tick) BatchEnded(b *rowlockv1.Batch) {
 	k.State = state.String()
 }
 
-// NewTicks renders a page.
+// NewTicks converts a page of ticks.
 func NewTicks(ts []*rowlockv1.ScheduleTick) []Tick {
 	ticks := make([]Tick, len(ts))
 	for i, t := range ts {
@@ -307,16 +307,16 @@ func NewTicks(ts []*rowlockv1.ScheduleTick) []Tick {
 	return ticks
 }
 
-// Ticks shows ticks to people.
+// Ticks adds a row for each tick.
 func Ticks(t *Table, page []Tick) {
-	t.Head("nominal time", "outcome", "origin", made(page, func(k Tick) (string, string) { return k.WorkflowID, k.BatchID }), "state", "late", "why")
+	t.Head("nominal time", "outcome", "origin", createdKind(page, func(k Tick) (string, string) { return k.WorkflowID, k.BatchID }), "state", "late", "why")
 	for _, k := range page {
 		t.Row(k.NominalAt.Format(time.RFC3339), k.Outcome, k.Origin, orDash(cmp.Or(k.TaskID, k.WorkflowID, k.BatchID)), orDash(k.State), Span(time.Duration(k.LateSeconds*float64(time.Second))), k.why())
 	}
 }
 
-// made heads the column of IDs of what ticks made.
-func made[T any](page []T, groups func(T) (workflow, batch string)) string {
+// createdKind returns "task", "workflow" or "batch", depending on what the ticks in page created.
+func createdKind[T any](page []T, groups func(T) (workflow, batch string)) string {
 	for _, x := range page {
 		switch w, b := groups(x); {
 		case w != "":
@@ -335,12 +335,12 @@ func (k Tick) why() string {
 	case k.MissedTicks == 1:
 		return "late"
 	case k.Outcome == "queued":
-		return "waits for the " + made([]Tick{k}, func(k Tick) (string, string) { return k.WorkflowID, k.BatchID }) + " to end"
+		return "waits for the " + createdKind([]Tick{k}, func(k Tick) (string, string) { return k.WorkflowID, k.BatchID }) + " to end"
 	}
 	return k.Message
 }
 
-// Backfilled is what became of one tick of a backfill.
+// Backfilled is the result of one tick of a backfill.
 type Backfilled struct {
 	NominalAt *time.Time `json:"nominal_at"`
 	TaskID    string     `json:"task_id,omitempty"`
@@ -349,7 +349,7 @@ type Backfilled struct {
 	Error     *Status    `json:"error,omitempty"`
 }
 
-// NewBackfill renders the API's results.
+// NewBackfill converts backfill results from the API.
 func NewBackfill(rs []*rowlockv1.BackfillResult) []Backfilled {
 	out := make([]Backfilled, len(rs))
 	for i, r := range rs {
@@ -358,9 +358,9 @@ func NewBackfill(rs []*rowlockv1.BackfillResult) []Backfilled {
 	return out
 }
 
-// Backfill shows them to people.
+// Backfill adds a row for each backfilled tick.
 func Backfill(t *Table, page []Backfilled) {
-	t.Head("nominal time", made(page, func(r Backfilled) (string, string) { return r.Workflow, r.Batch }), "result")
+	t.Head("nominal time", createdKind(page, func(r Backfilled) (string, string) { return r.Workflow, r.Batch }), "result")
 	for _, r := range page {
 		result, id := "", cmp.Or(r.TaskID, r.Workflow, r.Batch)
 		switch {

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Group is the workflow or batch that a tick makes in place of a task.
+// Group is the workflow or batch that a tick creates instead of a single task.
 type Group struct {
 	Name       string      `json:"name,omitempty"`
 	Tasks      []GroupTask `json:"tasks"`
@@ -25,7 +25,7 @@ type GroupTask struct {
 	OnParentFailure string      `json:"on_parent_failure,omitempty"`
 }
 
-// GroupEdge names a task of the same group that another depends on.
+// GroupEdge is a dependency on another task of the same group.
 type GroupEdge struct {
 	Ref  string `json:"ref"`
 	When string `json:"when"`
@@ -53,7 +53,7 @@ func groupCallback(t *rowlockv1.NewTask) *Template {
 	return &out
 }
 
-// tasks are those that a tick makes.
+// tasks returns the templates of all tasks that a tick creates.
 func (s Schedule) tasks() []GroupTask {
 	switch {
 	case s.Workflow != nil:
@@ -64,7 +64,7 @@ func (s Schedule) tasks() []GroupTask {
 	return []GroupTask{{Template: s.Task}}
 }
 
-// queues are those that its tasks are for.
+// queues lists the queues of the schedule's tasks.
 func (s Schedule) queues() string {
 	var names []string
 	for _, t := range s.tasks() {
@@ -75,7 +75,7 @@ func (s Schedule) queues() string {
 	return strings.Join(names, ",")
 }
 
-// kind is that of its task, or says what it makes in place of one.
+// kind returns the kind of the schedule's task, or a summary of its workflow or batch.
 func (s Schedule) kind() string {
 	switch {
 	case s.Workflow != nil:
@@ -86,7 +86,7 @@ func (s Schedule) kind() string {
 	return s.Task.Kind
 }
 
-// group shows the tasks of a workflow or batch.
+// group adds the tasks of the schedule's workflow or batch to t.
 func (s Schedule) group(t *Table) {
 	t.Pair("makes", "a "+s.kind())
 	if s.Workflow != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Journal is a task's journal, or its beginning.
+// Journal is a task's journal, or its first page.
 type Journal struct {
 	Entries []Step `json:"entries,omitempty"`
 	Total   uint32 `json:"total"`
@@ -37,7 +37,7 @@ type Step struct {
 	Awaited      bool            `json:"awaited,omitempty"`
 }
 
-// NewSteps renders the entries of a journal.
+// NewSteps converts the entries of a journal.
 func NewSteps(j *rowlockv1.Journal) []Step {
 	steps := make([]Step, len(j.GetEntries()))
 	for i, e := range j.GetEntries() {
@@ -59,7 +59,7 @@ func newJournal(j *rowlockv1.Journal) *Journal {
 	return &Journal{Entries: NewSteps(j), Total: j.GetTotal(), More: j.GetMore()}
 }
 
-// proto is the API's journal of a line. It names the field that is wrong.
+// proto converts an exported journal back to the API's form. Errors name the invalid field.
 func (j *Journal) proto() (*rowlockv1.Journal, error) {
 	if j == nil {
 		return nil, nil
@@ -87,7 +87,7 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 	return p, nil
 }
 
-// Steps shows journal entries to people.
+// Steps returns a function that adds a row for each journal entry.
 func Steps(now time.Time) func(*Table, []Step) {
 	return func(t *Table, page []Step) {
 		t.Head("number", "kind", "name", "state", "age", "took", "detail")
@@ -108,10 +108,10 @@ func (s Step) state() string {
 	return s.State
 }
 
-// valueShown is how many characters of a value people see.
+// valueShown is the maximum number of characters of a value in a table.
 const valueShown = 80
 
-// detail is the entry's child, and its error, deadline or value.
+// detail describes the entry's child, if any, and its error, deadline or value.
 func (s Step) detail(now time.Time) string {
 	text := cmp.Or(s.Error, Bytes(append(s.Value, s.ValueBase64...)).text(valueShown))
 	switch {
@@ -126,7 +126,7 @@ func (s Step) detail(now time.Time) string {
 	return strings.TrimSpace(text)
 }
 
-// stepsShown is how many entries the table of a task has.
+// stepsShown is the maximum number of journal entries in a task's table.
 const stepsShown = 20
 
 // pairs adds the latest entries to the table of a task, or the earliest if only the first page is known.

@@ -9,15 +9,15 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// Table is what people read: columns under a head, or pairs of a name and a value. No lines, so that it can be cut and
-// pasted.
+// Table is human-readable output: either columns with a header, or pairs of a name and a value. It has no borders, so that values are easy
+// to copy.
 type Table struct {
 	writer   table.Writer
 	headless bool
 	columns  []column
 }
 
-// widthMax keeps a column of free text, such as an error, from breaking the table.
+// widthMax is the maximum column width. It keeps free text, such as an error message, from breaking the layout.
 const widthMax = 60
 
 func (t *Table) open() table.Writer {
@@ -34,14 +34,14 @@ func (t *Table) open() table.Writer {
 	return t.writer
 }
 
-// Head names the columns.
+// Head sets the column names.
 func (t *Table) Head(names ...string) {
 	for _, name := range names {
 		t.columns = append(t.columns, column{name: name, width: text.StringWidth(name)})
 	}
 }
 
-// cut shortens the lines of a cell, and shows that it did. Only a head has several.
+// cut truncates each line of a cell to width, marking the cut with an ellipsis. Only header cells have several lines.
 func cut(cell string, width int) string {
 	lines := strings.Split(cell, "\n")
 	for i := range lines {
@@ -67,7 +67,7 @@ func (t *Table) Row(values ...any) {
 	t.open().AppendRow(row)
 }
 
-// Pair adds a name and its value; an empty value is left out.
+// Pair adds a name and its value. It adds nothing if the value is empty.
 func (t *Table) Pair(name, value string) {
 	if value != "" {
 		t.open().AppendRow(table.Row{name, plain(value)})
@@ -79,21 +79,21 @@ func (t *Table) Write(w io.Writer) error { return t.write(w) }
 
 func (t *Table) write(w io.Writer) error {
 	text := t.text(Width(w))
-	if text == "" { // no row
+	if text == "" { // the table has no rows
 		return nil
 	}
 	_, err := io.WriteString(w, text+"\n")
 	return err
 }
 
-// text is the table for lines of so many characters; 0 is any number.
+// text renders the table for the given line width. A width of 0 means unlimited.
 func (t *Table) text(line int) string {
 	t.open()
 	t.layOut(line)
 	return t.writer.Render()
 }
 
-// plain keeps what others wrote, such as an error's text, from driving the terminal.
+// plain replaces control characters with spaces, so that untrusted text, such as an error message, cannot control the terminal.
 func plain(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// Task is a task as programs see it.
+// Task is the output form of a task.
 type Task struct {
 	ID              string            `json:"id"`
 	Queue           string            `json:"queue"`
@@ -71,7 +71,7 @@ type Task struct {
 	UniqueWindowSeconds float64 `json:"unique_window_seconds,omitempty"`
 }
 
-// TaskError is what one attempt ended with.
+// TaskError is the error of one attempt.
 type TaskError struct {
 	At       *time.Time `json:"at"`
 	Attempt  uint32     `json:"attempt"`
@@ -80,14 +80,14 @@ type TaskError struct {
 	WorkerID string     `json:"worker_id"`
 }
 
-// Progress is what a worker said last of a running task.
+// Progress is the latest progress that a worker reported for a task.
 type Progress struct {
 	Percent uint32     `json:"percent"`
 	Message string     `json:"message"`
 	At      *time.Time `json:"at"`
 }
 
-// Backoff is how long a failed task waits.
+// Backoff specifies the delays between a task's attempts.
 type Backoff struct {
 	InitialSeconds float64   `json:"initial_seconds,omitempty"`
 	MaximumSeconds float64   `json:"maximum_seconds,omitempty"`
@@ -97,7 +97,7 @@ type Backoff struct {
 
 var optionsFromProto = taskoption.Copier[Task, rowlockv1.Task]()
 
-// NewTask renders the API's task.
+// NewTask converts a task from the API.
 func NewTask(t *rowlockv1.Task) Task {
 	payload, result := Bytes(t.GetPayload()), Bytes(t.GetResult())
 	out := Task{
@@ -121,7 +121,7 @@ func NewTask(t *rowlockv1.Task) Task {
 	return out
 }
 
-// NewTasks renders a page.
+// NewTasks converts a page of tasks.
 func NewTasks(ts []*rowlockv1.Task) []Task {
 	tasks := make([]Task, len(ts))
 	for i, t := range ts {
@@ -152,24 +152,24 @@ func backoff(b *rowlockv1.Backoff) *Backoff {
 	return &Backoff{InitialSeconds: b.GetInitialSeconds(), MaximumSeconds: b.GetMaximumSeconds(), Multiplier: b.GetMultiplier(), DelaysSeconds: b.GetDelaysSeconds()}
 }
 
-// Tasks shows tasks to people.
+// Tasks returns a function that adds a row for each task.
 func Tasks(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "priority", "attempt", "age", "what")
 		for _, task := range page {
 			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, task.Priority, fmt.Sprintf("%d/%d", task.Attempt, task.MaxAttempts),
-				age(task.EnqueuedAt, now), task.what(now))
+				age(task.EnqueuedAt, now), task.summary(now))
 		}
 	}
 }
 
-// Matches renders the results of a search, with the start of each payload.
+// Matches returns a function that adds a row for each search result, including the start of its payload.
 func Matches(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
 		for _, task := range page {
 			payload := Bytes(append(task.Payload, task.PayloadBase64...)).text(matchPayloadShown)
-			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(payload), task.what(now))
+			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(payload), task.summary(now))
 		}
 	}
 }
@@ -177,10 +177,10 @@ func Matches(now time.Time) func(*Table, []Task) {
 // matchPayloadShown is the number of characters of a payload in a search result.
 const matchPayloadShown = 40
 
-// what says the most useful thing of a task in a few words.
-func (t Task) what(now time.Time) string {
+// summary returns the most useful fact about the task in a few words.
+func (t Task) summary(now time.Time) string {
 	switch {
-	case t.State == rowlockv1.Task_running.String() && t.said() != nil:
+	case t.State == rowlockv1.Task_running.String() && t.currentProgress() != nil:
 		return fmt.Sprintf("on %s for %s, %d%% %s", t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
 	case t.State == rowlockv1.Task_running.String():
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
@@ -204,10 +204,10 @@ func (t Task) what(now time.Time) string {
 	return ""
 }
 
-// payloadShown is how many characters of a payload or result people see; -o json has it all.
+// payloadShown is the maximum number of characters of a payload or result in a table. JSON output is not truncated.
 const payloadShown = 200
 
-// Table shows one task to people.
+// Table adds the task's details to table.
 func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("id", t.ID)
 	table.Pair("queue", t.Queue)
@@ -229,7 +229,7 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("finished", Clock(t.FinishedAt, now))
 	table.Pair("expires", Clock(t.ExpiresAt, now))
 	table.Pair("timeout", seconds(t.TimeoutSeconds))
-	if t.said() != nil {
+	if t.currentProgress() != nil {
 		table.Pair("progress", fmt.Sprintf("%d%% %s (%s ago)", t.Progress.Percent, t.Progress.Message, age(t.Progress.At, now)))
 	}
 	table.Pair("unique key", t.UniqueKey)
@@ -279,17 +279,17 @@ func orDash(s string) string {
 	return s
 }
 
-// said is what a worker said last of the latest attempt. What one said of an attempt before isn't true any more.
-func (t *Task) said() *Progress {
+// currentProgress returns the progress of the latest attempt. It returns nil if the last report came from an earlier attempt.
+func (t *Task) currentProgress() *Progress {
 	if p := t.Progress; p != nil && p.At != nil && t.StartedAt != nil && p.At.Before(*t.StartedAt) {
 		return nil
 	}
 	return t.Progress
 }
 
-// progress is what its worker said last of it, to follow other words; "" if it said nothing.
+// progress formats the current progress as a suffix that starts with a comma. It returns "" if none was reported.
 func (t *Task) progress() string {
-	switch p := t.said(); {
+	switch p := t.currentProgress(); {
 	case p == nil || p.At == nil:
 		return ""
 	case p.Message == "":
@@ -299,7 +299,7 @@ func (t *Task) progress() string {
 	}
 }
 
-// Stuck shows running tasks by what their workers said of them last.
+// Stuck returns a function that adds a row for each running task, with its last heartbeat and progress.
 func Stuck(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "worker", "attempt", "runs for", "last sign", "progress")
@@ -311,7 +311,7 @@ func Stuck(now time.Time) func(*Table, []Task) {
 	}
 }
 
-// Dependency is a task that another depends on, and when that runs.
+// Dependency identifies a parent task, and the parent's outcome on which the dependent task runs.
 type Dependency struct {
 	TaskID string `json:"task_id"`
 	When   string `json:"when"`
@@ -332,7 +332,7 @@ func parentFailure(t *rowlockv1.Task) string {
 	return t.GetOnParentFailure().String()
 }
 
-// dependsOn says what a task depends on, or depended on where that is known.
+// dependsOn lists the task's parents, including finished ones if they are known.
 func (t Task) dependsOn() string {
 	if len(t.Dependencies) == 0 {
 		return strings.Join(t.DependsOn, ", ")

@@ -27,7 +27,7 @@ func TestCompletedTaskDoesNotReadAsFailed(t *testing.T) {
 		rowlockv1.Task_completed: "succeeded after 12 failed attempts", rowlockv1.Task_pending: "failed: webhook: 422",
 	} {
 		task := NewTask(&rowlockv1.Task{State: state, RetryCount: 12, Errors: []*rowlockv1.TaskError{{Message: "webhook: 422"}}})
-		if got := task.what(now); got != want {
+		if got := task.summary(now); got != want {
 			t.Errorf("%s: got %q, want %q", state, got, want)
 		}
 	}

@@ -5,17 +5,17 @@ import (
 	"unicode/utf8"
 )
 
-// Terminal writes what a program wrote to a terminal without letting it drive that: lines, tabs and colours stay, all other control
-// characters and sequences are left out, and bytes that aren't UTF-8 are shown as such.
+// Terminal filters a program's output so that it cannot control the terminal. It keeps newlines, tabs and, if Colours is set, color codes.
+// It drops all other control characters and escape sequences, and replaces invalid UTF-8 with U+FFFD.
 type Terminal struct {
 	W       io.Writer
 	Colours bool
 
-	left     []byte // a sequence or character whose end hasn't come yet
-	coloured bool   // the text is in a colour
+	left     []byte // an incomplete escape sequence or character from the previous write
+	coloured bool   // a color is in effect
 }
 
-// maxSequence is how long a sequence may be; what looks like a longer one is none.
+// maxSequence is the maximum length of an incomplete escape sequence that is buffered. Beyond it, the bytes are treated as text.
 const maxSequence = 64
 
 const (
@@ -23,7 +23,7 @@ const (
 	bell   = 0x07
 )
 
-// Write takes the next piece. Pieces may part anywhere.
+// Write filters and writes p. The output may be split into writes at any byte.
 func (t *Terminal) Write(p []byte) (int, error) {
 	text := append(t.left, p...)
 	t.left = nil
@@ -48,7 +48,7 @@ func (t *Terminal) Write(p []byte) (int, error) {
 		}
 		r, n := utf8.DecodeRune(text)
 		switch {
-		case r == '\r' && len(text) > 1 && text[1] != '\n': // a line that is written over, as of a progress bar
+		case r == '\r' && len(text) > 1 && text[1] != '\n': // an overwritten line, as in a progress bar
 			out = append(out, '\n')
 		case r == '\r' && len(text) == 1:
 			t.left = text
@@ -63,7 +63,7 @@ func (t *Terminal) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// Close ends a colour that is still on.
+// Close resets the color if one is still in effect.
 func (t *Terminal) Close() error {
 	if !t.coloured {
 		return nil
@@ -73,7 +73,7 @@ func (t *Terminal) Close() error {
 	return err
 }
 
-// sequence is how long the escape sequence is with which text begins; 0: its end hasn't come.
+// sequence returns the length of the escape sequence at the start of text, or 0 if it is incomplete.
 func sequence(text []byte) int {
 	if len(text) < 2 {
 		return 0
@@ -86,7 +86,7 @@ func sequence(text []byte) int {
 			}
 		}
 		return 0
-	case ']', 'P', '^', '_', 'X': // up to the string's end
+	case ']', 'P', '^', '_', 'X': // a control string, which extends to its terminator
 		for i := 2; i < len(text); i++ {
 			if text[i] == bell {
 				return i + 1

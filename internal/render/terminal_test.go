@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestTerminal: what a program wrote can't move the cursor, rename the window or garble what follows, wherever its pieces part.
-func TestTerminal(t *testing.T) {
+// TestTerminalFiltersControlSequences checks that a program's output cannot move the cursor, rename the window or garble later text,
+// wherever it is split between writes.
+func TestTerminalFiltersControlSequences(t *testing.T) {
 	for _, c := range []struct{ in, want string }{
 		{"plain\tText\n", "plain\tText\n"},
 		{"\x1b[1;31mred\x1b[0m\n", "\x1b[1;31mred\x1b[0m\n"},

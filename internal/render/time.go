@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// stamp returns a time in UTC, or nil where it isn't set.
+// stamp converts a timestamp to a time in UTC. It returns nil if the timestamp is unset.
 func stamp(ts *timestamppb.Timestamp) *time.Time {
 	if ts == nil || (ts.GetSeconds() == 0 && ts.GetNanos() == 0) {
 		return nil
@@ -18,7 +18,7 @@ func stamp(ts *timestamppb.Timestamp) *time.Time {
 	return &t
 }
 
-// Clock shows a time to people, with how far away it is; "" where it isn't set.
+// Clock formats a time together with its distance from now. It returns "" if t is nil.
 func Clock(t *time.Time, now time.Time) string {
 	if t == nil {
 		return ""
@@ -29,7 +29,7 @@ func Clock(t *time.Time, now time.Time) string {
 	return fmt.Sprintf("%s (in %s)", t.Format(time.RFC3339), Span(t.Sub(now)))
 }
 
-// age shows how long ago a time was, or "-".
+// age formats the time since t. It returns "-" if t is nil.
 func age(t *time.Time, now time.Time) string {
 	if t == nil {
 		return "-"
@@ -37,7 +37,7 @@ func age(t *time.Time, now time.Time) string {
 	return Span(max(now.Sub(*t), 0))
 }
 
-// Span shows a duration to people, with two figures at most: 45s, 3m12s, 5h20m, 3d4h.
+// Span formats a duration with at most two units, as in 45s, 3m12s, 5h20m or 3d4h.
 func Span(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
@@ -55,7 +55,7 @@ func Span(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, int(d.Hours())%24)
 }
 
-// seconds shows a duration that somebody has set, as they would type it: 1.5s, 90m as 1h30m, 14d.
+// seconds formats a configured duration as a user would type it, such as 1.5s, 1h30m or 14d. It returns "" for 0.
 func seconds(s float64) string {
 	if s == 0 {
 		return ""

@@ -15,7 +15,7 @@ type Grant struct {
 	Queues []string `json:"queues"`
 }
 
-// Secret is one of a name's tokens, without the token itself.
+// Secret describes one of the tokens issued under a name. It does not contain the token's value.
 type Secret struct {
 	ID         string     `json:"id"`
 	CreatedAt  *time.Time `json:"created_at,omitempty"`
@@ -25,7 +25,7 @@ type Secret struct {
 	User       string     `json:"user,omitempty"`
 }
 
-// Until says when it ends.
+// Until describes when the token stops being valid, as text that follows the word "until".
 func (s Secret) Until(now time.Time) string {
 	if s.ExpiresAt == nil {
 		return "it is revoked"
@@ -33,7 +33,7 @@ func (s Secret) Until(now time.Time) string {
 	return Clock(s.ExpiresAt, now)
 }
 
-// Token is what is known of a name's tokens.
+// Token describes a token name, its grants and the tokens issued under it.
 type Token struct {
 	Name        string     `json:"name"`
 	Description string     `json:"description,omitempty"`
@@ -47,7 +47,7 @@ type Token struct {
 	ExpiresAt   *time.Time `json:"expires_at,omitempty"`
 }
 
-// May says what the holder may do.
+// May describes the holder's roles and their queues.
 func (t *Token) May() string { return may(t.Grants) }
 
 func may(grants []Grant) string {
@@ -69,7 +69,7 @@ func newGrants(list []*rowlockv1.Grant) []Grant {
 	return grants
 }
 
-// NewToken views a name's tokens.
+// NewToken converts a token from the API.
 func NewToken(t *rowlockv1.Token) Token {
 	out := Token{
 		Name: t.GetName(), Description: t.GetDescription(), Grants: newGrants(t.GetGrants()), Tokens: []Secret{},
@@ -84,7 +84,7 @@ func NewToken(t *rowlockv1.Token) Token {
 	return out
 }
 
-// NewTokens views the tokens of a page.
+// NewTokens converts a page of tokens.
 func NewTokens(list []*rowlockv1.Token) []Token {
 	out := make([]Token, len(list))
 	for i, t := range list {
@@ -93,7 +93,7 @@ func NewTokens(list []*rowlockv1.Token) []Token {
 	return out
 }
 
-// Table shows one name's tokens.
+// Table adds the token's details to table.
 func (t *Token) Table(table *Table) {
 	table.Pair("name", t.Name)
 	table.Pair("description", t.Description)
@@ -109,7 +109,7 @@ func (t *Token) Table(table *Table) {
 	table.Pair("tokens", fmt.Sprint(len(t.Tokens)))
 }
 
-// Tokens is a table with a row for each token.
+// Tokens returns a function that adds a row for each token.
 func Tokens(now time.Time) func(*Table, []Token) {
 	return func(table *Table, list []Token) {
 		table.Head("name", "may", "token", "last used", "ends", "description")
@@ -140,7 +140,7 @@ func Tokens(now time.Time) func(*Table, []Token) {
 	}
 }
 
-// Caller is who calls, as the cluster sees it.
+// Caller is the caller's identity, as authenticated by the cluster.
 type Caller struct {
 	Name          string  `json:"name,omitempty"`
 	TokenID       string  `json:"token_id,omitempty"`
@@ -148,12 +148,12 @@ type Caller struct {
 	AccessControl bool    `json:"access_control"`
 }
 
-// NewCaller views a caller.
+// NewCaller converts a WhoAmI response.
 func NewCaller(c *rowlockv1.WhoAmIResponse) Caller {
 	return Caller{c.GetName(), c.GetTokenId(), newGrants(c.GetGrants()), c.GetAccessControl()}
 }
 
-// Table shows a caller.
+// Table adds the caller's details to table.
 func (c *Caller) Table(table *Table) {
 	if !c.AccessControl {
 		table.Pair("access", "open: this cluster does not require tokens, so every client has full access")

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Tree is tasks that depend on each other.
+// Tree is a dependency graph of tasks.
 type Tree struct {
 	Nodes []Node `json:"nodes"` // parents before children
 	Edges []Edge `json:"edges"`
@@ -25,14 +25,14 @@ type Node struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// Edge says that a task depends on another, and when it runs.
+// Edge is a dependency of Child on Parent. When is the parent's outcome on which the child runs.
 type Edge struct {
 	Parent string `json:"parent"`
 	Child  string `json:"child"`
 	When   string `json:"when"`
 }
 
-// NewTree renders tasks, parents before children, and the dependencies between them.
+// NewTree returns the graph of the given tasks, which must list parents before their children.
 func NewTree(tasks []*rowlockv1.Task) *Tree {
 	t := &Tree{Nodes: []Node{}, Edges: []Edge{}}
 	there := map[string]bool{}
@@ -50,10 +50,10 @@ func NewTree(tasks []*rowlockv1.Task) *Tree {
 	return t
 }
 
-// Around returns the part of a tree that a task depends on, or that depends on it.
+// Around returns the subgraph of a task's ancestors and descendants.
 func (t *Tree) Around(id string) *Tree {
 	keep := map[string]bool{id: true}
-	for i := len(t.Nodes) - 1; i >= 0; i-- { // up: parents are before their children
+	for i := len(t.Nodes) - 1; i >= 0; i-- { // find ancestors; parents precede their children
 		for _, e := range t.Edges {
 			if e.Child == t.Nodes[i].ID && keep[e.Child] && e.Child <= id {
 				keep[e.Parent] = true
@@ -82,8 +82,8 @@ func (t *Tree) Around(id string) *Tree {
 	return part
 }
 
-// Write draws the tree. A task with several parents stands under each, with its own children under the first. The task with the
-// ID is pointed at.
+// Write draws the tree and marks the task with the given ID. A task with several parents appears under each of them, but its children
+// appear only under the first.
 func (t *Tree) Write(w io.Writer, id string) error {
 	d := drawing{tree: t, children: map[string][]Edge{}, nodes: map[string]Node{}, drawn: map[string]bool{}, id: id, list: list.NewWriter()}
 	d.list.SetStyle(list.StyleConnectedLight)

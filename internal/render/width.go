@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// column is one of a table with a head.
+// column is a column of a table that has a header.
 type column struct {
 	name  string
 	cells int // the width of its widest cell
-	width int // what it gets
+	width int // the width assigned to the column
 }
 
-// Width is how many characters a line of the terminal has; 0: w is none, and lines may have any length.
+// Width returns the number of columns of the terminal w. It returns 0, meaning unlimited, if w is not a terminal.
 func Width(w io.Writer) int {
 	file, ok := w.(*os.File)
 	if !ok {
@@ -30,15 +30,16 @@ func Width(w io.Writer) int {
 	return int(size.Col)
 }
 
-// What a column is cut to in a narrow terminal. IDs, times and short names are never cut: they are there to be copied.
+// The widths to which long columns are truncated in a narrow terminal. IDs, times and short names are never truncated, because users copy
+// them.
 const (
 	wideColumn   = 24
 	narrowColumn = 12
-	wholeColumn  = 20 // a column whose cells have no more isn't cut
+	wholeColumn  = 20 // columns up to this width are never truncated
 )
 
-// layOut sets the columns' widths, and makes a table with a head fit into lines of so many characters, if it can; 0 is any number. It
-// cuts long texts a little, then moves the columns together and breaks the head, then cuts more.
+// layOut sets the column widths so that a table with a header fits the given line width, if possible. A width of 0 means unlimited. It
+// first truncates long columns a little, then reduces the padding and wraps the header, and then truncates further.
 func (t *Table) layOut(line int) {
 	if len(t.columns) == 0 {
 		return
@@ -79,7 +80,7 @@ func (t *Table) layOut(line int) {
 	}
 }
 
-// shrink takes from the widest of the long columns until the table fits, or none has more than least.
+// shrink narrows the widest of the long columns until the table fits or none is wider than least.
 func (t *Table) shrink(long []bool, least int, fits func() bool) {
 	for !fits() {
 		widest := -1
@@ -95,7 +96,7 @@ func (t *Table) shrink(long []bool, least int, fits func() bool) {
 	}
 }
 
-// breakHead puts the words of names that are wider than their cells under each other.
+// breakHead wraps the column names that are wider than their cells, with one word per line.
 func (t *Table) breakHead() {
 	for i := range t.columns {
 		c := &t.columns[i]

@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestTablesFitTerminals: a line of a usual terminal holds a row of the usual lists, with IDs and times whole. Elsewhere nothing is cut
-// for it.
+// TestTablesFitTerminals checks that common lists fit common terminal widths without truncating IDs and times, and that other output is not
+// narrowed.
 func TestTablesFitTerminals(t *testing.T) {
 	long := sampleTask()
 	long.Errors[0].Message = strings.Repeat("no route to host ", 20)
@@ -45,6 +45,6 @@ func TestTablesFitTerminals(t *testing.T) {
 	var free Table
 	queues(&free)
 	if shown := free.text(0); !strings.Contains(shown, "DEAD LETTER   COMPLETED   WORKERS   OLDEST") {
-		t.Errorf("where nobody asked for less:\n%s", shown)
+		t.Errorf("the table was narrowed without a width limit:\n%s", shown)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Worker is a worker session as programs see it.
+// Worker is the output form of a worker session.
 type Worker struct {
 	SessionID   uint64            `json:"session_id"`
 	WorkerID    string            `json:"worker_id"`
@@ -30,7 +30,7 @@ type QueueWeight struct {
 	MaxRunning uint32 `json:"max_running,omitempty"`
 }
 
-// NewWorkers renders the API's workers.
+// NewWorkers converts a page of workers.
 func NewWorkers(ws []*rowlockv1.Worker) []Worker {
 	workers := make([]Worker, len(ws))
 	for i, w := range ws {
@@ -39,7 +39,7 @@ func NewWorkers(ws []*rowlockv1.Worker) []Worker {
 	return workers
 }
 
-// NewWorker renders one.
+// NewWorker converts a worker from the API.
 func NewWorker(w *rowlockv1.Worker) Worker {
 	info := w.GetInfo()
 	out := Worker{
@@ -59,7 +59,7 @@ func NewWorker(w *rowlockv1.Worker) Worker {
 	return out
 }
 
-// Workers shows workers to people.
+// Workers returns a function that adds a row for each worker.
 func Workers(now time.Time) func(*Table, []Worker) {
 	return func(t *Table, page []Worker) {
 		t.Head("session", "worker", "state", "pool", "queues", "kinds", "running", "connected", "last heartbeat")
@@ -85,7 +85,7 @@ type BusyWorker struct {
 	Tasks []Task `json:"tasks"`
 }
 
-// Table shows a worker to people.
+// Table adds the worker's details and tasks to t.
 func (w *BusyWorker) Table(t *Table, now time.Time) {
 	t.Pair("session", fmt.Sprint(w.SessionID))
 	t.Pair("worker", w.WorkerID)
@@ -107,7 +107,7 @@ func (w *BusyWorker) Table(t *Table, now time.Time) {
 	}
 }
 
-// Title names a worker in a sentence.
+// Title returns a phrase that identifies the worker in a sentence.
 func (w *Worker) Title() string {
 	return fmt.Sprintf("worker %s (session %d)", w.WorkerID, w.SessionID)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Workflow is a graph of tasks as programs see it.
+// Workflow is the output form of a workflow.
 type Workflow struct {
 	ID         string     `json:"id"`
 	Name       string     `json:"name"`
@@ -33,7 +33,7 @@ type WorkflowTree struct {
 	*Tree
 }
 
-// NewWorkflow renders the API's workflow.
+// NewWorkflow converts a workflow from the API.
 func NewWorkflow(w *rowlockv1.Workflow) Workflow {
 	c := w.GetCounts()
 	return Workflow{
@@ -44,7 +44,7 @@ func NewWorkflow(w *rowlockv1.Workflow) Workflow {
 	}
 }
 
-// NewWorkflows renders a page.
+// NewWorkflows converts a page of workflows.
 func NewWorkflows(ws []*rowlockv1.Workflow) []Workflow {
 	list := make([]Workflow, len(ws))
 	for i, w := range ws {
@@ -53,7 +53,7 @@ func NewWorkflows(ws []*rowlockv1.Workflow) []Workflow {
 	return list
 }
 
-// Workflows shows workflows to people.
+// Workflows returns a function that adds a row for each workflow.
 func Workflows(now time.Time) func(*Table, []Workflow) {
 	return func(t *Table, page []Workflow) {
 		t.Head("id", "name", "state", "tasks", "waiting", "running", "completed", "cancelled", "dead letter", "age")
@@ -70,7 +70,7 @@ func (w Workflow) state() string {
 	return w.State
 }
 
-// Table shows one workflow to people.
+// Table adds the workflow's details to t.
 func (w Workflow) Table(t *Table, now time.Time) {
 	t.Pair("id", w.ID)
 	t.Pair("name", w.Name)
@@ -92,13 +92,13 @@ func (w Workflow) Table(t *Table, now time.Time) {
 	t.Pair("ended", Clock(w.EndedAt, now))
 }
 
-// Submitted is a graph that was accepted.
+// Submitted holds the IDs of an accepted workflow and its tasks.
 type Submitted struct {
 	WorkflowID string            `json:"workflow_id"`
 	TaskIDs    map[string]string `json:"task_ids"`
 }
 
-// Table shows people the tasks' IDs.
+// Table adds a row with the ID of each task.
 func (s Submitted) Table(t *Table) {
 	refs := slices.SortedFunc(maps.Keys(s.TaskIDs), func(a, b string) int { return strings.Compare(s.TaskIDs[a], s.TaskIDs[b]) })
 	t.Head("ref", "task")
