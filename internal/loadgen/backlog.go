@@ -14,13 +14,13 @@ import (
 const (
 	manyTasks = 1_000_000
 	fewTasks  = 10_000
-	// operations are the lifecycles that a rate is measured with.
+	// operations is the number of task lifecycles over which each rate is measured.
 	operations = 300_000
-	// refill is how many tasks are enqueued at a time to keep the backlog as it is.
+	// refill is the number of tasks that are enqueued at a time to keep the backlog constant.
 	refill = 500
 )
 
-// backlog measures what many waiting tasks cost: memory, restart, and whether leasing gets slower.
+// backlog measures the effect of a large backlog on memory use, restart time and lease rate.
 func (b *bench) backlog(ctx context.Context) error {
 	many := or(b.Tasks, manyTasks)
 	few := min(fewTasks, many)
@@ -30,13 +30,13 @@ func (b *bench) backlog(ctx context.Context) error {
 	if err := b.fill(ctx, few); err != nil {
 		return err
 	}
-	if r.FewPerS, err = b.hold(ctx, "few waiting"); err != nil {
+	if r.FewPerS, err = b.steadyRate(ctx, "few waiting"); err != nil {
 		return err
 	}
 	if err := b.fill(ctx, many-few); err != nil {
 		return err
 	}
-	if err := b.quiet(ctx); err != nil {
+	if err := b.awaitCheckpoint(ctx); err != nil {
 		return err
 	}
 	m, ours := b.server.Memory()
@@ -46,10 +46,10 @@ func (b *bench) backlog(ctx context.Context) error {
 			return err
 		}
 	}
-	b.weigh()
+	b.recordSizes()
 	m, _ = b.server.Memory()
 	r.RSSBytes, r.RSSAnonBytes, r.RSSFileBytes, r.DataBytes = m.RSS, m.Anon, m.File, b.server.DataBytes()
-	if r.ManyPerS, err = b.hold(ctx, "many waiting"); err != nil {
+	if r.ManyPerS, err = b.steadyRate(ctx, "many waiting"); err != nil {
 		return err
 	}
 	r.ManyToFew = r.ManyPerS / r.FewPerS
@@ -66,9 +66,9 @@ func (b *bench) backlog(ctx context.Context) error {
 	return nil
 }
 
-// hold runs a worker and enqueues a task for each one that it ran, and returns the lifecycles per second. The backlog
-// stays as it is: there are enough producers to keep up with any worker.
-func (b *bench) hold(ctx context.Context, phase string) (float64, error) {
+// steadyRate runs a worker, replaces each task that it completes, and returns the lifecycles per second. The backlog stays constant,
+// because there are enough producers to keep up with any worker.
+func (b *bench) steadyRate(ctx context.Context, phase string) (float64, error) {
 	before, err := b.completed(ctx)
 	if err != nil {
 		return 0, err
@@ -81,7 +81,7 @@ func (b *bench) hold(ctx context.Context, phase string) (float64, error) {
 	group.Go(func() error {
 		return b.consume(working, func(context.Context, *worker.RawTask) error {
 			if handled.Add(1)%refill == 0 {
-				wanted <- struct{}{} // never full: the measurement ends before
+				wanted <- struct{}{} // never blocks, because the measurement ends before the channel is full
 			}
 			return nil
 		})
@@ -106,7 +106,7 @@ func (b *bench) hold(ctx context.Context, phase string) (float64, error) {
 	return perSecond, group.Wait()
 }
 
-// replace enqueues a batch whenever one is wanted, until done is closed.
+// replace enqueues a batch for each value received from wanted, until done is closed.
 func (p *producers) replace(ctx context.Context, wanted, done <-chan struct{}) error {
 	for {
 		select {
@@ -120,13 +120,12 @@ func (p *producers) replace(ctx context.Context, wanted, done <-chan struct{}) e
 	}
 }
 
-// quietTime is how long the server may take to write down all that it was told: its own ticks keep it from ever being
-// done for sure.
-const quietTime = 5 * time.Second
+// checkpointTimeout limits the wait for a checkpoint. The server's own ticks add entries, so the checkpoint may never catch up completely.
+const checkpointTimeout = 5 * time.Second
 
-// quiet waits until the server has nothing to write down.
-func (b *bench) quiet(ctx context.Context) error {
-	end := time.Now().Add(quietTime)
+// awaitCheckpoint waits until the server has checkpointed all applied entries, or for at most checkpointTimeout.
+func (b *bench) awaitCheckpoint(ctx context.Context) error {
+	end := time.Now().Add(checkpointTimeout)
 	_, err := watch(ctx, func(ctx context.Context) (uint64, error) {
 		s, err := b.client.Status(ctx)
 		if err != nil {
@@ -137,7 +136,7 @@ func (b *bench) quiet(ctx context.Context) error {
 	return err
 }
 
-// restTime is how long the server has nothing to do before its memory at rest is measured.
+// restTime is how long the server is left idle before its idle memory use is measured.
 const restTime = 5 * time.Second
 
 func rest(ctx context.Context) error {

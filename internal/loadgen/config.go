@@ -9,65 +9,65 @@ import (
 	"time"
 )
 
-// Mode is what is measured.
+// Mode selects a benchmark.
 type Mode string
 
 // The modes.
 const (
-	// Enqueue: producers hand over batches.
+	// Enqueue measures batched enqueues.
 	Enqueue Mode = "enqueue"
-	// EnqueueSingle: producers call Enqueue with one task at a time.
+	// EnqueueSingle measures enqueues of one task per call.
 	EnqueueSingle Mode = "enqueue-single"
-	// Drain: a worker works a backlog off.
+	// Drain measures how fast a worker completes a backlog.
 	Drain Mode = "drain"
-	// Lifecycle: producers of single tasks and a worker at the same time.
+	// Lifecycle measures producers of single tasks and a worker running concurrently.
 	Lifecycle Mode = "lifecycle"
-	// Latency: the time from Enqueue to the handler at a low, steady rate.
+	// Latency measures the time from Enqueue to the handler at a low, steady rate.
 	Latency Mode = "latency"
-	// Backlog: memory, restart and lease rate with many tasks waiting.
+	// Backlog measures memory use, restart time and lease rate with many pending tasks.
 	Backlog Mode = "backlog"
-	// Fairness: the wait of a tenant's tasks behind another's many.
+	// Fairness measures how long one tenant's tasks wait while another tenant has a large backlog.
 	Fairness Mode = "fairness"
-	// All: each of the above on a server of its own.
+	// All runs each of the other modes on a separate server.
 	All Mode = "all"
 )
 
-// Modes are all modes, in the order in which All runs them.
+// Modes returns all modes, in the order in which All runs them.
 func Modes() []Mode {
 	return []Mode{Enqueue, EnqueueSingle, Drain, Lifecycle, Latency, Backlog, Fairness, All}
 }
 
-// Config says what to measure, and how hard to press.
+// Config selects a benchmark and its load.
 type Config struct {
 	Mode Mode `json:"mode"`
-	// Tasks to enqueue or to drain; 0: the mode's default, which for modes that produce is as many as fit in Duration.
+	// Tasks is the number of tasks to enqueue or drain. Zero selects the mode's default; modes that produce tasks then run for Duration.
 	Tasks int `json:"tasks,omitempty"`
-	// PayloadBytes of each task; at least 8.
+	// PayloadBytes is the payload size of each task. It must be at least 8.
 	PayloadBytes int `json:"payload_bytes"`
-	// Producers at the same time; 0: the mode's default.
+	// Producers is the number of concurrent producers. Zero selects the mode's default.
 	Producers int `json:"producers,omitempty"`
-	// Clients that the producers share, each with connections of its own.
+	// Clients is the number of clients that the producers share. Each client has its own connections.
 	Clients int `json:"clients"`
-	// Batch is how many tasks a call of the batched modes hands over.
+	// Batch is the number of tasks per call in the batched modes.
 	Batch int `json:"batch"`
 	// Concurrency is how many handlers the worker runs at once.
 	Concurrency int `json:"concurrency"`
-	// Duration of the modes that produce.
+	// Duration is how long the modes that produce tasks run.
 	Duration time.Duration `json:"-"`
-	// Rate of the latency mode, in tasks per second.
+	// Rate is the number of tasks per second in the latency and fairness modes.
 	Rate float64 `json:"rate"`
 
-	// Server makes the server of one mode.
+	// Server returns the server for one mode.
 	Server func(mode Mode) (Server, error) `json:"-"`
-	// Progress is told how far a phase is; total 0 is not known.
+	// Progress is called with the progress of a phase. total is 0 if it is unknown.
 	Progress func(phase string, done, total int64) `json:"-"`
 	Logger   *slog.Logger                          `json:"-"`
 }
 
-// ErrConfig is returned for a Config that can't be run.
+// ErrConfig is returned for an invalid Config.
 var ErrConfig = errors.New("invalid benchmark configuration")
 
-// validate fills in defaults, or says what is wrong.
+// validate checks the configuration and fills in defaults.
 func (c *Config) validate() error {
 	var names []string
 	for _, mode := range Modes() {
@@ -102,7 +102,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// or returns the first of two numbers that isn't 0.
+// or returns a, or b if a is 0.
 func or(a, b int) int {
 	if a != 0 {
 		return a

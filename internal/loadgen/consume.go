@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// consume runs a worker until ctx ends, which is no error.
+// consume runs a worker until ctx is done. Cancellation is not an error.
 func (b *bench) consume(ctx context.Context, handler worker.HandlerFunc) error {
 	w, err := worker.New(b.client, worker.Config{
 		Queues: map[string]int{b.queue: 1}, Concurrency: b.Concurrency, Name: "rowlock-bench", Logger: b.Logger,
@@ -25,10 +25,10 @@ func (b *bench) consume(ctx context.Context, handler worker.HandlerFunc) error {
 
 func done(context.Context, *worker.RawTask) error { return nil }
 
-// completed is how many tasks of the queue the server has completed: durably.
+// completed returns the number of the queue's tasks whose completion is durable.
 func (b *bench) completed(ctx context.Context) (uint64, error) {
 	q, err := b.client.Queues().Get(ctx, b.queue)
-	if errors.Is(err, client.ErrNotFound) { // no task has come yet
+	if errors.Is(err, client.ErrNotFound) { // the first enqueue has not created the queue yet
 		return 0, nil
 	}
 	if err != nil {

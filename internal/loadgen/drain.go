@@ -8,7 +8,7 @@ import (
 
 const drainTasks = 300_000
 
-// drain measures how fast a worker works a backlog off.
+// drain measures how fast a worker completes a backlog.
 func (b *bench) drain(ctx context.Context) error {
 	tasks := or(b.Tasks, drainTasks)
 	if err := b.fill(ctx, tasks); err != nil {
@@ -35,7 +35,7 @@ func (b *bench) drain(ctx context.Context) error {
 	return err
 }
 
-// whileBusy leaves out the samples after the last but one: the backlog ran out somewhere between the last two.
+// whileBusy drops the samples that were taken after the backlog ran out, because they would understate the rate. It keeps at least three.
 func whileBusy(samples []sample, tasks uint64) []sample {
 	for len(samples) > 3 && samples[len(samples)-1].count >= tasks {
 		samples = samples[:len(samples)-1]

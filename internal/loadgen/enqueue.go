@@ -2,7 +2,7 @@ package loadgen
 
 import "context"
 
-// Defaults of the modes that only enqueue.
+// The default numbers of producers in the modes that only enqueue.
 const (
 	batchProducers  = 4
 	singleProducers = 64
@@ -14,7 +14,7 @@ func (b *bench) enqueue(ctx context.Context) (err error) {
 	return err
 }
 
-// enqueueSingle measures callers of one task each, as the handlers of a web server would be.
+// enqueueSingle measures concurrent callers that each enqueue one task at a time, like the handlers of a web server.
 func (b *bench) enqueueSingle(ctx context.Context) (err error) {
 	b.report.EnqueueSinglePerS, err = b.produce(ctx, or(b.Producers, singleProducers), 1)
 	return err

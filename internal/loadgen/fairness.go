@@ -8,27 +8,27 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// FairnessReport is how long the tasks of a small tenant wait while a worker works off a large one's backlog.
+// FairnessReport describes how long a small tenant's tasks wait while a worker processes a large tenant's backlog.
 type FairnessReport struct {
 	Backlog int `json:"backlog"`
-	// BacklogLeft is what was left of it when the last of the small tenant's tasks had been picked up.
+	// BacklogLeft is the backlog that remained after the small tenant's last task was picked up.
 	BacklogLeft uint64 `json:"backlog_left"`
-	// PickupMs is from Enqueue to the handler, for the small tenant's tasks.
+	// PickupMs is the time from Enqueue to the handler for the small tenant's tasks.
 	PickupMs *Percentiles `json:"pickup_ms"`
-	// ShareBound is the number of tasks that may be before one of a tenant that has no other: one of each other tenant's, and
-	// what the worker has been given already.
+	// ShareBound is the maximum number of tasks that can run ahead of a tenant's only task: one for each other tenant, plus the tasks that
+	// the worker has already leased.
 	ShareBound int `json:"share_bound"`
 }
 
 var errBacklogRanOut = errors.New("the large tenant's backlog ran out: increase --tasks or shorten --duration")
 
-// largeFirst is the number of the large tenant's first task: those of the small one are counted from 0.
+// largeFirst is the sequence number of the large tenant's first task. The small tenant's tasks are numbered from 0.
 const largeFirst = 1 << 40
 
-// largeTakes is how long each of the large tenant's tasks takes.
+// largeTakes is the duration of each of the large tenant's tasks.
 const largeTakes = 2 * time.Millisecond
 
-// pause waits.
+// pause waits for d, or until ctx is done.
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -40,18 +40,18 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// fairness measures what a tenant with many tasks costs one with few, which has a fair key of its own.
+// fairness measures how much a tenant with many tasks delays a tenant with few tasks and a different fair key.
 func (b *bench) fairness(ctx context.Context) error {
 	r := &FairnessReport{Backlog: or(b.Tasks, manyTasks), ShareBound: 1 + b.Concurrency}
-	large := &producers{bench: b, most: int64(r.Backlog), batch: b.Batch, first: largeFirst, options: []client.Option{client.FairKey("large")}}
+	large := &producers{bench: b, limit: int64(r.Backlog), batch: b.Batch, first: largeFirst, options: []client.Option{client.FairKey("large")}}
 	if err := b.prepare(ctx, large); err != nil {
 		return err
 	}
-	if err := b.quiet(ctx); err != nil {
+	if err := b.awaitCheckpoint(ctx); err != nil {
 		return err
 	}
 	trips := make([]trip, int(b.Duration.Seconds()*b.Rate)+latencyWarmUp)
-	if err := b.travel(ctx, trips, client.FairKey("small")); err != nil {
+	if err := b.runTrips(ctx, trips, client.FairKey("small")); err != nil {
 		return err
 	}
 	q, err := b.client.Queues().Get(ctx, b.queue)

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// latencyWarmUp are the first tasks, which meet connections that are being made.
+	// latencyWarmUp is the number of initial tasks that are not measured, because they wait for connections to be established.
 	latencyWarmUp = 50
-	// settle is how long the last tasks of a run may take to arrive.
+	// settle is how long to wait for the last tasks to reach the handler.
 	settle = 10 * time.Second
 )
 
-// trip is one task's way: zero times have not been reached.
+// trip holds the timestamps of one task. A zero time means that the task has not reached that point.
 type trip struct {
 	sent    time.Time // just before the call of Enqueue
-	acked   time.Time // after it
-	started time.Time // first line of the handler
+	acked   time.Time // when Enqueue returned
+	started time.Time // when the handler started
 }
 
-// latency measures the time from Enqueue to the handler at a steady rate. Each task is sent at its time, whether or not
-// those before it have been acknowledged: a slow moment delays nothing but what it hits.
+// latency measures the time from Enqueue to the handler at a steady rate. Each task is sent on schedule, whether or not earlier tasks have
+// been acknowledged, so a stall in the server does not postpone later sends.
 func (b *bench) latency(ctx context.Context) error {
 	trips := make([]trip, or(b.Tasks, int(b.Duration.Seconds()*b.Rate))+latencyWarmUp)
-	if err := b.travel(ctx, trips); err != nil {
+	if err := b.runTrips(ctx, trips); err != nil {
 		return err
 	}
 	b.report.PickupMs, b.report.AckMs = tripTimes(trips)
 	return nil
 }
 
-// tripTimes are how long it took to the handlers, and to the acknowledgements.
+// tripTimes returns the percentiles of the time to the handler and to the acknowledgement.
 func tripTimes(trips []trip) (pickup, ack *Percentiles) {
 	var pickups, acks []time.Duration
 	for _, t := range trips[latencyWarmUp:] {
@@ -46,14 +46,14 @@ func tripTimes(trips []trip) (pickup, ack *Percentiles) {
 	return PercentilesOf(pickups), PercentilesOf(acks)
 }
 
-// travel runs a worker, and enqueues one task per trip, with the trip's place as its number.
-func (b *bench) travel(ctx context.Context, trips []trip, options ...client.Option) error {
+// runTrips runs a worker and enqueues one task per trip. A task's sequence number is the index of its trip.
+func (b *bench) runTrips(ctx context.Context, trips []trip, options ...client.Option) error {
 	tasks := len(trips)
 	var arrived sync.WaitGroup
 	arrived.Add(tasks)
 	group, ctx := errgroup.WithContext(ctx)
 	working, stop := context.WithCancel(ctx)
-	var mu sync.Mutex // guards started of the trips: a task may be run twice
+	var mu sync.Mutex // guards trip.started, because a task may run twice
 	group.Go(func() error {
 		return b.consume(working, func(ctx context.Context, t *worker.RawTask) error {
 			now := time.Now()

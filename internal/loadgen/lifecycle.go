@@ -9,9 +9,9 @@ import (
 
 const lifecycleProducers = 32
 
-// lifecycle measures tasks that are enqueued one by one, run and completed, all at the same time.
+// lifecycle measures throughput while tasks are concurrently enqueued one at a time, run and completed.
 func (b *bench) lifecycle(ctx context.Context) error {
-	p := &producers{bench: b, most: int64(b.Tasks), batch: 1}
+	p := &producers{bench: b, limit: int64(b.Tasks), batch: 1}
 	spent := b.meter(ctx)
 	end := time.Now().Add(b.Duration)
 	group, ctx := errgroup.WithContext(ctx)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// ramp makes samples of a count that grows by perSecond from a start that is slow.
+// ramp returns samples of a counter that is flat for the first tenth of the run and then grows by perSecond.
 func ramp(seconds int, perSecond uint64) []sample {
 	begin := time.Unix(0, 0)
 	var samples []sample
@@ -54,7 +54,7 @@ func TestPercentiles(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	if PercentilesOf(nil) != nil {
-		t.Error("percentiles of nothing")
+		t.Error("PercentilesOf(nil) is not nil")
 	}
 }
 

@@ -21,27 +21,27 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// NodeConfig says how to start a server for a measurement.
+// NodeConfig configures a server that is started for a measurement.
 type NodeConfig struct {
-	// Binary is rowlock.
+	// Binary is the path of the rowlock executable.
 	Binary string
-	// DataDir is where its data goes. Close removes it.
+	// DataDir is the server's data directory. Close removes it.
 	DataDir string
-	// Args are added to its command line.
+	// Args are appended to the server's command line.
 	Args []string
-	// Client has the credentials that those ask for.
+	// Client holds the credentials that Args make necessary.
 	Client client.Config
 }
 
-// Node is a rowlock server in a process of its own.
+// Node is a Rowlock server in a child process.
 type Node struct {
 	config NodeConfig
 	cmd    *exec.Cmd
 	addr   string
-	http   string        // where its metrics are
-	exited chan struct{} // closed when the process has ended and its log is read
-	err    error         // of the process, readable after exited
-	tail   string        // its last log line, likewise
+	http   string        // the HTTP address, which serves the metrics
+	exited chan struct{} // closed when the process has exited and its log has been read
+	err    error         // the process's exit status; valid once exited is closed
+	tail   string        // the last log line; valid once exited is closed
 }
 
 const (
@@ -88,12 +88,13 @@ func (n *Node) start(ctx context.Context) error {
 	}
 }
 
-// environment is this process's without the settings of rowlock, which are for other servers.
+// environment returns this process's environment without the ROWLOCK_ variables, which are meant for other servers.
 func environment() []string {
 	return slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ROWLOCK_") })
 }
 
-// follow reads the log to its end, tells the API's address when the server is ready, and takes leave of the process.
+// follow reads the server's log to the end, sends the API address on ready when the server is ready, and then waits for the process to
+// exit.
 func (n *Node) follow(log io.Reader, ready chan<- string) {
 	defer close(n.exited)
 	lines := bufio.NewReader(log)
@@ -103,7 +104,7 @@ func (n *Node) follow(log io.Reader, ready chan<- string) {
 			n.tail = text
 			var line struct{ Msg, API, HTTP string }
 			if json.Unmarshal([]byte(text), &line) == nil && line.Msg == "ready" {
-				n.http = line.HTTP // read once ready has told
+				n.http = line.HTTP // the send on ready publishes this field
 				select {
 				case ready <- line.API:
 				default:
@@ -127,7 +128,7 @@ func (n *Node) Client() client.Config {
 	return config
 }
 
-// PID is the server's process ID.
+// PID returns the server's process ID.
 func (n *Node) PID() int { return n.cmd.Process.Pid }
 
 // Close stops the server and removes its data.
@@ -135,7 +136,7 @@ func (n *Node) Close() error {
 	return errors.Join(n.stop(), os.RemoveAll(n.config.DataDir))
 }
 
-// stop stops the server in an orderly way, and with force where that takes too long.
+// stop stops the server gracefully, and kills it if that takes longer than stopTimeout.
 func (n *Node) stop() error {
 	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -172,7 +173,7 @@ func (n *Node) CPU() (time.Duration, bool) {
 	return used, err == nil
 }
 
-// Allocations implements Server: it asks for the metrics, which a secure server doesn't tell everybody.
+// Allocations implements Server. It reads the metrics endpoint, and so fails if the endpoint requires authentication.
 func (n *Node) Allocations(ctx context.Context) (float64, bool) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/metrics", nil)
 	if err != nil {
@@ -194,7 +195,7 @@ func (n *Node) Allocations(ctx context.Context) (float64, bool) {
 
 // DataBytes implements Server.
 func (n *Node) DataBytes() (total uint64) {
-	// Files may go while they are counted.
+	// Ignore errors, because the server may delete files during the walk.
 	_ = filepath.WalkDir(n.config.DataDir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
 			if info, err := entry.Info(); err == nil {

@@ -5,10 +5,10 @@ import (
 	"math/rand/v2"
 )
 
-// sequenceBytes at the head of a payload number the task.
+// sequenceBytes is the size of the sequence number at the start of each payload.
 const sequenceBytes = 8
 
-// payload makes a task's payload: its number, then bytes that don't compress.
+// payload returns a payload that consists of the sequence number followed by incompressible bytes.
 func payload(size int, sequence uint64) []byte {
 	p := make([]byte, size)
 	binary.BigEndian.PutUint64(p, sequence)

@@ -10,23 +10,23 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// producers enqueue until they are stopped or have enqueued their number of tasks.
+// producers enqueue tasks until they are stopped or reach their limit.
 type producers struct {
 	bench *bench
-	// most is the number of tasks; 0: no bound.
-	most int64
-	// batch of each call; 1: the call for a single task.
+	// limit is the total number of tasks to enqueue. Zero means no limit.
+	limit int64
+	// batch is the number of tasks per call. If it is 1, producers call Enqueue instead of EnqueueMany.
 	batch int
-	// first is the number of the first task.
+	// first is the sequence number of the first task.
 	first uint64
-	// options of every task, besides the queue.
+	// options apply to every task, in addition to the queue.
 	options []client.Option
 
-	begun atomic.Int64  // tasks that a call has been begun for
-	acked atomic.Uint64 // tasks that are durable
+	begun atomic.Int64  // the number of tasks for which a call has started
+	acked atomic.Uint64 // the number of tasks that are durable
 }
 
-// run runs n producers. Ending ctx's parent is an error; closing stop isn't.
+// run runs n producers. It returns an error if ctx is cancelled, but not if stop is closed.
 func (p *producers) run(ctx context.Context, n int, stop <-chan struct{}) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for i := range n {
@@ -48,12 +48,12 @@ func (p *producers) run(ctx context.Context, n int, stop <-chan struct{}) error 
 	return group.Wait()
 }
 
-// once makes one call; done is true when there is nothing left to do.
+// once makes one enqueue call. done is true if the limit has been reached.
 func (p *producers) once(ctx context.Context, c *client.Client) (done bool, err error) {
 	size := int64(p.batch)
 	first := p.begun.Add(size) - size
-	if p.most > 0 {
-		size = min(size, p.most-first)
+	if p.limit > 0 {
+		size = min(size, p.limit-first)
 		if size <= 0 {
 			return true, nil
 		}
@@ -77,7 +77,7 @@ func (p *producers) once(ctx context.Context, c *client.Client) (done bool, err 
 	return false, nil
 }
 
-// kind of the tasks.
+// kind is the kind of all benchmark tasks.
 const kind = "bench"
 
 func (b *bench) args(sequence uint64) client.Args {
@@ -87,7 +87,7 @@ func (b *bench) args(sequence uint64) client.Args {
 // produce runs producers for the duration, or until they have enqueued the configured number of tasks, and returns their
 // rate.
 func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
-	p := &producers{bench: b, most: int64(b.Tasks), batch: batch}
+	p := &producers{bench: b, limit: int64(b.Tasks), batch: batch}
 	spent := b.meter(ctx)
 	end := time.Now().Add(b.Duration)
 	stop, finished := make(chan struct{}), make(chan struct{})
@@ -121,12 +121,12 @@ func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
 
 // fill enqueues tasks in batches.
 func (b *bench) fill(ctx context.Context, tasks int) error {
-	return b.prepare(ctx, &producers{bench: b, most: int64(tasks), batch: b.Batch})
+	return b.prepare(ctx, &producers{bench: b, limit: int64(tasks), batch: b.Batch})
 }
 
 // prepare runs producers until they have enqueued their tasks.
 func (b *bench) prepare(ctx context.Context, p *producers) error {
-	tasks := p.most
+	tasks := p.limit
 	stop := make(chan struct{})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
@@ -148,5 +148,5 @@ func (b *bench) prepare(ctx context.Context, p *producers) error {
 	return group.Wait()
 }
 
-// fillers are the producers that prepare a backlog.
+// fillers is the number of producers that build a backlog.
 const fillers = 4

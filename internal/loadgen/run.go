@@ -10,10 +10,10 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// ErrNotOurs is returned by a Server's Restart where the server was there before.
+// ErrNotOurs is returned by Server.Restart if the benchmark did not start the server.
 var ErrNotOurs = errors.New("the server wasn't started by this program")
 
-// Run measures and returns the report. Each mode has a server of its own where the configuration makes one.
+// Run runs the benchmark and returns the report. It calls Config.Server once for each mode.
 func Run(ctx context.Context, config Config) (*Report, error) {
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -31,11 +31,11 @@ func Run(ctx context.Context, config Config) (*Report, error) {
 	return report, nil
 }
 
-// bench is one mode at work.
+// bench holds the state of one running mode.
 type bench struct {
 	Config
 	server Server
-	// clients are the producers'; the first one does everything else too.
+	// clients are shared by the producers. The first is also stored in client, and makes all other calls.
 	clients []*client.Client
 	client  *client.Client
 	queue   string
@@ -65,7 +65,7 @@ func runMode(ctx context.Context, config Config, mode Mode, report *Report) (err
 	}
 	b := &bench{
 		Config: config, server: server, clients: clients, client: clients[0], report: report,
-		// A name of its own: the server may be one that has other queues.
+		// The name is unique, because the server may have other queues.
 		queue: "bench-" + string(mode) + "-" + strings.ToLower(rand.Text()[:8]),
 	}
 	b.Mode = mode
@@ -82,17 +82,17 @@ func runMode(ctx context.Context, config Config, mode Mode, report *Report) (err
 	if err := run(ctx); err != nil {
 		return err
 	}
-	b.weigh()
+	b.recordSizes()
 	return nil
 }
 
-// meter returns a function that reports what a task of the mode has cost the server since.
+// meter starts measuring the server's CPU time and allocations. The returned function records their cost per task in the report.
 func (b *bench) meter(ctx context.Context) func(tasks uint64) {
 	allocated, counted := b.server.Allocations(ctx)
 	before, ok := b.server.CPU()
 	return func(tasks uint64) {
 		after, still := b.server.CPU()
-		if count, told := b.server.Allocations(ctx); counted && told && tasks > 0 {
+		if count, recounted := b.server.Allocations(ctx); counted && recounted && tasks > 0 {
 			if b.report.ServerAllocations == nil {
 				b.report.ServerAllocations = map[Mode]float64{}
 			}
@@ -108,8 +108,8 @@ func (b *bench) meter(ctx context.Context) func(tasks uint64) {
 	}
 }
 
-// weigh keeps the largest figures that the server's process and directory have shown.
-func (b *bench) weigh() {
+// recordSizes updates the report's maximum memory use and data size.
+func (b *bench) recordSizes() {
 	if m, ok := b.server.Memory(); ok && m.RSS > b.report.ServerRSSBytes {
 		b.report.ServerRSSBytes, b.report.ServerRSSAnonBytes, b.report.ServerRSSFileBytes = m.RSS, m.Anon, m.File
 	}

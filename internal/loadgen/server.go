@@ -7,22 +7,22 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Server is what is measured.
+// Server is the server under test.
 type Server interface {
-	// Client is the configuration of its clients: addresses and credentials.
+	// Client returns the client configuration, with addresses and credentials.
 	Client() client.Config
-	// Memory of its process; ok is false where that can't be known.
+	// Memory returns the process's resident memory. ok is false if it is unknown.
 	Memory() (m Memory, ok bool)
-	// CPU is the processor time that its process has used; ok is false where that can't be known.
+	// CPU returns the processor time that the process has used. ok is false if it is unknown.
 	CPU() (used time.Duration, ok bool)
-	// Allocations is how many objects its process has allocated on the heap; ok is false where that can't be known.
+	// Allocations returns the number of heap objects that the process has allocated. ok is false if it is unknown.
 	Allocations(ctx context.Context) (count float64, ok bool)
-	// DataBytes is the size of its data directory; 0: not known.
+	// DataBytes returns the size of the data directory, or 0 if it is unknown.
 	DataBytes() uint64
-	// Restart stops it in an orderly way, starts it again and returns how long the start took; ErrNotOurs for one that
-	// was there before.
+	// Restart stops the server gracefully, starts it again and returns the startup time. It returns ErrNotOurs if the benchmark did not
+	// start the server.
 	Restart(ctx context.Context) (time.Duration, error)
-	// Close ends it if it was started for the measurement.
+	// Close stops the server if the benchmark started it.
 	Close() error
 }
 

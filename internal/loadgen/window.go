@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// samplePause lies between two samples of a count.
+	// samplePause is the interval between samples.
 	samplePause = 200 * time.Millisecond
-	// warmUp is the part of a run that isn't measured, at most maxWarmUp.
+	// warmUp is the initial fraction of a run that is not measured. It is capped at maxWarmUp.
 	warmUp    = 0.15
 	maxWarmUp = 5 * time.Second
 )
 
-// sample is a count at a time.
+// sample is the value of a counter at one time.
 type sample struct {
 	at    time.Time
 	count uint64
 }
 
-// watch samples a count until done, and returns the samples.
+// watch samples a counter until done returns true, and returns the samples.
 func watch(ctx context.Context, count func(context.Context) (uint64, error), done func(sample) bool) ([]sample, error) {
 	ticker := time.NewTicker(samplePause)
 	defer ticker.Stop()
@@ -31,7 +31,7 @@ func watch(ctx context.Context, count func(context.Context) (uint64, error), don
 		if err != nil {
 			return samples, err
 		}
-		// The count was true at some time during the call.
+		// The count was read at some point during the call, so use the midpoint.
 		samples = append(samples, sample{at: before.Add(time.Since(before) / 2), count: n})
 		if done(samples[len(samples)-1]) {
 			return samples, nil
@@ -46,7 +46,7 @@ func watch(ctx context.Context, count func(context.Context) (uint64, error), don
 
 var errTooShort = errors.New("too few tasks to measure a rate: check that the server responds, or use more tasks or a longer duration")
 
-// rate is the slope of the count from the end of the warm-up on.
+// rate returns the counter's increase per second from the end of the warm-up to the last sample.
 func rate(samples []sample) (float64, error) {
 	if len(samples) < 3 {
 		return 0, errTooShort
