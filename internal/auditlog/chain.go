@@ -13,10 +13,10 @@ import (
 
 // Chain verifies each record against the hash of its predecessor.
 type Chain struct {
-	last  []task.AuditRecord // one, or none
+	last  []task.AuditRecord // the last verified record; empty before the first
 	first uint64
 	count int
-	known bool // the hash before the first record
+	known bool // whether Begin has supplied the hash that precedes the first record
 	hash  [32]byte
 }
 

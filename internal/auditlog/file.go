@@ -19,29 +19,30 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// File is a server's own copy of the audit, as JSON lines. It follows what the state has: no call waits for it, and what a full disk or a
-// stop kept from it comes later, as long as the cluster has it.
+// File is a server's own copy of the audit log, as JSON lines. It is written asynchronously from the replicated state, so requests never
+// wait for it. Records that were missed because of a full disk or a restart are written later, provided that the cluster still retains
+// them.
 type File struct {
 	Path string
-	Size int64 // at which the file becomes PATH.1, the one before PATH.2, and so on
-	Keep int   // how many of those there are
+	Size int64 // the size in bytes at which the file is rotated to PATH.1, PATH.1 to PATH.2, and so on
+	Keep int   // the number of rotated files to keep
 	// Machine runs fn on the member's state.
 	Machine func(fn func(*task.Machine))
 	Logger  *slog.Logger
 
-	file *os.File // nil: it has to be opened
+	file *os.File // nil until the next Write opens it
 	size int64
-	last render.AuditRecord // in it; its sequence is 0 where there is none
+	last render.AuditRecord // the last record written; its sequence number is 0 if there is none
 }
 
 const (
 	fileEvery = time.Second
 	filePart  = 500
-	// longestLine is more than a record takes.
+	// longestLine is an upper bound on the size of an encoded record.
 	longestLine = 64 << 10
 )
 
-// Run writes what is recorded until ctx ends.
+// Run writes new records every second until ctx is done.
 func (f *File) Run(ctx context.Context) {
 	tick := time.NewTicker(fileEvery)
 	defer tick.Stop()
@@ -63,15 +64,15 @@ func (f *File) Run(ctx context.Context) {
 
 func (f *File) close() {
 	if f.file != nil {
-		_ = f.file.Close() // all of it is synced
+		_ = f.file.Close() // every write has already been synced
 		f.file = nil
 	}
 }
 
-// Write appends what was recorded since the last time.
+// Write appends the records that were added since the last call.
 func (f *File) Write() (err error) {
 	defer func() {
-		if err != nil { // what is in the file is read again
+		if err != nil { // the next call reopens the file to find the last complete record
 			f.close()
 		}
 	}()
@@ -85,7 +86,7 @@ func (f *File) Write() (err error) {
 		last := f.last.Sequence
 		f.Machine(func(m *task.Machine) { part = m.Audit(last-min(last, 1), filePart) })
 		if len(part) > 0 && part[0].Sequence == last {
-			if hex.EncodeToString(part[0].Hash[:]) != f.last.Hash { // the file is another cluster's, or of before a restore
+			if hex.EncodeToString(part[0].Hash[:]) != f.last.Hash { // the file belongs to another cluster, or predates a restore
 				f.last = render.AuditRecord{}
 				if err := f.rotate(); err != nil {
 					return err
@@ -121,7 +122,7 @@ func (f *File) Write() (err error) {
 	}
 }
 
-// open opens the file, and finds out how far it reaches. A line that was cut short is taken out of it.
+// open opens the file and reads its last record. It truncates an incomplete final line.
 func (f *File) open() error {
 	file, err := os.OpenFile(f.Path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -143,7 +144,7 @@ func (f *File) open() error {
 	if _, err := file.Seek(f.size, io.SeekStart); err != nil {
 		return err
 	}
-	if whole == 0 { // it is new, or was turned over: the one before says how far it reached
+	if whole == 0 { // the file is new or was just rotated, so the last record is in its predecessor
 		f.last, err = lastOf(f.Path + ".1")
 		return err
 	}
@@ -155,7 +156,7 @@ func (f *File) open() error {
 	return nil
 }
 
-// lastOf is the last record of a file that was turned over, if there is one.
+// lastOf returns the last record of a rotated file, or the zero record if the file is missing or empty.
 func lastOf(path string) (render.AuditRecord, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -175,7 +176,7 @@ func recordOf(line []byte) (r render.AuditRecord, err error) {
 	return r, err
 }
 
-// rotate begins a new file.
+// rotate starts a new file, unless the current one is empty.
 func (f *File) rotate() error {
 	if f.size == 0 {
 		return nil

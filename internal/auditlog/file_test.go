@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// history is a machine with so many records.
+// history returns a state machine, and a function that adds n audit records by who.
 func history(t *testing.T, who string) (m *task.Machine, act func(n int)) {
 	t.Helper()
 	m = task.NewMachine()
@@ -32,8 +32,9 @@ func history(t *testing.T, who string) (m *task.Machine, act func(n int)) {
 	}
 }
 
-// TestFile keeps a file over restarts, a line that was cut short, new files and another cluster.
-func TestFile(t *testing.T) {
+// TestFileKeepsEveryRecord checks that no record is lost across restarts, truncated lines, rotation and a change of cluster, and that
+// tampering is detected.
+func TestFileKeepsEveryRecord(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	m, act := history(t, "ada")
 	write := func() {
@@ -53,7 +54,7 @@ func TestFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n%2 == 0 && len(text) > 0 { // the machine stopped in the middle of a line
+		if n%2 == 0 && len(text) > 0 { // simulate a crash in the middle of a line
 			if err := os.WriteFile(path, text[:len(text)-20], 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -76,7 +77,7 @@ func TestFile(t *testing.T) {
 	if c.count != 36 || len(files) < 2 {
 		t.Errorf("%d records in %d files, want 36", c.count, len(files)+1)
 	}
-	// A record that is changed, or left out, shows.
+	// A changed or missing record is detected.
 	text, err := os.ReadFile(files[0])
 	if err != nil {
 		t.Fatal(err)
@@ -93,10 +94,10 @@ func TestFile(t *testing.T) {
 		var c Chain
 		c.Begin(make([]byte, 32))
 		if err := c.AddFile(file); err == nil {
-			t.Errorf("nobody sees that a record was %s", name)
+			t.Errorf("verification succeeded although a record was %s", name)
 		}
 	}
-	// Another cluster's server gets the file.
+	// A server of another cluster takes over the file.
 	m, act = history(t, "bob")
 	act(40)
 	write()

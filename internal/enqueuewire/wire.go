@@ -28,7 +28,7 @@ const (
 	// Hello is the client's offer.
 	Hello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Accept
 
-	// MaxTaskBytes is the most that the tasks of a request may take. Beyond it, the saving over gRPC is negligible.
+	// MaxTaskBytes is the maximum total size of a request's tasks. For larger requests, the saving over gRPC is negligible.
 	MaxTaskBytes = 64 << 10
 	// MaxRequest bounds the body of a Request.
 	MaxRequest = MaxTaskBytes + 4<<10
@@ -37,7 +37,7 @@ const (
 
 	// ClientIdle is how long a client keeps an unused connection, well below the idle timeouts of load balancers.
 	ClientIdle = 10 * time.Second
-	// ServerIdle is the least that a server waits for the next request.
+	// ServerIdle is the minimum time that a server waits for the next request.
 	ServerIdle = 3 * ClientIdle
 
 	headerSize = 5
@@ -102,8 +102,8 @@ func ReadFrame(r *bufio.Reader, limit int) (kind Kind, body []byte, err error) {
 	return kind, body, err
 }
 
-// Match reads from r until it has seen want or something else, and returns what it has read. It never waits for more once the input
-// differs, and never reads beyond want.
+// Match reads from r until the input either equals want or differs from it, and returns the bytes that it read. It never waits for more
+// input after a difference, and never reads more than len(want) bytes.
 func Match(r io.Reader, want string) (read []byte, matches bool, err error) {
 	read = make([]byte, 0, len(want))
 	for {

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Turn puts a file behind its older ones, of which so many are kept. Who writes to it opens a new one.
+// Turn rotates path to path.1, path.1 to path.2 and so on, keeping at most keep old files. The writer must then open a new file.
 func Turn(path string, keep int) error {
-	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) { // it was turned before: its place is taken by none of the older ones
+	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) { // already rotated; shifting again would drop an old file
 		return nil
 	}
 	if keep == 0 {
@@ -30,13 +30,13 @@ func Turn(path string, keep int) error {
 	return nil
 }
 
-// File is a log file. Each write is kept whole, in one file.
+// File is a log file that rotates itself. A single write is never split across files.
 type File struct {
 	Path string
-	Size int64         // at which a new file begins
-	Age  time.Duration // after which one begins too; 0: never
-	Keep int           // how many old ones there are
-	Else io.Writer     // gets what can't be written to the file
+	Size int64         // the size in bytes at which the file is rotated
+	Age  time.Duration // the age at which the file is rotated; 0 means never
+	Keep int           // the number of rotated files to keep
+	Else io.Writer     // receives the writes that fail on the file
 	Now  func() time.Time
 
 	mu    sync.Mutex // guards what follows
@@ -45,14 +45,14 @@ type File struct {
 	begun time.Time
 }
 
-// Open opens the file, or says why that can't be done.
+// Open opens or creates the file.
 func (f *File) Open() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.open()
 }
 
-// open appends to what there is. The caller holds mu.
+// open opens the file for appending and closes the previous one. The caller must hold mu.
 func (f *File) open() error {
 	file, err := os.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -63,13 +63,14 @@ func (f *File) open() error {
 		return errors.Join(err, file.Close())
 	}
 	if f.file != nil {
-		_ = f.file.Close() // all of it is written
+		_ = f.file.Close() // writes are unbuffered, so nothing is lost
 	}
 	f.file, f.size, f.begun = file, info.Size(), f.Now()
 	if f.size == 0 {
 		return nil
 	}
-	// A process that ran before began it: when the one before was full, or no later than its last line.
+	// An earlier process started this file. Estimate its start as the last write to the previous file or, if there is none, as its own last
+	// write.
 	f.begun = info.ModTime()
 	if before, err := os.Stat(f.Path + ".1"); err == nil {
 		f.begun = before.ModTime()
@@ -77,13 +78,13 @@ func (f *File) open() error {
 	return nil
 }
 
-// Write appends to the file, or to a new one. If that can't be begun, the old one grows on.
+// Write appends p, first rotating the file if it is too large or too old. If rotation fails, it continues to append to the old file.
 func (f *File) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	full := f.size > 0 && (f.size+int64(len(p)) > f.Size || f.Age > 0 && f.Now().Sub(f.begun) >= f.Age)
 	if full && Turn(f.Path, f.Keep) == nil {
-		_ = f.open() // else the old one is still open, under its new name
+		_ = f.open() // on failure, the old file remains open under its new name
 	}
 	n, err := f.file.Write(p)
 	f.size += int64(n)

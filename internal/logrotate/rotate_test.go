@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// content is what the files have, the newest first.
+// content returns the contents of the log files, newest first.
 func content(t *testing.T, path string) (all []string) {
 	t.Helper()
 	for i := 0; ; i++ {
@@ -27,8 +27,9 @@ func content(t *testing.T, path string) (all []string) {
 	}
 }
 
-// TestFile: files have whole lines, are no larger and no older than they may be, and the oldest go, also over restarts.
-func TestFile(t *testing.T) {
+// TestFileRotatesBySizeAndAge checks that lines stay whole, that the size and age limits hold across restarts, and that the oldest files
+// are deleted.
+func TestFileRotatesBySizeAndAge(t *testing.T) {
 	now := time.Now()
 	path := filepath.Join(t.TempDir(), "log")
 	var rest strings.Builder
@@ -62,19 +63,19 @@ func TestFile(t *testing.T) {
 	fmt.Fprint(f, "ggggggggg\n")
 	check("ggggggggg\n", "d\ne\n", "a long line of its own\n")
 
-	// What the file can't take goes elsewhere.
+	// A write that fails on the file goes to Else.
 	f = &File{Path: path, Size: 1000, Else: &rest, Now: time.Now}
 	if err := errors.Join(f.Open(), f.file.Close()); err != nil {
 		t.Fatal(err)
 	}
 	fmt.Fprint(f, "h\n")
 	if rest.String() != "h\n" {
-		t.Errorf("there is %q", rest.String())
+		t.Errorf("got %q", rest.String())
 	}
 }
 
-// TestNoNewFile: a file that can't be begun anew grows on, and its older ones stay.
-func TestNoNewFile(t *testing.T) {
+// TestFailedRotationKeepsWriting checks that the current file keeps growing, and the older files stay, if rotation is impossible.
+func TestFailedRotationKeepsWriting(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "log")
 	f := &File{Path: path, Size: 5, Keep: 2, Else: io.Discard, Now: time.Now}

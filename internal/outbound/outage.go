@@ -38,7 +38,7 @@ type Outage struct {
 	warned time.Time  // zero if this outage has not been logged
 }
 
-// Record notes the result of a request that began at start.
+// Record records the result of a request that began at start.
 func (o *Outage) Record(start time.Time, err error) {
 	if o == nil {
 		return

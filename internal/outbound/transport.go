@@ -24,7 +24,8 @@ type Config struct {
 	// StallTimeout aborts a request that makes no progress for this long, at any point up to the end of the response body. If it is 0, the
 	// caller must set a deadline.
 	StallTimeout time.Duration
-	// CA is a PEM file with the CAs to trust. It is read for each HTTPS request, so it can be rotated. Empty: the system's CAs.
+	// CA is a PEM file with the CAs to trust. It is read for each HTTPS request, so it can be rotated. If it is empty, the system's CAs are
+	// used.
 	CA string
 	// SystemCAs trusts the system's CAs in addition to CA.
 	SystemCAs bool

@@ -12,23 +12,23 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// A server's heap is large and has few pointers: a collection costs little however much is live, while garbage costs
-// memory that the machine's other programs could use. So the heap may grow by as much as it takes to collect rarely, and
-// no more. What was measured is in docs/adr/0006.
+// A server's heap is large but has few pointers, so a collection is cheap regardless of the live size, whereas garbage occupies memory that
+// other programs could use. The heap is therefore allowed to grow only enough to keep collections infrequent. See docs/adr/0006 for
+// measurements.
 const (
-	// gcHeadroom is how many bytes the heap may grow between two collections, whatever is live.
+	// gcHeadroom is the target growth of the heap between two collections, in bytes, independent of the live size.
 	gcHeadroom = 64 << 20
-	// gcLeast and gcMost bound that in percent of what is live.
-	gcLeast = 20
-	gcMost  = 400
-	// tendPause lies between two looks at the heap.
-	tendPause = time.Second
-	// restBytes is how little is allocated in tendPause by a server at rest. What it doesn't use goes back to the system
-	// after restLooks of that, when it has allocated restEvery since the last time: by then the state file has what the
-	// heap kept for it.
-	restBytes = 8 << 20
-	restLooks = 3
-	restEvery = 64 << 20
+	// minGCPercent and maxGCPercent bound that growth as a percentage of the live heap.
+	minGCPercent = 20
+	maxGCPercent = 400
+	// sampleInterval is the interval between samples of the heap.
+	sampleInterval = time.Second
+	// A server is idle if it allocates less than idleBytes per sampleInterval. It returns unused memory to the system after idleSamples
+	// consecutive idle samples, provided that it has allocated more than releaseEvery bytes since it last did so. By then, a checkpoint has
+	// written the changes that the heap was holding for the state file.
+	idleBytes    = 8 << 20
+	idleSamples  = 3
+	releaseEvery = 64 << 20
 )
 
 // heapFullPercent is the share of the memory limit that may be live before new tasks are refused. The backlog's own budget is reached
@@ -48,13 +48,13 @@ type MemoryConfig struct {
 // memoryTuner adjusts the garbage collector and watches the heap.
 type memoryTuner struct {
 	config MemoryConfig
-	limit  int64 // 0: unknown
+	limit  int64 // 0 if unknown
 	full   atomic.Bool
 }
 
 // newMemoryTuner applies the limit. It must be called before the state is loaded, so that a full member starts within it.
 func newMemoryTuner(c MemoryConfig) *memoryTuner {
-	t := &memoryTuner{config: c, limit: c.effectiveLimit(debug.SetMemoryLimit(-1), memoryRoom(os.DirFS("/")))}
+	t := &memoryTuner{config: c, limit: c.effectiveLimit(debug.SetMemoryLimit(-1), availableMemory(os.DirFS("/")))}
 	if !c.KeepLimit && t.limit > 0 {
 		debug.SetMemoryLimit(t.limit)
 	}
@@ -72,7 +72,7 @@ func (t *memoryTuner) run(ctx context.Context) {
 		debug.SetGCPercent(c.GCPercent)
 	}
 	var h heap
-	ticker := time.NewTicker(tendPause)
+	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
 	for {
 		t.measure(&h)
@@ -87,68 +87,68 @@ func (t *memoryTuner) run(ctx context.Context) {
 	}
 }
 
-// measure updates h, and whether the heap is full.
+// measure samples the heap into h and updates t.full.
 func (t *memoryTuner) measure(h *heap) {
 	full := func() bool { return t.limit > 0 && h.live > uint64(t.limit)/100*heapFullPercent }
-	if h.look(); full() {
+	if h.sample(); full() {
 		runtime.GC() // the figure is from the last collection, and a server that refuses work may not start another
-		h.look()
+		h.sample()
 	}
 	t.full.Store(full())
 }
 
 // adapt sets GOGC for the live heap, and returns unused memory to the system when the server is idle.
 func (h *heap) adapt() {
-	if percent := h.percent(); percent != h.set {
-		h.set = percent
+	if percent := h.percent(); percent != h.gcPercent {
+		h.gcPercent = percent
 		debug.SetGCPercent(percent)
 	}
-	if h.atRest() {
-		giveBack()
+	if h.shouldRelease() {
+		releaseMemory()
 		h.released = h.allocated
 	}
 }
 
-// giveBack returns to the system what isn't used. A sync.Pool, such as that of the state file's pages, lets go of what it has at the second
-// collection, and FreeOSMemory is one.
-func giveBack() {
+// releaseMemory returns unused memory to the system. It collects twice, because a sync.Pool, such as the one for the state file's pages,
+// drops its contents only at the second collection. FreeOSMemory runs the second one.
+func releaseMemory() {
 	runtime.GC()
 	debug.FreeOSMemory()
 }
 
-// heap is what is known of the heap at one look, and what was done about it.
+// heap holds the latest sample of the heap and the tuner's last actions.
 type heap struct {
 	live      uint64 // bytes that the last collection found in use
-	allocated uint64 // bytes since the start
-	released  uint64 // the same when memory was given back last
-	quiet     int    // looks in a row at rest
-	set       int    // the percentage
+	allocated uint64 // total bytes allocated since the process started
+	released  uint64 // the value of allocated when memory was last released
+	idle      int    // the number of consecutive idle samples
+	gcPercent int    // the GOGC value that was last set
 }
 
-func (h *heap) look() {
+func (h *heap) sample() {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(samples)
-	h.see(samples[0].Value.Uint64(), samples[1].Value.Uint64())
+	h.update(samples[0].Value.Uint64(), samples[1].Value.Uint64())
 }
 
-func (h *heap) see(live, allocated uint64) {
-	if allocated-h.allocated < restBytes {
-		h.quiet++
+func (h *heap) update(live, allocated uint64) {
+	if allocated-h.allocated < idleBytes {
+		h.idle++
 	} else {
-		h.quiet = 0
+		h.idle = 0
 	}
 	h.live, h.allocated = live, allocated
 }
 
-// percent is how much the heap may grow between two collections.
+// percent returns the GOGC value for the current live heap.
 func (h *heap) percent() int {
 	if h.live == 0 {
-		return gcMost
+		return maxGCPercent
 	}
-	return int(min(max(gcHeadroom*100/h.live, gcLeast), gcMost))
+	return int(min(max(gcHeadroom*100/h.live, minGCPercent), maxGCPercent))
 }
 
-// atRest reports whether there is memory to give back that nobody is about to ask for again.
-func (h *heap) atRest() bool {
-	return h.quiet >= restLooks && h.allocated-h.released > restEvery
+// shouldRelease reports whether the server is idle and has allocated enough since the last release to make another worthwhile.
+func (h *heap) shouldRelease() bool {
+	return h.idle >= idleSamples && h.allocated-h.released > releaseEvery
 }

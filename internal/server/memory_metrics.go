@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// memoryMetrics are how much memory this process needs, and how much it may have.
+// memoryMetrics returns gauges for the memory that this process uses and the memory available to it.
 func memoryMetrics() []prometheus.Collector {
 	root := os.DirFS("/")
 	return []prometheus.Collector{
@@ -21,11 +21,12 @@ func memoryMetrics() []prometheus.Collector {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "rowlock_memory_limit_bytes", Help: "Memory available to the process: its container or cgroup limit, " +
 				"or the machine's total memory.",
-		}, func() float64 { return float64(memoryRoom(root)) }),
+		}, func() float64 { return float64(availableMemory(root)) }),
 	}
 }
 
-// memoryUse is the resident memory that no file backs; where the system doesn't tell, what Go has of it.
+// memoryUse returns the resident memory that is not backed by files. If the system does not report it, memoryUse returns the memory that
+// the Go runtime holds.
 func memoryUse(root fs.FS) int64 {
 	if n := kilobytes(root, "proc/self/status", "RssAnon:"); n > 0 {
 		return n + kilobytes(root, "proc/self/status", "RssShmem:")
@@ -35,8 +36,8 @@ func memoryUse(root fs.FS) int64 {
 	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
 }
 
-// memoryRoom is the limit, or the machine's memory if that is less; 0: nobody knows.
-func memoryRoom(root fs.FS) int64 {
+// availableMemory returns the smaller of the cgroup limit and the machine's memory, or 0 if both are unknown.
+func availableMemory(root fs.FS) int64 {
 	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), sysctlMemory())
 	if limit == 0 || all != 0 && all < limit {
 		return all
@@ -44,7 +45,7 @@ func memoryRoom(root fs.FS) int64 {
 	return limit
 }
 
-// kilobytes returns, in bytes, a number that a file of the proc file system has in kB; 0: it hasn't.
+// kilobytes reads a field in kB from a file in /proc and returns it in bytes. It returns 0 if the field is missing.
 func kilobytes(root fs.FS, file, field string) int64 {
 	text, err := fs.ReadFile(root, file)
 	if err != nil {

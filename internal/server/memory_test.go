@@ -17,20 +17,20 @@ func TestHeapGrowth(t *testing.T) {
 	}
 }
 
-func TestMemoryIsGivenBackAtRest(t *testing.T) {
+func TestMemoryIsReleasedWhenIdle(t *testing.T) {
 	var h heap
 	allocated := uint64(0)
 	for i, c := range []struct {
 		allocates uint64
 		want      bool
 	}{
-		{1 << 30, false}, {1 << 20, false}, {1 << 20, false}, {1 << 20, true}, // busy, then at rest
-		{1 << 20, false}, {1 << 20, false}, {1 << 20, false}, // given back
+		{1 << 30, false}, {1 << 20, false}, {1 << 20, false}, {1 << 20, true}, // busy, then idle
+		{1 << 20, false}, {1 << 20, false}, {1 << 20, false}, // already released
 		{1 << 29, false}, {0, false}, {1 << 29, false}, {0, false}, {0, false}, {0, true},
 	} {
 		allocated += c.allocates
-		h.see(100<<20, allocated)
-		if got := h.atRest(); got != c.want {
+		h.update(100<<20, allocated)
+		if got := h.shouldRelease(); got != c.want {
 			t.Errorf("look %d: %v, want %v", i, got, c.want)
 		} else if got {
 			h.released = h.allocated
@@ -91,7 +91,7 @@ func TestHeapFull(t *testing.T) {
 	const size = 256 << 20 // never touched, so it costs no real memory
 	var h heap
 	runtime.GC()
-	h.look()
+	h.sample()
 	tuner := &memoryTuner{limit: int64(h.live) + size}
 	ballast := make([]byte, size)
 	runtime.GC()
@@ -104,8 +104,8 @@ func TestHeapFull(t *testing.T) {
 	}
 }
 
-// TestGiveBackPools: what a pool keeps goes back to the system as well.
-func TestGiveBackPools(t *testing.T) {
+// TestReleaseMemoryEmptiesPools checks that releaseMemory also frees the contents of a sync.Pool.
+func TestReleaseMemoryEmptiesPools(t *testing.T) {
 	var pool sync.Pool
 	put := func() weak.Pointer[[1 << 20]byte] {
 		kept := new([1 << 20]byte)
@@ -113,9 +113,9 @@ func TestGiveBackPools(t *testing.T) {
 		return weak.Make(kept)
 	}
 	left := put()
-	giveBack()
+	releaseMemory()
 	if left.Value() != nil {
-		t.Error("the pool still has it")
+		t.Error("the pool's item was not freed")
 	}
 	runtime.KeepAlive(&pool)
 }

@@ -13,24 +13,25 @@ import (
 )
 
 const (
-	// followEvery is how often the leader reads the set: a pod that is stopped serves on for longer, see preStop in the chart.
+	// followEvery is how often the leader reads the StatefulSet. A terminating pod keeps serving for longer than this; see preStop in the
+	// Helm chart.
 	followEvery = time.Second
-	// followWord is how often a problem that lasts is worth a line of the log.
-	followWord = 10 * time.Minute
+	// warnEvery is the interval between warnings about a persistent error.
+	warnEvery = 10 * time.Minute
 )
 
 // Node is a member of the cluster.
 type Node interface {
 	Serving() bool
 	Status() raftfsm.Status
-	Release(ctx context.Context, going []string) error
+	Release(ctx context.Context, surplus []string) error
 }
 
-// Follow has members leave that the set has no pod for any more, while n leads, until ctx ends.
+// Follow removes the members that the StatefulSet no longer has pods for. It acts only while n is the leader, and runs until ctx is done.
 func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
-	var said string
+	var lastWarning string
 	var at time.Time
 	for {
 		if n.Serving() {
@@ -38,10 +39,10 @@ func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 			var moved *raftfsm.NotLeaderError
 			switch {
 			case err == nil:
-				said = ""
-			case ctx.Err() != nil, errors.As(err, &moved): // the next leader goes on
-			case err.Error() != said || time.Since(at) > followWord:
-				said, at = err.Error(), time.Now()
+				lastWarning = ""
+			case ctx.Err() != nil, errors.As(err, &moved): // the next leader continues
+			case err.Error() != lastWarning || time.Since(at) > warnEvery:
+				lastWarning, at = err.Error(), time.Now()
 				log.Warn("cannot read the StatefulSet's replica count; retrying", "statefulset", s.Namespace+"/"+s.Name, "error", err)
 			}
 		}
@@ -53,35 +54,36 @@ func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 	}
 }
 
-// follow is one look. The members come first: one that joins after the question isn't judged by its answer.
+// follow performs one check. It reads the membership before the replica count. In the other order, a member that joined after a scale-up
+// could be compared with an outdated count and removed.
 func (s *Set) follow(ctx context.Context, n Node) error {
 	st := n.Status()
-	now, err := s.ask(ctx)
+	now, err := s.fetch(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return n.Release(ctx, s.going(now, st))
+	return n.Release(ctx, s.surplusMembers(now, st))
 }
 
-// going are the members without a pod, the highest number first. Those of other sets, which may have pods of the same names elsewhere, are
-// told by their addresses.
-func (s *Set) going(now *scale, st raftfsm.Status) []string {
+// surplusMembers returns the members that no longer have a pod, highest ordinal first. It ignores members whose address is in another
+// domain, because they belong to another StatefulSet, whose pods may have the same names.
+func (s *Set) surplusMembers(now *scale, st raftfsm.Status) []string {
 	own := domain(st.Address, st.NodeID)
 	numbers := map[string]int{}
-	var going []string
+	var surplus []string
 	for _, m := range st.Members {
 		if number, ok := s.ordinal(m.NodeID); ok && now.surplus(number) && domain(m.Address, m.NodeID) == own {
 			numbers[m.NodeID] = number
-			going = append(going, m.NodeID)
+			surplus = append(surplus, m.NodeID)
 		}
 	}
-	slices.SortFunc(going, func(a, b string) int { return numbers[b] - numbers[a] })
-	return going
+	slices.SortFunc(surplus, func(a, b string) int { return numbers[b] - numbers[a] })
+	return surplus
 }
 
-// domain is what follows the pod's name in its address: the headless service and the namespace.
+// domain returns the part of a pod's host name after the pod name, which identifies the headless service and the namespace.
 func domain(address, pod string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

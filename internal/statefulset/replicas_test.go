@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// leader is a member that notes who is to go.
+// leader is a fake Node that records the members to release.
 type leader struct {
 	members []raftfsm.Member
 	going   []string
@@ -34,8 +34,9 @@ func (l *leader) Release(_ context.Context, going []string) error {
 	return nil
 }
 
-// TestGoing: who leaves is told by the set's replicas and the members' names and addresses; without a clear answer nobody is asked to.
-func TestGoing(t *testing.T) {
+// TestFollowReleasesSurplusMembers checks that the replica count and the members' names and addresses determine who leaves, and that an
+// invalid response releases no member.
+func TestFollowReleasesSurplusMembers(t *testing.T) {
 	var code int
 	var answer string
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -54,7 +55,7 @@ func TestGoing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: askTimeout}}
+	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: requestTimeout}}
 	l := &leader{}
 	for _, m := range []string{"r-0.pods.ns", "r-1.pods.ns", "r-2.pods.ns", "r-10.pods.ns", "r-9.pods.ns", "r-3.pods.other", "r-03.pods.ns", "s-7.pods.ns", "r-x.pods.ns"} {
 		id, _, _ := strings.Cut(m, ".")
@@ -68,7 +69,7 @@ func TestGoing(t *testing.T) {
 	}{
 		{200, fmt.Sprintf(set, "2"), "", []string{"told", "r-10", "r-9", "r-2"}},
 		{200, fmt.Sprintf(set, "11"), "", []string{"told"}},
-		{200, fmt.Sprintf(set, "0"), "", []string{"told"}}, // a set that is stopped
+		{200, fmt.Sprintf(set, "0"), "", []string{"told"}}, // a stopped cluster
 		{200, fmt.Sprintf(set, `3,"ordinals":{"start":1}`), "", []string{"told", "r-10", "r-9", "r-0"}},
 		{200, `{"kind":"StatefulSet","spec":{}}`, "not a StatefulSet", nil},
 		{200, `{"kind":"Scale","spec":{"replicas":1}}`, "not a StatefulSet", nil},
@@ -84,8 +85,8 @@ func TestGoing(t *testing.T) {
 	}
 }
 
-// TestSilent: whoever reads the log learns which server doesn't answer.
-func TestSilent(t *testing.T) {
+// TestErrorsNameTheAPIServer checks that the errors for a slow and for an unreachable API server include its address.
+func TestErrorsNameTheAPIServer(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	account := t.TempDir()
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
@@ -94,20 +95,20 @@ func TestSilent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: askTimeout}}
+	s := &Set{Namespace: "ns", Name: "r", api: &kubeapi.Client{Server: server.URL, Account: account, Timeout: requestTimeout}}
 	late, stop := context.WithDeadline(t.Context(), time.Now())
 	defer stop()
-	if _, err := s.ask(late); err == nil || !strings.Contains(err.Error(), server.URL+" did not respond") {
+	if _, err := s.fetch(late); err == nil || !strings.Contains(err.Error(), server.URL+" did not respond") {
 		t.Errorf("a server that is slow: %v", err)
 	}
 	server.Close()
-	if _, err := s.ask(t.Context()); err == nil || !strings.Contains(err.Error(), server.URL) || !strings.Contains(err.Error(), "refused") {
+	if _, err := s.fetch(t.Context()); err == nil || !strings.Contains(err.Error(), server.URL) || !strings.Contains(err.Error(), "refused") {
 		t.Errorf("a server that is away: %v", err)
 	}
 }
 
-// TestFind: a set is named as NAMESPACE/NAME, and found from a pod only.
-func TestFind(t *testing.T) {
+// TestFindRequiresNameAndPod checks that Find needs a name of the form NAMESPACE/NAME, and works only in a pod.
+func TestFindRequiresNameAndPod(t *testing.T) {
 	pod := func(name string) string {
 		return map[string]string{"KUBERNETES_SERVICE_HOST": "fd00::1", "KUBERNETES_SERVICE_PORT": "443"}[name]
 	}
@@ -116,7 +117,7 @@ func TestFind(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 	if !s.Late("r-3", 3) || s.Late("r-2", 3) || s.Late("other-3", 3) {
-		t.Error("others form the cluster than the first three")
+		t.Error("Late should be true only for this set's pods after the first three")
 	}
 	for _, bad := range []string{"", "r", "/r", "ns/", "ns/r/x", "ns/r?x"} {
 		if _, err := Find(bad, pod); err == nil || !strings.Contains(err.Error(), "NAMESPACE/NAME") {

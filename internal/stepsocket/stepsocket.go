@@ -65,7 +65,7 @@ type Retries struct {
 // Response is what the command prints, and its exit code.
 type Response struct {
 	Run    bool   `json:"run,omitempty"`
-	Key    string `json:"key,omitempty"` // with Run
+	Key    string `json:"key,omitempty"` // the step's idempotency key; set with Run
 	Output []byte `json:"output,omitempty"`
 	Code   int    `json:"code,omitempty"`
 	Error  string `json:"error,omitempty"`
