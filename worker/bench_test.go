@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// BenchmarkDrain is how fast a worker of 64 handlers that do nothing works a backlog off, against a real server.
+// BenchmarkDrain measures how fast a worker with 64 empty handlers completes a backlog on a real server.
 func BenchmarkDrain(b *testing.B) {
 	ctx := context.Background()
 	c := connect()

@@ -5,23 +5,28 @@ import (
 	"log/slog"
 )
 
-// calm is the program's log handler, kept from ending the process: it is called by goroutines of the worker's own.
-type calm struct{ slog.Handler }
+// recoveringHandler wraps the program's log handler and recovers from its panics. The worker logs from its own goroutines, where a panic
+// would terminate the process.
+type recoveringHandler struct{ slog.Handler }
 
-// Enabled is false where the handler panics.
-func (c calm) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
-	defer func() { _ = recover() }() // there is nobody to tell but the handler itself
+// Enabled returns false if the wrapped handler panics.
+func (c recoveringHandler) Enabled(ctx context.Context, level slog.Level) (enabled bool) {
+	defer func() { _ = recover() }() // the panic cannot be logged, because the logger itself failed
 	return c.Handler.Enabled(ctx, level)
 }
 
-// Handle drops a line over which the handler panics.
-func (c calm) Handle(ctx context.Context, r slog.Record) error {
+// Handle drops the record if the wrapped handler panics.
+func (c recoveringHandler) Handle(ctx context.Context, r slog.Record) error {
 	defer func() { _ = recover() }()
 	return c.Handler.Handle(ctx, r)
 }
 
-// WithAttrs keeps the new handler calm too.
-func (c calm) WithAttrs(attrs []slog.Attr) slog.Handler { return calm{c.Handler.WithAttrs(attrs)} }
+// WithAttrs wraps the derived handler too.
+func (c recoveringHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return recoveringHandler{c.Handler.WithAttrs(attrs)}
+}
 
-// WithGroup keeps the new handler calm too.
-func (c calm) WithGroup(name string) slog.Handler { return calm{c.Handler.WithGroup(name)} }
+// WithGroup wraps the derived handler too.
+func (c recoveringHandler) WithGroup(name string) slog.Handler {
+	return recoveringHandler{c.Handler.WithGroup(name)}
+}

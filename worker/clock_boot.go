@@ -9,22 +9,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clock goes on while the machine sleeps, as the servers do, and can't be set. A lease that ran out meanwhile is over at the wake-up. Its
-// times say something beside each other only.
+// clock is a monotonic clock that keeps running while the machine is suspended. The servers' time also keeps running, so a lease that
+// expired during the suspension must be treated as expired on wake-up. Its times are meaningful only relative to each other.
 type clock struct{}
 
-// now reads the clock. Go's own monotonic one stands still on these systems when the machine sleeps (golang/go#24595).
+// now reads the clock. On these systems, Go's own monotonic clock stops while the machine is suspended (golang/go#24595).
 func (*clock) now() time.Time {
-	id := int32(unix.CLOCK_MONOTONIC) // which goes on, on Darwin
+	id := int32(unix.CLOCK_MONOTONIC) // on Darwin, this clock includes suspended time
 	if runtime.GOOS == "linux" {
 		id = bootTime
 	}
 	var t unix.Timespec
 	if unix.ClockGettime(id, &t) != nil {
-		return time.Now() // no clock that goes on is to be had here
+		return time.Now() // this system has no clock that includes suspended time
 	}
 	return time.Unix(t.Unix())
 }
 
-// bootTime is Linux' CLOCK_BOOTTIME.
+// bootTime is CLOCK_BOOTTIME on Linux.
 const bootTime = 7

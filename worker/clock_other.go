@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// clock goes on while the machine sleeps, as the servers do, and never back. A lease that ran out meanwhile is over at the wake-up. Its
-// times say something beside each other only.
+// clock is a monotonic clock that keeps running while the machine is suspended. The servers' time also keeps running, so a lease that
+// expired during the suspension must be treated as expired on wake-up. Its times are meaningful only relative to each other.
 type clock struct {
 	mu   sync.Mutex // guards what follows
 	last time.Time
 	at   time.Time
 }
 
-// now reads the clock. It advances with Go's monotonic clock, or with the wall clock where that has gone further: then the machine may
-// have slept. If somebody has put it forward instead, leases are given up that could have been kept, which is safe.
+// now reads the clock. It advances with Go's monotonic clock or with the wall clock, whichever has advanced more, because the difference
+// may be a suspension. If the wall clock was set forward instead, the worker abandons leases that it could have kept, which is safe.
 func (c *clock) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/client/keyring"
 )
 
-// coder is the client's codec at work around all handlers and their middleware, which see payloads and results as programs made them.
+// coder applies the client's codec outside all handlers and middleware, so that they see only decoded payloads and results.
 type coder struct {
 	client.Codec
 	refusePlain bool
@@ -32,11 +32,11 @@ func (c coder) wrap(next HandlerFunc) HandlerFunc {
 		if err := next(ctx, t); err != nil {
 			return err
 		}
-		return t.broken
+		return t.resultErr
 	}
 }
 
-// decode changes back what the task came with.
+// decode decodes the task's payload and its parents' results in place.
 func (c coder) decode(ctx context.Context, t *RawTask) (err error) {
 	if t.Payload, err = c.plain(ctx, client.PayloadSubject(t.Kind), t.Payload); err != nil {
 		return fmt.Errorf("the payload can't be decoded: %w", err)
@@ -61,16 +61,17 @@ func (c coder) plain(ctx context.Context, subject string, data []byte) ([]byte, 
 	return plain, err
 }
 
-// How long a task waits for a worker that has its key: as long as it has been there, within these bounds. So a new key that reaches some
-// workers late holds nothing up for long, and tasks whose key is lost don't keep workers and servers busy.
+// A task that this worker cannot decode is snoozed for as long as its age, within these bounds. A new key that reaches some workers late
+// therefore delays tasks only briefly, and tasks whose key is lost cause little load.
 const (
 	firstKeyWait = 10 * time.Second
 	maxKeyWait   = 5 * time.Minute
 )
 
-// tellTime is how long the servers may take to record a sign of progress, which they do once a second while a task runs. It also keeps a
-// worker without the keys from going through a long queue faster than those that have them.
-const tellTime = 2 * time.Second
+// progressDelay is how long the servers may take to record a task's progress, which they do once a second while it runs. Holding an
+// undecodable task for this long also prevents a worker without the keys from going through a long queue faster than the workers that have
+// them.
+const progressDelay = 2 * time.Second
 
 // outcome classifies the error of decoding a task's payload or journal. If another worker, or this one later, may be able to decode it,
 // the task is snoozed.
@@ -89,10 +90,10 @@ func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 	return err
 }
 
-// wait puts a task back that can't be read here.
+// wait holds an undecodable task until its progress message is recorded, and then returns an error that snoozes it.
 func (c coder) wait(ctx context.Context, t *RawTask, why error) error {
-	hold := tellTime
-	if t.Timeout > 0 { // that would burn an attempt
+	hold := progressDelay
+	if t.Timeout > 0 { // a timeout would count as a failed attempt
 		hold = min(hold, t.Timeout/2)
 	}
 	select {

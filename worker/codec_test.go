@@ -51,7 +51,7 @@ func (f keyFile) connect() *client.Client {
 	return c
 }
 
-// serve runs a worker until the test ends. Its handler answers with the payload, and what it was told of its parents.
+// serve runs a worker until the test ends. Its handler returns the payload followed by the parents' results.
 func serve(t *testing.T, c *client.Client, config worker.Config, use ...worker.Middleware) {
 	t.Helper()
 	w, err := worker.New(c, config)
@@ -91,9 +91,9 @@ func result(t *testing.T, c *client.Client, id string) string {
 	return string(info.Result)
 }
 
-// TestCodec: handlers and their middleware see plain text, of parents' results too, whichever of the keys it was encrypted with, and also
-// where it wasn't; the servers see none.
-func TestCodec(t *testing.T) {
+// TestHandlersSeePlaintext checks that handlers and middleware get decoded payloads and parent results, whether encrypted with any of the
+// keys or not at all, and that results are stored encrypted.
+func TestHandlersSeePlaintext(t *testing.T) {
 	t.Parallel()
 	old, next := keyring.NewKey(time.Now()), keyring.NewKey(time.Now())
 	before, after := newKeyFile(t, old).connect(), newKeyFile(t, next, old).connect()
@@ -110,10 +110,10 @@ func TestCodec(t *testing.T) {
 	child := post(t, after, "codec", "two", client.DependsOn(parent))
 	plain := post(t, bare, "codec", "three")
 	if got := result(t, after, child); got != "two after one" {
-		t.Errorf("the child said %q", got)
+		t.Errorf("the child returned %q", got)
 	}
 	if got := result(t, after, plain); got != "three" {
-		t.Errorf("the plain task said %q", got)
+		t.Errorf("the plain task returned %q", got)
 	}
 	saw := []string{<-seen, <-seen, <-seen}
 	if slices.Sort(saw); !slices.Equal(saw, []string{"one", "three", "two"}) {
@@ -130,8 +130,9 @@ func TestCodec(t *testing.T) {
 	}
 }
 
-// TestMissingKey: a task whose key a worker lacks waits without burning an attempt, and says for which; it runs when the key is there.
-func TestMissingKey(t *testing.T) {
+// TestMissingKeySnoozesTask checks that a task whose key the worker lacks is snoozed without counting an attempt, names the key, and runs
+// once the key is added.
+func TestMissingKeySnoozesTask(t *testing.T) {
 	t.Parallel()
 	mine, theirs := keyring.NewKey(time.Now()), keyring.NewKey(time.Now())
 	file := newKeyFile(t, mine)
@@ -139,7 +140,7 @@ func TestMissingKey(t *testing.T) {
 	serve(t, file.connect(), worker.Config{Queues: map[string]int{"missing-key": 1}})
 	id := post(t, producer, "missing-key", "hello", client.MaxAttempts(1))
 	var info *client.TaskInfo
-	eventually(t, "it waits, and says for what", func() bool {
+	eventually(t, "the task is snoozed with a progress message", func() bool {
 		var err error
 		if info, err = producer.Get(t.Context(), id); err != nil {
 			t.Fatal(err)
@@ -158,9 +159,9 @@ func TestMissingKey(t *testing.T) {
 	}
 }
 
-// TestUnreadable: what somebody changed or put into another's place, and what comes without encryption where that is refused, becomes a
-// dead letter that says so. No handler sees it.
-func TestUnreadable(t *testing.T) {
+// TestUndecodableTaskIsDeadLettered checks that a payload encrypted for another kind, or an unencrypted one under RefusePlain, is
+// dead-lettered with the reason and never reaches a handler.
+func TestUndecodableTaskIsDeadLettered(t *testing.T) {
 	t.Parallel()
 	keys := newKeyFile(t, keyring.NewKey(time.Now()))
 	c, bare := keys.connect(), connect()
@@ -181,11 +182,12 @@ func TestUnreadable(t *testing.T) {
 		}
 	}
 	if got := result(t, c, post(t, c, "unreadable", "hello")); got != "hello" {
-		t.Errorf("an encrypted task said %q", got)
+		t.Errorf("an encrypted task returned %q", got)
 	}
 }
 
-// TestEncodedResultFits: a result that has no room for its encryption is refused when it is set, and one that is cut has room.
+// TestEncodedResultFits checks that SetResult refuses a result that would exceed the limit once encrypted, and that a truncated result
+// fits.
 func TestEncodedResultFits(t *testing.T) {
 	t.Parallel()
 	c := newKeyFile(t, keyring.NewKey(time.Now())).connect()

@@ -56,22 +56,22 @@ type Config struct {
 	// Task.Logger. The default is slog.Default(); use slog.New(slog.DiscardHandler) to disable logging.
 	Logger *slog.Logger
 
-	stuckAfter time.Duration // how long after its timeout a handler is stuck; stopTime where zero
-	patience   int           // see patient; 1 where zero
+	stuckAfter   time.Duration // the time after its timeout at which a handler is stuck; stopTime if zero
+	timeoutScale int           // see scaled; 1 if zero
 }
 
-// patient is how long to wait where a worker usually waits for so long. Tests of what isn't about time have more patience: their machine may be
-// busy.
-func (c *Config) patient(usual time.Duration) time.Duration {
-	return usual * time.Duration(max(c.patience, 1))
+// scaled returns an internal timeout multiplied by timeoutScale. Tests that are not about timing raise the scale, because they may run on a
+// busy machine.
+func (c *Config) scaled(usual time.Duration) time.Duration {
+	return usual * time.Duration(max(c.timeoutScale, 1))
 }
 
-// withDefaults returns the configuration with everything set, or says what is wrong with it.
+// withDefaults validates the configuration and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	if len(c.Queues) == 0 {
 		c.Queues = map[string]int{client.DefaultQueue: 1}
 	}
-	c.Queues, c.Labels = maps.Clone(c.Queues), maps.Clone(c.Labels) // the program may go on using its own
+	c.Queues, c.Labels = maps.Clone(c.Queues), maps.Clone(c.Labels) // the caller may modify its maps later
 	for name, weight := range c.Queues {
 		if name == "" {
 			return c, errors.New("worker: a queue has no name")
@@ -118,13 +118,13 @@ func (c Config) withDefaults() (Config, error) {
 		c.GracePeriod = defaultGrace
 	}
 	if c.Logger == nil {
-		c.Logger = slog.Default() //nolint:forbidigo // the program has passed none in
+		c.Logger = slog.Default() //nolint:forbidigo // the program did not provide a logger
 	}
-	c.Logger = slog.New(calm{c.Logger.Handler()}).With("worker", c.Name)
+	c.Logger = slog.New(recoveringHandler{c.Logger.Handler()}).With("worker", c.Name)
 	return c, nil
 }
 
-// checkTexts refuses what can't be sent: no server would ever see the worker.
+// checkTexts rejects invalid UTF-8. Protobuf cannot encode it, so the worker could never register.
 func (c Config) checkTexts() error {
 	texts := []string{c.Name, c.Pool}
 	for name := range c.Queues {
@@ -141,7 +141,7 @@ func (c Config) checkTexts() error {
 	return nil
 }
 
-// info is what the worker says of itself.
+// info returns the description with which the worker registers.
 func (c Config) info(kinds []string) *rowlockv1.WorkerInfo {
 	info := &rowlockv1.WorkerInfo{WorkerId: c.Name, Kinds: kinds, Pool: c.Pool, Labels: c.Labels}
 	for _, name := range sortedKeys(c.Queues) {

@@ -9,18 +9,18 @@ import (
 // confirmed its start, by responding to a heartbeat in the same message. Only the first delivery of a kind that is known to be quick
 // skips that round trip. If such a task crashes the worker, it is redelivered, and its next crashes count.
 
-// maxQuickKinds bounds the kinds that a worker remembers as quick.
+// maxQuickKinds limits the number of kinds that a worker remembers as quick.
 const maxQuickKinds = 1024
 
-// confirmations tracks which starts need the leader's confirmation. The ledger's mutex guards it.
+// confirmations tracks which starts need the leader's confirmation. It is guarded by leaseTable.mu.
 type confirmations struct {
 	quick   map[string]bool // kinds whose last handler took less than quickTask
-	unsent  []*lease        // their start is in the message that is being filled
-	pending []confirmation  // in order of sequence
+	unsent  []*lease        // leases whose start is in the message that is being built
+	pending []confirmation  // ordered by sequence number
 }
 
 type confirmation struct {
-	sequence uint64 // of the heartbeat
+	sequence uint64 // the heartbeat whose response confirms the start
 	lease    *lease
 }
 
@@ -49,31 +49,31 @@ func (l *lease) awaitConfirmation(ctx context.Context) {
 }
 
 // needsBeat reports whether the message that was just filled has a start that must be confirmed.
-func (g *ledger) needsBeat() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return len(g.confirm.unsent) > 0
+func (lt *leaseTable) needsBeat() bool {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	return len(lt.confirm.unsent) > 0
 }
 
-// confirmWith names the heartbeat that travels with the message that was just filled.
-func (g *ledger) confirmWith(sequence uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, l := range g.confirm.unsent {
-		g.confirm.pending = append(g.confirm.pending, confirmation{sequence, l})
+// confirmWith records the sequence number of the heartbeat that is sent with the message that was just filled.
+func (lt *leaseTable) confirmWith(sequence uint64) {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	for _, l := range lt.confirm.unsent {
+		lt.confirm.pending = append(lt.confirm.pending, confirmation{sequence, l})
 	}
-	g.confirm.unsent = emptied(g.confirm.unsent)
+	lt.confirm.unsent = emptied(lt.confirm.unsent)
 }
 
 // confirmed starts the handlers that were waiting for a heartbeat up to sequence.
-func (g *ledger) confirmed(sequence uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	pending := g.confirm.pending
+func (lt *leaseTable) confirmed(sequence uint64) {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	pending := lt.confirm.pending
 	for ; len(pending) > 0 && pending[0].sequence <= sequence; pending = pending[1:] {
 		pending[0].lease.unconfirmed = false
 		close(pending[0].lease.confirmed)
 		pending[0].lease = nil
 	}
-	g.confirm.pending = pending
+	lt.confirm.pending = pending
 }

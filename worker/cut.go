@@ -10,11 +10,11 @@ import (
 	"github.com/rowlock/rowlock/client/keyring"
 )
 
-// cutMark stands at the end of a result that isn't whole, so that whoever reads it knows: people, programs and dependants, of any
-// version. What was JSON isn't any more.
+// cutMark matches the suffix of a truncated result. The mark is part of the result's bytes, so that users, programs and dependent tasks of
+// any version can detect the truncation. A truncated JSON result is no longer valid JSON.
 var cutMark = regexp.MustCompile(`\n\[cut: the first \d+ of (\d+|more) bytes\]$`)
 
-// markBytes is more than the mark ever takes.
+// markBytes is an upper bound on the length of the mark.
 const markBytes = 100
 
 // SetCutResult stores the beginning of a result that exceeds ResultLimit, and marks it as truncated. total is the original size, or 0 or
@@ -27,7 +27,7 @@ func (t *RawTask) SetCutResult(beginning []byte, total int64) {
 func (t *RawTask) SetResultOrCut(result []byte) {
 	total := int64(len(result))
 	if len(result) <= ResultLimit {
-		if t.keepWithFallback(bytes.Clone(result), result, total); !errors.Is(t.broken, ErrResultTooLarge) {
+		if t.keepWithFallback(bytes.Clone(result), result, total); !errors.Is(t.resultErr, ErrResultTooLarge) {
 			return
 		}
 	}
@@ -36,22 +36,22 @@ func (t *RawTask) SetResultOrCut(result []byte) {
 
 // keepWithFallback stores a result, and a short one if servers below feature level 5 would refuse it.
 func (t *RawTask) keepWithFallback(result, beginning []byte, total int64) {
-	if t.broken = t.keep(result); t.broken != nil || len(t.result) <= MaxResultBytes {
+	if t.resultErr = t.keep(result); t.resultErr != nil || len(t.result) <= MaxResultBytes {
 		return
 	}
 	long := t.result
-	t.broken = t.keep(t.cutResult(beginning, total, MaxResultBytes))
+	t.resultErr = t.keep(t.cutResult(beginning, total, MaxResultBytes))
 	t.result, t.shortResult = long, t.result
 }
 
-// cutResult returns the beginning of a result with the mark, within limit bytes when it is encoded.
+// cutResult returns the beginning of a result followed by the mark. The encoded form fits within limit bytes.
 func (t *RawTask) cutResult(beginning []byte, total int64, limit int) []byte {
 	room := limit - markBytes
 	if t.encode != nil {
 		room -= keyring.Overhead
 	}
 	kept := beginning[:min(len(beginning), room)]
-	for i := 1; i < utf8.UTFMax && i < len(kept); i++ { // no character is cut in two
+	for i := 1; i < utf8.UTFMax && i < len(kept); i++ { // do not split a character
 		if last := kept[len(kept)-i:]; utf8.RuneStart(last[0]) {
 			if !utf8.FullRune(last) {
 				kept = kept[:len(kept)-i]

@@ -11,23 +11,24 @@ import (
 const (
 	// stopTime is how long handlers have to return after their contexts were cancelled at the end of the grace period.
 	stopTime = 5 * time.Second
-	// ackTime is how long a stopping worker waits for its outcomes to be acknowledged, and leaveTime for its goodbye.
+	// ackTime is how long a stopping worker waits for its outcomes to be acknowledged. leaveTime is how long it waits for the stream to end
+	// after its goodbye message.
 	ackTime   = 5 * time.Second
 	leaveTime = 2 * time.Second
 )
 
-// drain stops in an orderly way: it takes no more tasks, gives back what waits, lets the handlers finish within the
-// grace period, gives back what they leave, and waits until all outcomes are durable.
+// drain shuts down gracefully. It stops accepting tasks, releases prefetched tasks and lets the handlers finish within the grace period. It
+// then releases the remaining tasks and waits until all outcomes are durable.
 func (w *Worker) drain() error {
-	g := w.ledger
-	g.drain()
-	if !g.await(w.config.GracePeriod, func() bool { return g.crew.busy == 0 }) {
-		w.config.Logger.Warn("the grace period has expired; releasing running tasks", "running", g.cancelAll(ErrShutdown))
-		g.await(w.config.patient(stopTime), func() bool { return g.crew.busy == 0 })
+	lt := w.table
+	lt.drain()
+	if !lt.await(w.config.GracePeriod, func() bool { return lt.counts.busy == 0 }) {
+		w.config.Logger.Warn("the grace period has expired; releasing running tasks", "running", lt.cancelAll(ErrShutdown))
+		lt.await(w.config.scaled(stopTime), func() bool { return lt.counts.busy == 0 })
 	}
-	stuck := g.abandon()
-	g.await(w.config.patient(ackTime), func() bool { return len(g.leases) == 0 || g.cutOff })
-	open := g.snapshot().Unacknowledged
+	stuck := lt.abandon()
+	lt.await(w.config.scaled(ackTime), func() bool { return len(lt.leases) == 0 || lt.disconnected })
+	open := lt.snapshot().Unacknowledged
 	var err error
 	if stuck > 0 {
 		err = fmt.Errorf("worker: %d handlers did not return; their tasks were released", stuck)
@@ -38,81 +39,81 @@ func (w *Worker) drain() error {
 	return err
 }
 
-// drain lets no more tasks in, and gives back those that wait.
-func (g *ledger) drain() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.drained = true
-	g.giveBack()
+// drain stops accepting tasks and releases the prefetched ones.
+func (lt *leaseTable) drain() {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.drained = true
+	lt.releaseQueued()
 }
 
-// cancelAll cancels the handlers, and returns how many run.
-func (g *ledger) cancelAll(cause error) int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, l := range g.leases {
+// cancelAll cancels all handlers and returns the number that are still running.
+func (lt *leaseTable) cancelAll(cause error) int {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	for _, l := range lt.leases {
 		if l.state == leaseRunning {
 			l.cancel(cause)
 		}
 	}
-	return g.crew.busy
+	return lt.counts.busy
 }
 
-// abandon gives back the tasks whose handlers don't return, and returns how many do not.
-func (g *ledger) abandon() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, l := range g.sorted() {
+// abandon releases the tasks whose handlers have not returned, and returns the number of those handlers.
+func (lt *leaseTable) abandon() int {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	for _, l := range lt.sorted() {
 		if l.state == leaseRunning {
-			g.stats.Released++
-			g.settle(l, Outcome{Kind: Released})
+			lt.stats.Released++
+			lt.settle(l, Outcome{Kind: Released})
 		}
 	}
-	g.nudge()
-	return g.crew.busy + g.stats.Stuck
+	lt.wakeSender()
+	return lt.counts.busy + lt.stats.Stuck
 }
 
-// cut says that there will be no connection any more.
-func (g *ledger) cut() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.cutOff = true
-	g.change.Broadcast()
+// markDisconnected records that the worker will not connect again.
+func (lt *leaseTable) markDisconnected() {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.disconnected = true
+	lt.change.Broadcast()
 }
 
-// await waits until something is reached, at most for the limit. reached is called with mu held.
-func (g *ledger) await(limit time.Duration, reached func() bool) bool {
+// await waits for at most limit until reached returns true, and returns its last result. reached is called with mu held.
+func (lt *leaseTable) await(limit time.Duration, reached func() bool) bool {
 	passed := false
 	timer := time.AfterFunc(max(limit, 0), func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		lt.mu.Lock()
+		defer lt.mu.Unlock()
 		passed = true
-		g.change.Broadcast()
+		lt.change.Broadcast()
 	})
 	defer timer.Stop()
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
 	for !reached() && !passed {
-		g.change.Wait()
+		lt.change.Wait()
 	}
 	return reached()
 }
 
-// close lets the handler goroutines return that wait, and reports whether all do.
-func (g *ledger) close() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = true
-	g.work.Broadcast()
-	return g.crew.busy+g.stats.Stuck == 0
+// close makes the idle handler goroutines exit, and reports whether all goroutines were idle.
+func (lt *leaseTable) close() bool {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.closed = true
+	lt.work.Broadcast()
+	return lt.counts.busy+lt.stats.Stuck == 0
 }
 
 // ErrDrained is returned by Run when an operator has drained the Worker and all its tasks are done. Restarting the worker immediately would
 // undo the drain.
 var ErrDrained = errors.New("worker: drained by an operator")
 
-// dismiss takes in that an operator drains the worker. The servers say it again on every stream.
-func (w *Worker) dismiss() { w.told.Do(func() { close(w.drained) }) }
+// onDrain records that an operator has drained the worker. The servers repeat the request on every new stream.
+func (w *Worker) onDrain() { w.drainOnce.Do(func() { close(w.drained) }) }
 
 func (w *Worker) isDrained() bool {
 	select {
@@ -123,8 +124,8 @@ func (w *Worker) isDrained() bool {
 	}
 }
 
-// finishWhenDrained waits for an operator's word, or until the worker has done what it was started for, takes no more from then on,
-// and calls stop when all handlers have returned. It ends with ctx.
+// finishWhenDrained waits until an operator drains the worker or the worker's own stop condition is met. It then stops accepting tasks, and
+// calls stop when all handlers have returned. It returns early if ctx is done.
 func (w *Worker) finishWhenDrained(ctx context.Context, stop func()) {
 	why := "drained by an operator"
 	select {
@@ -133,21 +134,21 @@ func (w *Worker) finishWhenDrained(ctx context.Context, stop func()) {
 	case <-ctx.Done():
 		return
 	}
-	g := w.ledger
-	g.drain()
-	g.nudge()
+	lt := w.table
+	lt.drain()
+	lt.wakeSender()
 	w.config.Logger.Info("this worker accepts no new tasks and stops when its "+
-		"running tasks finish", "why", why, "running", g.snapshot().Running)
+		"running tasks finish", "why", why, "running", lt.snapshot().Running)
 	wake := context.AfterFunc(ctx, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.change.Broadcast()
+		lt.mu.Lock()
+		defer lt.mu.Unlock()
+		lt.change.Broadcast()
 	})
 	defer wake()
-	g.mu.Lock()
-	for g.crew.busy > 0 && ctx.Err() == nil {
-		g.change.Wait()
+	lt.mu.Lock()
+	for lt.counts.busy > 0 && ctx.Err() == nil {
+		lt.change.Wait()
 	}
-	g.mu.Unlock()
+	lt.mu.Unlock()
 	stop()
 }

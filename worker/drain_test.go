@@ -11,9 +11,9 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// A worker that stops lets handlers finish within the grace period, gives back what waits, and says goodbye when every
-// outcome is acknowledged.
-func TestDrain(t *testing.T) {
+// TestShutdownFinishesRunningTasks checks that a stopping worker lets handlers finish, releases prefetched tasks, and says goodbye once
+// every outcome is acknowledged.
+func TestShutdownFinishesRunningTasks(t *testing.T) {
 	f := startFake(t)
 	release := make(chan struct{})
 	prefetch := 4
@@ -28,11 +28,11 @@ func TestDrain(t *testing.T) {
 	w.stop()
 	s.await("no capacity", func(seen *seen) bool { return seen.capacity == 0 })
 	if !s.outcome(2).GetReleased() || !s.outcome(3).GetReleased() {
-		t.Errorf("tasks that wait were not given back")
+		t.Errorf("prefetched tasks were not released")
 	}
-	s.give("slow", 4) // was on its way
+	s.give("slow", 4) // already in transit
 	if !s.outcome(4).GetReleased() {
-		t.Errorf("a late task was not given back")
+		t.Errorf("a late task was not released")
 	}
 	close(release)
 	if o := s.outcome(1); o.GetReleased() || o.GetFailed() != nil {
@@ -47,8 +47,9 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// What runs on after the grace period is cancelled with ErrShutdown and given back, no attempt burnt.
-func TestDrainGrace(t *testing.T) {
+// TestShutdownReleasesTasksAfterGracePeriod checks that remaining handlers are cancelled with ErrShutdown, and that their tasks are
+// released unless they complete.
+func TestShutdownReleasesTasksAfterGracePeriod(t *testing.T) {
 	f := startFake(t)
 	cause := make(chan error, 1)
 	w := run(t, f, worker.Config{GracePeriod: 10 * time.Millisecond}, func(w *worker.Worker) {
@@ -85,12 +86,12 @@ func TestDrainGrace(t *testing.T) {
 	}
 }
 
-// A worker that can't reach a server any more stops all the same, and says what is open.
-func TestDrainCutOff(t *testing.T) {
+// TestShutdownWithoutServer checks that a disconnected worker still stops, and reports its unacknowledged outcomes.
+func TestShutdownWithoutServer(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	w := run(t, f, worker.Config{GracePeriod: -1}, func(w *worker.Worker) {
-		w.SetPatience(1)
+		w.SetTimeoutScale(1)
 		w.HandleFunc("quick", func(context.Context, *worker.RawTask) error { return nil })
 	})
 	s := f.accept(t)
@@ -104,8 +105,8 @@ func TestDrainCutOff(t *testing.T) {
 	}
 }
 
-// A worker that an operator drains gives back what waits, lets its handlers run for longer than the grace period, says
-// goodbye when every outcome is acknowledged, and tells why it stopped.
+// TestDrainedByOperator checks that a drained worker releases prefetched tasks, lets handlers run beyond the grace period, says goodbye
+// once every outcome is acknowledged, and returns ErrDrained.
 func TestDrainedByOperator(t *testing.T) {
 	f := startFake(t)
 	release := make(chan struct{})
@@ -127,7 +128,7 @@ func TestDrainedByOperator(t *testing.T) {
 	s.await("no capacity", func(seen *seen) bool { return seen.capacity == 0 })
 	s.send(&rowlockv1.WorkResponse{Drain: true})
 	if !s.outcome(2).GetReleased() {
-		t.Errorf("a task that waits was not given back")
+		t.Errorf("a prefetched task was not released")
 	}
 	close(release)
 	if o := s.outcome(1); o.GetReleased() || o.GetFailed() != nil {

@@ -10,21 +10,21 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A worker with nothing to do asks again and again whether its queues are empty: tasks are on their way to it, or a limit or a pause holds
-// them back. The pauses between double.
+// An idle worker polls until its queues are empty, because tasks may be in transit to it or held back by a limit or a pause. The interval
+// doubles within these bounds.
 const (
 	firstEmptyPause = 20 * time.Millisecond
 	maxEmptyPause   = time.Second
 )
 
-// finishWhenEmpty ends the worker when it runs nothing and no task is pending that it could take.
+// finishWhenEmpty stops the worker when it is idle and no task that it could run is pending.
 func (w *Worker) finishWhenEmpty(ctx context.Context) {
 	select {
 	case <-w.ready:
 	case <-ctx.Done():
 		return
 	}
-	for pause := firstEmptyPause; w.ledger.awaitIdle(ctx); pause = min(2*pause, maxEmptyPause) {
+	for pause := firstEmptyPause; w.table.awaitIdle(ctx); pause = min(2*pause, maxEmptyPause) {
 		empty, err := w.isEmpty(ctx)
 		switch {
 		case empty:
@@ -40,16 +40,16 @@ func (w *Worker) finishWhenEmpty(ctx context.Context) {
 	}
 }
 
-// errNoBacklog is for servers of an earlier version.
+// errNoBacklog means that the server is too old to report whether the worker has a backlog.
 var errNoBacklog = errors.New("the server runs an older version that does not report it")
 
-// isEmpty asks the servers. A task that is on its way to this worker counts as one that it runs.
+// isEmpty asks the servers whether the worker has no pending or running tasks. A task that is in transit to the worker counts as running.
 func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTime)
 	defer cancel()
 	resp, err := w.service.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: strconv.FormatUint(w.session.Load(), 10)})
 	switch {
-	case errors.Is(err, client.ErrNotFound): // it is about to have a new session
+	case errors.Is(err, client.ErrNotFound): // the session has expired, and the worker will open a new one
 		return false, nil
 	case err != nil:
 		return false, err
@@ -59,19 +59,19 @@ func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0, nil
 }
 
-// awaitIdle waits until the worker holds no lease; false: ctx is done.
-func (g *ledger) awaitIdle(ctx context.Context) bool {
+// awaitIdle waits until the worker holds no leases. It returns false if ctx is done.
+func (lt *leaseTable) awaitIdle(ctx context.Context) bool {
 	wake := context.AfterFunc(ctx, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.change.Broadcast()
+		lt.mu.Lock()
+		defer lt.mu.Unlock()
+		lt.change.Broadcast()
 	})
 	defer wake()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.watched = true
-	for len(g.leases)+g.crew.busy > 0 && ctx.Err() == nil {
-		g.change.Wait()
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.watched = true
+	for len(lt.leases)+lt.counts.busy > 0 && ctx.Err() == nil {
+		lt.change.Wait()
 	}
 	return ctx.Err() == nil
 }

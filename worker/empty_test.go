@@ -26,14 +26,14 @@ func enqueue(t *testing.T, c *client.Client, queue, kind string, n int) {
 	}
 }
 
-// runOut runs a worker that ends by itself, and returns how many tasks it ran.
+// runOut runs a worker until it stops by itself, and returns the number of tasks that it ran.
 func runOut(t *testing.T, c *client.Client, config worker.Config, handler worker.HandlerFunc) int {
 	t.Helper()
 	w, err := worker.New(c, config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.SetPatience(patient)
+	w.SetTimeoutScale(testTimeoutScale)
 	var ran atomic.Int64
 	w.HandleFunc("work", func(ctx context.Context, t *worker.RawTask) error {
 		ran.Add(1)
@@ -56,8 +56,8 @@ func pending(t *testing.T, c *client.Client, queue string) int {
 	return int(q.Pending)
 }
 
-// A worker that ends when its queues are empty does all that it could, of all queues that its pattern stands for, and waits neither for
-// tasks of other kinds nor for retries. What a limit holds back, it waits for.
+// TestUntilEmpty checks that the worker runs all its tasks in every queue that matches its pattern, including tasks that a limit holds
+// back. It must not wait for retries or for tasks of other kinds.
 func TestUntilEmpty(t *testing.T) {
 	c := connect()
 	enqueue(t, c, "empty-1", "work", 20)
@@ -78,7 +78,7 @@ func TestUntilEmpty(t *testing.T) {
 	}
 }
 
-// A worker that ends after so many tasks runs no more than these, whatever it held, and gives the rest back unburnt.
+// TestMaxTasks checks that the worker runs exactly MaxTasks tasks, and releases its prefetched tasks without counting attempts.
 func TestMaxTasks(t *testing.T) {
 	c := connect()
 	enqueue(t, c, "most", "work", 50)
@@ -88,16 +88,16 @@ func TestMaxTasks(t *testing.T) {
 	}
 	left := runOut(t, c, worker.Config{Queues: map[string]int{"most": 1}, MaxTasks: 100, UntilEmpty: true}, func(_ context.Context, task *worker.RawTask) error {
 		if task.Attempt != 1 {
-			t.Errorf("attempt %d of a task that was given back", task.Attempt)
+			t.Errorf("got attempt %d for a released task, want 1", task.Attempt)
 		}
 		return nil
 	})
 	if left != 43 {
-		t.Errorf("the next one ran %d", left)
+		t.Errorf("the next worker ran %d tasks, want 43", left)
 	}
 }
 
-// One worker runs no more tasks of a queue at once than it is to.
+// TestMaxRunning checks that a worker respects its concurrency limit for each queue.
 func TestMaxRunning(t *testing.T) {
 	c := connect()
 	enqueue(t, c, "few-1", "work", 10)
@@ -121,14 +121,14 @@ func TestMaxRunning(t *testing.T) {
 	})
 }
 
-// Limits that can't be meant are refused.
-func TestLimitsOfWorkers(t *testing.T) {
+// TestInvalidLimitsAreRefused checks the validation of MaxTasks and MaxRunning.
+func TestInvalidLimitsAreRefused(t *testing.T) {
 	for _, config := range []worker.Config{
 		{MaxTasks: -1}, {MaxRunning: map[string]int{"mail": 1}},
 		{Queues: map[string]int{"mail": 1}, MaxRunning: map[string]int{"mail": 0}},
 	} {
 		if _, err := worker.New(connect(), config); err == nil {
-			t.Errorf("%+v is taken", config)
+			t.Errorf("%+v was accepted, want an error", config)
 		}
 	}
 }

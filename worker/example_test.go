@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// A program that works: SIGTERM ends it in an orderly way.
+// This worker shuts down gracefully on SIGTERM.
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -30,7 +30,7 @@ func Example() {
 	}
 	worker.Handle(w, func(_ context.Context, t *worker.Task[SendEmail]) error {
 		fmt.Println("sending to", t.Args.To)
-		stop() // this example has seen enough
+		stop() // end the example after one task
 		return nil
 	})
 	if _, err := c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Queue("mail")); err != nil {
@@ -43,7 +43,7 @@ func Example() {
 	// Output: sending to ada@example.com
 }
 
-// A handler has typed arguments, and may leave a result.
+// A handler has typed arguments, and can set a result.
 func ExampleHandle() {
 	ctx := context.Background()
 	c := connect()
@@ -72,7 +72,7 @@ func ExampleHandle() {
 	// Output: completed {"message_id":"1@example.com"}
 }
 
-// A handler of any kind gets the payload as it is.
+// A handler for AnyKind receives the raw payload of every kind.
 func ExampleWorker_HandleFunc() {
 	ctx := context.Background()
 	c := connect()
@@ -169,7 +169,7 @@ func ExamplePermanent() {
 	// Output: dead_letter failed no such mailbox
 }
 
-// A snoozed task comes back later, and no attempt is burnt.
+// A snoozed task runs again later, without counting an attempt.
 func ExampleSnooze() {
 	ctx := context.Background()
 	c := connect()
@@ -202,7 +202,7 @@ func ExampleSnooze() {
 	// Output: "call 3, attempt 1"
 }
 
-// A long task says how far it is.
+// A long task can report its progress.
 func ExampleRawTask_Progress() {
 	ctx := context.Background()
 	c := connect()
@@ -240,8 +240,8 @@ func ExampleRawTask_Progress() {
 	// Output: 40 two of five parts sent
 }
 
-// The fencing token grows with every lease. A store that refuses smaller ones is safe from a handler that has lost its
-// lease and doesn't know.
+// The fencing token increases with every lease. A store that rejects smaller tokens is protected from a handler that has unknowingly lost
+// its lease.
 func ExampleRawTask_Fence() {
 	ctx := context.Background()
 	c := connect()
@@ -251,7 +251,7 @@ func ExampleRawTask_Fence() {
 		fmt.Println(err)
 		return
 	}
-	highest := uint64(0) // of a row in a database, say
+	highest := uint64(0) // typically stored with a database row
 	worker.Handle(w, func(_ context.Context, t *worker.Task[SendEmail]) error {
 		if t.Fence() < highest {
 			return worker.Permanent(errors.New("a newer attempt was here"))
@@ -280,7 +280,7 @@ func ExampleRawTask_Fence() {
 	// Output: the second lease has a larger token: true
 }
 
-// Middleware wraps all handlers: for logs, metrics, traces.
+// Middleware wraps all handlers, for example to add logs, metrics or traces.
 func ExampleWorker_Use() {
 	ctx := context.Background()
 	c := connect()
@@ -315,8 +315,8 @@ func ExampleWorker_Use() {
 	// send_email ended with <nil>
 }
 
-// A worker that stops lets its handlers finish. What takes longer than the grace period is given back: the task is
-// pending again, and no attempt is burnt.
+// A stopping worker lets its handlers finish. A task that outlasts the grace period is released: it becomes pending again, without counting
+// an attempt.
 func ExampleWorker_Run_drain() {
 	ctx := context.Background()
 	c := connect()
@@ -395,7 +395,7 @@ func Example_cancellation() {
 	// cancelled
 }
 
-// Tasks with a higher priority come first.
+// Tasks with a higher priority run first.
 func Example_priority() {
 	ctx := context.Background()
 	c := connect()

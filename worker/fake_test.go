@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// fakeServer is a server for faults of the network: a test plays its part, stream by stream.
+// fakeServer simulates network faults. The test scripts the server's side of each stream.
 type fakeServer struct {
 	rowlockv1.UnimplementedWorkerServiceServer
 	addr    string
@@ -23,7 +23,7 @@ type fakeServer struct {
 	streams chan *fakeStream
 }
 
-// fakeStream is the server's side of one stream. What the worker sends is gathered in seen.
+// fakeStream is the server's side of one stream. It records the worker's messages in seen.
 type fakeStream struct {
 	t      *testing.T
 	hello  *rowlockv1.Hello
@@ -33,14 +33,14 @@ type fakeStream struct {
 	mu     sync.Mutex // guards what follows
 	change chan struct{}
 	seen   seen
-	mute   bool // heartbeats get no answer
+	mute   bool // heartbeats get no response
 	ttl    time.Duration
 }
 
-// seen is what a worker sent on a stream.
+// seen records what a worker sent on a stream.
 type seen struct {
 	outcomes map[uint64]*rowlockv1.Outcome // by token
-	order    []uint64                      // of the outcomes
+	order    []uint64                      // the tokens of the outcomes, in arrival order
 	started  map[uint64]bool
 	progress map[uint64]*rowlockv1.LeaseProgress
 	capacity int
@@ -71,7 +71,7 @@ func startFake(t *testing.T) *fakeServer {
 	return f
 }
 
-// Work hands the stream to the test, and gathers what comes.
+// Work passes the stream to the test, and records the worker's messages.
 func (f *fakeServer) Work(stream rowlockv1.WorkerService_WorkServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -154,13 +154,13 @@ func (f *fakeServer) accept(t *testing.T) *fakeStream {
 	}
 }
 
-// welcome answers the worker's Hello.
+// welcome responds to the worker's Hello.
 func (s *fakeStream) welcome(session uint64, ttl time.Duration, fresh bool) {
 	s.t.Helper()
 	s.send(&rowlockv1.WorkResponse{Welcome: &rowlockv1.Welcome{SessionId: session, TtlSeconds: ttl.Seconds(), Fresh: fresh}})
 }
 
-// send sends under the mutex: the answers to heartbeats come from another goroutine.
+// send holds the mutex while sending, because another goroutine sends the responses to heartbeats.
 func (s *fakeStream) send(m *rowlockv1.WorkResponse) {
 	s.t.Helper()
 	s.mu.Lock()
@@ -170,7 +170,7 @@ func (s *fakeStream) send(m *rowlockv1.WorkResponse) {
 	}
 }
 
-// give hands out tasks of a kind, with these tokens.
+// give leases one task of the given kind for each token.
 func (s *fakeStream) give(kind string, tokens ...uint64) {
 	s.t.Helper()
 	m := &rowlockv1.WorkResponse{}
@@ -183,14 +183,14 @@ func (s *fakeStream) give(kind string, tokens ...uint64) {
 	s.send(m)
 }
 
-// silence lets heartbeats go without an answer.
+// silence stops responding to heartbeats.
 func (s *fakeStream) silence() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mute = true
 }
 
-// await waits until what was seen fulfils a condition.
+// await waits until the recorded messages satisfy a condition.
 func (s *fakeStream) await(what string, condition func(seen *seen) bool) {
 	s.t.Helper()
 	deadline := time.After(time.Minute)
@@ -204,12 +204,12 @@ func (s *fakeStream) await(what string, condition func(seen *seen) bool) {
 		select {
 		case <-s.change:
 		case <-deadline:
-			s.t.Fatalf("did not come to pass: %s", what)
+			s.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// outcome waits for the outcome under a token.
+// outcome waits for the outcome of the lease with the given token.
 func (s *fakeStream) outcome(token uint64) *rowlockv1.Outcome {
 	s.t.Helper()
 	var o *rowlockv1.Outcome
@@ -226,7 +226,7 @@ func (s *fakeStream) ack(tokens ...uint64) {
 	s.send(&rowlockv1.WorkResponse{Acked: tokens})
 }
 
-// running is a worker that runs.
+// running is a worker that run has started.
 type running struct {
 	*worker.Worker
 	stop   func()
@@ -234,10 +234,10 @@ type running struct {
 	begun  sync.Map // tokens of the tasks whose handlers have begun
 }
 
-// patient is how many times as long as usual the tests' workers wait: none of them gives up only because the machine stood still for a while.
-const patient = 12
+// testTimeoutScale multiplies the timeouts of the tests' workers, so that a stalled test machine does not cause failures.
+const testTimeoutScale = 12
 
-// run starts a worker, whose handlers the test has registered, and stops it when the test ends.
+// run creates a worker, lets register add its handlers, and runs it until the test ends.
 func run(t *testing.T, f *fakeServer, config worker.Config, register func(*worker.Worker), more ...string) *running {
 	t.Helper()
 	c, err := client.New(client.Config{Addrs: append([]string{f.addr}, more...)})
@@ -248,7 +248,7 @@ func run(t *testing.T, f *fakeServer, config worker.Config, register func(*worke
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.SetPatience(patient)
+	w.SetTimeoutScale(testTimeoutScale)
 	register(w)
 	ctx, stop := context.WithCancel(context.Background())
 	r := &running{Worker: w, stop: stop, result: make(chan error, 1)}
@@ -273,18 +273,18 @@ func run(t *testing.T, f *fakeServer, config worker.Config, register func(*worke
 	return r
 }
 
-// receive returns the next value of a channel, for which it waits for at most a minute.
+// receive returns the next value from a channel. It fails the test after a minute.
 func receive[T any](t *testing.T, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
 	case <-time.After(time.Minute):
-		t.Fatalf("no %T came within a minute", v)
+		t.Fatalf("received no %T within a minute", v)
 	}
 	return v
 }
 
-// awaitBegun waits until handlers run, and the server knows: what is revoked before never gets to a handler.
+// awaitBegun waits until the handlers are running and the server knows it. A lease that is revoked earlier never reaches a handler.
 func (r *running) awaitBegun(s *fakeStream, tokens ...uint64) {
 	s.t.Helper()
 	for _, token := range tokens {

@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// flakyProxy passes connections on to a server, and cuts all of them again and again.
+// flakyProxy forwards connections to a server, and repeatedly closes all of them.
 type flakyProxy struct {
 	listener net.Listener
 	server   string
@@ -64,14 +64,14 @@ func (p *flakyProxy) accept() {
 	}
 }
 
-// pass ends both connections when one ends.
+// pass copies data in one direction, and closes both connections when it ends.
 func (p *flakyProxy) pass(from, to net.Conn) {
 	_, _ = io.Copy(to, from)
 	from.Close()
 	to.Close()
 }
 
-// cut lets connections live for 20 to 120 ms, and little by little for longer: on a busy machine nothing passes in so short a time.
+// cut closes the connections every 20 to 120 ms. The interval grows slowly, so that the test also makes progress on a busy machine.
 func (p *flakyProxy) cut() {
 	for begin := time.Now(); ; {
 		select {
@@ -92,8 +92,7 @@ func (p *flakyProxy) cutAll() {
 	clear(p.conns)
 }
 
-// Through a network that breaks all the time, every task that was enqueued is there once and is completed, and what a
-// handler did counts once.
+// TestFlakyNetwork checks that every task is enqueued and completed exactly once while connections keep breaking.
 func TestFlakyNetwork(t *testing.T) {
 	addr, err := server.Addr()
 	if err != nil {
@@ -104,7 +103,7 @@ func TestFlakyNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	name := fmt.Sprint("flaky-", time.Now().UnixNano()) // a new one each time that the test runs
+	name := fmt.Sprint("flaky-", time.Now().UnixNano()) // unique for each run of the test
 	w, err := worker.New(c, worker.Config{Queues: map[string]int{name: 1}})
 	if err != nil {
 		t.Fatal(err)

@@ -52,7 +52,7 @@ func (w *Worker) HandleFunc(kind string, handler HandlerFunc) {
 	w.handlers[kind] = handler
 }
 
-// check refuses kinds that can't be sent.
+// check returns an error if there are no handlers, or if a kind is not valid UTF-8 and so cannot be sent.
 func (h handlers) check() error {
 	if len(h) == 0 {
 		return errors.New("worker: no handlers")
@@ -68,10 +68,10 @@ func (h handlers) check() error {
 // Use wraps all handlers in middleware. The first is the outermost. Use must not be called after Run.
 func (w *Worker) Use(middleware ...Middleware) { w.middleware = append(w.middleware, middleware...) }
 
-// handlers by kind.
+// handlers maps kinds to their handlers.
 type handlers map[string]HandlerFunc
 
-// kinds is what the servers may send: nothing means anything.
+// kinds returns the kinds that the servers may send. It returns nil, meaning all kinds, if there is a fallback handler.
 func (h handlers) kinds() []string {
 	if _, ok := h[AnyKind]; ok {
 		return nil
@@ -114,7 +114,7 @@ func Try(ctx context.Context, handler HandlerFunc, t *RawTask, progress func(per
 	return try(ctx, handler, t)
 }
 
-// progressFunc is a sink.
+// progressFunc adapts a function to the sink interface.
 type progressFunc func(percent int, message string)
 
-func (f progressFunc) note(percent int, message string) { f(percent, message) }
+func (f progressFunc) reportProgress(percent int, message string) { f(percent, message) }

@@ -6,20 +6,23 @@ import (
 	"time"
 )
 
-// heart counts the session's time to live. It counts from the sending of the last heartbeat that was answered, so that
-// the worker gives its leases up before the servers do, whatever the way of the answer took. All times are the clock's.
-type heart struct {
+// sessionDeadline schedules heartbeats and tracks when the worker's session expires.
+//
+// A handler must be cancelled before the servers can lease its task to another worker. The deadline is therefore measured from when the
+// last acknowledged heartbeat was sent. The leader measures from when it received that heartbeat, so the worker's deadline is the earlier
+// one, however long the response took. All times come from clock.
+type sessionDeadline struct {
 	clock clock
 
-	mu       sync.Mutex // guards what follows
-	ttl      time.Duration
-	deadline time.Time // zero: no session, or it has passed
-	sequence uint64
-	sent     []beat // not answered
-	last     time.Time
-	heard    time.Time // when the last message came on the stream
-	list     bool      // the servers want the list of leases,
-	hurry    bool      // and at once
+	mu         sync.Mutex // guards what follows
+	ttl        time.Duration
+	expiresAt  time.Time // zero if there is no session or it has expired
+	sequence   uint64
+	sent       []beat // heartbeats that have not been acknowledged
+	last       time.Time
+	receivedAt time.Time // when the last message arrived on the stream
+	wantList   bool      // the servers have requested the list of leases
+	sendNow    bool      // send the next heartbeat immediately
 }
 
 type beat struct {
@@ -29,30 +32,31 @@ type beat struct {
 	extra    bool
 }
 
-// welcome begins or goes on with a session, by a Hello that was sent at the time.
-func (h *heart) welcome(sent time.Time, ttl time.Duration) {
+// welcome starts or resumes a session. sent is the time at which the Hello was sent.
+func (h *sessionDeadline) welcome(sent time.Time, ttl time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ttl, h.deadline, h.last, h.heard = ttl, sent.Add(ttl), sent, sent
-	h.sent, h.list, h.hurry = h.sent[:0], false, false
+	h.ttl, h.expiresAt, h.last, h.receivedAt = ttl, sent.Add(ttl), sent, sent
+	h.sent, h.wantList, h.sendNow = h.sent[:0], false, false
 }
 
-// due reports whether a beat is to be sent now, and takes it as sent.
-func (h *heart) due(now time.Time) (sequence uint64, list, due bool) {
+// due reports whether a heartbeat must be sent now. If so, it records the heartbeat as sent.
+func (h *sessionDeadline) due(now time.Time) (sequence uint64, list, due bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ttl == 0 || (now.Sub(h.last) < h.interval() && !h.hurry) {
+	if h.ttl == 0 || (now.Sub(h.last) < h.interval() && !h.sendNow) {
 		return 0, false, false
 	}
 	h.sequence++
-	list = h.list
+	list = h.wantList
 	h.sent = append(h.sent, beat{sequence: h.sequence, at: now, list: list})
-	h.last, h.list, h.hurry = now, false, false
+	h.last, h.wantList, h.sendNow = now, false, false
 	return h.sequence, list, true
 }
 
-// extra returns the sequence of a beat outside the schedule. These can be frequent, so they never cause the list to be sent.
-func (h *heart) extra(now time.Time) uint64 {
+// extra records a heartbeat outside the schedule and returns its sequence number. Extra heartbeats can be frequent, so they never cause the
+// list of leases to be sent.
+func (h *sessionDeadline) extra(now time.Time) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sequence++
@@ -60,43 +64,43 @@ func (h *heart) extra(now time.Time) uint64 {
 	return h.sequence
 }
 
-// hear takes in that a message came, whatever it says.
-func (h *heart) hear(now time.Time) {
+// received records that a message of any kind has arrived.
+func (h *sessionDeadline) received(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.heard = now
+	h.receivedAt = now
 }
 
-// overdue reports whether the answer to a beat is missing for so long that another server should be tried. One from which other messages
-// come is busy, and has twice the time.
-func (h *heart) overdue(now time.Time) bool {
+// overdue reports whether a heartbeat has been unacknowledged for so long that the worker should try another server. A server that still
+// sends other messages is only busy, and gets twice as long.
+func (h *sessionDeadline) overdue(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.sent) == 0 {
 		return false
 	}
 	since, limit := now.Sub(h.sent[0].at), h.ttl/3
-	return since > 2*limit || since > limit && now.Sub(h.heard) > limit
+	return since > 2*limit || since > limit && now.Sub(h.receivedAt) > limit
 }
 
-// interval is the time between beats; at least three must go into a time to live. ttl is set once there is a session.
-func (h *heart) interval() time.Duration { return h.ttl / 4 }
+// interval returns the time between heartbeats. At least three must fit into the TTL. ttl is set once there is a session.
+func (h *sessionDeadline) interval() time.Duration { return h.ttl / 4 }
 
-// step is how often to look whether a beat is due.
-func (h *heart) step() time.Duration {
+// step returns how often to check whether a heartbeat is due.
+func (h *sessionDeadline) step() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return max(h.interval()/4, time.Millisecond)
 }
 
-// answered takes in the answer to a beat.
-func (h *heart) answered(sequence uint64, wantList bool) {
+// acknowledge records the response to all heartbeats up to sequence, and extends the deadline.
+func (h *sessionDeadline) acknowledge(sequence uint64, wantList bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n, extras, listed := 0, 0, false
 	for n < len(h.sent) && h.sent[n].sequence <= sequence {
-		if d := h.sent[n].at.Add(h.ttl); d.After(h.deadline) {
-			h.deadline = d
+		if d := h.sent[n].at.Add(h.ttl); d.After(h.expiresAt) {
+			h.expiresAt = d
 		}
 		if h.sent[n].extra {
 			extras++
@@ -109,62 +113,63 @@ func (h *heart) answered(sequence uint64, wantList bool) {
 	if n > 0 && extras == n {
 		return
 	}
-	h.list = h.list || wantList
-	h.hurry = h.hurry || (wantList && !listed) // who has just got the list gets the next one with the next beat
+	h.wantList = h.wantList || wantList
+	h.sendNow = h.sendNow || (wantList && !listed) // if this heartbeat had the list, wait for the next one
 }
 
-// end is when the session's time to live passes.
-func (h *heart) end() (at time.Time, ok bool) {
+// end returns the time at which the session expires. It returns false if there is no live session.
+func (h *sessionDeadline) end() (at time.Time, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.deadline, !h.deadline.IsZero()
+	return h.expiresAt, !h.expiresAt.IsZero()
 }
 
-// expired reports once that the time to live has passed.
-func (h *heart) expired(now time.Time) bool {
+// expired reports whether the session has expired. It returns true only once per expiry.
+func (h *sessionDeadline) expired(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.deadline.IsZero() || now.Before(h.deadline) {
+	if h.expiresAt.IsZero() || now.Before(h.expiresAt) {
 		return false
 	}
-	h.deadline = time.Time{}
+	h.expiresAt = time.Time{}
 	return true
 }
 
-// glance is how often the ledger is looked at for tasks that wait too long and outcomes that are to be sent again.
-const glance = 500 * time.Millisecond
+// checkInterval is how often the lease table is checked for tasks that have waited too long and for outcomes to resend.
+const checkInterval = 500 * time.Millisecond
 
-// watch reminds the sender of heartbeats, and gives up a stream on which they aren't answered: the sender can't, as it may
-// be blocked.
+// watch wakes the sender for heartbeats, and cancels the stream if they are not acknowledged. The sender cannot detect that itself, because
+// it may be blocked in Send.
 func (k *link) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	ticker := time.NewTicker(k.heart.step())
+	ticker := time.NewTicker(k.deadline.step())
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			if k.heart.overdue(k.heart.clock.now()) {
-				cancel(errNoAnswer)
+			if k.deadline.overdue(k.deadline.clock.now()) {
+				cancel(errNoResponse)
 				return
 			}
-			k.ledger.nudge()
+			k.table.wakeSender()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// checkLeases gives the leases up if the session's time to live has passed, and returns the time.
+// checkLeases abandons the leases if the session has expired. It returns the clock's current time.
 func (w *Worker) checkLeases() time.Time {
-	now := w.heart.clock.now()
-	if w.heart.expired(now) {
-		w.ledger.expire()
+	now := w.deadline.clock.now()
+	if w.deadline.expired(now) {
+		w.table.expire()
 	}
 	return now
 }
 
-// pulse watches the session's time to live, connected or not, and relieves a worker whose handlers are all busy.
-func (w *Worker) pulse(ctx context.Context) {
-	timer := time.NewTimer(glance)
+// monitorSession enforces the session deadline, whether or not the worker is connected. It also releases prefetched tasks that have waited
+// too long because all handlers are busy.
+func (w *Worker) monitorSession(ctx context.Context) {
+	timer := time.NewTimer(checkInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -174,10 +179,10 @@ func (w *Worker) pulse(ctx context.Context) {
 			return
 		}
 		now := w.checkLeases()
-		w.ledger.relieve(time.Now(), w.config.patient(stalled))
-		w.ledger.nudge()
-		pause := glance
-		if at, ok := w.heart.end(); ok {
+		w.table.releaseIfStalled(time.Now(), w.config.scaled(stalled))
+		w.table.wakeSender()
+		pause := checkInterval
+		if at, ok := w.deadline.end(); ok {
 			pause = min(pause, max(at.Sub(now), 0))
 		}
 		timer.Reset(pause)

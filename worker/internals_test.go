@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// The ring is a queue.
+// TestFIFO compares the ring buffer with a slice.
 func TestFIFO(t *testing.T) {
 	var q fifo
 	var model []*lease
@@ -37,7 +37,7 @@ func TestFIFO(t *testing.T) {
 	}
 }
 
-// A worker is back soon after a group has its next leader, and doesn't press one that is gone for long.
+// TestReconnectPause checks that a worker reconnects quickly during an election, and backs off during a long outage.
 func TestReconnectPause(t *testing.T) {
 	var gone time.Duration
 	for attempt := range 100 {
@@ -52,9 +52,10 @@ func TestReconnectPause(t *testing.T) {
 	}
 }
 
-// Quick handlers get a prefetch of what they finish in 20 ms, slow ones none; one slow task takes it away.
-func TestPace(t *testing.T) {
-	settle := func(p *pace, took time.Duration) int {
+// TestPrefetchAdaptsToHandlerSpeed checks that fast handlers get 20 ms of work prefetched, that slow handlers get none, and that one slow
+// task disables prefetching.
+func TestPrefetchAdaptsToHandlerSpeed(t *testing.T) {
+	settle := func(p *prefetchTuner, took time.Duration) int {
 		for range 200 {
 			p.observe(took)
 		}
@@ -67,9 +68,9 @@ func TestPace(t *testing.T) {
 	}{
 		{0, 64, 4032}, {time.Microsecond, 64, 4032}, {time.Millisecond, 16, 320}, {4 * time.Millisecond, 1, 5}, {6 * time.Millisecond, 64, 0},
 	} {
-		p := &pace{concurrency: row.concurrency}
+		p := &prefetchTuner{concurrency: row.concurrency}
 		if p.prefetch() != 0 {
-			t.Error("a prefetch before anything is known")
+			t.Error("got a prefetch before the first task, want 0")
 		}
 		if got := settle(p, row.took); got != row.want {
 			t.Errorf("%v at concurrency %d: %d, want %d", row.took, row.concurrency, got, row.want)
@@ -80,13 +81,13 @@ func TestPace(t *testing.T) {
 		}
 	}
 	fixed := 7
-	p := &pace{concurrency: 1, fixed: &fixed}
+	p := &prefetchTuner{concurrency: 1, fixed: &fixed}
 	if settle(p, time.Minute) != 7 {
-		t.Error("a fixed prefetch is not")
+		t.Error("a fixed prefetch changed")
 	}
 }
 
-// The digest is the one that docs/api/lease-digest.md writes down.
+// TestLeaseDigest checks the values in docs/api/lease-digest.md.
 func TestLeaseDigest(t *testing.T) {
 	for token, want := range map[uint64]uint64{
 		0: 0, 1: 0xb456bcfc34c2cb2c, 2: 0x3abf2a20650683e7, 1_000_000: 0x443b192cac3fa823,
@@ -97,67 +98,67 @@ func TestLeaseDigest(t *testing.T) {
 	}
 }
 
-// The time to live counts from sending, whatever the way of the answer takes.
-func TestHeart(t *testing.T) {
+// TestSessionDeadlineCountsFromSending checks that the TTL starts when a heartbeat is sent, however long its response takes.
+func TestSessionDeadlineCountsFromSending(t *testing.T) {
 	start := time.Now()
 	at := func(d time.Duration) time.Time { return start.Add(d) }
-	var h heart
+	var h sessionDeadline
 	if _, ok := h.end(); ok || h.expired(at(time.Hour)) {
 		t.Error("there is a session before the welcome")
 	}
 	h.welcome(at(0), 12*time.Second)
 	if _, _, due := h.due(at(2 * time.Second)); due {
-		t.Error("a beat too early")
+		t.Error("a heartbeat is due too early")
 	}
 	first, _, due := h.due(at(3 * time.Second))
 	if !due {
-		t.Error("no beat after a quarter of the time to live")
+		t.Error("no heartbeat is due after a quarter of the TTL")
 	}
 	if h.overdue(at(6*time.Second)) || !h.overdue(at(8*time.Second)) {
-		t.Error("a third of the time to live is how long an answer may take")
+		t.Error("a response should be overdue after a third of the TTL")
 	}
 	second, _, _ := h.due(at(6 * time.Second))
-	h.answered(first, false)
+	h.acknowledge(first, false)
 	if end, _ := h.end(); !end.Equal(at(15 * time.Second)) {
 		t.Errorf("ends at %v, want 12 s after the beat that was answered", end.Sub(start))
 	}
-	h.answered(second, true)
+	h.acknowledge(second, true)
 	if end, _ := h.end(); !end.Equal(at(18 * time.Second)) {
 		t.Errorf("ends at %v, want 12 s after the second beat", end.Sub(start))
 	}
 	if _, list, due := h.due(at(6 * time.Second)); !due || !list {
 		t.Error("the list isn't sent at once")
 	}
-	h.answered(3, true)
+	h.acknowledge(3, true)
 	if _, _, due := h.due(at(7 * time.Second)); due {
-		t.Error("who wants the list again and again gets it at once")
+		t.Error("a repeated request for the list caused an immediate heartbeat")
 	}
 	if h.expired(at(17 * time.Second)) {
 		t.Error("expired too early")
 	}
 	if !h.expired(at(18*time.Second)) || h.expired(at(19*time.Second)) {
-		t.Error("expiry must be told once")
+		t.Error("expired should return true exactly once")
 	}
 }
 
-// Tasks that wait while all handlers are busy are given back, so that they can run elsewhere.
-func TestRelieve(t *testing.T) {
-	g := newTestLedger(2)
+// TestStalledPrefetchIsReleased checks that tasks that wait while all handlers are busy are released, so that they can run elsewhere.
+func TestStalledPrefetchIsReleased(t *testing.T) {
+	lt := newTestTable(2)
 	now := time.Now()
-	g.receive(leased(1, 2, 3), now)
-	g.take(nil)
-	g.relieve(now.Add(time.Hour), stalled)
-	if g.queue.len() != 2 {
-		t.Fatal("given back though a handler is free")
+	lt.receive(leased(1, 2, 3), now)
+	lt.take(nil)
+	lt.releaseIfStalled(now.Add(time.Hour), stalled)
+	if lt.queue.len() != 2 {
+		t.Fatal("tasks were released although a handler is free")
 	}
-	g.take(nil)
-	g.relieve(now.Add(stalled/2), stalled)
-	if g.queue.len() != 1 {
-		t.Fatal("given back too early")
+	lt.take(nil)
+	lt.releaseIfStalled(now.Add(stalled/2), stalled)
+	if lt.queue.len() != 1 {
+		t.Fatal("tasks were released too early")
 	}
-	g.relieve(now.Add(2*stalled), stalled)
+	lt.releaseIfStalled(now.Add(2*stalled), stalled)
 	var m rowlockv1.WorkRequest
-	g.fill(&m)
+	lt.fill(&m)
 	if len(m.GetOutcomes()) != 1 || m.GetOutcomes()[0].GetToken() != 3 || !m.GetOutcomes()[0].GetReleased() {
 		t.Errorf("got %v", m.GetOutcomes())
 	}
@@ -166,20 +167,20 @@ func TestRelieve(t *testing.T) {
 	}
 }
 
-// However much the handlers of a worker say, each message is of a size that the servers take.
+// TestProgressIsBounded checks that messages stay within the size limit, however much progress the handlers report.
 func TestProgressIsBounded(t *testing.T) {
-	g := newTestLedger(maxHeld)
+	lt := newTestTable(maxHeld)
 	tokens := make([]uint64, maxHeld)
 	for i := range tokens {
 		tokens[i] = uint64(i + 1)
 	}
-	g.receive(leased(tokens...), time.Now())
+	lt.receive(leased(tokens...), time.Now())
 	for range tokens {
-		g.take(nil).task.Progress(1, strings.Repeat("\xe9a", maxProgressBytes))
+		lt.take(nil).task.Progress(1, strings.Repeat("\xe9a", maxProgressBytes))
 	}
 	sent, messages := 0, 0
 	var m rowlockv1.WorkRequest
-	for g.fill(&m) {
+	for lt.fill(&m) {
 		if n := proto.Size(&m); n > 2*maxMessageBytes {
 			t.Fatalf("a message of %d bytes", n)
 		}
@@ -187,12 +188,13 @@ func TestProgressIsBounded(t *testing.T) {
 		messages++
 	}
 	if sent != maxHeld || messages < 3 {
-		t.Errorf("%d signs of progress in %d messages, want %d in some", sent, messages, maxHeld)
+		t.Errorf("got %d progress reports in %d messages, want %d in at least 3", sent, messages, maxHeld)
 	}
 }
 
-// A machine that has slept for longer than the session's time to live doesn't begin with what it held before: others have it.
-func TestLeaseLostAsleep(t *testing.T) {
+// TestTasksDoNotStartAfterSuspend checks that a machine that was suspended for longer than the session TTL does not start the tasks that it
+// held, which may be running elsewhere.
+func TestTasksDoNotStartAfterSuspend(t *testing.T) {
 	c, err := client.New(client.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -202,33 +204,33 @@ func TestLeaseLostAsleep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.heart.welcome(w.heart.clock.now().Add(-time.Hour), time.Minute)
-	w.ledger.receive(leased(1, 2), time.Now())
+	w.deadline.welcome(w.deadline.clock.now().Add(-time.Hour), time.Minute)
+	w.table.receive(leased(1, 2), time.Now())
 	ctx, cancel := context.WithCancelCause(t.Context())
-	w.ledger.confirm.observe("", 0) // a quick kind needs no confirmation
+	w.table.confirm.observe("", 0) // a quick kind needs no confirmation
 	w.attempt(ctx, cancel, func(context.Context, *RawTask) error {
 		t.Error("the handler was called")
 		return nil
-	}, w.ledger.take(cancel))
+	}, w.table.take(cancel))
 	var m rowlockv1.WorkRequest
-	w.ledger.fill(&m)
+	w.table.fill(&m)
 	if len(m.GetOutcomes()) != 2 || !m.GetOutcomes()[0].GetReleased() || !m.GetOutcomes()[1].GetReleased() {
 		t.Errorf("got %v, want both given back", m.GetOutcomes())
 	}
 }
 
-// An absurd delay is the longest that the servers take.
+// TestDelaysAreClamped checks that a huge delay is reduced to the servers' limit.
 func TestDelaysAreClamped(t *testing.T) {
 	for _, err := range []error{Snooze(1<<63 - 1), RetryAfter(errExited, 1<<63-1)} {
 		o := OutcomeOf(t.Context(), &RawTask{}, err)
 		if o.Delay.Hours() != 100*365*24 {
-			t.Errorf("%v: comes back after %v", err, o.Delay)
+			t.Errorf("%v: got a delay of %v, want 100 years", err, o.Delay)
 		}
 	}
 }
 
-func newTestLedger(concurrency int) *ledger {
-	return newLedger(Config{Concurrency: concurrency, Logger: slog.New(slog.DiscardHandler)}, make(chan struct{}, 1))
+func newTestTable(concurrency int) *leaseTable {
+	return newLeaseTable(Config{Concurrency: concurrency, Logger: slog.New(slog.DiscardHandler)}, make(chan struct{}, 1))
 }
 
 func leased(tokens ...uint64) []*rowlockv1.LeasedTask {
@@ -239,16 +241,15 @@ func leased(tokens ...uint64) []*rowlockv1.LeasedTask {
 	return tasks
 }
 
-// Whatever happens in whatever order, the ledger keeps its invariants, and every lease ends in one of three ways: its
-// outcome was sent, it was taken away, or it is still there.
-func TestLedgerInvariants(t *testing.T) {
+// TestLeaseTableInvariants checks that the lease table keeps its invariants under any sequence of events.
+func TestLeaseTableInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := newTestLedger(4)
+		lt := newTestTable(4)
 		next := uint64(1)
 		var running []*lease
 		pick := func(tokens map[uint64]*lease) []uint64 {
 			var some []uint64
-			for _, l := range g.sorted() {
+			for _, l := range lt.sorted() {
 				if rapid.Bool().Draw(t, "pick") {
 					some = append(some, l.given.GetToken())
 				}
@@ -262,55 +263,55 @@ func TestLedgerInvariants(t *testing.T) {
 					tokens = append(tokens, next)
 					next++
 				}
-				g.receive(leased(tokens...), time.Now())
+				lt.receive(leased(tokens...), time.Now())
 			},
-			"receive again": func(*rapid.T) { g.receive(leased(pick(g.leases)...), time.Now()) },
+			"receive again": func(*rapid.T) { lt.receive(leased(pick(lt.leases)...), time.Now()) },
 			"take": func(*rapid.T) {
 				waiting := false
-				for i := range g.queue.count {
-					waiting = waiting || g.queue.ring[(g.queue.first+i)&(len(g.queue.ring)-1)].state == leaseQueued
+				for i := range lt.queue.count {
+					waiting = waiting || lt.queue.ring[(lt.queue.first+i)&(len(lt.queue.ring)-1)].state == leaseQueued
 				}
-				if waiting && g.crew.busy < 4 {
+				if waiting && lt.counts.busy < 4 {
 					_, cancel := context.WithCancelCause(context.Background())
-					running = append(running, g.take(cancel))
+					running = append(running, lt.take(cancel))
 				}
 			},
 			"finish": func(t *rapid.T) {
 				if len(running) > 0 {
 					i := rapid.IntRange(0, len(running)-1).Draw(t, "which")
-					g.finish(running[i], Outcome{Kind: Snoozed}, time.Second)
+					lt.finish(running[i], Outcome{Kind: Snoozed}, time.Second)
 					running = append(running[:i], running[i+1:]...)
 				}
 			},
-			"send": func(*rapid.T) { g.fill(&rowlockv1.WorkRequest{}) },
-			"ack":  func(*rapid.T) { g.acknowledge(pick(g.leases)) },
+			"send": func(*rapid.T) { lt.fill(&rowlockv1.WorkRequest{}) },
+			"ack":  func(*rapid.T) { lt.acknowledge(pick(lt.leases)) },
 			"revoke": func(*rapid.T) {
 				var rs []*rowlockv1.Revocation
-				for _, token := range pick(g.leases) {
+				for _, token := range pick(lt.leases) {
 					rs = append(rs, &rowlockv1.Revocation{Token: token, Reason: "reset"})
 				}
-				g.revoke(rs)
+				lt.revoke(rs)
 			},
 			"refuse": func(*rapid.T) {
 				var rs []*rowlockv1.Refusal
-				for _, token := range pick(g.leases) {
+				for _, token := range pick(lt.leases) {
 					rs = append(rs, &rowlockv1.Refusal{Token: token, Status: &rowlockv1.Status{Code: 9}})
 				}
-				g.refuse(rs)
+				lt.refuse(rs)
 			},
-			"reattach": func(t *rapid.T) { g.reattach(rapid.Bool().Draw(t, "fresh")) },
-			"expire":   func(*rapid.T) { g.expire() },
-			"":         func(t *rapid.T) { checkLedger(t, g, running) },
+			"reattach": func(t *rapid.T) { lt.reattach(rapid.Bool().Draw(t, "fresh")) },
+			"expire":   func(*rapid.T) { lt.expire() },
+			"":         func(t *rapid.T) { checkTable(t, lt, running) },
 		})
 	})
 }
 
-func checkLedger(t *rapid.T, g *ledger, running []*lease) {
+func checkTable(t *rapid.T, lt *leaseTable, running []*lease) {
 	digest, stray := uint64(0), 0
-	for token, l := range g.leases {
+	for token, l := range lt.leases {
 		digest ^= leaseDigest(token)
 		if l.state == leaseGone {
-			t.Fatalf("lease %d is gone and in the ledger", token)
+			t.Fatalf("lease %d is gone but still in the table", token)
 		}
 	}
 	for _, l := range running {
@@ -318,11 +319,11 @@ func checkLedger(t *rapid.T, g *ledger, running []*lease) {
 			stray++
 		}
 	}
-	if digest != g.digest || stray != g.crew.stray || len(running) != g.crew.busy {
-		t.Fatalf("digest %x want %x, stray %d want %d, busy %d want %d", g.digest, digest, g.crew.stray, stray, g.crew.busy, len(running))
+	if digest != lt.digest || stray != lt.counts.stray || len(running) != lt.counts.busy {
+		t.Fatalf("digest %x want %x, stray %d want %d, busy %d want %d", lt.digest, digest, lt.counts.stray, stray, lt.counts.busy, len(running))
 	}
 	sent := make(map[*lease]bool)
-	for _, l := range g.out.outcomes {
+	for _, l := range lt.out.outcomes {
 		if l.state != leaseEnded && l.state != leaseGone {
 			t.Fatalf("lease %d is in the outbox and has no outcome", l.given.GetToken())
 		}

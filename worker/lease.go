@@ -8,30 +8,30 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// leaseState is where a lease is on its way through the worker.
+// leaseState is the stage of a lease in the worker.
 type leaseState uint8
 
 const (
-	leaseQueued  leaseState = iota // waits for a handler
-	leaseRunning                   // a handler runs
-	leaseEnded                     // has an outcome, which isn't acknowledged yet
-	leaseGone                      // the servers took it away; a handler may still be running
+	leaseQueued  leaseState = iota // waiting for a handler
+	leaseRunning                   // a handler is running
+	leaseEnded                     // its outcome has not been acknowledged yet
+	leaseGone                      // revoked or lost; a handler may still be running
 )
 
-// lease is one entry of the ledger. The ledger's mutex guards all but task, which is its handler's: it may do with it what it likes, at any
-// time, so that nothing is read from there.
+// lease is an entry of the leaseTable, whose mutex guards every field except task. The handler owns task and may modify it at any time, so
+// the worker reads from given instead.
 type lease struct {
 	task     RawTask
-	given    *rowlockv1.LeasedTask // as it came; its scalars don't change
-	ledger   *ledger
+	given    *rowlockv1.LeasedTask // the task as received; its scalar fields never change
+	table    *leaseTable
 	state    leaseState
 	received time.Time
 
-	cancel   context.CancelCauseFunc // of the handler's context, while it runs
-	cause    error                   // for which it is gone
-	started  bool                    // the servers were told that it runs
+	cancel   context.CancelCauseFunc // cancels the context of the running handler
+	cause    error                   // the reason that the lease is gone
+	started  bool                    // the start has been reported to the servers
 	stopping bool                    // the handler was asked to stop
-	reworded bool                    // the servers refused the outcome as malformed, and it was made a failure
+	replaced bool                    // the servers rejected the outcome as invalid, so it was replaced by a failure
 
 	confirmed   chan struct{} // closed when the leader knows of the start; nil if the handler need not wait. Set once, by take.
 	unconfirmed bool          // confirmed is still open
@@ -39,13 +39,13 @@ type lease struct {
 
 	percent  uint32
 	message  string
-	progress bool // percent and message wait to be sent
+	progress bool // percent and message have not been sent yet
 
 	journal     journal.Journal // has its own mutex
 	codec       journalCodec    // set before the handler starts
 	shortResult []byte          // see RawTask; set before the lease ends
 
-	outcome rowlockv1.Outcome // of an ended lease, as it is sent
+	outcome rowlockv1.Outcome // the outcome to send, once the lease has ended
 }
 
 // end sets the outcome.
@@ -53,7 +53,7 @@ func (l *lease) end(o Outcome) {
 	l.state = leaseEnded
 	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
 	switch o.Kind {
-	case Completed: // the result is a copy already
+	case Completed: // the result has already been copied
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
 	case Snoozed:
 		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: o.Delay.Seconds()}
@@ -70,29 +70,29 @@ func (l *lease) end(o Outcome) {
 	}
 }
 
-// note keeps a sign of progress until it is sent.
-func (l *lease) note(percent int, message string) {
-	g := l.ledger
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// reportProgress stores the task's progress until it is sent.
+func (l *lease) reportProgress(percent int, message string) {
+	lt := l.table
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
 	if l.state != leaseRunning {
 		return
 	}
 	l.percent, l.message = uint32(percent), message
 	if !l.progress {
 		l.progress = true
-		g.out.progressed = append(g.out.progressed, l)
+		lt.out.progressed = append(lt.out.progressed, l)
 	}
-	g.nudge()
+	lt.wakeSender()
 }
 
-// held is the lease as lists name it.
+// held returns the lease's entry in the list of held leases.
 func (l *lease) held() *rowlockv1.HeldLease {
 	return &rowlockv1.HeldLease{TaskId: l.given.GetId(), Token: l.given.GetToken(), Started: l.state != leaseQueued}
 }
 
-// leaseDigest is a lease's part in the digest of the leases held, which heartbeats carry: the 64-bit finalizer of
-// MurmurHash3 (fmix64; Austin Appleby, 2011) over its token. The servers compute the same as task.LeaseDigest.
+// leaseDigest returns a lease's contribution to the digest that heartbeats carry. It applies the 64-bit finalizer of MurmurHash3 (fmix64;
+// Austin Appleby, 2011) to the token, and must match task.LeaseDigest on the servers.
 func leaseDigest(token uint64) uint64 {
 	x := token
 	x ^= x >> 33

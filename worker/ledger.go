@@ -15,14 +15,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ledger has all leases of a worker, from their arrival until their outcome is acknowledged or the servers took them
-// away. Handlers take tasks from it and leave outcomes in it; the link carries both.
+// leaseTable holds each of a worker's leases from its arrival until its outcome is acknowledged or the servers revoke it. Handlers take
+// tasks from the table and store outcomes in it. The link receives the tasks and sends the outcomes.
 //
-// Invariants: digest is the XOR of leaseDigest over leases. A lease in queue is queued, or gone. A running lease that
-// is gone is not in leases, but counts as stray until its handler returns.
-type ledger struct {
+// Invariants:
+//   - digest is the XOR of leaseDigest over leases.
+//   - A lease in queue is in state leaseQueued, unless it has since been released or lost.
+//   - A lease that is lost while running is removed from leases, but counts as stray until its handler returns.
+type leaseTable struct {
 	logger *slog.Logger
-	wake   chan<- struct{} // tells the link that there is something to send; never blocks
+	wake   chan<- struct{} // wakes the link's sender; never blocks
 
 	mu     sync.Mutex // guards what follows, and the leases
 	leases map[uint64]*lease
@@ -33,289 +35,291 @@ type ledger struct {
 	replace func() // starts a handler goroutine; called with mu held
 	overrun func() // stops the worker because too many handlers are stuck; called with mu held
 
-	queue fifo      // waits for handlers
-	work  sync.Cond // there is something in the queue, or closed
-	crew  crew
-	out   outbox
-	stats Stats
+	queue  fifo      // leases that are waiting for a handler
+	work   sync.Cond // signalled when the queue has a lease or the table is closed
+	counts handlerCounts
+	out    outbox
+	stats  Stats
 
-	left    int       // tasks that may still be run; negative: any number
-	enough  func()    // is called when none is left, with mu held
-	watched bool      // somebody waits for change, though it isn't drained
-	drained bool      // takes no more tasks
-	closed  bool      // handlers return
-	cutOff  bool      // there will be no connection any more
-	change  sync.Cond // something ended, after drain or while it is watched
+	remaining    int       // the number of tasks that may still start; negative means unlimited
+	onTaskLimit  func()    // called with mu held when remaining reaches 0
+	watched      bool      // awaitIdle uses change, even though the worker is not draining
+	drained      bool      // the worker accepts no more tasks
+	closed       bool      // the handler goroutines must exit
+	disconnected bool      // the worker will not connect again
+	change       sync.Cond // signalled when a lease or handler ends, if drained or watched is set
 
-	told []func() // lines of the log, which are written when mu is free: who writes them is somebody else's code
+	// pendingLogs holds log calls that run after mu is released, because the log handler is the program's code.
+	pendingLogs []func()
 }
 
-// maxLoggedError is how many bytes of an error's first line are logged.
+// maxLoggedError is the maximum number of bytes of an error's first line that are logged.
 const maxLoggedError = 512
 
-// crew counts the handlers.
-type crew struct {
-	idle  int // wait for a task
-	busy  int // run one
-	stray int // of these, whose lease is gone
-	pace  pace
+// handlerCounts counts the handler goroutines by state.
+type handlerCounts struct {
+	idle  int // waiting for a task
+	busy  int // running a task
+	stray int // busy handlers whose lease is gone
+	tuner prefetchTuner
 }
 
-func newLedger(config Config, wake chan<- struct{}) *ledger {
-	g := &ledger{
-		logger:  config.Logger,
-		wake:    wake,
-		leases:  make(map[uint64]*lease),
-		running: make(map[string]*lease),
-		confirm: confirmations{quick: make(map[string]bool)},
-		crew:    crew{pace: pace{concurrency: config.Concurrency, fixed: config.Prefetch}},
-		out:     outbox{stated: -1},
-		left:    -1,
+func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
+	lt := &leaseTable{
+		logger:    config.Logger,
+		wake:      wake,
+		leases:    make(map[uint64]*lease),
+		running:   make(map[string]*lease),
+		confirm:   confirmations{quick: make(map[string]bool)},
+		counts:    handlerCounts{tuner: prefetchTuner{concurrency: config.Concurrency, fixed: config.Prefetch}},
+		out:       outbox{sentCapacity: -1},
+		remaining: -1,
 	}
 	if config.MaxTasks > 0 {
-		g.left = config.MaxTasks
+		lt.remaining = config.MaxTasks
 	}
-	g.work.L, g.change.L = &g.mu, &g.mu
-	return g
+	lt.work.L, lt.change.L = &lt.mu, &lt.mu
+	return lt
 }
 
-// tell writes a line of the log when mu is free. The caller holds mu, and frees it by unlock.
-func (g *ledger) tell(line func()) { g.told = append(g.told, line) }
+// logLater queues a log call to run after mu is released. The caller must hold mu and release it with unlock.
+func (lt *leaseTable) logLater(line func()) { lt.pendingLogs = append(lt.pendingLogs, line) }
 
-// unlock frees mu.
-func (g *ledger) unlock() {
-	lines := g.told
-	g.told = nil
-	g.mu.Unlock()
+// unlock releases mu and then runs the queued log calls.
+func (lt *leaseTable) unlock() {
+	lines := lt.pendingLogs
+	lt.pendingLogs = nil
+	lt.mu.Unlock()
 	for _, line := range lines {
 		line()
 	}
 }
 
-// nudge tells the link that there is something to send.
-func (g *ledger) nudge() {
+// wakeSender notifies the link that there is something to send.
+func (lt *leaseTable) wakeSender() {
 	select {
-	case g.wake <- struct{}{}:
+	case lt.wake <- struct{}{}:
 	default:
 	}
 }
 
-// receive takes in tasks that the servers sent.
-func (g *ledger) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
+// receive adds newly leased tasks to the table.
+func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	if len(tasks) == 0 {
 		return
 	}
 	fresh := make([]lease, len(tasks))
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
 	for i, p := range tasks {
-		if _, ok := g.leases[p.GetToken()]; ok {
-			continue // sent again
+		if _, ok := lt.leases[p.GetToken()]; ok {
+			continue // a duplicate delivery
 		}
 		l := &fresh[i]
-		l.given, l.ledger, l.received = p, g, now
+		l.given, l.table, l.received = p, lt, now
 		l.task.fill(p)
 		l.task.sink = l
-		g.leases[p.GetToken()] = l
-		g.digest ^= leaseDigest(p.GetToken())
-		if g.drained || g.queue.len() >= maxHeld {
-			g.settle(l, Outcome{Kind: Released})
+		lt.leases[p.GetToken()] = l
+		lt.digest ^= leaseDigest(p.GetToken())
+		if lt.drained || lt.queue.len() >= maxHeld {
+			lt.settle(l, Outcome{Kind: Released})
 			continue
 		}
-		g.queue.push(l)
+		lt.queue.push(l)
 	}
-	for range min(g.crew.idle, g.queue.len()) {
-		g.work.Signal()
+	for range min(lt.counts.idle, lt.queue.len()) {
+		lt.work.Signal()
 	}
-	if g.drained {
-		g.nudge()
+	if lt.drained {
+		lt.wakeSender()
 	}
 }
 
-// take waits for a task to run; nil: the worker is closed. cancel is that of the context that the handler will have.
-func (g *ledger) take(cancel context.CancelCauseFunc) *lease {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// take waits for a task to run. It returns nil if the table is closed. cancel must cancel the context that the handler will use.
+func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
 	for {
-		for g.queue.len() == 0 && !g.closed {
-			g.crew.idle++
-			g.work.Wait()
-			g.crew.idle--
+		for lt.queue.len() == 0 && !lt.closed {
+			lt.counts.idle++
+			lt.work.Wait()
+			lt.counts.idle--
 		}
-		if g.closed {
+		if lt.closed {
 			return nil
 		}
-		l := g.queue.pop()
-		if l.state != leaseQueued || g.snoozeIfRunning(l) {
+		l := lt.queue.pop()
+		if l.state != leaseQueued || lt.snoozeIfRunning(l) {
 			continue
 		}
-		g.running[l.given.GetId()] = l
-		if l.unconfirmed = g.confirm.needed(l); l.unconfirmed {
+		lt.running[l.given.GetId()] = l
+		if l.unconfirmed = lt.confirm.needed(l); l.unconfirmed {
 			l.confirmed = make(chan struct{})
 		}
 		l.state, l.cancel = leaseRunning, cancel
-		g.crew.busy++
-		g.begin()
-		g.out.begun = append(g.out.begun, l)
-		g.nudge()
+		lt.counts.busy++
+		lt.begin()
+		lt.out.begun = append(lt.out.begun, l)
+		lt.wakeSender()
 		return l
 	}
 }
 
-// finish takes the outcome of a handler that returned, and logs it if it is a failure.
-func (g *ledger) finish(l *lease, o Outcome, took time.Duration) {
-	if !g.end(l, o, took) {
+// finish records the outcome of a handler that returned, and logs it if it is a failure.
+func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
+	if !lt.end(l, o, took) {
 		return
 	}
 	if o.Kind == Snoozed && o.Err != nil {
-		g.about(l, o.Err.Error()).Warn("cannot decode a task; leaving it for a worker that can", "wait", o.Delay)
+		lt.taskLogger(l, o.Err.Error()).Warn("cannot decode a task; leaving it for a worker that can", "wait", o.Delay)
 	}
 	if o.Kind == Failed || o.Kind == FailedForGood {
 		attempt, limit := l.given.GetAttempt(), l.given.GetMaxAttempts()
 		if l.journal.Restarted() {
 			attempt = 1
 		}
-		forGood := o.Kind == FailedForGood || (limit > 0 && attempt >= limit)
-		g.about(l, o.Err.Error()).Warn("a task failed", "for_good", forGood)
+		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit)
+		lt.taskLogger(l, o.Err.Error()).Warn("a task failed", "for_good", permanent)
 	}
 }
 
-// begin counts a task that is about to run: behind the last one the worker takes no more. The caller holds mu.
-func (g *ledger) begin() {
-	if g.left < 0 {
+// begin counts a starting task towards Config.MaxTasks, and drains the worker when the limit is reached. The caller holds mu.
+func (lt *leaseTable) begin() {
+	if lt.remaining < 0 {
 		return
 	}
-	if g.left--; g.left == 0 {
-		g.drained = true
-		g.giveBack()
-		g.enough()
+	if lt.remaining--; lt.remaining == 0 {
+		lt.drained = true
+		lt.releaseQueued()
+		lt.onTaskLimit()
 	}
 }
 
-// changed wakes those who wait for something to end. The caller holds mu.
-func (g *ledger) changed() {
-	if g.drained || g.watched {
-		g.change.Broadcast()
+// changed wakes the goroutines that wait for leases or handlers to end. The caller holds mu.
+func (lt *leaseTable) changed() {
+	if lt.drained || lt.watched {
+		lt.change.Broadcast()
 	}
 }
 
-// about is a logger for what went wrong with a task.
-func (g *ledger) about(l *lease, message string) *slog.Logger {
+// taskLogger returns a logger with the task's attributes and the first line of an error message.
+func (lt *leaseTable) taskLogger(l *lease, message string) *slog.Logger {
 	first, _, _ := strings.Cut(message, "\n")
-	return g.logger.With("task", l.given.GetId(), "kind", l.given.GetKind(), "attempt", l.given.GetAttempt(), "token", l.given.GetToken(),
+	return lt.logger.With("task", l.given.GetId(), "kind", l.given.GetKind(), "attempt", l.given.GetAttempt(), "token", l.given.GetToken(),
 		"error", clip(first, maxLoggedError))
 }
 
-// end takes the outcome of a handler that returned, and reports whether the lease was still held.
-func (g *ledger) end(l *lease, o Outcome, took time.Duration) (held bool) {
-	g.mu.Lock()
-	defer g.unlock()
-	delete(g.running, l.given.GetId())
+// end records the outcome of a handler that returned, and reports whether the lease was still held.
+func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
+	lt.mu.Lock()
+	defer lt.unlock()
+	delete(lt.running, l.given.GetId())
 	if l.stuck {
-		g.unstick(l)
+		lt.unstick(l)
 		return false
 	}
-	g.crew.busy--
-	g.crew.pace.observe(took)
+	lt.counts.busy--
+	lt.counts.tuner.observe(took)
 	if o.Kind != Released {
-		g.confirm.observe(l.given.GetKind(), took)
+		lt.confirm.observe(l.given.GetKind(), took)
 	}
 	switch l.state {
 	case leaseRunning:
 		held = true
-		g.count(o.Kind)
-		g.settle(l, o)
+		lt.count(o.Kind)
+		lt.settle(l, o)
 	case leaseGone:
-		g.crew.stray--
+		lt.counts.stray--
 		if errors.Is(l.cause, ErrLeaseLost) {
-			g.stats.Refused++
-			g.tell(func() {
-				g.logger.Warn("dropping the outcome of a task whose lease was lost",
+			lt.stats.Refused++
+			lt.logLater(func() {
+				lt.logger.Warn("dropping the outcome of a task whose lease was lost",
 					"task", l.given.GetId(), "token", l.given.GetToken(), "outcome", o.Kind.String())
 			})
 		}
 	}
-	g.nudge()
-	g.changed()
+	lt.wakeSender()
+	lt.changed()
 	return held
 }
 
-// settle gives a lease its outcome. The caller holds mu.
-func (g *ledger) settle(l *lease, o Outcome) {
+// settle sets a lease's outcome and queues it for sending. The caller holds mu.
+func (lt *leaseTable) settle(l *lease, o Outcome) {
 	l.end(o)
-	g.out.outcomes = append(g.out.outcomes, l)
+	lt.out.outcomes = append(lt.out.outcomes, l)
 }
 
-// count counts an outcome of a handler. The caller holds mu.
-func (g *ledger) count(k OutcomeKind) {
+// count adds a handler's outcome to the statistics. The caller holds mu.
+func (lt *leaseTable) count(k OutcomeKind) {
 	switch k {
 	case Completed:
-		g.stats.Completed++
+		lt.stats.Completed++
 	case Failed, FailedForGood:
-		g.stats.Failed++
+		lt.stats.Failed++
 	case Snoozed:
-		g.stats.Snoozed++
+		lt.stats.Snoozed++
 	case Suspended:
-		g.stats.Suspended++
+		lt.stats.Suspended++
 	case Released:
-		g.stats.Released++
+		lt.stats.Released++
 	}
 }
 
-// drop takes a lease out of the ledger. The caller holds mu.
-func (g *ledger) drop(l *lease) {
-	delete(g.leases, l.given.GetToken())
-	g.digest ^= leaseDigest(l.given.GetToken())
-	g.changed()
+// drop removes a lease from the table. The caller holds mu.
+func (lt *leaseTable) drop(l *lease) {
+	delete(lt.leases, l.given.GetToken())
+	lt.digest ^= leaseDigest(l.given.GetToken())
+	lt.changed()
 }
 
-// acknowledge takes in which outcomes are durable.
-func (g *ledger) acknowledge(tokens []uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// acknowledge removes the leases whose outcomes are durable.
+func (lt *leaseTable) acknowledge(tokens []uint64) {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
 	for _, token := range tokens {
-		if l, ok := g.leases[token]; ok && l.state == leaseEnded {
-			g.drop(l)
+		if l, ok := lt.leases[token]; ok && l.state == leaseEnded {
+			lt.drop(l)
 		}
 	}
-	g.changed()
+	lt.changed()
 }
 
-// refuse takes in which outcomes were not accepted.
-func (g *ledger) refuse(refusals []*rowlockv1.Refusal) {
-	g.mu.Lock()
-	defer g.unlock()
+// refuse handles outcomes that the servers rejected. It resends an outcome after a transient error, replaces an invalid outcome, and
+// otherwise drops the lease.
+func (lt *leaseTable) refuse(refusals []*rowlockv1.Refusal) {
+	lt.mu.Lock()
+	defer lt.unlock()
 	for _, r := range refusals {
-		l, ok := g.leases[r.GetToken()]
+		l, ok := lt.leases[r.GetToken()]
 		if !ok || l.state != leaseEnded {
 			continue
 		}
 		switch codes.Code(r.GetStatus().GetCode()) {
 		case codes.Unavailable, codes.ResourceExhausted, codes.Aborted, codes.DeadlineExceeded:
-			g.out.outcomes = append(g.out.outcomes, l) // goes with the next message, after a glance at the latest
+			lt.out.outcomes = append(lt.out.outcomes, l) // sent with the next message, within checkInterval
 			continue
 		case codes.InvalidArgument:
 			if len(l.outcome.GetCompleted()) > MaxResultBytes && l.shortResult != nil {
-				g.settle(l, Outcome{Kind: Completed, Result: l.shortResult})
+				lt.settle(l, Outcome{Kind: Completed, Result: l.shortResult})
 				l.shortResult = nil
-				g.nudge()
+				lt.wakeSender()
 				continue
 			}
-			if !l.reworded {
-				l.reworded = true
-				g.tell(func() {
-					g.about(l, r.GetStatus().GetMessage()).Warn("an outcome was refused: the task fails permanently")
+			if !l.replaced {
+				l.replaced = true
+				lt.logLater(func() {
+					lt.taskLogger(l, r.GetStatus().GetMessage()).Warn("an outcome was refused: the task fails permanently")
 				})
-				g.settle(l, Outcome{Kind: FailedForGood, Err: statusError(r.GetStatus().GetMessage())})
-				g.nudge()
+				lt.settle(l, Outcome{Kind: FailedForGood, Err: statusError(r.GetStatus().GetMessage())})
+				lt.wakeSender()
 				continue
 			}
 		}
-		g.drop(l)
-		g.stats.Refused++
-		g.tell(func() { g.about(l, r.GetStatus().GetMessage()).Warn("an outcome was refused") })
+		lt.drop(l)
+		lt.stats.Refused++
+		lt.logLater(func() { lt.taskLogger(l, r.GetStatus().GetMessage()).Warn("an outcome was refused") })
 	}
-	g.changed()
+	lt.changed()
 }
 
 // statusError is an error with a server's message.
@@ -323,23 +327,24 @@ type statusError string
 
 func (e statusError) Error() string { return string(e) }
 
-// revoke takes in leases that ended before their outcome. An outcome that is on its way gets an answer of its own.
-func (g *ledger) revoke(revocations []*rowlockv1.Revocation) {
-	g.mu.Lock()
-	defer g.unlock()
+// revoke handles leases that the servers have ended. It ignores a lease that already has an outcome, because the outcome gets its own
+// response.
+func (lt *leaseTable) revoke(revocations []*rowlockv1.Revocation) {
+	lt.mu.Lock()
+	defer lt.unlock()
 	for _, r := range revocations {
-		l, ok := g.leases[r.GetToken()]
+		l, ok := lt.leases[r.GetToken()]
 		if !ok || l.state == leaseEnded {
 			continue
 		}
-		g.tell(func() {
-			g.logger.Info("a lease ended", "task", l.given.GetId(), "token", l.given.GetToken(), "reason", r.GetReason())
+		lt.logLater(func() {
+			lt.logger.Info("a lease ended", "task", l.given.GetId(), "token", l.given.GetToken(), "reason", r.GetReason())
 		})
-		g.lose(l, causeOf(r.GetReason()))
+		lt.lose(l, causeOf(r.GetReason()))
 	}
 }
 
-// causeOf is the cause for which a handler's context is cancelled.
+// causeOf converts a revocation reason to the cause with which the handler's context is cancelled.
 func causeOf(reason string) error {
 	switch reason {
 	case "cancelled":
@@ -350,51 +355,51 @@ func causeOf(reason string) error {
 	return ErrLeaseLost
 }
 
-// lose takes a lease away that hasn't ended. The caller holds mu.
-func (g *ledger) lose(l *lease, cause error) {
-	g.drop(l)
+// lose removes a lease that has no outcome, and cancels its handler. The caller holds mu.
+func (lt *leaseTable) lose(l *lease, cause error) {
+	lt.drop(l)
 	if errors.Is(cause, ErrLeaseLost) {
-		g.stats.Lost++
+		lt.stats.Lost++
 	}
 	running := l.state == leaseRunning
 	l.state, l.cause = leaseGone, cause
 	if !running {
 		return
 	}
-	g.crew.stray++
+	lt.counts.stray++
 	l.cancel(cause)
-	g.nudge() // one handler less for others
+	lt.wakeSender() // the capacity has dropped by one
 }
 
 // sorted returns the leases in the order of their tokens. The caller holds mu.
-func (g *ledger) sorted() []*lease {
-	all := make([]*lease, 0, len(g.leases))
-	for _, l := range g.leases {
+func (lt *leaseTable) sorted() []*lease {
+	all := make([]*lease, 0, len(lt.leases))
+	for _, l := range lt.leases {
 		all = append(all, l)
 	}
 	slices.SortFunc(all, func(a, b *lease) int { return cmp.Compare(a.given.GetToken(), b.given.GetToken()) })
 	return all
 }
 
-// stop asks handlers to return. Their leases go on until they have, so that nobody starts what waits for them before. What hasn't been
-// begun is given back.
-func (g *ledger) stop(requests []*rowlockv1.StopRequest) {
+// stop asks handlers to return. Their leases last until they do, so that a task that is waiting for them cannot start early. Tasks that
+// have not started are released.
+func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	if len(requests) == 0 {
 		return
 	}
-	g.mu.Lock()
-	defer g.unlock()
+	lt.mu.Lock()
+	defer lt.unlock()
 	for _, r := range requests {
-		l, ok := g.leases[r.GetToken()]
+		l, ok := lt.leases[r.GetToken()]
 		switch {
-		case !ok || l.stopping: // they are told again and again
+		case !ok || l.stopping: // the servers repeat the request
 		case l.state == leaseQueued:
-			g.settle(l, Outcome{Kind: Released})
-			g.nudge()
+			lt.settle(l, Outcome{Kind: Released})
+			lt.wakeSender()
 		case l.state == leaseRunning:
 			l.stopping = true
-			g.tell(func() {
-				g.logger.Info("a task was asked to stop for the next "+
+			lt.logLater(func() {
+				lt.logger.Info("a task was asked to stop for the next "+
 					"tick of its schedule", "task", l.given.GetId(), "token", l.given.GetToken())
 			})
 			l.cancel(ErrSuperseded)
@@ -402,7 +407,7 @@ func (g *ledger) stop(requests []*rowlockv1.StopRequest) {
 	}
 }
 
-// fifo is a queue of leases in the order of their arrival, in a ring that grows by doubling.
+// fifo is a queue of leases in arrival order. It is a ring buffer that grows by doubling.
 type fifo struct {
 	ring  []*lease // its length is a power of two
 	first int
@@ -411,7 +416,7 @@ type fifo struct {
 
 func (q *fifo) len() int { return q.count }
 
-// push adds at the end.
+// push appends a lease.
 func (q *fifo) push(l *lease) {
 	if q.count == len(q.ring) {
 		bigger := make([]*lease, max(64, 2*len(q.ring)))
@@ -423,7 +428,7 @@ func (q *fifo) push(l *lease) {
 	q.count++
 }
 
-// pop takes from the front of a queue that isn't empty.
+// pop removes and returns the first lease. The queue must not be empty.
 func (q *fifo) pop() *lease {
 	l := q.ring[q.first]
 	q.ring[q.first] = nil
@@ -432,7 +437,7 @@ func (q *fifo) pop() *lease {
 	return l
 }
 
-// front is what pop would return; nil: the queue is empty.
+// front returns the first lease, or nil if the queue is empty.
 func (q *fifo) front() *lease {
 	if q.count == 0 {
 		return nil

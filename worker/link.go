@@ -15,48 +15,48 @@ import (
 )
 
 const (
-	// helloTime is how long a server has to answer a Hello, if it gives signs of life. Each time that isn't enough it has twice as long,
-	// up to maxHelloTime: a busy server would else begin with all its workers anew and anew.
+	// helloTime is how long a reachable server has to respond to a Hello. The limit doubles after each timeout, up to maxHelloTime.
+	// Otherwise all workers of a busy server would keep restarting their handshakes.
 	helloTime      = 5 * time.Second
 	maxHelloTime   = 40 * time.Second
 	firstReconnect = 20 * time.Millisecond
-	// A group that lost its leader has another within seconds, and a long pause would outlast it: pauses are at most
-	// soonReconnect for soonAttempts, which is some eight seconds, and at most maxReconnect from then on.
+	// A cluster elects a new leader within seconds, and a long pause would prolong the outage. Pauses are therefore capped at soonReconnect
+	// for the first soonAttempts attempts, about eight seconds in total, and at maxReconnect afterwards.
 	soonReconnect = 250 * time.Millisecond
 	soonAttempts  = 45
 	maxReconnect  = 2 * time.Second
-	// reasonMoved is that of the client's error when it leaves a stream for one to the leader.
+	// reasonMoved is the reason in the error with which the client ends a stream in order to connect to the leader.
 	reasonMoved = "moved_to_leader"
 )
 
-// link keeps the worker connected: one stream after another, in the same session where the servers still have it.
+// link keeps the worker connected. It opens one stream at a time, and resumes the session if the servers still have it.
 type link struct {
-	config  Config
-	service rowlockv1.WorkerServiceClient
-	info    *rowlockv1.WorkerInfo
-	ledger  *ledger
-	heart   *heart
-	wake    <-chan struct{}      // there is something to send
-	welcome func(session uint64) // is called after each welcome
-	leave   <-chan struct{}      // closed: say goodbye
-	drain   func()               // is called when an operator drains the worker; more than once
+	config   Config
+	service  rowlockv1.WorkerServiceClient
+	info     *rowlockv1.WorkerInfo
+	table    *leaseTable
+	deadline *sessionDeadline
+	wake     <-chan struct{}      // signalled when there is something to send
+	welcome  func(session uint64) // called after each Welcome message
+	leave    <-chan struct{}      // closed when the link should say goodbye
+	drain    func()               // called, possibly repeatedly, when an operator drains the worker
 
-	session uint64
-	hurried int // Hellos in a row that weren't answered in time
+	session       uint64
+	helloTimeouts int // the number of consecutive Hellos that timed out
 }
 
-// errNoAnswer is why a stream is given up; it makes the client go on to the next address.
-var errNoAnswer = fmt.Errorf("%w: no response to a heartbeat", client.ErrUnavailable)
+// errNoResponse is the cause with which an unresponsive stream is cancelled. It makes the client try the next address.
+var errNoResponse = fmt.Errorf("%w: no response to a heartbeat", client.ErrUnavailable)
 
-// run connects, and connects again, until ctx is done, or goodbye was said. It returns an error if the servers refuse
-// the worker before it ever had a session.
+// run connects and reconnects until ctx is done or the worker has said goodbye. It returns an error if the client is closed, or if the
+// servers reject the worker before its first session.
 func (k *link) run(ctx context.Context) error {
 	for attempt := 0; ; attempt++ {
 		welcomed, err := k.connect(ctx)
 		switch {
 		case ctx.Err() != nil || k.leaving():
-			return nil //nolint:nilerr // the stream had to end
-		case errors.Is(err, client.ErrClosed), k.session == 0 && final(err):
+			return nil //nolint:nilerr // the stream was ended deliberately
+		case errors.Is(err, client.ErrClosed), k.session == 0 && isFinal(err):
 			return fmt.Errorf("worker: %w", err)
 		}
 		if welcomed {
@@ -65,8 +65,8 @@ func (k *link) run(ctx context.Context) error {
 		if e := (*client.Error)(nil); welcomed && errors.As(err, &e) && e.Reason == reasonMoved {
 			continue
 		}
-		pause := max(reconnectPause(attempt), askedPause(err))
-		if telling(attempt) {
+		pause := max(reconnectPause(attempt), requestedPause(err))
+		if shouldLogAttempt(attempt) {
 			k.config.Logger.Warn("no connection to the servers", "lost", welcomed, "attempt", attempt+1, "error", err, "retry_ms", pause.Milliseconds())
 		}
 		select {
@@ -79,9 +79,9 @@ func (k *link) run(ctx context.Context) error {
 	}
 }
 
-// telling reports whether a failed attempt is worth a line in the log. Attempts come several a second, so that a failover is
-// short; of a longer outage the log has the first ones, then fewer and fewer, down to one in about a quarter of a minute.
-func telling(attempt int) bool {
+// shouldLogAttempt reports whether a failed connection attempt is logged. The worker retries several times a second to keep failovers
+// short, so it logs the first attempts, then every power of two, and finally every 64th.
+func shouldLogAttempt(attempt int) bool {
 	const seldom = 64
 	return attempt%seldom == 0 || attempt < seldom && attempt&(attempt-1) == 0
 }
@@ -95,12 +95,13 @@ func (k *link) leaving() bool {
 	}
 }
 
-// final reports whether the servers will never take this worker.
-func final(err error) bool {
+// isFinal reports whether err means that the servers will never accept this worker.
+func isFinal(err error) bool {
 	return errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrDenied)
 }
 
-// reconnectPause doubles; the upper half is random, so that workers which were cut off together don't return together.
+// reconnectPause returns an exponential backoff. Its upper half is random, so that workers that were disconnected together do not reconnect
+// together.
 func reconnectPause(attempt int) time.Duration {
 	limit := soonReconnect
 	if attempt >= soonAttempts {
@@ -110,8 +111,8 @@ func reconnectPause(attempt int) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }
 
-// askedPause is how long a server that refused the worker wants it to stay away.
-func askedPause(err error) time.Duration {
+// requestedPause returns the delay that a server requested when it rejected the worker, plus jitter.
+func requestedPause(err error) time.Duration {
 	var e *client.Error
 	if !errors.As(err, &e) || e.RetryAfter <= 0 {
 		return 0
@@ -119,7 +120,8 @@ func askedPause(err error) time.Duration {
 	return e.RetryAfter + rand.N(e.RetryAfter)
 }
 
-// guarded makes errors of panics: interceptors and credentials are the program's, and called by goroutines of the worker's own.
+// guarded calls f and converts a panic to an error. Interceptors and credentials are the program's code, but run on the worker's
+// goroutines.
 func guarded(f func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -144,8 +146,8 @@ func (k *link) connect(ctx context.Context) (welcomed bool, err error) {
 		return err
 	})
 	if err != nil {
-		if errors.Is(context.Cause(ctx), errNoAnswer) {
-			k.hurried++
+		if errors.Is(context.Cause(ctx), errNoResponse) {
+			k.helloTimeouts++
 		}
 		return false, err
 	}
@@ -165,20 +167,21 @@ func (k *link) connect(ctx context.Context) (welcomed bool, err error) {
 		k.watch(ctx, cancel)
 	}()
 	for err == nil {
-		k.absorb(resp)
+		k.handleResponse(resp)
 		err = guarded(func() (err error) { resp, err = stream.Recv(); return err })
 	}
 	cancel(nil)
 	<-sender
 	<-watcher
 	var panicked *PanicError
-	if cause := context.Cause(ctx); errors.Is(cause, errNoAnswer) || errors.As(cause, &panicked) {
+	if cause := context.Cause(ctx); errors.Is(cause, errNoResponse) || errors.As(cause, &panicked) {
 		err = cause
 	}
 	return true, err
 }
 
-// moved is why the client has ended a stream at once: it has moved to the leader, which gives out the tasks. nil: it hasn't.
+// moved returns the error with which the client ended a new stream in order to connect to the leader, which dispatches the tasks. It
+// returns nil if the stream continues.
 func moved(stream rowlockv1.WorkerService_WorkClient) error {
 	var e *client.Error
 	if errors.As(context.Cause(stream.Context()), &e) && e.Reason == reasonMoved {
@@ -187,19 +190,19 @@ func moved(stream rowlockv1.WorkerService_WorkClient) error {
 	return nil
 }
 
-// hello opens or goes on with the session.
+// hello opens or resumes the session.
 func (k *link) hello(stream rowlockv1.WorkerService_WorkClient, cancel context.CancelCauseFunc) (*rowlockv1.WorkResponse, error) {
-	guard := time.AfterFunc(k.config.patient(min(helloTime<<min(k.hurried, 3), maxHelloTime)), func() { cancel(errNoAnswer) })
+	guard := time.AfterFunc(k.config.scaled(min(helloTime<<min(k.helloTimeouts, 3), maxHelloTime)), func() { cancel(errNoResponse) })
 	defer guard.Stop()
 	hello := &rowlockv1.Hello{Worker: k.info, SessionId: k.session}
 	if k.session != 0 {
-		_, hello.Held = k.ledger.list()
+		_, hello.Held = k.table.list()
 	}
-	sent := k.heart.clock.now()
+	sent := k.deadline.clock.now()
 	if err := stream.Send(&rowlockv1.WorkRequest{Hello: hello}); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	resp, err := stream.Recv() // has the reason of a failed Send
+	resp, err := stream.Recv() // also returns the cause of a failed Send
 	if err != nil {
 		return nil, err
 	}
@@ -207,38 +210,39 @@ func (k *link) hello(stream rowlockv1.WorkerService_WorkClient, cancel context.C
 	if welcome == nil || welcome.GetTtlSeconds() <= 0 {
 		return nil, errors.New("worker: the server did not send a welcome message")
 	}
-	k.hurried = 0
+	k.helloTimeouts = 0
 	fresh := welcome.GetFresh() || welcome.GetSessionId() != k.session
 	k.config.Logger.Info("connected", "session", welcome.GetSessionId(), "node", welcome.GetNodeId(), "fresh", fresh)
 	k.session = welcome.GetSessionId()
-	k.heart.welcome(sent, time.Duration(welcome.GetTtlSeconds()*float64(time.Second)))
-	k.ledger.reattach(fresh)
-	k.ledger.connected()
+	k.deadline.welcome(sent, time.Duration(welcome.GetTtlSeconds()*float64(time.Second)))
+	k.table.reattach(fresh)
+	k.table.connected()
 	k.welcome(k.session)
 	return resp, nil
 }
 
-// absorb takes in a message.
-func (k *link) absorb(m *rowlockv1.WorkResponse) {
-	k.heart.hear(k.heart.clock.now())
-	k.ledger.acknowledge(m.GetAcked())
-	k.ledger.refuse(m.GetRefused())
-	k.ledger.revoke(m.GetRevoked())
-	k.ledger.receive(m.GetTasks(), time.Now())
-	k.ledger.stop(m.GetStopping()) // behind the tasks: one of them may be meant
+// handleResponse processes a message from the server.
+func (k *link) handleResponse(m *rowlockv1.WorkResponse) {
+	k.deadline.received(k.deadline.clock.now())
+	k.table.acknowledge(m.GetAcked())
+	k.table.refuse(m.GetRefused())
+	k.table.revoke(m.GetRevoked())
+	k.table.receive(m.GetTasks(), time.Now())
+	k.table.stop(m.GetStopping()) // after receive, because a request may refer to a task in this message
 	if m.GetDrain() {
 		k.drain()
 	}
 	if b := m.GetBeat(); b != nil {
-		k.heart.answered(b.GetSequence(), b.GetWantList())
-		k.ledger.confirmed(b.GetSequence())
+		k.deadline.acknowledge(b.GetSequence(), b.GetWantList())
+		k.table.confirmed(b.GetSequence())
 		if b.GetWantList() {
-			k.ledger.nudge()
+			k.table.wakeSender()
 		}
 	}
 }
 
-// send sends what there is until the stream ends. While one message is being sent, the next fills.
+// send sends outcomes, progress and heartbeats until the stream ends. Items that become ready during a Send are batched into the next
+// message.
 func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 	var m rowlockv1.WorkRequest
 	for {
@@ -248,41 +252,41 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 			m.Reset()
 			m.Goodbye = true
 			if stream.Send(&m) == nil {
-				_ = stream.CloseSend() // the end of the stream tells
+				_ = stream.CloseSend() // Recv reports any error
 			}
 			return
 		case <-stream.Context().Done():
 			return
 		}
 		runtime.Gosched() // handlers that are about to finish join this message
-		some := k.ledger.fill(&m)
+		some := k.table.fill(&m)
 		m.Beat = k.beat()
 		if !some && m.Beat == nil {
 			continue
 		}
 		if stream.Send(&m) != nil {
-			return // Recv has the reason
+			return // Recv reports the error
 		}
 	}
 }
 
-// beat returns the heartbeat to send now; nil: none.
+// beat returns the heartbeat to send now, or nil.
 func (k *link) beat() *rowlockv1.Beat {
-	sequence, list, due := k.heart.due(k.heart.clock.now())
-	if k.ledger.needsBeat() {
+	sequence, list, due := k.deadline.due(k.deadline.clock.now())
+	if k.table.needsBeat() {
 		if !due {
-			sequence, due = k.heart.extra(k.heart.clock.now()), true
+			sequence, due = k.deadline.extra(k.deadline.clock.now()), true
 		}
-		k.ledger.confirmWith(sequence)
+		k.table.confirmWith(sequence)
 	}
 	if !due {
 		return nil
 	}
 	b := &rowlockv1.Beat{Sequence: sequence, HasList: list}
 	if list {
-		b.Digest, b.Held = k.ledger.list()
+		b.Digest, b.Held = k.table.list()
 	} else {
-		b.Digest = k.ledger.sum()
+		b.Digest = k.table.sum()
 	}
 	return b
 }

@@ -19,20 +19,20 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// journal is a log that tests read.
-type journal struct {
+// logBuffer collects log output for a test to read.
+type logBuffer struct {
 	mu   sync.Mutex // guards text
 	text bytes.Buffer
 }
 
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.Write(p)
 }
 
-// line returns the first line that has all parts; empty: there is none.
-func (j *journal) line(parts ...string) string {
+// line returns the first line that contains all parts, or "".
+func (j *logBuffer) line(parts ...string) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 lines:
@@ -47,10 +47,11 @@ lines:
 	return ""
 }
 
-// Each failure is a line that says what to look for. A connection that never was isn't said to be lost.
-func TestLog(t *testing.T) {
+// TestFailuresAreLogged checks that each failure is logged with the attributes that identify it, and that a connection that never succeeded
+// is not reported as lost.
+func TestFailuresAreLogged(t *testing.T) {
 	f := startFake(t)
-	j := &journal{}
+	j := &logBuffer{}
 	run(t, f, worker.Config{Name: "w1", Logger: slog.New(slog.NewTextHandler(j, nil))}, func(w *worker.Worker) {
 		w.HandleFunc("broken", func(context.Context, *worker.RawTask) error { return errors.New("first\nsecond") })
 		w.HandleFunc("hopeless", func(context.Context, *worker.RawTask) error { return worker.Permanent(errors.New("bad")) })
@@ -87,9 +88,9 @@ func TestLog(t *testing.T) {
 	eventually(t, "the lost connection", func() bool { return j.line("lost=true") != "" })
 }
 
-// A program that sets no logger is told too, by the default one.
-func TestDefaultLog(t *testing.T) {
-	j := &journal{}
+// TestDefaultLoggerIsUsed checks that a worker without a logger writes to slog.Default.
+func TestDefaultLoggerIsUsed(t *testing.T) {
+	j := &logBuffer{}
 	log.SetOutput(j)
 	defer log.SetOutput(os.Stderr)
 	f := startFake(t)

@@ -39,7 +39,7 @@ type permanentError struct{ err error }
 func (e *permanentError) Error() string { return e.err.Error() }
 func (e *permanentError) Unwrap() error { return e.err }
 
-// maxDelay is the longest that the servers take: 100 years.
+// maxDelay is the longest delay that the servers accept.
 const maxDelay = 100 * 365 * 24 * time.Hour
 
 // Snooze returns an error that makes the task run again after d, without counting an attempt. d is capped at 100 years.
@@ -135,7 +135,7 @@ func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
 	case errors.Is(cause, ErrTimeout):
 		o.Err = fmt.Errorf("%w after %v: %w", ErrTimeout, t.Timeout, err)
 	case isPermanent && !errors.Is(err, context.Canceled):
-		// Something else than the cancelled context made it fail.
+		// The failure was not caused by the cancellation.
 	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrLeaseLost), errors.Is(cause, ErrSuperseded):
 		return Outcome{Kind: Released}
 	}

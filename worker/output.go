@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// burstOutput is what an attempt may write at once, and steadyOutput how much of it in each second after that is kept.
+	// An attempt may write burstOutput bytes at once. After that, steadyOutput bytes per second are kept.
 	burstOutput  = 1 << 20
 	steadyOutput = 16 << 10
-	// lastOutput is how much waits to be sent of what an attempt has just written, beside what is left of its burst, and allOutput how much
-	// of all attempts that may run at once. What comes beyond that takes the place of what was written before.
+	// Each attempt buffers the remainder of its burst, but at least its latest lastOutput bytes. allOutput limits the buffers of all
+	// concurrent attempts together. When a buffer is full, new output replaces the oldest.
 	lastOutput = 64 << 10
 	allOutput  = 32 << 20
-	// chunkOutput is how much a chunk has at most; servers take twice as much, as encryption adds to it.
+	// chunkOutput is the maximum size of a chunk. The servers accept twice as much, to allow for encryption overhead.
 	chunkOutput = 64 << 10
 )
 
@@ -47,9 +47,9 @@ func (t *RawTask) Logger() *slog.Logger {
 	return slog.New(slog.NewMultiHandler(handlers...))
 }
 
-// output is what one attempt has written and the servers don't have yet.
+// output buffers the output of one attempt until it is sent.
 //
-// Invariant: a outputSender's mutex is never taken while one of an output is held.
+// Lock order: outputSender.mu is never acquired while output.mu is held.
 type output struct {
 	outputSender *outputSender
 	given        *rowlockv1.LeasedTask
@@ -58,14 +58,14 @@ type output struct {
 	mu       sync.Mutex // guards what follows
 	waiting  []byte
 	since    time.Time // when the first byte of waiting was written
-	dropped  uint64    // bytes before waiting that nobody gets
+	dropped  uint64    // the number of bytes that were discarded before waiting
 	sequence uint32
 	sent     int
-	listed   bool // the outputSender knows that something waits
+	listed   bool // the output is in the sender's pending list
 	ended    bool // the handler has returned
 }
 
-// Write takes all of p, and drops the oldest of what waits where there is too much.
+// Write always accepts all of p. If the buffer is full, it drops the oldest output.
 func (o *output) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -81,12 +81,12 @@ func (o *output) Write(p []byte) (int, error) {
 	most := min(max(lastOutput, burstOutput-o.sent), o.outputSender.keep)
 	kept := p[max(0, len(p)-most):]
 	o.dropped += uint64(len(p) - len(kept))
-	if len(kept) < len(p) { // what waits is older
+	if len(kept) < len(p) { // the buffered output is older than the dropped part of p
 		o.dropped += uint64(len(o.waiting))
 		o.waiting = o.waiting[:0]
 	}
 	o.waiting = append(o.waiting, kept...)
-	if len(o.waiting) > most+most/4 { // not for each line
+	if len(o.waiting) > most+most/4 { // the slack avoids moving the buffer on every write
 		o.cut(len(o.waiting) - most)
 	}
 	first := !o.listed
@@ -100,7 +100,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// cut drops the first n bytes that wait, and the rest of their last line where that is short. The caller holds mu.
+// cut drops the first n buffered bytes, and the rest of that line if it is short. The caller holds mu.
 func (o *output) cut(n int) {
 	const short = 1 << 10
 	if i := bytes.IndexByte(o.waiting[n:min(len(o.waiting), n+short)], '\n'); i >= 0 {
@@ -122,8 +122,8 @@ func (o *output) end() {
 	}
 }
 
-// take returns what is to be sent now, and whether there is or may be more. An attempt that wrote too much so far has its newest output
-// waiting until its turn has come; its last words always leave.
+// take returns the chunks to send now. If the attempt has exceeded its rate limit, take keeps the newest output buffered and sets again, so
+// that the caller retries later. The final output of an ended attempt is always sent.
 func (o *output) take(now time.Time) (chunks []*rowlockv1.OutputChunk, again bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -150,15 +150,15 @@ func (o *output) take(now time.Time) (chunks []*rowlockv1.OutputChunk, again boo
 	return chunks, false
 }
 
-// lose notes that chunks which were taken reach nobody.
+// lose records that chunks returned by take could not be delivered.
 func (o *output) lose(bytes uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.dropped += bytes
 }
 
-// logged has a task write to the servers, and to the worker's log.
-func (w *Worker) logged(l *lease) (done func()) {
+// attachOutput connects a task's Output to the servers and its Logger to the worker's log. Call done when the handler has returned.
+func (w *Worker) attachOutput(l *lease) (done func()) {
 	l.task.log = w.config.Logger
 	if w.outputSender == nil {
 		return func() {}

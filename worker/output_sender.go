@@ -14,45 +14,45 @@ import (
 )
 
 const (
-	// gatherOutput is for how long output is gathered before it is sent: it is live, and costs few calls.
+	// gatherOutput is how long output is collected before it is sent. It is short enough for live viewing and long enough to save calls.
 	gatherOutput = 200 * time.Millisecond
-	// hurriedOutput takes its place when an attempt has ended.
+	// hurriedOutput replaces gatherOutput when an attempt has ended.
 	hurriedOutput = 10 * time.Millisecond
-	// outputBatchBytes is about how much one call carries, so that heartbeats on the same connection don't wait for it.
+	// outputBatchBytes is the approximate size of one call. It is small, so that heartbeats on the same connection are not delayed.
 	outputBatchBytes  = 256 << 10
 	outputBatchChunks = 500
-	// outputSendTimeout is how long servers may take for a call, and outputRetryWindow for how long output is sent again that nobody took.
+	// outputSendTimeout limits one call. outputRetryWindow is how long undelivered output is retried.
 	outputSendTimeout = 5 * time.Second
 	outputRetryWindow = time.Minute
-	// quietTime is for how long nothing is sent to servers that keep no output, as those of an earlier version.
-	quietTime = time.Minute
-	// maxMail bounds the attempts whose output waits while no server answers.
-	maxMail = 10_000
+	// disabledTime is how long sending is suspended if the servers do not store output, for example because they are too old.
+	disabledTime = time.Minute
+	// maxPendingOutputs limits the number of attempts whose output is buffered while no server responds.
+	maxPendingOutputs = 10_000
 )
 
-// outputSender sends the output of all attempts, one call after the other. The servers may be slow or away: handlers don't notice.
+// outputSender sends the output of all attempts, one call at a time. Slow or unreachable servers never block a handler.
 type outputSender struct {
 	service rowlockv1.OutputServiceClient
 	logger  *slog.Logger
-	keep    int           // bytes of each attempt
-	wake    chan struct{} // something waits
-	hurry   chan struct{} // an attempt has ended: somebody may want to read it now
+	keep    int           // the buffer limit of each attempt, in bytes
+	wake    chan struct{} // signalled when output is pending
+	hurry   chan struct{} // signalled when an attempt ends, because a user may be waiting for its output
 
-	batch outputBatch // that wasn't taken yet
-	quiet time.Time   // until then nothing is sent
+	batch         outputBatch // the batch that has not been delivered yet
+	disabledUntil time.Time   // nothing is sent before this time
 
-	mu   sync.Mutex // guards mail
-	mail []*output
+	mu      sync.Mutex // guards pending
+	pending []*output
 }
 
-// outputBatch is what one call carries.
+// outputBatch holds the chunks of one call.
 type outputBatch struct {
 	chunks []*rowlockv1.OutputChunk
-	from   []*output // of each chunk
-	at     time.Time // when it was written
+	from   []*output // the source of each chunk
+	at     time.Time // when the batch was built
 }
 
-// newOutputSender makes what sends the output of all attempts; nil: none is sent.
+// newOutputSender returns the worker's output sender, or nil if Config.NoOutput is set.
 func newOutputSender(config Config, service rowlockv1.OutputServiceClient) *outputSender {
 	if config.NoOutput {
 		return nil
@@ -63,7 +63,7 @@ func newOutputSender(config Config, service rowlockv1.OutputServiceClient) *outp
 	}
 }
 
-// signal has whoever waits for c go on, now or when it next waits.
+// signal notifies the receiver of c without blocking. If the receiver is not waiting, c's buffer keeps the notification.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -71,20 +71,20 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// list has an output looked at soon. It is false where too many wait.
+// list adds outputs to the pending list. It returns false if the list is full.
 func (m *outputSender) list(outputs ...*output) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.mail)+len(outputs) > maxMail {
+	if len(m.pending)+len(outputs) > maxPendingOutputs {
 		return false
 	}
-	if m.mail = append(m.mail, outputs...); len(m.mail) > 0 {
+	if m.pending = append(m.pending, outputs...); len(m.pending) > 0 {
 		signal(m.wake)
 	}
 	return true
 }
 
-// run sends output until ctx is done, and then what is left.
+// run sends output until ctx is done, and then flushes the remainder.
 func (m *outputSender) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
@@ -99,7 +99,7 @@ func (m *outputSender) run(ctx context.Context) {
 	m.send(last)
 }
 
-// gather waits for more to come.
+// gather waits briefly for more output to accumulate.
 func (m *outputSender) gather(ctx context.Context) {
 	pause := time.NewTimer(gatherOutput)
 	defer pause.Stop()
@@ -115,16 +115,16 @@ func (m *outputSender) gather(ctx context.Context) {
 	}
 }
 
-// send sends what waits, as far as it may go now.
+// send sends all pending output that the rate limits allow.
 func (m *outputSender) send(ctx context.Context) {
 	for len(m.batch.chunks) > 0 || m.fill(time.Now()) {
-		if time.Now().Before(m.quiet) {
-			m.give()
+		if time.Now().Before(m.disabledUntil) {
+			m.discard()
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, outputSendTimeout)
 		err := guarded(func() error {
-			// A lease that is refused has nothing to say any more.
+			// Ignore refusals in the response: a refused lease has no further output to deliver.
 			_, err := m.service.WriteOutput(call, &rowlockv1.WriteOutputRequest{Chunks: m.batch.chunks})
 			return err
 		})
@@ -132,21 +132,21 @@ func (m *outputSender) send(ctx context.Context) {
 		switch {
 		case err == nil:
 			m.batch = outputBatch{}
-		case passing(err) && time.Since(m.batch.at) < outputRetryWindow:
+		case isTransient(err) && time.Since(m.batch.at) < outputRetryWindow:
 			signal(m.wake)
 			return
-		case passing(err):
-			m.give()
+		case isTransient(err):
+			m.discard()
 		default:
-			m.quiet = time.Now().Add(quietTime)
+			m.disabledUntil = time.Now().Add(disabledTime)
 			m.logger.Debug("the servers are not storing task output", "error", err)
-			m.give()
+			m.discard()
 		}
 	}
 }
 
-// passing reports whether the same call may succeed later.
-func passing(err error) bool {
+// isTransient reports whether the same call may succeed later.
+func isTransient(err error) bool {
 	var e *client.Error
 	if errors.As(err, &e) {
 		return e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded || e.Code == codes.ResourceExhausted || e.Code == codes.Canceled
@@ -154,32 +154,32 @@ func passing(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUnknownOutcome)
 }
 
-// give gives a batch up: its readers will see how much is missing.
-func (m *outputSender) give() {
+// discard drops the current batch. Readers will see how many bytes are missing.
+func (m *outputSender) discard() {
 	for i, c := range m.batch.chunks {
 		m.batch.from[i].lose(uint64(len(c.GetData())) + c.GetDroppedBytes())
 	}
 	m.batch = outputBatch{}
 }
 
-// fill writes a batch of what waits, and reports whether there was anything that may leave.
+// fill builds a batch from the pending outputs, and reports whether it contains any chunks.
 func (m *outputSender) fill(now time.Time) bool {
 	m.mu.Lock()
-	mail := m.mail
-	m.mail = nil
+	pending := m.pending
+	m.pending = nil
 	m.mu.Unlock()
 	m.batch = outputBatch{at: now}
 	var later []*output
-	for size := 0; len(mail) > 0 && size < outputBatchBytes && len(m.batch.chunks) < outputBatchChunks; mail = mail[1:] {
-		chunks, again := mail[0].take(now)
+	for size := 0; len(pending) > 0 && size < outputBatchBytes && len(m.batch.chunks) < outputBatchChunks; pending = pending[1:] {
+		chunks, again := pending[0].take(now)
 		if again {
-			later = append(later, mail[0])
+			later = append(later, pending[0])
 		}
 		for _, c := range chunks {
 			size += len(c.GetData())
-			m.batch.chunks, m.batch.from = append(m.batch.chunks, c), append(m.batch.from, mail[0])
+			m.batch.chunks, m.batch.from = append(m.batch.chunks, c), append(m.batch.from, pending[0])
 		}
 	}
-	m.list(append(later, mail...)...)
+	m.list(append(later, pending...)...)
 	return len(m.batch.chunks) > 0
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// postbox is a server that takes output, or doesn't.
-type postbox struct {
+// fakeOutputService records output, or fails as the test directs.
+type fakeOutputService struct {
 	rowlockv1.OutputServiceClient
 
 	mu    sync.Mutex // guards what follows
@@ -28,7 +28,7 @@ type postbox struct {
 	got   map[string]map[uint32]*rowlockv1.OutputChunk // by task and sequence
 }
 
-func (b *postbox) WriteOutput(ctx context.Context, req *rowlockv1.WriteOutputRequest, _ ...grpc.CallOption) (*rowlockv1.WriteOutputResponse, error) {
+func (b *fakeOutputService) WriteOutput(ctx context.Context, req *rowlockv1.WriteOutputRequest, _ ...grpc.CallOption) (*rowlockv1.WriteOutputResponse, error) {
 	b.mu.Lock()
 	b.calls++
 	fail := b.fail
@@ -52,14 +52,14 @@ func (b *postbox) WriteOutput(ctx context.Context, req *rowlockv1.WriteOutputReq
 	return &rowlockv1.WriteOutputResponse{}, nil
 }
 
-func (b *postbox) set(fail func(context.Context) error) {
+func (b *fakeOutputService) set(fail func(context.Context) error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.fail = fail
 }
 
-// text is what arrived of a task, with notes of what is missing.
-func (b *postbox) text(task string) string {
+// text returns a task's recorded output, with the number of dropped bytes in brackets at each gap.
+func (b *fakeOutputService) text(task string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var text strings.Builder
@@ -73,8 +73,8 @@ func (b *postbox) text(task string) string {
 	return text.String()
 }
 
-// writes runs a outputSender, in synthetic time, and gives fn what makes attempts that write to it.
-func writes(t *testing.T, box *postbox, fn func(begin func(task string) *output)) {
+// writes runs an outputSender in simulated time. It passes fn a function that starts the output of an attempt.
+func writes(t *testing.T, box *fakeOutputService, fn func(begin func(task string) *output)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newOutputSender(Config{Concurrency: 1, Logger: slog.New(slog.DiscardHandler)}, box)
 		ctx, stop := context.WithCancel(t.Context())
@@ -91,30 +91,30 @@ func writes(t *testing.T, box *postbox, fn func(begin func(task string) *output)
 	})
 }
 
-// TestOutputIsLive: what a handler writes arrives while it runs, and its last words with its end, also when the worker stops.
+// TestOutputIsLive checks that output arrives while the handler runs, and that its final output is sent even if the worker is stopping.
 func TestOutputIsLive(t *testing.T) {
-	box := &postbox{}
+	box := &fakeOutputService{}
 	writes(t, box, func(begin func(string) *output) {
 		o := begin("a")
 		fmt.Fprintln(o, "one")
 		fmt.Fprintln(o, "two")
 		<-time.After(2 * gatherOutput)
 		if text := box.text("a"); text != "one\ntwo\n" || box.calls != 1 {
-			t.Errorf("%d calls brought %q", box.calls, text)
+			t.Errorf("got %d calls with %q, want one call with both lines", box.calls, text)
 		}
 		fmt.Fprintln(o, "three")
 		o.end()
 		fmt.Fprintln(o, "too late")
 	})
 	if text := box.text("a"); text != "one\ntwo\nthree\n" {
-		t.Errorf("in the end there is %q", text)
+		t.Errorf("got the final output %q, want three lines", text)
 	}
 }
 
-// TestOutputNeverWaits: a handler writes as fast as ever while the servers hang. They get its last words later, and how much is missing
-// before them.
+// TestOutputNeverWaits checks that writes do not block while the servers hang. The servers later get the newest output and the number of
+// dropped bytes.
 func TestOutputNeverWaits(t *testing.T) {
-	box := &postbox{fail: func(ctx context.Context) error {
+	box := &fakeOutputService{fail: func(ctx context.Context) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}}
@@ -142,7 +142,7 @@ func TestOutputNeverWaits(t *testing.T) {
 	var dropped int
 	rest, ok := strings.CutPrefix(text, line)
 	if _, err := fmt.Sscanf(rest, "[%d]", &dropped); !ok || err != nil {
-		t.Fatalf("what arrived begins with %q", text[:min(len(text), 100)])
+		t.Fatalf("the output begins with %q", text[:min(len(text), 100)])
 	}
 	kept := rest[strings.Index(rest, "]")+1:]
 	if got := len(line) + dropped + len(kept); got != lines*len(line)+len("the end\n") || !strings.HasPrefix(kept, line) || !strings.HasSuffix(kept, line+"the end\n") {
@@ -150,10 +150,10 @@ func TestOutputNeverWaits(t *testing.T) {
 	}
 }
 
-// TestOutputIsSentAgain: an answer that was lost costs nothing, and what is sent again has the same numbers.
+// TestOutputIsSentAgain checks that a failed call is retried with the same sequence numbers, and loses nothing.
 func TestOutputIsSentAgain(t *testing.T) {
 	lost := 3
-	box := &postbox{}
+	box := &fakeOutputService{}
 	box.fail = func(context.Context) error {
 		if lost--; lost >= 0 {
 			return &client.Error{Code: codes.Unavailable}
@@ -169,13 +169,13 @@ func TestOutputIsSentAgain(t *testing.T) {
 		<-time.After(time.Second)
 	})
 	if text := box.text("a"); text != "0\n1\n2\n3\n4\n" {
-		t.Errorf("there is %q", text)
+		t.Errorf("got %q", text)
 	}
 }
 
-// TestOutputOfChatter: an attempt that never stops writing costs few bytes and calls.
-func TestOutputOfChatter(t *testing.T) {
-	box := &postbox{}
+// TestOutputIsRateLimited checks that an attempt that writes continuously causes a bounded number of bytes and calls.
+func TestOutputIsRateLimited(t *testing.T) {
+	box := &fakeOutputService{}
 	const minutes = 10
 	writes(t, box, func(begin func(string) *output) {
 		o := begin("a")
@@ -191,14 +191,14 @@ func TestOutputOfChatter(t *testing.T) {
 	}
 }
 
-// TestOutputForNobody: servers of an earlier version, which know nothing of output, are left alone.
-func TestOutputForNobody(t *testing.T) {
-	box := &postbox{fail: func(context.Context) error { return &client.Error{Code: codes.Unimplemented} }}
+// TestOutputPausesForOlderServers checks that servers without the output service are rarely called.
+func TestOutputPausesForOlderServers(t *testing.T) {
+	box := &fakeOutputService{fail: func(context.Context) error { return &client.Error{Code: codes.Unimplemented} }}
 	writes(t, box, func(begin func(string) *output) {
 		for range 100 {
 			o := begin("a")
 			fmt.Fprintln(o, "x")
-			<-time.After(quietTime / 50)
+			<-time.After(disabledTime / 50)
 			o.end()
 		}
 	})
@@ -207,8 +207,8 @@ func TestOutputForNobody(t *testing.T) {
 	}
 }
 
-// TestLogger: a handler's logger writes to its attempt's output and to the worker's log, and nothing where there is neither.
-func TestLogger(t *testing.T) {
+// TestTaskLoggerWritesToOutputAndLog checks both destinations of RawTask.Logger, and that it works for a task that has neither.
+func TestTaskLoggerWritesToOutputAndLog(t *testing.T) {
 	var out, log bytes.Buffer
 	task := &RawTask{ID: "a", Kind: "k", Attempt: 2, log: slog.New(slog.NewTextHandler(&log, nil))}
 	task.SetOutput(&out)

@@ -3,28 +3,29 @@ package worker
 import "time"
 
 const (
-	// maxHeld is how many leases a worker may hold, those that run and those that wait; the servers' bound.
+	// maxHeld is the servers' limit on a worker's leases, both running and prefetched.
 	maxHeld = 4096
-	// Handlers that take longer than quickTask on average get no prefetch; others what they finish in prefetchTime,
-	// which covers the way to the server and back with a commit on it.
+	// There is no prefetch if handlers take longer than quickTask on average. Otherwise the worker prefetches as many tasks as it finishes
+	// in prefetchTime, which covers a round trip to the server and a commit.
 	quickTask    = 5 * time.Millisecond
 	prefetchTime = 20 * time.Millisecond
-	// stalled is the average after which no prefetch is given: some dozens of quick tasks bring it back.
+	// stalled is how long a prefetched task may wait for a handler. The average is then raised to this value, which disables prefetching
+	// until several dozen quick tasks have lowered it again.
 	stalled = time.Second
-	// smoothing is the weight of one task in the average, as a divisor.
+	// smoothing is the inverse weight of one task in the moving average.
 	smoothing = 16
 )
 
-// pace decides how many tasks a worker holds beyond those that run, from how long its handlers take.
-type pace struct {
+// prefetchTuner chooses the number of tasks to prefetch from the average handler duration.
+type prefetchTuner struct {
 	concurrency int
 	fixed       *int
 	average     time.Duration
-	current     int // prefetch that was decided on last
+	current     int // the last result of prefetch
 }
 
-// observe takes in how long a handler took.
-func (p *pace) observe(took time.Duration) {
+// observe adds a handler's duration to the average.
+func (p *prefetchTuner) observe(took time.Duration) {
 	if p.average == 0 {
 		p.average = took
 	}
@@ -32,12 +33,12 @@ func (p *pace) observe(took time.Duration) {
 	p.average = max(p.average, 1)
 }
 
-// stall takes the prefetch away: tasks wait while no handler is free.
-func (p *pace) stall() { p.average = max(p.average, stalled) }
+// stall disables prefetching, because tasks have been waiting while all handlers were busy.
+func (p *prefetchTuner) stall() { p.average = max(p.average, stalled) }
 
-// prefetch decides. It stays with what it has said while the difference is small, so that capacity isn't stated anew
-// all the time.
-func (p *pace) prefetch() int {
+// prefetch returns the number of tasks to prefetch. It ignores small changes, so that the worker does not send a new capacity with every
+// message.
+func (p *prefetchTuner) prefetch() int {
 	if p.fixed != nil {
 		return *p.fixed
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// program does at once what programs do: it uses its buffers and maps again, gives odd bytes, gives up calls, names them and repeats them, and
-// has handlers that fail in every way.
+// program simulates a careless application. It reuses buffers and maps, passes invalid UTF-8, cancels calls, repeats calls with request
+// IDs, and has handlers that fail in many ways.
 type program struct {
 	t       *testing.T
 	client  *client.Client
@@ -27,7 +27,7 @@ type program struct {
 
 const programQueue = "program"
 
-// handle fails the first attempt of each task in one way or another.
+// handle makes the first attempt of most tasks fail, in several ways.
 func (p *program) handle(ctx context.Context, t *worker.RawTask) error {
 	t.Labels["seen"] = "yes"
 	t.Progress(50, "caf\xe9")
@@ -57,7 +57,7 @@ func (p *program) handle(ctx context.Context, t *worker.RawTask) error {
 	return ctx.Err()
 }
 
-// produce enqueues tasks from buffers and maps that it uses for all, and returns the payloads by the tasks' IDs.
+// produce enqueues tasks from reused buffers and maps, and returns the expected results by task ID.
 func (p *program) produce(ctx context.Context, name string) map[string]string {
 	want := map[string]string{}
 	buf, labels := make([]byte, 0, 100), map[string]string{}
@@ -67,10 +67,10 @@ func (p *program) produce(ctx context.Context, name string) map[string]string {
 		labels["name"] = string(buf)
 		args, options := client.Raw("k", buf), []client.Option{client.Queue(programQueue), client.Labels(labels), quick}
 		gone, cancel := context.WithTimeout(ctx, time.Duration(i)*100*time.Microsecond)
-		_, _ = p.client.Enqueue(gone, client.Raw("k", buf), client.Queue("nobody")) // whatever becomes of it
+		_, _ = p.client.Enqueue(gone, client.Raw("k", buf), client.Queue("nobody")) // any outcome is acceptable
 		cancel()
 		if _, err := p.client.Enqueue(ctx, args, append(options, client.Unique("caf\xe9"))...); !errors.Is(err, client.ErrInvalid) {
-			p.t.Errorf("an odd key: %v", err)
+			p.t.Errorf("a key with invalid UTF-8: got %v, want ErrInvalid", err)
 		}
 		named := client.WithRequestID(ctx, string(buf))
 		first, err := p.client.Enqueue(named, args, options...)
@@ -85,8 +85,8 @@ func (p *program) produce(ctx context.Context, name string) map[string]string {
 	return want
 }
 
-// A program that does everything at once gets the right results, and has no races: `go test -race`.
-func TestProgram(t *testing.T) {
+// TestCarelessProgramGetsCorrectResults runs all of program's behaviors concurrently. It is most useful with the race detector.
+func TestCarelessProgramGetsCorrectResults(t *testing.T) {
 	c := connect()
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
@@ -124,7 +124,7 @@ func TestProgram(t *testing.T) {
 	}
 }
 
-// operate makes the other calls beside, each twice under one name.
+// operate makes other kinds of calls, and repeats some of them with the same request ID.
 func (p *program) operate(ctx context.Context) {
 	graph := client.NewGraph("g").Add("a", client.Raw("k", []byte("aaa ")), client.Queue("nobody")).
 		Add("b", client.Raw("k", nil), client.Queue("nobody"), client.After("a"))

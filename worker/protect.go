@@ -10,10 +10,11 @@ import (
 	"unicode/utf8"
 )
 
-// Whatever a program's code does in a handler ends as the failure of that attempt: the handler itself, its middleware, and the methods of
-// the error that it returns, which are called here and nowhere else. What goes on from here is the worker's own.
+// This file isolates the worker from the program's code. A panic in a handler, in its middleware or in the methods of the error that it
+// returns fails only that attempt. The error's methods are called only under that protection; the rest of the worker sees a plain copy of
+// its text.
 
-// try runs a handler and says what its return means. Outcome.Err is the handler's own, see settled.
+// try runs a handler and returns its outcome. Outcome.Err is still the handler's own error; see detached.
 func try(ctx context.Context, handler HandlerFunc, t *RawTask) Outcome {
 	err := protect(ctx, handler, t)
 	if err == nil {
@@ -27,25 +28,25 @@ func try(ctx context.Context, handler HandlerFunc, t *RawTask) Outcome {
 	if err == nil {
 		return Outcome{Kind: Completed, Result: t.result}
 	}
-	return judge(ctx, t, err)
+	return classify(ctx, t, err)
 }
 
-// settled is an outcome in which nothing of the program is left.
-func (o Outcome) settled() Outcome {
+// detached returns the outcome with Err replaced by its text, so that using it cannot run the program's code.
+func (o Outcome) detached() Outcome {
 	if o.Err != nil {
 		o.Err = statusError(textOf(o.Err))
 	}
 	return o
 }
 
-// errExited is the failure of a handler that ended its goroutine.
+// errExited is the error of a handler that called runtime.Goexit.
 var errExited = errors.New("worker: the handler called runtime.Goexit")
 
-// protect makes errors of panics.
+// protect calls the handler and converts a panic to a *PanicError.
 func protect(ctx context.Context, handler HandlerFunc, t *RawTask) (err error) {
 	returned := false
 	defer func() {
-		if !returned { // also of panic(nil), which can't be told from runtime.Goexit: then nobody sees the error
+		if !returned { // also catches panic(nil); after runtime.Goexit, the error is never returned
 			err = &PanicError{Value: recover(), Stack: debug.Stack()}
 		}
 	}()
@@ -54,36 +55,36 @@ func protect(ctx context.Context, handler HandlerFunc, t *RawTask) (err error) {
 	return err
 }
 
-// judge is what an error means. One whose methods panic is a failure like any other.
-func judge(ctx context.Context, t *RawTask, err error) (o Outcome) {
+// classify converts a handler's error to an outcome. An error whose methods panic is an ordinary failure.
+func classify(ctx context.Context, t *RawTask, err error) (o Outcome) {
 	defer func() {
 		if v := recover(); v != nil {
-			o = Outcome{Kind: Failed, Err: &oddError{err, v}}
+			o = Outcome{Kind: Failed, Err: &unreadableError{err, v}}
 		}
 	}()
 	if endless(err) {
-		return Outcome{Kind: Failed, Err: &oddError{err, "the errors that it wraps have no end"}}
+		return Outcome{Kind: Failed, Err: &unreadableError{err, "the errors that it wraps have no end"}}
 	}
 	return OutcomeOf(ctx, t, err)
 }
 
-// oddError is the failure of a handler that returned an error which can't be read.
-type oddError struct {
+// unreadableError replaces a handler's error that cannot be inspected safely.
+type unreadableError struct {
 	err   error
 	cause any
 }
 
-func (e *oddError) Error() string {
+func (e *unreadableError) Error() string {
 	if v := reflect.ValueOf(e.err); v.Kind() == reflect.Pointer && v.IsNil() {
 		return fmt.Sprintf("the handler returned a nil %T as its error, which isn't a nil error: return nil itself where nothing failed", e.err)
 	}
-	return fmt.Sprintf("the handler returned an error of type %T that can't be read: %s", e.err, show(e.cause))
+	return fmt.Sprintf("the handler returned an error of type %T that can't be read: %s", e.err, formatValue(e.cause))
 }
 
-// maxWrapped is how many errors one may wrap.
+// maxWrapped is the maximum number of errors that one error may wrap.
 const maxWrapped = 10_000
 
-// endless reports whether an error wraps others without end, itself for example: errors.As would never return.
+// endless reports whether an error wraps too many others, for example in a cycle. errors.As would never return for a cycle.
 func endless(err error) bool {
 	open := []error{err}
 	for n := 0; len(open) > 0; n++ {
@@ -92,7 +93,7 @@ func endless(err error) bool {
 		}
 		last := open[len(open)-1]
 		open = open[:len(open)-1]
-		switch e := last.(type) { //nolint:errorlint // each error is looked at by itself
+		switch e := last.(type) { //nolint:errorlint // the loop visits each wrapped error itself
 		case interface{ Unwrap() error }:
 			if inner := e.Unwrap(); inner != nil {
 				open = append(open, inner)
@@ -104,11 +105,11 @@ func endless(err error) bool {
 	return false
 }
 
-// textOf is an error's text, as the servers keep it.
+// textOf returns an error's text, truncated to the length that the servers store.
 func textOf(err error) (text string) {
 	defer func() {
 		if v := recover(); v != nil {
-			text = clip((&oddError{err, v}).Error(), maxErrorBytes)
+			text = clip((&unreadableError{err, v}).Error(), maxErrorBytes)
 		}
 	}()
 	return clip(err.Error(), maxErrorBytes)
@@ -120,16 +121,17 @@ type PanicError struct {
 	Stack []byte
 }
 
-// stackHead is how much of a stack is kept with the task.
+// stackHead is the number of bytes of a stack trace that are stored with the task.
 const stackHead = 3 << 10
 
 // Error returns the panic value and the top of the stack.
 func (e *PanicError) Error() string {
-	return fmt.Sprintf("panic: %s\n\n%s", show(e.Value), cut(string(e.Stack), stackHead))
+	return fmt.Sprintf("panic: %s\n\n%s", formatValue(e.Value), truncateAtRune(string(e.Stack), stackHead))
 }
 
-// show writes a value of any kind. One that holds itself, or very much, would end the process: it is named by its type.
-func show(v any) (text string) {
+// formatValue formats an arbitrary value. If the value is cyclic or very large, formatting it could crash the process, so only its type is
+// shown.
+func formatValue(v any) (text string) {
 	defer func() {
 		if recover() != nil {
 			text = fmt.Sprintf("a %T", v)
@@ -139,35 +141,35 @@ func show(v any) (text string) {
 	if at.Kind() == reflect.Pointer {
 		at = at.Elem()
 	}
-	if err, ok := v.(error); ok && endless(err) || !small(at, &left) {
+	if err, ok := v.(error); ok && endless(err) || !isSmall(at, &left) {
 		return fmt.Sprintf("a %T", v)
 	}
 	return clip(fmt.Sprint(v), maxErrorBytes)
 }
 
-// small reports whether a value has no more parts than are left.
-func small(v reflect.Value, left *int) bool {
+// isSmall reports whether v has at most *left elements, and subtracts their number from *left.
+func isSmall(v reflect.Value, left *int) bool {
 	if *left--; *left < 0 {
 		return false
 	}
 	switch v.Kind() {
 	case reflect.Interface:
-		return small(v.Elem(), left)
+		return isSmall(v.Elem(), left)
 	case reflect.Array, reflect.Slice:
 		for i := range v.Len() {
-			if !small(v.Index(i), left) {
+			if !isSmall(v.Index(i), left) {
 				return false
 			}
 		}
 	case reflect.Map:
 		for i := v.MapRange(); i.Next(); {
-			if !small(i.Key(), left) || !small(i.Value(), left) {
+			if !isSmall(i.Key(), left) || !isSmall(i.Value(), left) {
 				return false
 			}
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if !small(v.Field(i), left) {
+			if !isSmall(v.Field(i), left) {
 				return false
 			}
 		}
@@ -175,15 +177,17 @@ func small(v reflect.Value, left *int) bool {
 	return true
 }
 
-// clip cuts a text to n bytes, between characters, and keeps it valid: the wire takes nothing else. It keeps nothing of a longer one alive.
+// clip truncates s to at most n bytes at a character boundary, and replaces invalid UTF-8, which protobuf cannot encode. A truncated result
+// is a copy, so it does not keep the original string in memory.
 func clip(s string, n int) string {
 	if len(s) > n {
-		s = strings.Clone(cut(s, n))
+		s = strings.Clone(truncateAtRune(s, n))
 	}
-	return cut(strings.ToValidUTF8(s, "\uFFFD"), n)
+	return truncateAtRune(strings.ToValidUTF8(s, "\uFFFD"), n)
 }
 
-func cut(s string, n int) string {
+// truncateAtRune returns the longest prefix of s that has at most n bytes and does not split a character.
+func truncateAtRune(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}

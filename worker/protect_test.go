@@ -18,8 +18,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// oddError has methods that panic, or never end.
-type oddError struct{ text, unwrap, is, as func() }
+// unreadableError has methods that panic or call runtime.Goexit.
+type unreadableError struct{ text, unwrap, is, as func() }
 
 func call(f func()) {
 	if f != nil {
@@ -27,13 +27,13 @@ func call(f func()) {
 	}
 }
 
-func (e *oddError) Error() string    { call(e.text); return "odd" }
-func (e *oddError) Unwrap() error    { call(e.unwrap); return nil }
-func (e *oddError) Is(error) bool    { call(e.is); return false }
-func (e *oddError) As(any) bool      { call(e.as); return false }
-func (e *oddError) String() string   { panic("String") }
-func (e *oddError) Format() string   { panic("Format") }
-func (e *oddError) GoString() string { panic("GoString") }
+func (e *unreadableError) Error() string    { call(e.text); return "odd" }
+func (e *unreadableError) Unwrap() error    { call(e.unwrap); return nil }
+func (e *unreadableError) Is(error) bool    { call(e.is); return false }
+func (e *unreadableError) As(any) bool      { call(e.as); return false }
+func (e *unreadableError) String() string   { panic("String") }
+func (e *unreadableError) Format() string   { panic("Format") }
+func (e *unreadableError) GoString() string { panic("GoString") }
 
 // ownError wraps itself.
 type ownError struct{}
@@ -41,24 +41,24 @@ type ownError struct{}
 func (e *ownError) Error() string { return "own" }
 func (e *ownError) Unwrap() error { return e }
 
-// oddHandlers are what a program may do, each with a part of the error that its attempt ends with.
+// oddHandlers returns misbehaving handlers, keyed by a substring of the error that each attempt must end with.
 func oddHandlers() map[string]func() error {
 	boom := func() { panic("boom") }
 	var none map[string]int
 	return map[string]func() error{
 		"nil *fs.PathError":  func() error { var e *fs.PathError; return e },
-		"nil *worker_test":   func() error { var e *oddError; return e },
-		"can't be read: boo": func() error { return &oddError{text: boom} },
-		"type *worker_test":  func() error { return &oddError{unwrap: boom} },
-		"that can't be read": func() error { return &oddError{as: boom} },
+		"nil *worker_test":   func() error { var e *unreadableError; return e },
+		"can't be read: boo": func() error { return &unreadableError{text: boom} },
+		"type *worker_test":  func() error { return &unreadableError{unwrap: boom} },
+		"that can't be read": func() error { return &unreadableError{as: boom} },
 		"read: the errors":   func() error { return fmt.Errorf("wrapped: %w", &ownError{}) },
 		"Goexit":             func() error { runtime.Goexit(); return nil },
-		"the handler called": func() error { return &oddError{text: runtime.Goexit} },
+		"the handler called": func() error { return &unreadableError{text: runtime.Goexit} },
 		"nil map":            func() error { none["a"]++; return nil },
 		"nil argument":       func() error { panic(nil) },
 		"panic: a []interfa": func() error { loop := []any{nil}; loop[0] = loop; panic(loop) },
 		"panic: a *map[stri": func() error { loop := map[string]any{}; loop["a"] = loop; panic(&loop) },
-		"panic: odd":         func() error { panic(&oddError{}) },
+		"panic: odd":         func() error { panic(&unreadableError{}) },
 		"much text":          func() error { return errors.New("much text" + strings.Repeat("\xffa", 1<<20)) },
 		"panic: much panic":  func() error { panic("much panic" + strings.Repeat("x", 1<<20)) },
 		"nil pointer":        func() error { var t *worker.RawTask; return t.SetResult("") },
@@ -70,14 +70,14 @@ type badJSON struct{}
 
 func (badJSON) MarshalJSON() ([]byte, error) { panic("the marshaller") }
 
-// Whatever a handler does, its attempt has failed, and its worker goes on.
-func TestOddHandlers(t *testing.T) {
+// TestMisbehavingHandlersFailOnlyTheirAttempt checks that the worker keeps running, whatever a handler does.
+func TestMisbehavingHandlersFailOnlyTheirAttempt(t *testing.T) {
 	f := startFake(t)
 	handlers := oddHandlers()
 	run(t, f, worker.Config{Concurrency: 2}, func(w *worker.Worker) {
 		for kind, handler := range handlers {
 			w.HandleFunc(kind, func(_ context.Context, t *worker.RawTask) error {
-				*t = worker.RawTask{} // it may do with the task what it likes
+				*t = worker.RawTask{} // a handler may overwrite its task
 				return handler()
 			})
 		}
@@ -104,7 +104,7 @@ func TestOddHandlers(t *testing.T) {
 	}
 }
 
-// panicking is a log handler that panics, or asks the worker how it does.
+// panicking is a log handler that calls back into the worker and then panics.
 type panicking struct {
 	slog.Handler
 	ask func()
@@ -118,8 +118,8 @@ func (h panicking) Handle(context.Context, slog.Record) error {
 }
 func (h panicking) WithAttrs([]slog.Attr) slog.Handler { return h }
 
-// The other code of a program that a worker calls may panic too, or call the worker.
-func TestOddCallbacks(t *testing.T) {
+// TestMisbehavingCallbacksAreContained checks that interceptors and log handlers may panic or call the worker.
+func TestMisbehavingCallbacksAreContained(t *testing.T) {
 	f := startFake(t)
 	calls := 0
 	c, err := client.New(client.Config{Addrs: []string{f.addr}, DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(
@@ -138,7 +138,7 @@ func TestOddCallbacks(t *testing.T) {
 	if w, err = worker.New(c, worker.Config{Logger: log}); err != nil {
 		t.Fatal(err)
 	}
-	w.SetPatience(patient)
+	w.SetTimeoutScale(testTimeoutScale)
 	w.HandleFunc(worker.AnyKind, func(context.Context, *worker.RawTask) error { return errors.New("failed") })
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -157,7 +157,7 @@ func TestOddCallbacks(t *testing.T) {
 	}
 }
 
-// Results are the worker's own: a buffer may be used for the next as soon as SetResult has returned.
+// TestResultsAreCopied checks that a handler can reuse its buffer as soon as SetResult returns.
 func TestResultsAreCopied(t *testing.T) {
 	f := startFake(t)
 	run(t, f, worker.Config{Concurrency: 1}, func(w *worker.Worker) {
@@ -178,8 +178,8 @@ func TestResultsAreCopied(t *testing.T) {
 	}
 }
 
-// What can't be sent is refused before there is anybody to send it to.
-func TestOddConfig(t *testing.T) {
+// TestInvalidUTF8InConfigIsRefused checks that strings that cannot be sent are refused before the worker connects.
+func TestInvalidUTF8InConfigIsRefused(t *testing.T) {
 	const odd = "caf\xe9"
 	c, err := client.New(client.Config{})
 	if err != nil {
@@ -190,7 +190,7 @@ func TestOddConfig(t *testing.T) {
 		{Name: odd}, {Pool: odd}, {Labels: map[string]string{odd: ""}}, {Labels: map[string]string{"site": odd}}, {Queues: map[string]int{odd: 1}},
 	} {
 		if _, err := worker.New(c, config); err == nil {
-			t.Errorf("New took %+v", config)
+			t.Errorf("New accepted %+v, want an error", config)
 		}
 	}
 	w, err := worker.New(c, worker.Config{})

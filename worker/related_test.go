@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestRelated: a handler asks for what a task came from without asking first whether it came from anything.
-func TestRelated(t *testing.T) {
+// TestRelatedIsZeroForStandaloneTask checks that a handler can always read the Related fields, and that they are filled in when present.
+func TestRelatedIsZeroForStandaloneTask(t *testing.T) {
 	var task RawTask
 	task.fill(&rowlockv1.LeasedTask{Id: "0000000000001"})
 	if _, ok := task.Parent("charge"); ok || task.Schedule != "" || !task.NominalAt.IsZero() || task.BatchID != "" || task.Callback != "" || task.Parents != nil {

@@ -20,7 +20,7 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	})
 }
 
-// journalCodec treats a value that can't be decoded as coder treats such a payload.
+// journalCodec handles an undecodable journal value in the same way as coder handles an undecodable payload.
 type journalCodec struct {
 	*coder
 	task *RawTask

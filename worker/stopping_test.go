@@ -10,8 +10,9 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// A handler that is asked to stop keeps its lease until it returns, and then says how it ended. What hasn't begun is given back.
-func TestStopping(t *testing.T) {
+// TestSupersededTaskKeepsLeaseUntilReturn checks that a handler that is asked to stop keeps its lease and reports its outcome, and that a
+// task that has not started is released.
+func TestSupersededTaskKeepsLeaseUntilReturn(t *testing.T) {
 	f := startFake(t)
 	cause, release, prefetch := make(chan error, 2), make(chan struct{}), 4
 	w := run(t, f, worker.Config{Concurrency: 2, Prefetch: &prefetch}, func(w *worker.Worker) {
@@ -39,7 +40,7 @@ func TestStopping(t *testing.T) {
 		}
 	}
 	if o := s.outcome(3); !o.GetReleased() {
-		t.Errorf("what hadn't begun: %v", o)
+		t.Errorf("the task that had not started: got %v, want released", o)
 	}
 	s.await("no outcome before the handlers return", func(seen *seen) bool { return len(seen.outcomes) == 1 })
 	close(release)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// minStuckLimit is how many stuck handlers stop a worker whose concurrency is lower.
+	// minStuckLimit is the minimum number of stuck handlers at which a worker stops. The limit is the concurrency if that is higher.
 	minStuckLimit = 16
 	// A task whose previous attempt is still running here is snoozed for as long as that attempt has been held, within these bounds.
 	minOverlapSnooze = time.Second
@@ -32,7 +32,7 @@ func (w *Worker) Healthy() error {
 func (w *Worker) enforceTimeout(l *lease, cancel context.CancelCauseFunc) (stop func()) {
 	timeout := l.task.Timeout
 	expire := time.AfterFunc(timeout, func() { cancel(ErrTimeout) })
-	replace := time.AfterFunc(timeout+cmp.Or(w.config.stuckAfter, w.config.patient(stopTime)), func() { w.ledger.markStuck(l) })
+	replace := time.AfterFunc(timeout+cmp.Or(w.config.stuckAfter, w.config.scaled(stopTime)), func() { w.table.markStuck(l) })
 	return func() {
 		expire.Stop()
 		replace.Stop()
@@ -40,50 +40,50 @@ func (w *Worker) enforceTimeout(l *lease, cancel context.CancelCauseFunc) (stop 
 }
 
 // markStuck gives the slot of a handler that ignores its timeout to a new goroutine, or stops the worker if too many are stuck.
-func (g *ledger) markStuck(l *lease) {
-	g.mu.Lock()
-	defer g.unlock()
-	if g.running[l.given.GetId()] != l || g.closed {
+func (lt *leaseTable) markStuck(l *lease) {
+	lt.mu.Lock()
+	defer lt.unlock()
+	if lt.running[l.given.GetId()] != l || lt.closed {
 		return
 	}
 	if l.state == leaseRunning {
-		g.lose(l, ErrTimeout)
+		lt.lose(l, ErrTimeout)
 	}
 	if l.state == leaseGone {
-		g.crew.stray--
+		lt.counts.stray--
 	}
 	l.stuck = true
-	g.crew.busy--
-	g.stats.Stuck++
-	stuck := g.stats.Stuck
-	g.tell(func() {
-		g.about(l, ErrTimeout.Error()).Error("a handler ignores its timeout: the worker is unhealthy until it returns", "stuck", stuck)
+	lt.counts.busy--
+	lt.stats.Stuck++
+	stuck := lt.stats.Stuck
+	lt.logLater(func() {
+		lt.taskLogger(l, ErrTimeout.Error()).Error("a handler ignores its timeout: the worker is unhealthy until it returns", "stuck", stuck)
 	})
-	g.replace()
-	if stuck >= max(g.crew.pace.concurrency, minStuckLimit) {
-		g.overrun()
+	lt.replace()
+	if stuck >= max(lt.counts.tuner.concurrency, minStuckLimit) {
+		lt.overrun()
 	}
-	g.nudge()
-	g.changed()
+	lt.wakeSender()
+	lt.changed()
 }
 
 // unstick records that a stuck handler has returned. Its outcome is dropped. The caller holds mu.
-func (g *ledger) unstick(l *lease) {
-	g.stats.Stuck--
-	g.tell(func() {
-		g.logger.Warn("a stuck handler has returned", "task", l.given.GetId(), "kind", l.given.GetKind())
+func (lt *leaseTable) unstick(l *lease) {
+	lt.stats.Stuck--
+	lt.logLater(func() {
+		lt.logger.Warn("a stuck handler has returned", "task", l.given.GetId(), "kind", l.given.GetKind())
 	})
 }
 
 // snoozeIfRunning postpones a task whose previous attempt is still running here, and reports whether it did. The caller holds mu.
-func (g *ledger) snoozeIfRunning(l *lease) bool {
-	previous := g.running[l.given.GetId()]
+func (lt *leaseTable) snoozeIfRunning(l *lease) bool {
+	previous := lt.running[l.given.GetId()]
 	if previous == nil {
 		return false
 	}
 	delay := min(max(l.received.Sub(previous.received), minOverlapSnooze), maxOverlapSnooze)
-	g.count(Snoozed)
-	g.settle(l, Outcome{Kind: Snoozed, Delay: delay})
-	g.nudge()
+	lt.count(Snoozed)
+	lt.settle(l, Outcome{Kind: Snoozed, Delay: delay})
+	lt.wakeSender()
 	return true
 }

@@ -49,21 +49,21 @@ type RawTask struct {
 	// Related provides t.Schedule, t.BatchID and similar fields. It is zero for a standalone task.
 	Related
 
-	journal *journal.Journal // nil: the handler cannot use steps
+	journal *journal.Journal // nil if the handler cannot use steps
 	// shortResult is the encoded result cut to MaxResultBytes, for servers that refuse the whole. It is nil if the result must not be cut.
 	shortResult []byte
 
-	result []byte
-	encode func(result []byte) ([]byte, error) // for the servers; nil: the result travels as it is
-	broken error                               // why the result can't travel, where its handler can't be told
-	sink   sink
-	output io.Writer    // nil: nobody reads it
-	log    *slog.Logger // the worker's; nil: there is none
+	result    []byte
+	encode    func(result []byte) ([]byte, error) // encodes the result; nil if it is stored unchanged
+	resultErr error                               // an encoding error from a setter that cannot return it
+	sink      sink
+	output    io.Writer    // nil if output is discarded
+	log       *slog.Logger // the worker's logger; may be nil
 }
 
-// sink takes the signs of progress of a task.
+// sink receives a task's progress reports.
 type sink interface {
-	note(percent int, message string)
+	reportProgress(percent int, message string)
 }
 
 // Task is a task with its arguments.
@@ -104,7 +104,7 @@ func (t *RawTask) SetResult(value any) error {
 	return t.keep(result)
 }
 
-// keep takes a result that is the task's own, as the servers are to have it.
+// keep encodes and stores a result. It takes ownership of the slice.
 func (t *RawTask) keep(result []byte) error {
 	if t.encode != nil && len(result) > 0 {
 		plain := len(result)
@@ -124,11 +124,11 @@ func (t *RawTask) keep(result []byte) error {
 // coalesced into the last one. It is safe for concurrent use.
 func (t *RawTask) Progress(percent int, message string) {
 	if t.sink != nil {
-		t.sink.note(min(max(percent, 0), 100), clip(message, maxProgressBytes))
+		t.sink.reportProgress(min(max(percent, 0), 100), clip(message, maxProgressBytes))
 	}
 }
 
-// fill copies what the servers sent.
+// fill copies the fields of a leased task into t.
 func (t *RawTask) fill(p *rowlockv1.LeasedTask) {
 	t.ID = p.GetId()
 	t.Queue = p.GetQueue()

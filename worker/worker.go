@@ -22,21 +22,21 @@ type Worker struct {
 	middleware   []Middleware
 	coder        coder
 	journals     *journal.Remote
-	outputSender *outputSender // nil: handlers write to nobody
+	outputSender *outputSender // nil if Config.NoOutput is set
 
-	ran      atomic.Bool
-	ledger   *ledger
-	heart    heart
-	wake     chan struct{} // there is something to send
-	welcomed chan struct{} // the session's time to live has changed
-	ready    chan struct{} // closed with the first session
-	greeted  sync.Once     // for ready
-	leave    chan struct{} // closed to say goodbye
-	drained  chan struct{} // closed when an operator drains the worker
-	told     sync.Once     // for drained
-	done     chan string   // says why the worker ends by itself; has room for each reason
-	session  atomic.Uint64
-	pool     sync.WaitGroup
+	ran       atomic.Bool
+	table     *leaseTable
+	deadline  sessionDeadline
+	wake      chan struct{} // signalled when there is something to send
+	welcomed  chan struct{} // signalled when a Welcome has changed the session deadline
+	ready     chan struct{} // closed when the first session opens
+	readyOnce sync.Once     // closes ready
+	leave     chan struct{} // closed to make the link say goodbye
+	drained   chan struct{} // closed when an operator drains the worker
+	drainOnce sync.Once     // closes drained
+	done      chan string   // receives the reason that the worker stops itself; buffered for every reason
+	session   atomic.Uint64
+	pool      sync.WaitGroup
 }
 
 // New returns a Worker. Register handlers, then call Run.
@@ -59,8 +59,8 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		done:     make(chan string, 2),
 	}
 	w.outputSender = newOutputSender(config, rowlockv1.NewOutputServiceClient(c.Conn()))
-	w.ledger = newLedger(config, w.wake)
-	w.ledger.enough = func() { w.done <- "it has reached its task limit" }
+	w.table = newLeaseTable(config, w.wake)
+	w.table.onTaskLimit = func() { w.done <- "it has reached its task limit" }
 	return w, nil
 }
 
@@ -101,21 +101,21 @@ func (w *Worker) Run(ctx context.Context) error {
 	stopping, stopFor := context.WithCancelCause(ctx)
 	stop := func() { stopFor(nil) }
 	defer stop()
-	w.ledger.overrun = func() { stopFor(ErrStuck) }
-	w.ledger.replace = func() { w.pool.Go(func() { w.work(base, handlers) }) }
+	w.table.overrun = func() { stopFor(ErrStuck) }
+	w.table.replace = func() { w.pool.Go(func() { w.work(base, handlers) }) }
 	for range w.config.Concurrency {
-		w.ledger.replace()
+		w.table.replace()
 	}
 	linked, unlink := context.WithCancel(base)
 	var background sync.WaitGroup
-	background.Go(func() { w.pulse(linked) })
+	background.Go(func() { w.monitorSession(linked) })
 	if w.outputSender != nil {
 		background.Go(func() { w.outputSender.run(linked) })
 	}
 	refused := make(chan error, 1)
 	background.Go(func() {
 		refused <- w.link().run(linked)
-		w.ledger.cut()
+		w.table.markDisconnected()
 	})
 
 	background.Go(func() { w.finishWhenDrained(stopping, stop) })
@@ -129,22 +129,22 @@ func (w *Worker) Run(ctx context.Context) error {
 		err = w.drain()
 		close(w.leave)
 		if !w.isReady() {
-			unlink() // there is nobody to say goodbye to
+			unlink() // there is no session to close
 		}
 		select {
 		case end := <-refused:
 			err = errors.Join(err, end)
-		case <-time.After(w.config.patient(leaveTime)):
+		case <-time.After(w.config.scaled(leaveTime)):
 		}
 	case err = <-refused:
-		w.ledger.drain()
-		w.ledger.cancelAll(ErrShutdown)
-		w.ledger.await(w.config.patient(stopTime), func() bool { return w.ledger.crew.busy == 0 })
+		w.table.drain()
+		w.table.cancelAll(ErrShutdown)
+		w.table.await(w.config.scaled(stopTime), func() bool { return w.table.counts.busy == 0 })
 	}
 	stop()
 	unlink()
 	background.Wait()
-	if w.ledger.close() {
+	if w.table.close() {
 		w.pool.Wait()
 	}
 	w.journals.Close()
@@ -157,42 +157,42 @@ func (w *Worker) Run(ctx context.Context) error {
 	return err
 }
 
-// link makes what keeps the worker connected.
+// link creates the link that keeps the worker connected.
 func (w *Worker) link() *link {
 	return &link{
-		config:  w.config,
-		service: w.service,
-		info:    w.config.info(w.handlers.kinds()),
-		ledger:  w.ledger,
-		heart:   &w.heart,
-		wake:    w.wake,
-		leave:   w.leave,
-		welcome: w.welcome,
-		drain:   w.dismiss,
+		config:   w.config,
+		service:  w.service,
+		info:     w.config.info(w.handlers.kinds()),
+		table:    w.table,
+		deadline: &w.deadline,
+		wake:     w.wake,
+		leave:    w.leave,
+		welcome:  w.welcome,
+		drain:    w.onDrain,
 	}
 }
 
-// welcome is called after the servers have welcomed the worker, each time.
+// welcome is called each time the servers open or resume the worker's session.
 func (w *Worker) welcome(session uint64) {
 	w.session.Store(session)
-	w.greeted.Do(func() { close(w.ready) })
+	w.readyOnce.Do(func() { close(w.ready) })
 	select {
 	case w.welcomed <- struct{}{}:
 	default:
 	}
 }
 
-// work is a handler goroutine: it runs one task after the other until the ledger is closed.
+// work is the loop of a handler goroutine. It runs one task at a time until the lease table is closed.
 func (w *Worker) work(base context.Context, handlers handlers) {
 	var l *lease
 	defer func() {
-		if l != nil && !l.stuck { // a handler ended the goroutine
+		if l != nil && !l.stuck { // a handler called runtime.Goexit, so start a replacement
 			w.pool.Go(func() { w.work(base, handlers) })
 		}
 	}()
 	for l == nil || !l.stuck { // stuck no longer changes once the attempt has ended
 		ctx, cancel := context.WithCancelCause(base)
-		if l = w.ledger.take(cancel); l == nil {
+		if l = w.table.take(cancel); l == nil {
 			cancel(nil)
 			return
 		}
@@ -200,16 +200,16 @@ func (w *Worker) work(base context.Context, handlers handlers) {
 	}
 }
 
-// attempt runs a task.
+// attempt runs a task and records its outcome.
 func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, handler HandlerFunc, l *lease) {
 	l.awaitConfirmation(ctx)
 	begin := time.Now()
-	outcome := Outcome{Kind: Failed, Err: errExited} // unless the handler returns
+	outcome := Outcome{Kind: Failed, Err: errExited} // the outcome if the handler does not return
 	defer func() {
 		cancel(nil)
-		w.ledger.finish(l, outcome, time.Since(begin))
+		w.table.finish(l, outcome, time.Since(begin))
 	}()
-	w.checkLeases() // the machine may have slept since the task came
+	w.checkLeases() // the machine may have been suspended since the task arrived
 	if ctx.Err() != nil {
 		outcome = Outcome{Kind: Released}
 		return
@@ -217,8 +217,8 @@ func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, ha
 	if l.task.Timeout > 0 {
 		defer w.enforceTimeout(l, cancel)()
 	}
-	defer w.logged(l)()
-	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).settled()
+	defer w.attachOutput(l)()
+	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).detached()
 	l.shortResult = l.task.shortResult
 }
 
@@ -247,20 +247,20 @@ type Stats struct {
 }
 
 // Stats returns the current counters.
-func (w *Worker) Stats() Stats { return w.ledger.snapshot() }
+func (w *Worker) Stats() Stats { return w.table.snapshot() }
 
-func (g *ledger) snapshot() Stats {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	s := g.stats
-	s.Running, s.Waiting = g.crew.busy, g.queue.len()
-	s.Unacknowledged = max(0, len(g.leases)-(g.crew.busy-g.crew.stray)-g.queue.len())
+func (lt *leaseTable) snapshot() Stats {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	s := lt.stats
+	s.Running, s.Waiting = lt.counts.busy, lt.queue.len()
+	s.Unacknowledged = max(0, len(lt.leases)-(lt.counts.busy-lt.counts.stray)-lt.queue.len())
 	return s
 }
 
-// connected counts a stream that was opened.
-func (g *ledger) connected() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.stats.Connects++
+// connected counts an opened stream.
+func (lt *leaseTable) connected() {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	lt.stats.Connects++
 }

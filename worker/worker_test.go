@@ -25,8 +25,8 @@ func (count) Kind() string { return "count" }
 
 const session = 7
 
-// Each way in which a handler may end is the outcome of its row.
-func TestOutcomes(t *testing.T) {
+// TestHandlerResultDeterminesOutcome checks the outcome that is sent for each way in which a handler can end.
+func TestHandlerResultDeterminesOutcome(t *testing.T) {
 	f := startFake(t)
 	handlers := map[string]worker.HandlerFunc{
 		"nil":    func(context.Context, *worker.RawTask) error { return nil },
@@ -92,8 +92,9 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// Arguments that don't fit are a failure for good; no payload at all leaves them zero.
-func TestArguments(t *testing.T) {
+// TestTypedDecodesArguments checks that a payload that cannot be decoded is a permanent failure, and that an empty payload leaves the
+// arguments zero.
+func TestTypedDecodesArguments(t *testing.T) {
 	handler := worker.Typed(func(_ context.Context, t *worker.Task[count]) error { return t.SetResult(t.Args.N) })
 	bad := &worker.RawTask{Kind: "count", Payload: []byte(`{"n":"x"}`)}
 	if o := worker.Try(t.Context(), handler, bad, nil); o.Kind != worker.FailedForGood {
@@ -105,7 +106,7 @@ func TestArguments(t *testing.T) {
 	}
 }
 
-// The servers are told what has started and how far it is.
+// TestStartedAndProgress checks that the worker reports starts and progress.
 func TestStartedAndProgress(t *testing.T) {
 	f := startFake(t)
 	release := make(chan struct{})
@@ -128,7 +129,7 @@ func TestStartedAndProgress(t *testing.T) {
 	s.outcome(1)
 }
 
-// A stream that breaks before the acknowledgement: the worker goes on with its session, and sends the outcome again.
+// TestOutcomeResent checks that the worker resumes its session and resends an outcome if the stream breaks before the acknowledgement.
 func TestOutcomeResent(t *testing.T) {
 	f := startFake(t)
 	var runs atomic.Int32
@@ -144,7 +145,7 @@ func TestOutcomeResent(t *testing.T) {
 	s = f.accept(t)
 	held := s.hello.GetHeld()
 	if s.hello.GetSessionId() != session || len(held) != 1 || held[0].GetToken() != 1 || held[0].GetTaskId() != "task-1" {
-		t.Errorf("the worker went on with %v", s.hello)
+		t.Errorf("the worker resumed with %v", s.hello)
 	}
 	s.welcome(session, time.Minute, false)
 	s.outcome(1)
@@ -155,9 +156,9 @@ func TestOutcomeResent(t *testing.T) {
 	}
 }
 
-// A session that is gone takes its leases with it: handlers are cancelled, and what they say is dropped. Outcomes that
-// were there before are sent all the same: they may be recorded, and only the answer lost.
-func TestFreshSession(t *testing.T) {
+// TestFreshSessionLosesLeases checks that running handlers are cancelled and their outcomes dropped when the session is gone. Earlier
+// outcomes are still resent, because they may have been recorded with only the response lost.
+func TestFreshSessionLosesLeases(t *testing.T) {
 	f := startFake(t)
 	cause, release := make(chan error, 1), make(chan struct{})
 	none := 0
@@ -197,9 +198,9 @@ func TestFreshSession(t *testing.T) {
 	}
 }
 
-// When the servers are silent for the session's time to live, the worker doesn't rely on its leases any more. What it
-// says later is for the servers to judge.
-func TestSilence(t *testing.T) {
+// TestSilentServerExpiresLeases checks that the worker cancels its handlers if the servers are silent for the session TTL. It still sends
+// their outcomes, which the servers accept or refuse.
+func TestSilentServerExpiresLeases(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	cause, release := make(chan error, 1), make(chan struct{})
@@ -219,7 +220,7 @@ func TestSilence(t *testing.T) {
 	s = f.accept(t)
 	s.silence()
 	s.welcome(session, 200*time.Millisecond, false)
-	s = f.accept(t) // the worker gave the stream up, and tries again
+	s = f.accept(t) // the worker abandoned the stream and reconnected
 	if err := receive(t, cause); !errors.Is(err, worker.ErrLeaseLost) {
 		t.Errorf("cancelled with %v, want ErrLeaseLost", err)
 	}
@@ -232,8 +233,8 @@ func TestSilence(t *testing.T) {
 	eventually(t, "the outcome is refused", func() bool { return w.Stats().Refused == 1 && w.Stats().Lost == 1 })
 }
 
-// A lease that the servers end cancels its handler with the cause that they give.
-func TestRevocation(t *testing.T) {
+// TestRevocationCancelsHandler checks that each revocation reason becomes the matching cause.
+func TestRevocationCancelsHandler(t *testing.T) {
 	f := startFake(t)
 	causes := make(chan error, 1)
 	w := run(t, f, worker.Config{}, func(w *worker.Worker) {
@@ -262,8 +263,8 @@ func TestRevocation(t *testing.T) {
 	s.await("no outcome for leases that are gone", func(seen *seen) bool { return len(seen.outcomes) == 0 })
 }
 
-// The worker ends an attempt by itself where the servers can't tell it that the time is over.
-func TestTimeout(t *testing.T) {
+// TestWorkerEnforcesTimeout checks that the worker ends an attempt at its timeout without a message from the servers.
+func TestWorkerEnforcesTimeout(t *testing.T) {
 	f := startFake(t)
 	run(t, f, worker.Config{}, func(w *worker.Worker) {
 		w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
@@ -279,8 +280,9 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// An outcome that makes no sense to the servers becomes a failure for good; one that they can't take now is sent again.
-func TestRefusalKinds(t *testing.T) {
+// TestRefusedOutcomeIsReplacedOrResent checks that an invalid outcome becomes a permanent failure, and that an outcome is resent after a
+// transient error.
+func TestRefusedOutcomeIsReplacedOrResent(t *testing.T) {
 	f := startFake(t)
 	run(t, f, worker.Config{}, func(w *worker.Worker) {
 		w.HandleFunc("quick", func(_ context.Context, t *worker.RawTask) error { return t.SetResult("r") })
@@ -309,7 +311,8 @@ func TestRefusalKinds(t *testing.T) {
 	})
 }
 
-// TestResultIsCutForOlderServers: the output of a program, which released servers stored truncated, must not become a failure there.
+// TestResultIsCutForOlderServers checks that a result too large for an older server is truncated instead of
+// failing the task.
 func TestResultIsCutForOlderServers(t *testing.T) {
 	f := startFake(t)
 	run(t, f, worker.Config{}, func(w *worker.Worker) {
@@ -328,8 +331,8 @@ func TestResultIsCutForOlderServers(t *testing.T) {
 	})
 }
 
-// Heartbeats carry the digest of what is held, and the list when the servers ask for it.
-func TestHeartbeats(t *testing.T) {
+// TestHeartbeatsCarryLeaseDigest checks that heartbeats carry the digest of the held leases, and the full list when the servers request it.
+func TestHeartbeatsCarryLeaseDigest(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	release := make(chan struct{})
@@ -337,7 +340,7 @@ func TestHeartbeats(t *testing.T) {
 		w.HandleFunc("slow", func(context.Context, *worker.RawTask) error { <-release; return nil })
 	})
 	s := f.accept(t)
-	s.welcome(session, 18*time.Second, false) // an answer may take a third of it
+	s.welcome(session, 18*time.Second, false) // a response may take a third of the TTL
 	s.give("slow", 11, 12)
 	w.awaitBegun(s, 11, 12)
 	s.await("a heartbeat with their digest", func(seen *seen) bool {
@@ -366,15 +369,15 @@ func TestHeartbeats(t *testing.T) {
 	s.await("nothing is held", func(seen *seen) bool { return seen.beats[len(seen.beats)-1].GetDigest() == 0 })
 }
 
-// fmix64 is written down a second time so that a slip in the first doesn't go unseen.
+// fmix64 is an independent copy of the hash, so that a mistake in leaseDigest is detected.
 func fmix64(k uint64) uint64 {
 	k = (k ^ k>>33) * 0xff51afd7ed558ccd
 	k = (k ^ k>>33) * 0xc4ceb9fe1a85ec53
 	return k ^ k>>33
 }
 
-// A server that refuses the worker for what it is ends it; one that is lost doesn't.
-func TestRefusedWorker(t *testing.T) {
+// TestRejectedWorkerStops checks that Run returns if a server rejects the worker as invalid, but not if the server is unavailable.
+func TestRejectedWorkerStops(t *testing.T) {
 	f := startFake(t)
 	w := run(t, f, worker.Config{}, func(w *worker.Worker) {
 		w.HandleFunc("x", func(context.Context, *worker.RawTask) error { return nil })
@@ -386,8 +389,8 @@ func TestRefusedWorker(t *testing.T) {
 	}
 }
 
-// The worker goes on at the next address.
-func TestNextAddress(t *testing.T) {
+// TestWorkerFailsOverToNextAddress checks that the worker resumes its session on another server.
+func TestWorkerFailsOverToNextAddress(t *testing.T) {
 	first, second := startFake(t), startFake(t)
 	run(t, first, worker.Config{}, func(w *worker.Worker) {
 		w.HandleFunc("quick", func(context.Context, *worker.RawTask) error { return nil })
@@ -399,19 +402,19 @@ func TestNextAddress(t *testing.T) {
 	first.stop()
 	s = second.accept(t)
 	if s.hello.GetSessionId() != session {
-		t.Errorf("went on with session %d", s.hello.GetSessionId())
+		t.Errorf("the worker resumed session %d, want its previous session", s.hello.GetSessionId())
 	}
 	s.welcome(session, time.Minute, false)
 	s.outcome(1)
 }
 
-// eventually waits for a condition, for at most a minute.
+// eventually waits for a condition. It fails the test after a minute.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for !condition() {
 		if time.Now().After(deadline) {
-			t.Fatalf("did not come to pass: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 		<-time.After(time.Millisecond)
 	}

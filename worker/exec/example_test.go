@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/worker/exec"
 )
 
-// Any program is a handler. In a Worker: w.HandleFunc("checksum", handler).
+// Any program can be a handler. Register it with w.HandleFunc("checksum", handler).
 func ExampleHandler() {
 	handler, err := exec.Handler(exec.Config{Command: "sha256sum | cut -c 1-16"})
 	if err != nil {

@@ -27,7 +27,7 @@ const (
 	ExitSnooze    = 75
 )
 
-// Those by which shells say that they can't run a program.
+// The exit codes with which shells report that they cannot run a program.
 const (
 	exitCannotRun = 126
 	exitNotFound  = 127
@@ -35,10 +35,11 @@ const (
 
 const (
 	defaultSnooze = 30 * time.Second
-	maxSnooze     = 100 * 365 * 24 * time.Hour // the servers' bound
+	maxSnooze     = 100 * 365 * 24 * time.Hour // the servers' limit
 	defaultKill   = 3 * time.Second
 	errorTail     = 4 << 10
-	// drainTime is how long a program that has exited may still be given its payload: whoever inherited its pipes is dead by then.
+	// drainTime limits how long the payload is still written to standard input after the program has exited. Any process that inherited the
+	// pipe has been killed by then.
 	drainTime = time.Second
 )
 
@@ -93,7 +94,7 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 	}, nil
 }
 
-// run is one attempt. socket may be nil.
+// run runs one attempt. socket may be nil.
 func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, socket *stepSocket) error {
 	parents, remove, err := writeParents(t)
 	if err != nil {
@@ -123,7 +124,7 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 	cmd.Stdin = bytes.NewReader(t.Payload)
 	cmd.WaitDelay = drainTime
 	var killed []string
-	err = connected(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() (err error) {
+	err = withPipes(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() (err error) {
 		killed, err = runGroup(ctx, cmd, c.KillAfter)
 		return err
 	})
@@ -162,7 +163,7 @@ func (c Config) env(t *worker.RawTask) []string {
 	env = append(env, apiToken(env)...)
 	env = append(env, related(&t.Related)...)
 	if !strings.ContainsFunc(t.TraceContext, unicode.IsControl) {
-		env = append(env, "TRACEPARENT="+t.TraceContext) // also where it is empty: the worker's own isn't the task's
+		env = append(env, "TRACEPARENT="+t.TraceContext) // set even if empty, to hide the worker's own TRACEPARENT
 	}
 	env = append(env,
 		"ROWLOCK_TASK_ID="+t.ID,
@@ -188,7 +189,7 @@ func apiToken(env []string) []string {
 	return nil
 }
 
-// related names the schedule that made the task, and the batch that it is in, or that called it back: then also why.
+// related returns the environment variables that identify the task's schedule and batch and, for a batch callback, its trigger.
 func related(r *worker.Related) (env []string) {
 	if r.Schedule != "" {
 		env = append(env, "ROWLOCK_SCHEDULE="+r.Schedule, "ROWLOCK_NOMINAL_TIME="+r.NominalAt.UTC().Format(time.RFC3339))
@@ -202,12 +203,13 @@ func related(r *worker.Related) (env []string) {
 	return env
 }
 
-// outcome is what the program's end means. wait is how long it wants to wait; negative where it didn't say.
+// outcome converts the program's exit status to a handler error. wait is the delay that the program requested, or negative if it requested
+// none.
 func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail, wait time.Duration) error {
 	var exit *exec.ExitError
 	switch {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
-		c.remark(t, stderr)
+		c.logStderr(t, stderr)
 		if stdout.lost > 0 {
 			t.SetCutResult(stdout.bytes, int64(len(stdout.bytes)+stdout.lost))
 			return nil
@@ -217,7 +219,7 @@ func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail
 	case !errors.As(err, &exit):
 		return fmt.Errorf("exec: %w", err)
 	case exit.ExitCode() == ExitSnooze:
-		c.remark(t, stderr)
+		c.logStderr(t, stderr)
 		if wait < 0 {
 			wait = c.Snooze
 		}
@@ -239,8 +241,8 @@ func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail
 	return failure
 }
 
-// remark logs what a program that didn't fail wrote to standard error: no attempt keeps it as its error.
-func (c Config) remark(t *worker.RawTask, stderr *tail) {
+// logStderr logs the standard error of a program that did not fail, because it is not stored as an attempt's error.
+func (c Config) logStderr(t *worker.RawTask, stderr *tail) {
 	text := bytes.TrimSpace(stderr.bytes)
 	if len(text) == 0 {
 		return

@@ -29,8 +29,8 @@ func handler(t *testing.T, config exec.Config) worker.HandlerFunc {
 	return h
 }
 
-// Each end of a program is the outcome of its row.
-func TestOutcomes(t *testing.T) {
+// TestExitStatusDeterminesOutcome checks the outcome of each exit status, and the program's environment and working directory.
+func TestExitStatusDeterminesOutcome(t *testing.T) {
 	for _, row := range []struct {
 		command string
 		kind    worker.OutcomeKind
@@ -67,8 +67,8 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// A program learns of its batch, and of the one that called it back.
-func TestBatch(t *testing.T) {
+// TestBatchVariables checks that a program receives the ID of its batch, or of the batch whose callback it is.
+func TestBatchVariables(t *testing.T) {
 	h := handler(t, exec.Config{Command: `echo "$ROWLOCK_BATCH_ID $ROWLOCK_BATCH_CALLBACK"`})
 	for want, of := range map[string]worker.Related{
 		" \n": {}, "B \n": {BatchID: "B"}, "B on_death\n": {CallbackOf: "B", Callback: "on_death"},
@@ -80,9 +80,9 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// What a program writes is bounded: the head of its output, the tail of its errors. Input that it doesn't read is no
+// TestOutputIsTruncated checks that the start of standard output and the end of standard error are kept, and that unread input is not a
 // failure.
-func TestBounds(t *testing.T) {
+func TestOutputIsTruncated(t *testing.T) {
 	var log bytes.Buffer
 	h := handler(t, exec.Config{Command: "head -c 2000000 /dev/zero", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	r := workertest.RunRaw(t, h, "job", bytes.Repeat([]byte("x"), 1<<20))
@@ -99,8 +99,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// When the context ends, the whole group is asked to end, and then killed. Nothing stays behind.
-func TestContextEnds(t *testing.T) {
+// TestCancellationKillsProcessGroup checks that the whole group receives SIGTERM and then SIGKILL, and that no process survives.
+func TestCancellationKillsProcessGroup(t *testing.T) {
 	for _, row := range []struct {
 		name, command string
 		kill          time.Duration
@@ -130,8 +130,8 @@ func TestContextEnds(t *testing.T) {
 	}
 }
 
-// What a program leaves behind in its group is killed when it has exited, and doesn't hold the task up.
-func TestLeftBehind(t *testing.T) {
+// TestBackgroundProcessesAreKilled checks that processes left in the group are killed when the program exits, and do not delay the task.
+func TestBackgroundProcessesAreKilled(t *testing.T) {
 	pids := filepath.Join(t.TempDir(), "pids")
 	h := handler(t, exec.Config{Command: "sleep 100 & echo $! > $PIDS; echo $! >> $PIDS; echo done", Env: []string{"PIDS=" + pids}})
 	r := workertest.RunRaw(t, h, "job", nil)
@@ -155,7 +155,7 @@ func TestKilledProcessesAreReported(t *testing.T) {
 	}
 }
 
-// readPIDs reads what a program wrote; nothing while the file isn't there.
+// readPIDs reads the process IDs that a program wrote. It returns nil if the file does not exist yet.
 func readPIDs(path string) []int {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -170,7 +170,7 @@ func readPIDs(path string) []int {
 	return pids
 }
 
-// awaitGone waits until a process doesn't run any more. One that waits for init to reap it is as good as gone.
+// awaitGone waits until a process has exited. A zombie counts as exited.
 func awaitGone(t *testing.T, pid int) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
@@ -186,9 +186,9 @@ func awaitGone(t *testing.T, pid int) {
 	t.Errorf("process %d is still there", pid)
 }
 
-// A command that is no command is refused.
-func TestConfig(t *testing.T) {
+// TestEmptyCommandIsRefused checks the validation of Config.Command.
+func TestEmptyCommandIsRefused(t *testing.T) {
 	if _, err := exec.Handler(exec.Config{Command: "  "}); err == nil {
-		t.Error("took an empty command")
+		t.Error("an empty command was accepted")
 	}
 }

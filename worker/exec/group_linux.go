@@ -17,12 +17,13 @@ import (
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
-// runGroup runs a command in a process group of its own, which it leaves empty. When ctx ends, the group gets SIGTERM
-// and later SIGKILL. It returns the processes that it killed because the command exited without waiting for them.
+// runGroup runs a command in its own process group, and kills the whole group before it returns. When ctx is done, the group receives
+// SIGTERM and, after killAfter, SIGKILL. runGroup returns the processes that it killed because the command exited without waiting for them.
 //
-// Invariant: the group is only signalled while its leader hasn't been reaped, so that its number is nobody else's.
+// Invariant: the group is signalled only before its leader is reaped. Afterwards, the ID could belong to an unrelated process.
 func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (killed []string, err error) {
-	// The kernel kills the program when the thread that started it ends, which is when the worker itself is killed.
+	// Pdeathsig kills the program when the thread that started it exits. Locking the thread ensures that this happens only if the worker
+	// dies.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -42,7 +43,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 		if errors.Is(context.Cause(ctx), steps.ErrSuspended) {
 			break // a script could trap SIGTERM and continue
 		}
-		_ = syscall.Kill(-pid, syscall.SIGTERM) // can't fail: the leader is there, if only as a zombie
+		_ = syscall.Kill(-pid, syscall.SIGTERM) // cannot fail: the leader exists, at least as a zombie
 		timer := time.NewTimer(killAfter)
 		defer timer.Stop()
 		select {
@@ -50,7 +51,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 		case <-timer.C:
 		}
 	}
-	_ = syscall.Kill(-pid, syscall.SIGKILL) // the program, or what it left behind
+	_ = syscall.Kill(-pid, syscall.SIGKILL) // kills the program and any processes that it left running
 	<-exited
 	return killed, cmd.Wait()
 }
@@ -80,7 +81,7 @@ func groupMembers(leader int) (members []string) {
 	return members
 }
 
-// awaitExit waits for the end of a child without reaping it.
+// awaitExit waits for a child process to exit, without reaping it.
 func awaitExit(pid int) {
 	for errors.Is(unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil), unix.EINTR) {
 	}

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// runGroup runs a command and kills it when ctx ends. Unlike on Linux, what the program starts may outlive it.
+// runGroup runs a command and kills it when ctx is done. Unlike on Linux, processes that the program starts may outlive it.
 func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration) (killed []string, err error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // fails if it has exited, which is what we want
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // fails only if the process has already exited
 	defer stop()
 	return nil, cmd.Wait()
 }

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestKilledBeforeTheWorkerEnds: a worker that stops waits for 5 s for its handlers. A program that ignores SIGTERM is gone by then.
+// TestKilledBeforeTheWorkerEnds checks that, by default, a program that ignores SIGTERM is killed within the 5 s for which a stopping
+// worker waits.
 func TestKilledBeforeTheWorkerEnds(t *testing.T) {
 	if longest := defaultKill + drainTime; longest >= 5*time.Second {
 		t.Errorf("by default a program may take %s to end", longest)

@@ -4,10 +4,10 @@ package exec
 type head struct {
 	limit int
 	bytes []byte
-	lost  int // bytes that there was no room for
+	lost  int // the number of bytes discarded
 }
 
-// Write takes everything, so that the program isn't held up, and keeps what there is room for.
+// Write keeps the bytes that fit and discards the rest. It never fails, so the program is not blocked.
 func (h *head) Write(p []byte) (int, error) {
 	room := min(len(p), h.limit-len(h.bytes))
 	h.bytes = append(h.bytes, p[:room]...)
@@ -19,10 +19,10 @@ func (h *head) Write(p []byte) (int, error) {
 type tail struct {
 	limit int
 	bytes []byte
-	lost  int // bytes that were forgotten
+	lost  int // the number of bytes discarded
 }
 
-// Write takes everything, and forgets what came first.
+// Write appends p and discards the oldest bytes beyond the limit. It never fails.
 func (t *tail) Write(p []byte) (int, error) {
 	n := len(p)
 	if n > t.limit {

@@ -9,19 +9,19 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// fileParent is a parent as the program sees it: the result as JSON where it is that, else as text.
+// fileParent is an entry of ROWLOCK_PARENTS_FILE. A JSON result is embedded as a value, and other text as a string.
 type fileParent struct {
 	ID            string          `json:"task_id"`
 	Ref           string          `json:"ref,omitempty"`
 	State         string          `json:"state"`
 	Result        json.RawMessage `json:"result,omitempty"`
-	ResultBase64  []byte          `json:"result_base64,omitempty"` // where it is neither JSON nor text
+	ResultBase64  []byte          `json:"result_base64,omitempty"` // set if the result is neither JSON nor text
 	ResultOmitted bool            `json:"result_omitted,omitempty"`
-	ResultCut     bool            `json:"result_cut,omitempty"` // only its beginning is there
+	ResultCut     bool            `json:"result_cut,omitempty"` // the result was truncated
 }
 
-// writeParents writes the task's parents into a file that only this user can read. remove must be called; path is "" for a task
-// without parents.
+// writeParents writes the task's parents to a file that only this user can read. The caller must call remove. path is "" if the task has no
+// parents.
 func writeParents(t *worker.RawTask) (path string, remove func() error, err error) {
 	none := func() error { return nil }
 	if len(t.Parents) == 0 {
@@ -45,7 +45,7 @@ func writeParents(t *worker.RawTask) (path string, remove func() error, err erro
 		err = closed
 	}
 	if err != nil {
-		_ = remove() // the first error says more
+		_ = remove() // the write error is more informative
 		return "", none, fmt.Errorf("exec: parents: %w", err)
 	}
 	return file.Name(), remove, nil

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
-// A program finds its parents' results in a file, which is gone afterwards, also when the program fails.
+// TestParentsFile checks that a program can read its parents' results from a file, which is removed afterwards even if the program fails.
 func TestParentsFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	for _, command := range []string{`cat "$ROWLOCK_PARENTS_FILE"`, `cat "$ROWLOCK_PARENTS_FILE" >&2; exit 1`} {
@@ -45,8 +45,8 @@ func TestParentsFile(t *testing.T) {
 	}
 }
 
-// A program learns that the result of its parent was cut.
-func TestCutResult(t *testing.T) {
+// TestParentsFileMarksTruncatedResult checks the result_cut field.
+func TestParentsFileMarksTruncatedResult(t *testing.T) {
 	for _, c := range []struct {
 		command string
 		cut     bool

@@ -9,12 +9,13 @@ import (
 	"os/exec"
 )
 
-// pipe carries what a program writes, up to its last words and no further: what it left behind may hold the pipe open, and a machine that stands
-// still for a while may read them late.
+// pipe copies a program's output up to the point at which the program exited. It cannot read until EOF, because a process that the program
+// left running may hold the pipe open. A timeout would lose output if the machine stalls. The worker therefore writes a marker to the pipe
+// after the program exits, and reads up to that marker.
 type pipe struct {
-	to          io.Writer // takes everything
+	to          io.Writer // must accept every write
 	read, write *os.File
-	end         []byte // written behind the last words; no program knows it
+	marker      []byte // the marker; it is random, so no program can write it
 	done        chan struct{}
 }
 
@@ -23,20 +24,20 @@ func openPipe(to io.Writer) (*pipe, error) {
 	if err != nil {
 		return nil, fmt.Errorf("exec: %w", err)
 	}
-	p := &pipe{to: to, read: read, write: write, end: []byte(rand.Text()), done: make(chan struct{})}
+	p := &pipe{to: to, read: read, write: write, marker: []byte(rand.Text()), done: make(chan struct{})}
 	go p.copy()
 	return p, nil
 }
 
-// close returns when everything was read that the program wrote, which has exited.
+// close returns once all output has been copied. Call it only after the program has exited.
 func (p *pipe) close() {
-	_, _ = p.write.Write(p.end) // fails if reading failed
+	_, _ = p.write.Write(p.marker) // fails if reading failed
 	_ = p.write.Close()
 	<-p.done
 }
 
-// connected calls run, which runs a program, and takes all that the program writes.
-func connected(cmd *exec.Cmd, stdout, stderr io.Writer, run func() error) error {
+// withPipes connects cmd's output to stdout and stderr, calls run, and returns once all output has been copied.
+func withPipes(cmd *exec.Cmd, stdout, stderr io.Writer, run func() error) error {
 	out, err := openPipe(stdout)
 	if err != nil {
 		return err
@@ -55,18 +56,18 @@ func (p *pipe) copy() {
 	defer close(p.done)
 	defer p.read.Close()
 	buf := make([]byte, 32<<10)
-	kept := 0 // bytes that may be the first ones of the end
+	kept := 0 // trailing bytes that may be the start of the marker
 	for {
 		n, err := p.read.Read(buf[kept:])
 		text := buf[:kept+n]
-		if last := bytes.Index(text, p.end); last >= 0 {
+		if last := bytes.Index(text, p.marker); last >= 0 {
 			_, _ = p.to.Write(text[:last])
 			return
 		}
-		if kept = min(len(text), len(p.end)); err != nil {
+		if kept = min(len(text), len(p.marker)); err != nil {
 			kept = 0
 		}
-		for !bytes.HasPrefix(p.end, text[len(text)-kept:]) {
+		for !bytes.HasPrefix(p.marker, text[len(text)-kept:]) {
 			kept--
 		}
 		if sure := text[:len(text)-kept]; len(sure) > 0 {

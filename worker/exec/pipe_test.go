@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// late is who takes what a program writes, on a machine that stands still after the first words.
+// late is an output writer that stalls on its first write, like a paused machine.
 type late struct{ once sync.Once }
 
 func (l *late) Write(b []byte) (int, error) {
@@ -19,10 +19,10 @@ func (l *late) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestLastWords: all that a program wrote counts, however long after its end it is read.
-func TestLastWords(t *testing.T) {
+// TestOutputIsReadAfterExit checks that all of a program's output is kept, however late it is read.
+func TestOutputIsReadAfterExit(t *testing.T) {
 	t.Parallel()
-	handler, err := Handler(Config{Command: "seq 1 9000 >&2; exit 1"}) // more than is read at once, and less than a pipe holds
+	handler, err := Handler(Config{Command: "seq 1 9000 >&2; exit 1"}) // more than one read, but less than a pipe holds
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,15 @@ import (
 	"strings"
 )
 
-// program is the file that a command begins with; empty: it begins with something else, such as a command that is searched for.
+// program returns the path with which the command begins. It returns "" if the command begins with anything else, such as a name that is
+// looked up in PATH.
 func (c Config) program() string {
 	word := strings.TrimLeft(c.Command, " \t\n")
 	if end := strings.IndexAny(word, " \t\n;&|<>()"); end >= 0 {
 		word = word[:end]
 	}
-	if !strings.Contains(word, "/") || strings.ContainsAny(word, "\"'`$\\*?[]{}~=#!") { // the shell makes something else of it
+	// A PATH lookup, or a word that the shell interprets.
+	if !strings.Contains(word, "/") || strings.ContainsAny(word, "\"'`$\\*?[]{}~=#!") {
 		return ""
 	}
 	if !filepath.IsAbs(word) {
@@ -21,7 +23,7 @@ func (c Config) program() string {
 	return word
 }
 
-// missing says why the command's program can't run; empty: nothing is known against it.
+// missing returns the reason that the command's program cannot run, or "" if no problem is known.
 func (c Config) missing() string {
 	path := c.program()
 	if path == "" {
@@ -40,14 +42,14 @@ func (c Config) missing() string {
 	return ""
 }
 
-// carriageReturn reports whether the first line of the command's program names an interpreter with a carriage return behind it, which
-// the system doesn't find: the shell then says that the program itself isn't there.
+// carriageReturn reports whether the program's #! line ends with a carriage return. The system then cannot find the interpreter, and the
+// shell misleadingly reports that the program itself does not exist.
 func (c Config) carriageReturn() bool {
 	path := c.program()
 	if path == "" {
 		return false
 	}
-	const longest = 256 // as Linux reads it
+	const longest = 256 // the length of the #! line that Linux reads
 	start, err := readStart(path, longest)
 	line, _, whole := strings.Cut(start, "\n")
 	return err == nil && whole && strings.HasPrefix(line, "#!") && strings.HasSuffix(line, "\r")

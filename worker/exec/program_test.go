@@ -11,8 +11,9 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
-// TestProgramThatCantRun: a program that isn't there is told before the first task, and one with the line ends of Windows by its task.
-func TestProgramThatCantRun(t *testing.T) {
+// TestUnrunnableProgramIsReported checks that a missing program is logged before the first task, and that a script with CRLF line endings
+// is explained in the task's error.
+func TestUnrunnableProgramIsReported(t *testing.T) {
 	dir := t.TempDir()
 	for name, mode := range map[string]os.FileMode{"crlf.sh": 0o755, "plain.sh": 0o644} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\r\nexit 0\r\n"), mode); err != nil {

@@ -15,24 +15,24 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// maxSnoozeText is more than any duration or date has.
+// maxSnoozeText limits how much of the snooze file is read. Every valid duration or date is shorter.
 const maxSnoozeText = 256
 
-// snoozeFile is where a program says for how long its task is to be put back. Where there is no place for one, as on a
-// read-only disk, programs run without: that is told once.
+// snoozeFile manages the temporary files to which programs write their snooze time. If a file cannot be created, for example on a read-only
+// disk, the program runs without one, and a warning is logged once.
 type snoozeFile struct {
-	config Config
-	told   sync.Once
+	config   Config
+	warnOnce sync.Once
 }
 
-// create makes the file for one attempt, which only this user can read; "": there is none.
+// create creates the file for one attempt, readable only by this user. It returns the path, or "" on failure.
 func (s *snoozeFile) create() string {
 	file, err := os.CreateTemp("", "rowlock-snooze-*")
 	if err == nil {
 		err = file.Close()
 	}
 	if err != nil {
-		s.told.Do(func() {
+		s.warnOnce.Do(func() {
 			s.config.Logger.Warn("cannot create ROWLOCK_SNOOZE_FILE; programs cannot set a snooze time", "error", err)
 		})
 		return ""
@@ -40,17 +40,17 @@ func (s *snoozeFile) create() string {
 	return file.Name()
 }
 
-// take reads what the program wrote and removes the file. It is negative where the program didn't say how long to wait.
+// take reads the requested delay and removes the file. The result is negative if the program did not request a valid delay.
 func (s *snoozeFile) take(path string, t *worker.RawTask) time.Duration {
-	const unsaid = -1
+	const unspecified = -1
 	if path == "" {
-		return unsaid
+		return unspecified
 	}
 	text, err := readStart(path, maxSnoozeText)
 	if removed := os.Remove(path); err == nil && !errors.Is(removed, os.ErrNotExist) {
 		err = removed
 	}
-	wait := time.Duration(unsaid)
+	wait := time.Duration(unspecified)
 	if err == nil && strings.TrimSpace(text) != "" {
 		wait, err = parseSnooze(text, time.Now())
 	}
@@ -60,7 +60,7 @@ func (s *snoozeFile) take(path string, t *worker.RawTask) time.Duration {
 	case !errors.Is(err, os.ErrNotExist): // the program may have removed it
 		s.config.Logger.Warn("ignoring the contents of ROWLOCK_SNOOZE_FILE", "task", t.ID, "kind", t.Kind, "error", err)
 	}
-	return unsaid
+	return unspecified
 }
 
 func readStart(path string, limit int64) (text string, err error) {
@@ -73,7 +73,8 @@ func readStart(path string, limit int64) (text string, err error) {
 	return string(start), err
 }
 
-// parseSnooze reads a number of seconds, a duration, or a time, as an API's Retry-After has it: also with the header's name.
+// parseSnooze parses a number of seconds, a duration or a time. It accepts the value of a Retry-After header, with or without the header's
+// name.
 func parseSnooze(text string, now time.Time) (time.Duration, error) {
 	value := input.Trim(text)
 	if name, rest, ok := strings.Cut(value, ":"); ok && strings.EqualFold(strings.TrimSpace(name), "retry-after") {

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
-// A program says how long to wait, as it got it from an API or as people write it; what makes no sense is told and changes nothing.
+// TestSnoozeFile checks the accepted formats of a snooze time, and that an invalid one is logged and ignored.
 func TestSnoozeFile(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	soon := time.Now().Add(time.Hour).UTC()
@@ -63,8 +63,8 @@ func TestSnoozeFile(t *testing.T) {
 	}
 }
 
-// Where no file can be made, as on a read-only disk, programs run all the same.
-func TestNoPlaceForSnoozeFile(t *testing.T) {
+// TestProgramRunsWithoutSnoozeFile checks that programs still run if the file cannot be created, as on a read-only disk.
+func TestProgramRunsWithoutSnoozeFile(t *testing.T) {
 	t.Setenv("TMPDIR", "/proc/none")
 	r := workertest.RunRaw(t, handler(t, exec.Config{Command: "exit 75", Snooze: time.Minute}), "job", nil)
 	if r.Kind != worker.Snoozed || r.Delay != time.Minute {
@@ -72,12 +72,12 @@ func TestNoPlaceForSnoozeFile(t *testing.T) {
 	}
 }
 
-// What a program wrote to standard error is in the log of its worker where it is no error: of a success, and of a snooze.
-func TestRemarks(t *testing.T) {
+// TestStderrIsLoggedUnlessFailed checks that standard error is logged after a success or a snooze, but not after a failure.
+func TestStderrIsLoggedUnlessFailed(t *testing.T) {
 	for command, logged := range map[string]bool{
 		"echo deprecated: use v2 >&2":            true,
 		"echo deprecated: use v2 >&2; exit 75":   true,
-		"echo deprecated: use v2 >&2; exit 1":    false, // it is the attempt's error
+		"echo deprecated: use v2 >&2; exit 1":    false, // it becomes the attempt's error instead
 		"echo deprecated: use v2; echo '  ' >&2": false,
 	} {
 		var log bytes.Buffer

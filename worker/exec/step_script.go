@@ -26,7 +26,7 @@ type script struct {
 	mu      sync.Mutex // guards what follows
 	cursors map[string]*steps.Cursor[[]byte]
 	handles []journal.Handle
-	last    []error // of the commands that failed after the last one started
+	last    []error // the errors of the commands that have failed since the latest command started
 }
 
 // runCommand asks 'rowlock step run' to run its command.

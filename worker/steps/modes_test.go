@@ -72,11 +72,11 @@ func loop(next func(int) int, failures int) func(context.Context, *worker.RawTas
 	}
 }
 
-// scenarios must end alike in test mode and on a server.
+// scenarios must have the same results in test mode and on a server.
 var scenarios = map[string]struct {
 	handler func(context.Context, *worker.RawTask, *trace) error
 	signal  string   // sent before the task starts
-	retries []string // of the dead letter: from which step, or "" for a plain retry
+	retries []string // the retries of the dead letter: a step to retry from, or "" for a plain retry
 	trace   string
 	journal string
 }{

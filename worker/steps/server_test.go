@@ -32,12 +32,12 @@ var server clienttest.Shared
 
 func TestMain(m *testing.M) { os.Exit(server.Main(m)) }
 
-// rig is a client and a queue of one test, on a real server.
+// rig holds one test's client and queue on a real server.
 type rig struct {
 	*client.Client
 	t     *testing.T
 	queue string
-	log   io.Writer // of its workers
+	log   io.Writer // the workers' log
 }
 
 var queues atomic.Int32
@@ -118,7 +118,7 @@ func TestOperatorSignalsAndRetries(t *testing.T) {
 		return errors.Join(err, t.SetResult(n))
 	})
 	id := r.add("job", client.Unique("key"))
-	for entries := 0; entries < 4; { // until it is the second wait
+	for entries := 0; entries < 4; { // skip the first wait, which times out
 		entries = r.until(id, "waiting_for_signal").StepCount
 	}
 	if _, err := r.Signal(t.Context(), id, "expires", 1); !errors.Is(err, client.ErrSignalTooLate) {

@@ -47,7 +47,7 @@ func Middleware(provider trace.TracerProvider) worker.Middleware {
 			))
 			returned := false
 			defer func() {
-				if !returned { // the handler panicked, or ended its goroutine
+				if !returned { // the handler panicked or called runtime.Goexit
 					fail(span, "panic", "the handler didn't return")
 				}
 				span.End()

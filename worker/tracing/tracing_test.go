@@ -25,11 +25,12 @@ const (
 	parent  = "b7ad6b7169203331"
 )
 
-// from is a task that was enqueued within a trace.
+// from gives a task the trace context of its producer.
 func from(t *worker.RawTask) { t.TraceContext = "00-" + traceID + "-" + parent + "-01" }
 
-// TestMiddleware: each attempt has a span in the trace of whoever enqueued the task, and its handler, and what that calls, go on with it.
-func TestMiddleware(t *testing.T) {
+// TestAttemptContinuesProducerTrace checks that each attempt has a span in the producer's trace, and that the handler's context and
+// TraceContext carry it.
+func TestAttemptContinuesProducerTrace(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	use := workertest.Use(tracing.Middleware(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))))
 	for i, result := range []error{nil, errors.New("no paper"), worker.Snooze(1)} {
@@ -56,8 +57,8 @@ func TestMiddleware(t *testing.T) {
 	}
 }
 
-// TestSteps: only a step that runs has a span, a suspension is not an error, and a child continues the trace.
-func TestSteps(t *testing.T) {
+// TestStepSpans checks that only a step that runs has a span, that a suspension is not an error, and that a child continues the trace.
+func TestStepSpans(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
 		_ = steps.Do(ctx, "a", func(context.Context) error { return nil })
@@ -75,8 +76,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// TestNoTrace: a task that carries nothing, or no trace context, begins a trace.
-func TestNoTrace(t *testing.T) {
+// TestMissingTraceContextStartsTrace checks that a task with an empty or invalid trace context starts a new trace.
+func TestMissingTraceContextStartsTrace(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	use := workertest.Use(tracing.Middleware(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))))
 	for _, context := range []string{"", "nonsense", "00-" + traceID} {
@@ -90,8 +91,8 @@ func TestNoTrace(t *testing.T) {
 	}
 }
 
-// TestPanic: the attempt of a handler that panics has a span that says so.
-func TestPanic(t *testing.T) {
+// TestPanicMarksSpanAsError checks the span of a handler that panics.
+func TestPanicMarksSpanAsError(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	workertest.RunRaw(t, func(goContext, *worker.RawTask) error { panic("oh") }, "print", nil,
 		workertest.Use(tracing.Middleware(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans)))))
@@ -102,7 +103,7 @@ func TestPanic(t *testing.T) {
 
 type goContext = context.Context
 
-// BenchmarkHandler shows what a span costs. Without the middleware there is none of this code.
+// BenchmarkHandler measures the cost of a span.
 func BenchmarkHandler(b *testing.B) {
 	handler := func(context.Context, *worker.RawTask) error { return nil }
 	for name, h := range map[string]worker.HandlerFunc{

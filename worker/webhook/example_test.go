@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/worker/webhook"
 )
 
-// Any URL is a handler. In a Worker: w.HandleFunc("invoice", handler).
+// Any URL can be a handler. Register it with w.HandleFunc("invoice", handler).
 func ExampleHandler() {
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "attempt %s of %s", r.Header.Get("X-Rowlock-Attempt"), r.Header.Get("X-Rowlock-Kind"))

@@ -22,9 +22,9 @@ const (
 	defaultSnooze      = 30 * time.Second
 	maxSnooze          = 24 * time.Hour
 	defaultBusyTimeout = 24 * time.Hour
-	// errorBody is how much of an answer is kept as the error.
+	// errorBody is the number of bytes of a response body that are included in the error.
 	errorBody = 2 << 10
-	// drainBytes is how much of an answer is read and dropped so that its connection can be used again.
+	// drainBytes is the maximum number of bytes that are read and discarded so that the connection can be reused.
 	drainBytes = 256 << 10
 )
 
@@ -82,7 +82,7 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 	return config.call, nil
 }
 
-// call is one attempt.
+// call runs one attempt.
 func (c Config) call(ctx context.Context, t *worker.RawTask) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -96,7 +96,7 @@ func (c Config) call(ctx context.Context, t *worker.RawTask) error {
 		return fmt.Errorf("webhook: %w", err)
 	}
 	defer func() {
-		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // only to use the connection again
+		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // allows the connection to be reused
 		_ = resp.Body.Close()
 	}()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, worker.ResultLimit+1))
@@ -126,8 +126,8 @@ func (c Config) setHeader(h http.Header, t *worker.RawTask) {
 	}
 }
 
-// headerValue escapes what a header can't carry, as a URL has it: tasks of older servers may have it in their kinds, and without this
-// no attempt would ever leave.
+// headerValue percent-encodes control characters, which a header cannot contain. Older servers accepted them in kinds, and every attempt of
+// such a task would otherwise fail.
 func headerValue(s string) string {
 	var out strings.Builder
 	for i := range len(s) {
@@ -140,7 +140,7 @@ func headerValue(s string) string {
 	return out.String()
 }
 
-// outcome is what the answer means.
+// outcome converts the response to a handler error.
 func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte) error {
 	code := resp.StatusCode
 	switch {
@@ -168,12 +168,12 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte) err
 	return err
 }
 
-// isBusy reports whether an answer says that the task may come again.
+// isBusy reports whether a status code asks the caller to try again later.
 func isBusy(code int) bool {
 	return code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable
 }
 
-// retryAfter reads the header: seconds or a date (RFC 9110, 10.2.3).
+// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3).
 func (c Config) retryAfter(value string) time.Duration {
 	d := c.Snooze
 	if s, err := strconv.ParseInt(value, 10, 32); err == nil {
@@ -184,7 +184,7 @@ func (c Config) retryAfter(value string) time.Duration {
 	return min(max(d, 0), maxSnooze)
 }
 
-// setRelated names the schedule that made the task, and the batch that it is in, or that called it back.
+// setRelated sets the headers that identify the task's schedule and batch.
 func setRelated(h http.Header, r *worker.Related) {
 	if r.Schedule != "" {
 		h.Set("X-Rowlock-Schedule", r.Schedule)

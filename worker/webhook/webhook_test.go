@@ -28,8 +28,8 @@ func serve(t *testing.T, config webhook.Config, answer http.HandlerFunc) worker.
 	return h
 }
 
-// Each status is the outcome of its row.
-func TestOutcomes(t *testing.T) {
+// TestStatusDeterminesOutcome checks the outcome and delay for each response status and Retry-After header.
+func TestStatusDeterminesOutcome(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, row := range []struct {
 		status int
@@ -70,8 +70,9 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// What is put back says why, and isn't put back for ever.
-func TestBusy(t *testing.T) {
+// TestBusyResponseSnoozesUntilPatienceEnds checks that a 503 response snoozes a task and writes the reason to its output, but fails a task
+// older than Config.Patience.
+func TestBusyResponseSnoozesUntilPatienceEnds(t *testing.T) {
 	h := serve(t, webhook.Config{Patience: time.Hour}, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
 	for since, want := range map[time.Duration]worker.OutcomeKind{time.Minute: worker.Snoozed, 2 * time.Hour: worker.Failed} {
 		var said strings.Builder
@@ -85,8 +86,8 @@ func TestBusy(t *testing.T) {
 	}
 }
 
-// The request has everything that a receiver needs.
-func TestRequest(t *testing.T) {
+// TestRequestHasPayloadAndHeaders checks the request that an attempt sends.
+func TestRequestHasPayloadAndHeaders(t *testing.T) {
 	got := make(chan *http.Request, 1)
 	h := serve(t, webhook.Config{Header: http.Header{"X-Secret": {"s"}}}, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -130,9 +131,9 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// A redirect is a failure that says where it would have gone: following it would lose the payload. A payload that isn't
-// JSON isn't called so.
-func TestRedirect(t *testing.T) {
+// TestRedirectIsNotFollowed checks that a redirect fails with its target in the error, because following it would lose the payload. It also
+// checks the content type of a payload that is not JSON.
+func TestRedirectIsNotFollowed(t *testing.T) {
 	calls, contentType := 0, ""
 	h := serve(t, webhook.Config{}, func(w http.ResponseWriter, r *http.Request) {
 		calls++
@@ -148,8 +149,8 @@ func TestRedirect(t *testing.T) {
 	}
 }
 
-// A call ends when its time is over, or when the lease is lost. An answer is read up to a bound.
-func TestBounds(t *testing.T) {
+// TestRequestIsBounded checks that a request ends at its timeout or when its context is cancelled, and that a large response is truncated.
+func TestRequestIsBounded(t *testing.T) {
 	hang := func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
@@ -165,7 +166,7 @@ func TestBounds(t *testing.T) {
 		t.Errorf("shut down: %v %v", r.Kind, r.Err)
 	}
 	flood := func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(make([]byte, 4<<20)) // the receiver hangs up
+		_, _ = w.Write(make([]byte, 4<<20)) // the client closes the connection early
 	}
 	r = workertest.RunRaw(t, serve(t, webhook.Config{}, flood), "job", nil)
 	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.ResultLimit || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 1048476 of more bytes]") {
@@ -173,8 +174,8 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-// TestOldKinds is about kinds that servers took before they refused control characters.
-func TestOldKinds(t *testing.T) {
+// TestControlCharactersInKindAreEscaped covers kinds that older servers accepted.
+func TestControlCharactersInKindAreEscaped(t *testing.T) {
 	var kind string
 	h := serve(t, webhook.Config{}, func(_ http.ResponseWriter, r *http.Request) { kind = r.Header.Get("X-Rowlock-Kind") })
 	if r := workertest.RunRaw(t, h, "send\r\nX-Other: 1", nil); r.Kind != worker.Completed || kind != "send%0D%0AX-Other: 1" {
@@ -182,13 +183,13 @@ func TestOldKinds(t *testing.T) {
 	}
 }
 
-// Bad configurations are refused.
-func TestConfig(t *testing.T) {
+// TestInvalidConfigIsRefused checks the validation of the URL and the timeout.
+func TestInvalidConfigIsRefused(t *testing.T) {
 	for _, config := range []webhook.Config{
 		{}, {URL: "example.com"}, {URL: "ftp://example.com"}, {URL: "http://"}, {URL: "http://x", Timeout: -1}, {URL: "%"},
 	} {
 		if _, err := webhook.Handler(config); err == nil {
-			t.Errorf("took %+v", config)
+			t.Errorf("%+v was accepted, want an error", config)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
-// SendEmail is what a program's tasks are about.
+// SendEmail holds the arguments of an example task.
 type SendEmail struct {
 	To string `json:"to"`
 }
 
-// Kind names the tasks.
+// Kind implements client.Args.
 func (SendEmail) Kind() string { return "send_email" }
 
 // sendEmail is the handler to test.
@@ -28,7 +28,7 @@ func sendEmail(_ context.Context, t *worker.Task[SendEmail]) error {
 	return t.SetResult("sent to " + t.Args.To)
 }
 
-// exampleT stands for the *testing.T of a program's own tests.
+// exampleT stands in for the *testing.T of a program's own tests.
 type exampleT struct{}
 
 func (exampleT) Helper()                           {}

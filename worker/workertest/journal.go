@@ -196,7 +196,7 @@ func (j *Journal) signal(name string, value []byte) (duplicate bool, err error) 
 	return false, nil
 }
 
-// admits reports whether a write's entry fits beside those that stay.
+// admits reports whether a write's entry fits within the limits, given the entries that remain.
 func (j *Journal) admits(w *pb.JournalWrite, replaced *pb.JournalEntry) bool {
 	entries, children, size := 0, 0, len(w.Value)+len(w.Error)
 	for _, e := range j.entries {

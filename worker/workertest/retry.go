@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// Retry changes the journal as client.Client.Retry does for a dead letter. If the task recorded nothing after a wait timed out or a step
-// or child failed, the next run waits again or retries that step or child.
+// Retry changes the journal as client.Client.Retry does for a dead letter. It resets a timed-out wait, a failed step or a failed child, so
+// that the next run tries it again, unless the task recorded further progress after that failure.
 func (j *Journal) Retry() {
 	j.mu.Lock()
 	defer j.mu.Unlock()

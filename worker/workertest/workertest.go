@@ -38,7 +38,7 @@ type Progress struct {
 // Decode unmarshals the result into value.
 func (r Result) Decode(value any) error { return json.Unmarshal(r.Outcome.Result, value) }
 
-// attempt is what options change.
+// attempt holds the settings that options change.
 type attempt struct {
 	ctx        context.Context
 	task       worker.RawTask
@@ -110,7 +110,7 @@ func newTask(kind string, payload []byte) worker.RawTask {
 	}
 }
 
-// recorder keeps signs of progress.
+// recorder collects progress reports.
 type recorder struct {
 	mu    sync.Mutex // guards notes
 	notes []Progress

@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
-// Options change the attempt; what a handler does about a lost lease can be tested.
-func TestOptions(t *testing.T) {
+// TestOptionsConfigureAttempt checks that options set the attempt, the task and the middleware, and can simulate a lost lease.
+func TestOptionsConfigureAttempt(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	var order []string
 	layer := func(name string) worker.Middleware {

@@ -13,7 +13,7 @@ import (
 type Checkpoint struct {
 	key    key
 	saving sync.Mutex // orders the revisions, and guards value
-	value  []byte     // as recorded, without the codec
+	value  []byte     // the last saved value, decoded
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.

@@ -188,7 +188,7 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	if best < 0 {
 		return 0, s.suspend(wait{numbers: pendingNumbers(handles), first: true})
 	}
-	value, _ := json.Marshal(winner{handles[best].GetKind().String(), handles[best].GetName()}) // two strings
+	value, _ := json.Marshal(winner{handles[best].GetKind().String(), handles[best].GetName()}) // two strings always encode
 	w, err := j.valueWrite(k, value)
 	if err != nil {
 		return 0, err

@@ -65,11 +65,11 @@ type Journal struct {
 
 	mu       sync.Mutex // guards what follows, and all scopes
 	entries  map[key]*pb.JournalEntry
-	used     map[key]bool  // in this attempt
-	failures []*failure    // of steps, in this attempt
+	used     map[key]bool  // the names used in this attempt
+	failures []*failure    // the steps that failed in this attempt
 	recorded int           // how many failures were recorded
 	active   int           // operations in progress
-	idle     chan struct{} // closed when active drops to 0; nil if nobody waits for that
+	idle     chan struct{} // closed when active drops to 0; nil if Drain is not waiting
 	broken   error         // ends the attempt, whatever the handler returns
 	finished bool
 }
@@ -101,8 +101,8 @@ func From(ctx context.Context) *Journal {
 // Task returns the task as it was leased.
 func (j *Journal) Task() *pb.LeasedTask { return j.attempt.Task }
 
-// enter starts an operation, which the caller ends with leave. The handler has evidently handled the step errors that came before, so
-// they are recorded, except that of the entry retried.
+// enter starts an operation, which the caller must end with leave. Starting an operation shows that the handler has handled the earlier
+// step errors, so enter records them, except for the error of the step that is being retried.
 func enter(ctx context.Context, retried key) (*scope, error) {
 	s, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {

@@ -29,7 +29,7 @@ const (
 type Remote struct {
 	steps   pb.StepServiceClient
 	tasks   pb.TaskServiceClient
-	ctx     context.Context // of the requests
+	ctx     context.Context // the context of all requests
 	cancel  context.CancelFunc
 	senders sync.WaitGroup
 

@@ -17,8 +17,8 @@ type failure struct {
 	err     error
 	message string
 	took    time.Duration
-	scope   *scope // whose next operation records it; nil once it is recorded, and for a replayed failure
-	order   int    // among the failures that this attempt recorded, from 1; 0 for the others
+	scope   *scope // the scope whose next operation records it; nil if recorded or replayed
+	order   int    // its 1-based position among this attempt's recorded failures, or 0
 }
 
 type failures []*failure
