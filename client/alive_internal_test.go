@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// awaited is how long a call waits for a server that says nothing but the answers to being asked, the first after delay, each next one
-// after grow times as long; 0: it was never given up within a minute.
-func awaited(t *testing.T, delay time.Duration, grow int) (passed time.Duration) {
+// timeToFailover returns how long a call waits for a server that responds only to probes. The first probe takes delay, and each later one
+// takes grow times as long. It returns 0 if the call is not abandoned within a minute.
+func timeToFailover(t *testing.T, delay time.Duration, grow int) (passed time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &life{}
+		l := &livenessMonitor{}
 		l.check = func(ctx context.Context) error {
 			timer := time.NewTimer(delay)
 			defer timer.Stop()
@@ -33,32 +33,34 @@ func awaited(t *testing.T, delay time.Duration, grow int) (passed time.Duration)
 			passed = time.Since(begin)
 		}
 		p.end()
-		time.Sleep(answerMax) // in the bubble: for who still asks
+		time.Sleep(maxProbeTimeout) // let a running probe finish; the time is simulated
 	})
 	return passed
 }
 
-// A server that says nothing is given up soon; one that answers isn't, however late, if it has been slow before.
-func TestPatience(t *testing.T) {
-	if d := awaited(t, time.Hour, 1); d == 0 || d > suspectAfter+answerMin+look {
+// TestLivenessAbandonsOnlySilentServers checks that a silent server is abandoned quickly, and that a server that responds to probes, even
+// slowly, is not.
+func TestLivenessAbandonsOnlySilentServers(t *testing.T) {
+	if d := timeToFailover(t, time.Hour, 1); d == 0 || d > suspectAfter+minProbeTimeout+measureInterval {
 		t.Errorf("a silent server was given up after %v", d)
 	}
-	if d := awaited(t, 0, 1); d != 0 {
+	if d := timeToFailover(t, 0, 1); d != 0 {
 		t.Errorf("an idle server was given up after %v", d)
 	}
-	if d := awaited(t, 3*answerMin/4, 1); d != 0 {
+	if d := timeToFailover(t, 3*minProbeTimeout/4, 1); d != 0 {
 		t.Errorf("a slow server was given up after %v", d)
 	}
-	if d := awaited(t, answerMin/2, 2); d != 0 && d < 4*answerMin {
+	if d := timeToFailover(t, minProbeTimeout/2, 2); d != 0 && d < 4*minProbeTimeout {
 		t.Errorf("a server that gets slower was given up after %v", d)
 	}
 }
 
-// Nobody waits for a stream that its caller has left without reading to its end: an idle client asks nothing.
-func TestLeftStream(t *testing.T) {
+// TestAbandonedStreamIsNotMonitored checks that an idle client sends no probes for a stream that its caller cancelled without reading it to
+// the end.
+func TestAbandonedStreamIsNotMonitored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := 0
-		l := &life{check: func(context.Context) error { asked++; return nil }}
+		l := &livenessMonitor{check: func(context.Context) error { asked++; return nil }}
 		ctx, cancel := context.WithCancel(t.Context())
 		l.wait(ctx)
 		cancel()
@@ -66,7 +68,7 @@ func TestLeftStream(t *testing.T) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.waiting) != 0 || asked != 0 {
-			t.Errorf("%d wait, and the server was asked %d times", len(l.waiting), asked)
+			t.Errorf("got %d pending calls and %d probes, want none", len(l.waiting), asked)
 		}
 	})
 }

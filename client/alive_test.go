@@ -13,19 +13,19 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// hanging passes connections on to a server until it hangs: then they stay open, and nothing passes.
-type hanging struct {
+// hangingProxy forwards connections to a server. Once hung is closed, it keeps them open but forwards nothing.
+type hangingProxy struct {
 	addr string
 	hung chan struct{}
 }
 
-func startHanging(t *testing.T, to string) *hanging {
+func startHanging(t *testing.T, to string) *hangingProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &hanging{addr: l.Addr().String(), hung: make(chan struct{})}
+	h := &hangingProxy{addr: l.Addr().String(), hung: make(chan struct{})}
 	var mu sync.Mutex
 	var open []net.Conn
 	go func() {
@@ -57,7 +57,7 @@ func startHanging(t *testing.T, to string) *hanging {
 	return h
 }
 
-func (h *hanging) pass(from io.Reader, to io.Writer) {
+func (h *hangingProxy) pass(from io.Reader, to io.Writer) {
 	buf := make([]byte, 4096)
 	for {
 		n, err := from.Read(buf)
@@ -75,8 +75,8 @@ func (h *hanging) pass(from io.Reader, to io.Writer) {
 	}
 }
 
-// A server that hangs with its connections open is given up long before AttemptTimeout; one that is slow isn't.
-func TestNoSignOfLife(t *testing.T) {
+// TestFrozenServerFailsOverEarly checks that a server that freezes with its connections open is abandoned long before AttemptTimeout.
+func TestFrozenServerFailsOverEarly(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
 	h := startHanging(t, f.addr)
@@ -92,9 +92,9 @@ func TestNoSignOfLife(t *testing.T) {
 	}
 }
 
-// A stream that is given up for that ends as one whose server isn't available, not as one that its caller has cancelled, also where the
-// server has hung since before there was a connection.
-func TestNoSignOfLifeOfStream(t *testing.T) {
+// TestFrozenServerEndsStreamAsUnavailable checks that a stream to a frozen server ends with ErrUnavailable instead of a cancellation, even
+// if the server froze before the client connected.
+func TestFrozenServerEndsStreamAsUnavailable(t *testing.T) {
 	t.Parallel()
 	for _, connected := range []bool{true, false} {
 		f := startFake(t)

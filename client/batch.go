@@ -14,9 +14,9 @@ type BatchState string
 
 // The states of a batch.
 const (
-	BatchOpen   BatchState = "open"   // takes tasks
-	BatchClosed BatchState = "closed" // takes no more; some of its tasks wait or run
-	BatchEnded  BatchState = "ended"  // closed, and all its tasks have ended; a dead letter that is retried makes it closed again
+	BatchOpen   BatchState = "open"   // accepts new tasks
+	BatchClosed BatchState = "closed" // accepts no new tasks; some tasks are waiting or running
+	BatchEnded  BatchState = "ended"  // closed, and all tasks have ended; retrying a dead letter reverts to BatchClosed
 )
 
 // BatchInfo is a snapshot of a batch. Each task is counted once, in its current state. Times that do not apply are zero, and callbacks that
@@ -88,7 +88,7 @@ type NewBatch struct {
 	IdleTimeout time.Duration
 }
 
-// callbacks builds those that there are.
+// callbacks builds the callbacks that are set.
 func (n *NewBatch) callbacks(onSuccess, onDeath, onComplete **rowlockv1.NewTask) (err error) {
 	for _, c := range []struct {
 		from *NewTask

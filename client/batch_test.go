@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// TestBatches is the client against a real server: callbacks, lists, and errors that programs can tell apart.
+// TestBatches checks callbacks, listing and sentinel errors against a real server.
 func TestBatches(t *testing.T) {
 	c := connect()
 	defer c.Close()

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// BenchmarkEnqueue is single tasks from 64 goroutines, against a real server.
+// BenchmarkEnqueue enqueues single tasks from 64 goroutines against a real server.
 func BenchmarkEnqueue(b *testing.B) {
 	c := connect()
 	defer c.Close()
@@ -26,7 +26,7 @@ func BenchmarkEnqueue(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "tasks/s")
 }
 
-// BenchmarkEnqueueMany is batches of 1,000.
+// BenchmarkEnqueueMany enqueues 1,000 tasks per call.
 func BenchmarkEnqueueMany(b *testing.B) {
 	c := connect()
 	defer c.Close()

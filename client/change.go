@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxChange is how many tasks one request may name; longer lists are split.
+// maxChange is the maximum number of tasks in one request. Longer lists are split.
 const maxChange = 1_000
 
 // Change is the outcome for one task in a request that changes several.
@@ -114,7 +114,7 @@ func (c *Client) Move(ctx context.Context, queue string, ids ...string) ([]Chang
 	})
 }
 
-// change makes a call for many tasks in requests of a bounded size.
+// change splits ids into requests of at most maxChange tasks and collects the results.
 func change(ctx context.Context, ids []string, call func(ids []string, requestID string) ([]*rowlockv1.TaskResult, error)) ([]Change, error) {
 	changes := make([]Change, 0, len(ids))
 	partial := PartialError{Total: len(ids)}

@@ -13,7 +13,7 @@ type Client struct {
 	config   Config
 	pool     *pool
 	producer *producer
-	enqueue  EnqueueFunc // with the middleware
+	enqueue  EnqueueFunc // enqueueMany wrapped in the middleware
 	tasks    rowlockv1.TaskServiceClient
 	workers  rowlockv1.WorkerServiceClient
 	queues   rowlockv1.QueueServiceClient
@@ -28,19 +28,19 @@ type Client struct {
 
 // New validates the configuration and returns a Client. The Client connects on first use.
 func New(config Config) (*Client, error) {
-	alarm := config.Logger
-	if alarm == nil {
-		alarm = slog.Default() //nolint:forbidigo // none was passed in, and somebody waits without a word
+	firstLogger := config.Logger
+	if firstLogger == nil {
+		firstLogger = slog.Default() //nolint:forbidigo // without a logger, an unreachable server would cause a silent wait
 	}
 	config, err := config.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	p, err := newPool(config, alarm)
+	p, err := newPool(config, firstLogger)
 	if err != nil {
 		return nil, err
 	}
-	own, full := p.coded(false), p.coded(true)
+	own, full := p.withCodec(false), p.withCodec(true)
 	c := &Client{
 		config:  config,
 		pool:    p,
@@ -73,4 +73,4 @@ func (c *Client) Close() error {
 // error.
 //
 // Config.Codec applies to unary RPCs, and data that it cannot decode is returned as stored. Streams always carry data as stored.
-func (c *Client) Conn() grpc.ClientConnInterface { return c.pool.coded(true) }
+func (c *Client) Conn() grpc.ClientConnInterface { return c.pool.withCodec(true) }

@@ -44,7 +44,7 @@ func AsStored(ctx context.Context) context.Context { return context.WithValue(ct
 
 func isAsStored(ctx context.Context) bool { return ctx.Value(asStored{}) != nil }
 
-// encodePayload changes what a task to enqueue carries.
+// encodePayload encodes the payload of a new task in place.
 func encodePayload(ctx context.Context, codec Codec, t *rowlockv1.NewTask) (err error) {
 	t.Payload, err = encodeData(ctx, codec, PayloadSubject(t.GetKind()), t.GetPayload())
 	return err
@@ -61,7 +61,7 @@ func encodeData(ctx context.Context, codec Codec, subject string, data []byte) (
 	return encoded, nil
 }
 
-// decodeData returns data as it is where it can't be decoded.
+// decodeData decodes data. On an error, it returns data unchanged.
 func decodeData(ctx context.Context, codec Codec, subject string, data []byte) ([]byte, error) {
 	if len(data) == 0 {
 		return data, nil
@@ -73,7 +73,7 @@ func decodeData(ctx context.Context, codec Codec, subject string, data []byte) (
 	return plain, nil
 }
 
-// task makes a TaskInfo of what the servers sent.
+// task converts a task from the API and decodes its payload, result and steps.
 func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	t := taskOf(p)
 	t.Steps = c.steps(ctx, p.GetJournal())
@@ -85,7 +85,7 @@ func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	return t
 }
 
-// isEncoded reports whether data has been through the codec, or a keyring.
+// isEncoded reports whether data was encoded by the codec or by any keyring.
 func isEncoded(ctx context.Context, codec Codec, subject string, data []byte) (bool, error) {
 	if keyring.KeyID(data) != "" {
 		return true, nil

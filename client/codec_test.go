@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// keys writes a file with new keys, and returns it and them.
+// keys writes a key file with n new keys, and returns its path and the keys.
 func keys(t *testing.T, n int) (string, []*keyring.Key) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "payload.keys")
@@ -30,7 +30,7 @@ func keys(t *testing.T, n int) (string, []*keyring.Key) {
 	return path, list
 }
 
-// connectWith returns a client of the shared server with the keys of a file; without one where it is empty.
+// connectWith returns a client of the shared server that uses the key file at path, or no keys if path is empty.
 func connectWith(t *testing.T, path string) *client.Client {
 	t.Helper()
 	var config client.Config
@@ -49,7 +49,7 @@ func connectWith(t *testing.T, path string) *client.Client {
 	return c
 }
 
-// sealed fails the test unless the servers have a payload that is encrypted with the key.
+// sealed fails the test unless the task's stored payload is encrypted with key.
 func sealed(t *testing.T, bare *client.Client, id string, key *keyring.Key) *client.TaskInfo {
 	t.Helper()
 	info, err := bare.Get(t.Context(), id)
@@ -63,8 +63,9 @@ func sealed(t *testing.T, bare *client.Client, id string, key *keyring.Key) *cli
 	return info
 }
 
-// TestCodec: whichever way a task comes, the servers have ciphertext, and a client with the key reads it.
-func TestCodec(t *testing.T) {
+// TestCodecEncryptsEveryPayload checks that the servers store ciphertext however a task is created or changed, and that a client with the
+// key can read it.
+func TestCodecEncryptsEveryPayload(t *testing.T) {
 	path, list := keys(t, 1)
 	ctx, c, bare, mail := t.Context(), connectWith(t, path), connectWith(t, ""), SendEmail{To: "ada@example.com"}
 	check := func(id string) {
@@ -101,7 +102,7 @@ func TestCodec(t *testing.T) {
 	if batch, err = c.Batches().Wait(ctx, batch.ID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the batch calls back", func() bool {
+	eventually(t, "the batch enqueues its callback", func() bool {
 		if batch, err = c.Batches().Get(ctx, batch.ID); err != nil {
 			t.Fatal(err)
 		}
@@ -132,8 +133,8 @@ func TestCodec(t *testing.T) {
 	}
 }
 
-// TestCodecImport: what a client has read, decoded or not, goes back as it was.
-func TestCodecImport(t *testing.T) {
+// TestCodecImportKeepsEncryption checks that an imported task is encrypted exactly once, whether or not it was decoded when it was read.
+func TestCodecImportKeepsEncryption(t *testing.T) {
 	path, list := keys(t, 1)
 	ctx, c, bare := t.Context(), connectWith(t, path), connectWith(t, "")
 	r, err := c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Queue("codec-import"))
@@ -143,7 +144,7 @@ func TestCodecImport(t *testing.T) {
 	for name, from := range map[string]*client.Client{"decoded": c, "as it is": bare} {
 		for by, to := range map[string]*client.Client{"with the keys": c, "without them": bare} {
 			if from == c && to == bare {
-				continue // that decrypts it for good, as somebody who does so may want
+				continue // this combination deliberately stores plaintext
 			}
 			info, err := from.Get(ctx, r.ID)
 			if err != nil {
@@ -164,9 +165,9 @@ func TestCodecImport(t *testing.T) {
 	}
 }
 
-// TestCodecSchedule: to put a schedule again changes nothing, unless its payload or the key that encrypts is another; what the servers would
-// fill in is refused.
-func TestCodecSchedule(t *testing.T) {
+// TestCodecKeepsUnchangedSchedulePayload checks that putting a schedule again changes its stored payload only if the payload or the key
+// differs. It also checks that placeholders in an encrypted payload are refused.
+func TestCodecKeepsUnchangedSchedulePayload(t *testing.T) {
 	path, list := keys(t, 2)
 	ctx, c, bare := t.Context(), connectWith(t, path), connectWith(t, "")
 	put := func(c *client.Client, to string) string {
@@ -188,12 +189,12 @@ func TestCodecSchedule(t *testing.T) {
 		t.Errorf("read %q, %v", info.Payload, err)
 	}
 	if put(c, "ada@example.com") != first {
-		t.Error("the same schedule looks like another")
+		t.Error("putting the same schedule again changed its payload")
 	}
 	if put(c, "ann@example.com") == first {
 		t.Error("another payload was dropped")
 	}
-	swapped := path + ".swapped" // the first client would read its own file again
+	swapped := path + ".swapped" // a separate file, because the first client reloads its own
 	if err := os.WriteFile(swapped, keyring.Format([]*keyring.Key{list[1], list[0]}), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +203,7 @@ func TestCodecSchedule(t *testing.T) {
 	}
 	graph := client.NewGraph("g").Add("a", SendEmail{To: "ada@example.com"}).Add("b", SendEmail{To: "bob@example.com"}, client.After("a"))
 	report := &client.NewTask{Args: SendEmail{To: "ops@example.com"}}
-	group := func() (made []string) { // what the servers have of a workflow and a batch
+	group := func() (made []string) { // returns the stored payloads of a workflow and a batch
 		if _, err := c.Schedules().PutWorkflow(ctx, "codec-w", "@yearly", graph); err != nil {
 			t.Fatal(err)
 		}
@@ -231,7 +232,7 @@ func TestCodecSchedule(t *testing.T) {
 		}
 	}
 	if len(encoded) != 4 || !slices.Equal(group(), encoded) {
-		t.Errorf("%d tasks of the same schedules look like others", len(encoded))
+		t.Errorf("got %d stored payloads, want 4 that stay the same when put again", len(encoded))
 	}
 	_, err := c.Schedules().Put(ctx, "codec", "@yearly", SendEmail{To: "{{nominal_time}}"})
 	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "{{nominal_time}}") {

@@ -15,26 +15,27 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// coding is a connection on which a codec is at work: unary calls leave with payloads and results encoded. It covers all of the API, for
-// whoever calls it through the generated stubs too.
-type coding struct {
+// codecConn is a connection that encodes the payloads and results in unary requests. It covers the whole API, including calls through the
+// generated stubs.
+type codecConn struct {
 	grpc.ClientConnInterface
 	codec Codec
-	// decodes: answers are decoded too. What can't be stays as it is. Client's own methods leave that to Client.task, which tells why.
+	// decodes enables decoding of responses. Data that cannot be decoded is left unchanged. Client's own methods use Client.task instead,
+	// which also reports the error.
 	decodes bool
 }
 
-// coded returns the pool with the configuration's codec at work on it.
-func (p *pool) coded(decodes bool) grpc.ClientConnInterface {
+// withCodec returns the pool wrapped in the configured codec.
+func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
 	if empty, ok := p.config.Codec.(*keyring.Keyring); ok && empty.IsEmpty() {
 		return p
 	}
-	return &coding{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}
+	return &codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}
 }
 
 // Invoke makes a unary call. It implements grpc.ClientConnInterface.
-func (c *coding) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	args, err := c.request(ctx, args)
+func (c *codecConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	args, err := c.encodeRequest(ctx, args)
 	if err != nil {
 		return err
 	}
@@ -42,13 +43,13 @@ func (c *coding) Invoke(ctx context.Context, method string, args, reply any, opt
 		return err
 	}
 	if c.decodes && !isAsStored(ctx) {
-		c.answer(ctx, reply)
+		c.decodeResponse(ctx, reply)
 	}
 	return nil
 }
 
-// request returns a request with everything encoded; the caller's own stays as it is.
-func (c *coding) request(ctx context.Context, args any) (any, error) {
+// encodeRequest returns an encoded copy of a request. It does not modify the original.
+func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 	switch r := args.(type) {
 	case *rowlockv1.EnqueueRequest:
 		r = proto.CloneOf(r)
@@ -61,7 +62,7 @@ func (c *coding) request(ctx context.Context, args any) (any, error) {
 		return r, c.newTasks(ctx, r.GetOnSuccess(), r.GetOnDeath(), r.GetOnComplete())
 	case *rowlockv1.PutScheduleRequest:
 		r = proto.CloneOf(r)
-		return r, errors.Join(c.schedule(ctx, r.GetName(), madeBy(r)), c.schedule(ctx, r.GetName(), madeBy(r.GetSchedule())))
+		return r, errors.Join(c.schedule(ctx, r.GetName(), scheduleTasks(r)), c.schedule(ctx, r.GetName(), scheduleTasks(r.GetSchedule())))
 	case *rowlockv1.CorrectTasksRequest:
 		r = proto.CloneOf(r)
 		return r, c.corrections(ctx, r.GetCorrections())
@@ -105,7 +106,7 @@ func (c *coding) request(ctx context.Context, args any) (any, error) {
 	return args, nil
 }
 
-func (c *coding) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
+func (c *codecConn) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) error {
 	for _, t := range tasks {
 		if t == nil {
 			continue
@@ -121,7 +122,7 @@ func (c *coding) newTasks(ctx context.Context, tasks ...*rowlockv1.NewTask) erro
 }
 
 // outcomes encodes the results of completed tasks.
-func (c *coding) outcomes(ctx context.Context, list []*rowlockv1.Outcome) error {
+func (c *codecConn) outcomes(ctx context.Context, list []*rowlockv1.Outcome) error {
 	for _, o := range list {
 		result, err := plainBytes("completed", o.GetCompleted(), o.GetCompletedJson())
 		if err == nil && len(result) > 0 {
@@ -135,14 +136,14 @@ func (c *coding) outcomes(ctx context.Context, list []*rowlockv1.Outcome) error 
 	return nil
 }
 
-// plainPayload makes a JSON value the payload.
+// plainPayload converts a task's PayloadJson to Payload.
 func plainPayload(t *rowlockv1.NewTask) (err error) {
 	t.Payload, err = plainBytes("payload", t.GetPayload(), t.GetPayloadJson())
 	t.PayloadJson = nil
 	return err
 }
 
-// plainBytes makes the bytes of a JSON value, as the servers would. They refuse both together.
+// plainBytes serializes a JSON value as the servers would. Like them, it rejects a request that sets both the bytes and the value.
 func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
 	if v == nil {
 		return data, nil
@@ -159,11 +160,12 @@ func plainBytes(field string, data []byte, v *structpb.Value) ([]byte, error) {
 	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
 }
 
-// placeholders are what the servers fill in when a schedule makes its task.
+// placeholders are the strings that the servers expand when a schedule enqueues its task.
 var placeholders = [...]string{"{{nominal_time}}", "{{nominal_unix}}", "{{nominal_date}}", "{{schedule}}"}
 
-// madeBy are the tasks that a schedule makes, always in the same order: those of a workflow or batch too, and callbacks.
-func madeBy(s interface {
+// scheduleTasks returns all task templates of a schedule in a fixed order, including batch callbacks and the tasks of a workflow or batch.
+// Elements may be nil.
+func scheduleTasks(s interface {
 	GetTask() *rowlockv1.NewTask
 	GetWorkflow() *rowlockv1.ScheduledWorkflow
 	GetBatch() *rowlockv1.ScheduledBatch
@@ -173,10 +175,10 @@ func madeBy(s interface {
 	return append(append(tasks, s.GetWorkflow().GetTasks()...), b.GetTasks()...)
 }
 
-// schedule encodes the payloads of a schedule's tasks. One that is there already, with the same payload, keeps it as it is encoded: a put
-// that changes nothing must not look like a change.
-func (c *coding) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
-	plain := make([][]byte, len(tasks)) // of those that are encoded here
+// schedule encodes the payloads of a schedule's tasks. If the stored schedule has the same payload, its encoding is reused. Otherwise a
+// random nonce would make an identical put look like a change.
+func (c *codecConn) schedule(ctx context.Context, name string, tasks []*rowlockv1.NewTask) error {
+	plain := make([][]byte, len(tasks)) // the original payloads, for the tasks that are encoded here
 	some := false
 	for i, t := range tasks {
 		if t == nil {
@@ -185,7 +187,7 @@ func (c *coding) schedule(ctx context.Context, name string, tasks []*rowlockv1.N
 		if err := plainPayload(t); err != nil {
 			return err
 		}
-		if len(t.GetPayload()) == 0 || keyring.KeyID(t.GetPayload()) != "" { // as 'rowlock schedule export' wrote it
+		if len(t.GetPayload()) == 0 || keyring.KeyID(t.GetPayload()) != "" { // already encrypted, as in 'rowlock schedule export'
 			continue
 		}
 		for _, p := range placeholders {
@@ -205,10 +207,10 @@ func (c *coding) schedule(ctx context.Context, name string, tasks []*rowlockv1.N
 	}
 	var there rowlockv1.GetScheduleResponse
 	err := c.ClientConnInterface.Invoke(ctx, rowlockv1.ScheduleService_GetSchedule_FullMethodName, &rowlockv1.GetScheduleRequest{Name: name}, &there)
-	if err != nil { // it is new, or the put will say what is wrong
-		return nil //nolint:nilerr // see above
+	if err != nil { // the schedule is new, or the put will report the error
+		return nil //nolint:nilerr // the lookup is optional
 	}
-	old := madeBy(there.GetSchedule())
+	old := scheduleTasks(there.GetSchedule())
 	for i, t := range tasks[:min(len(tasks), len(old))] {
 		if plain[i] == nil || old[i].GetKind() != t.GetKind() || keyring.KeyID(old[i].GetPayload()) != keyring.KeyID(t.GetPayload()) {
 			continue
@@ -220,8 +222,8 @@ func (c *coding) schedule(ctx context.Context, name string, tasks []*rowlockv1.N
 	return nil
 }
 
-// corrections encodes new payloads of tasks that are there, whose kinds only the servers know.
-func (c *coding) corrections(ctx context.Context, list []*rowlockv1.Correction) error {
+// corrections encodes the new payloads of existing tasks. It looks up each task, because the codec subject contains its kind.
+func (c *codecConn) corrections(ctx context.Context, list []*rowlockv1.Correction) error {
 	for _, x := range list {
 		plain, err := plainBytes("payload", x.GetPayload(), x.GetPayloadJson())
 		if err != nil {
@@ -236,7 +238,7 @@ func (c *coding) corrections(ctx context.Context, list []*rowlockv1.Correction) 
 		if err := c.ClientConnInterface.Invoke(ctx, rowlockv1.TaskService_GetTask_FullMethodName, ask, &there); err != nil && !errors.Is(err, ErrNotFound) {
 			return fmt.Errorf("looking up the kind of task %s: %w", x.GetId(), err)
 		}
-		// the servers refuse the correction of a task that isn't there
+		// If the task does not exist, the servers refuse the correction.
 		if x.Payload, err = encodeData(ctx, c.codec, PayloadSubject(there.GetTask().GetKind()), x.GetPayload()); err != nil {
 			return err
 		}
@@ -244,8 +246,8 @@ func (c *coding) corrections(ctx context.Context, list []*rowlockv1.Correction) 
 	return nil
 }
 
-// imports encodes what isn't encoded yet: a task may come from a file with what the servers had, or from a client that decoded it.
-func (c *coding) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
+// imports encodes the data that is not encoded yet. A task may come from an export of the stored data, or from a client that decoded it.
+func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	type field struct {
 		subject string
 		data    *[]byte
@@ -274,8 +276,8 @@ func (c *coding) imports(ctx context.Context, tasks []*rowlockv1.Task) error {
 	return nil
 }
 
-// answer decodes what an answer has.
-func (c *coding) answer(ctx context.Context, reply any) {
+// decodeResponse decodes the payloads, results and journal values in a response, in place.
+func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	switch r := reply.(type) {
 	case *rowlockv1.GetTaskResponse:
 		c.tasks(ctx, r.GetTask())
@@ -320,7 +322,7 @@ func (c *coding) answer(ctx context.Context, reply any) {
 	}
 }
 
-func (c *coding) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
+func (c *codecConn) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	for _, t := range tasks {
 		if t != nil {
 			t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
@@ -330,7 +332,7 @@ func (c *coding) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	}
 }
 
-func (c *coding) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
+func (c *codecConn) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
 	for _, t := range tasks {
 		t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
 		c.entries(ctx, t.GetJournal().GetEntries()...)
@@ -340,9 +342,9 @@ func (c *coding) leased(ctx context.Context, tasks []*rowlockv1.LeasedTask) {
 	}
 }
 
-func (c *coding) templates(ctx context.Context, schedules ...*rowlockv1.Schedule) {
+func (c *codecConn) templates(ctx context.Context, schedules ...*rowlockv1.Schedule) {
 	for _, s := range schedules {
-		for _, t := range madeBy(s) {
+		for _, t := range scheduleTasks(s) {
 			if t == nil {
 				continue
 			}

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// marking is a codec whose work can be seen.
+// marking is a codec that adds a visible prefix.
 type marking struct{}
 
 const marked = "encoded:"
@@ -29,18 +29,19 @@ func (marking) Decode(_ context.Context, _ string, data []byte) ([]byte, error) 
 	return bytes.TrimPrefix(data, []byte(marked)), nil
 }
 
-// silentConn answers everything with nothing.
+// silentConn returns an empty response to every call.
 type silentConn struct{ grpc.ClientConnInterface }
 
 func (silentConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
-// secretFields are the API's bytes that come from programs and go to programs; others are files, hashes and the like.
+// secretFields are the API's bytes fields that hold user data.
 var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true, "value": true}
 
-// otherBytes are those others. A new field of bytes must be in one of the two lists, and the codec know it if it is secret.
+// otherBytes are the remaining bytes fields, such as files and hashes. A new bytes field must be added to one of the two lists, and
+// codecConn must handle it if it is secret.
 var otherBytes = map[protoreflect.Name]bool{"data": true, "sha256": true, "hash": true, "hash_before_first": true, "steps": true}
 
-// plant sets all secret fields of a message to a text, however deep they are, and returns how many there are.
+// plant sets all secret fields of a message and its nested messages to text, and returns their number.
 func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int) {
 	t.Helper()
 	fields := m.Descriptor().Fields()
@@ -51,7 +52,7 @@ func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int)
 		case f.Message() != nil && f.ContainingOneof() != nil && m.WhichOneof(f.ContainingOneof()) != nil: // it would replace a planted field
 		case f.Kind() == protoreflect.BytesKind:
 			if !secretFields[f.Name()] && !otherBytes[f.Name()] {
-				t.Errorf("%s: is it encoded by a codec, or not?", f.FullName())
+				t.Errorf("%s is in neither secretFields nor otherBytes", f.FullName())
 			}
 			if secretFields[f.Name()] {
 				m.Set(f, protoreflect.ValueOfBytes([]byte(text)))
@@ -66,10 +67,10 @@ func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int)
 	return n
 }
 
-// TestCodecCoversTheAPI: whatever calls carry payloads and results in, no call of the API leaves with one that isn't encoded, and none
-// comes back that isn't decoded.
+// TestCodecCoversTheAPI checks that every unary method has the payloads and results in its request encoded, and those in its response
+// decoded.
 func TestCodecCoversTheAPI(t *testing.T) {
-	c := &coding{ClientConnInterface: silentConn{}, codec: marking{}, decodes: true}
+	c := &codecConn{ClientConnInterface: silentConn{}, codec: marking{}, decodes: true}
 	requests, answers := 0, 0
 	message := func(d protoreflect.MessageDescriptor) proto.Message {
 		kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
@@ -93,7 +94,7 @@ func TestCodecCoversTheAPI(t *testing.T) {
 				if n := plant(t, request.ProtoReflect(), "secret", 5); n > 0 {
 					requests++
 					before := proto.Clone(request)
-					sent, err := c.request(t.Context(), request)
+					sent, err := c.encodeRequest(t.Context(), request)
 					if err != nil {
 						t.Errorf("%s: %v", method.FullName(), err)
 						continue
@@ -108,7 +109,7 @@ func TestCodecCoversTheAPI(t *testing.T) {
 				answer := message(method.Output())
 				if n := plant(t, answer.ProtoReflect(), marked+"secret", 5); n > 0 {
 					answers++
-					c.answer(t.Context(), answer)
+					c.decodeResponse(t.Context(), answer)
 					if left := count(answer, marked); left > 0 {
 						t.Errorf("%s: %d of %d aren't decoded", method.FullName(), left, n)
 					}
@@ -118,7 +119,7 @@ func TestCodecCoversTheAPI(t *testing.T) {
 		return true
 	})
 	if requests < 7 || answers < 10 {
-		t.Errorf("only %d requests and %d answers have something to encode", requests, answers)
+		t.Errorf("only %d requests and %d responses have fields to encode", requests, answers)
 	}
 }
 
@@ -131,14 +132,14 @@ func mustMarshal(t *testing.T, m proto.Message) []byte {
 	return b
 }
 
-// TestCodecTakesJSONPayloads: a payload or result that is given as a JSON value is encoded too.
+// TestCodecTakesJSONPayloads checks that a payload or result that is given as a JSON value is encoded too.
 func TestCodecTakesJSONPayloads(t *testing.T) {
-	c := &coding{ClientConnInterface: silentConn{}, codec: marking{}}
+	c := &codecConn{ClientConnInterface: silentConn{}, codec: marking{}}
 	value, err := structpb.NewValue(map[string]any{"to": "<ada>"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent, err := c.request(t.Context(), &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{{PayloadJson: value}}})
+	sent, err := c.encodeRequest(t.Context(), &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{{PayloadJson: value}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,13 +148,13 @@ func TestCodecTakesJSONPayloads(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	outcomes := []*rowlockv1.Outcome{{Result: &rowlockv1.Outcome_CompletedJson{CompletedJson: value}}}
-	if sent, err = c.request(t.Context(), &rowlockv1.ExchangeRequest{Outcomes: outcomes}); err != nil {
+	if sent, err = c.encodeRequest(t.Context(), &rowlockv1.ExchangeRequest{Outcomes: outcomes}); err != nil {
 		t.Fatal(err)
 	}
 	if got := sent.(*rowlockv1.ExchangeRequest).GetOutcomes()[0]; string(got.GetCompleted()) != marked+`{"to":"<ada>"}` {
 		t.Errorf("got %v", got)
 	}
-	if sent, err = c.request(t.Context(), &rowlockv1.CompleteRequest{ResultJson: value}); err != nil {
+	if sent, err = c.encodeRequest(t.Context(), &rowlockv1.CompleteRequest{ResultJson: value}); err != nil {
 		t.Fatal(err)
 	}
 	if got := sent.(*rowlockv1.CompleteRequest); string(got.GetResult()) != marked+`{"to":"<ada>"}` || got.GetResultJson() != nil {

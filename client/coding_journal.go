@@ -7,7 +7,7 @@ import (
 )
 
 // signal encodes a signal's payload.
-func (c *coding) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) error {
+func (c *codecConn) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) error {
 	plain, err := plainBytes("payload", r.GetPayload(), r.GetPayloadJson())
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func (c *coding) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) err
 }
 
 // journalWrites encodes values and the payloads of children.
-func (c *coding) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
+func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
 	for _, w := range writes {
 		plain, err := plainBytes("value", w.GetValue(), w.GetValueJson())
 		if err != nil {
@@ -38,7 +38,7 @@ func (c *coding) journalWrites(ctx context.Context, writes []*rowlockv1.JournalW
 }
 
 // entries decodes the values of journal entries.
-func (c *coding) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
+func (c *codecConn) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
 	for _, e := range entries {
 		if len(e.GetValue()) > 0 {
 			e.Value, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetValue())

@@ -50,8 +50,8 @@ type Config struct {
 	TransportCredentials credentials.TransportCredentials
 	// CallCredentials, such as Token, are sent with every request. They are optional.
 	CallCredentials credentials.PerRPCCredentials
-	// DialOptions are appended to the client's own options. With any of them, every enqueue is a unary request, which interceptors see.
-	// Without, frequent small requests share a stream, which is faster.
+	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary request, which interceptors see.
+	// Otherwise frequent small requests use a dedicated connection, which is faster.
 	DialOptions []grpc.DialOption
 	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent unchanged.
 	Codec Codec
@@ -61,7 +61,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// withDefaults returns the configuration with everything set, or says what is wrong with it.
+// withDefaults validates the configuration and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	if len(c.Addrs) == 0 {
 		c.Addrs = []string{DefaultAddr}
@@ -76,7 +76,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Addrs = addrs
 	if c.Name == "" {
-		host, _ := os.Hostname() // a nameless host is a nameless producer
+		host, _ := os.Hostname() // on failure, the name stays empty
 		c.Name = strings.ToValidUTF8(host, "?")
 	}
 	if !utf8.ValidString(c.Name) {
@@ -106,7 +106,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// completeAddr adds the default port where an address has none.
+// completeAddr adds the default port to an address that has none.
 func completeAddr(addr string) (string, error) {
 	if addr == "" {
 		return "", errors.New("client: an address is empty")

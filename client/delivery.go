@@ -25,15 +25,15 @@ const (
 	maxTaskBytes = 4<<20 - 64<<10
 )
 
-// batch is the tasks of one request, from one call or from several concurrent ones.
+// batch holds the tasks of one request, from one call or from several concurrent calls.
 type batch struct {
 	name  string    // the caller's request ID, if any; the batch then belongs to that call alone
 	began time.Time // when the first task was added
-	// Guarded by the producer's mutex. While the batch is away, its tasks don't change.
-	tasks []encoded
-	bytes int
-	away  bool // a request with its tasks may have been sent
-	tried bool // a request was sent, so the batch stays away
+	// Guarded by the producer's mutex. The tasks do not change while inFlight is set.
+	tasks    []encoded
+	bytes    int
+	inFlight bool // a request with its tasks may have been sent
+	tried    bool // a request may have reached a server, so inFlight stays set
 
 	until time.Time // when the sender gives up; zero before the first failure
 
@@ -46,8 +46,8 @@ func newBatch(name string) *batch {
 	return &batch{name: name, began: time.Now(), done: make(chan struct{})}
 }
 
-// takes reports whether there is room for another task.
-func (b *batch) takes(size int) bool {
+// hasSpace reports whether a task of the given size can join the batch.
+func (b *batch) hasSpace(size int) bool {
 	return b.name == "" && len(b.tasks) < maxBatchTasks && b.bytes+size <= maxBatchBytes // a larger task gets its own batch
 }
 
@@ -117,7 +117,7 @@ func (p *producer) deliverWhole(b *batch, name string, tasks []encoded) ([]*rowl
 
 func (p *producer) newDelivery(b *batch, name string, tasks []encoded) delivery {
 	return delivery{
-		producer: p, batch: b, tasks: tasks, retry: retrier{bound: p.config.RetryFor}, fate: fate{named: true},
+		producer: p, batch: b, tasks: tasks, retry: retrier{bound: p.config.RetryFor}, outcome: outcomeTracker{named: true},
 		request: &rowlockv1.EnqueueRequest{RequestId: name},
 	}
 }
@@ -132,7 +132,7 @@ func (d *delivery) complete(resp *rowlockv1.EnqueueResponse, e *Error) ([]*rowlo
 			}
 			return resp.GetResults(), nil
 		}
-		if again, err := d.judge(e); !again {
+		if again, err := d.shouldRetry(e); !again {
 			return nil, err
 		}
 	}
@@ -144,15 +144,15 @@ type delivery struct {
 	batch    *batch
 	tasks    []encoded // all or some of the batch's tasks
 	sent     []encoded // the tasks in the request
-	size     int       // of those tasks, in bytes
+	size     int       // the total size of sent, in bytes
 	request  *rowlockv1.EnqueueRequest
 	session  *session // nil if the request has an ID, or no session yet
-	sessions int      // how many the servers have forgotten
+	sessions int      // the number of sessions that the servers have forgotten
 	retry    retrier
-	fate     fate
+	outcome  outcomeTracker
 }
 
-// maxForgotten is how many forgotten sessions one request tolerates.
+// maxForgotten is how often one request opens a new session after the servers have forgotten the previous one.
 const maxForgotten = 5
 
 // attempt sends the request once. The first attempt assigns its sequence, which retries keep.
@@ -165,13 +165,13 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	}
 	ep, e := d.prepare(begin.Add(limit))
 	if e != nil {
-		d.arrive(begin, false, e)
+		d.recordAttempt(begin, false, e)
 		return nil, e
 	}
 	if d.session != nil {
 		d.request.AckedBelow = d.session.ackedBelow()
 	}
-	if !d.depart() {
+	if !d.freezeTasks() {
 		return &rowlockv1.EnqueueResponse{}, nil
 	}
 	var resp *rowlockv1.EnqueueResponse
@@ -187,15 +187,15 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 func (d *delivery) conclude(
 	ep *endpoint, begin time.Time, limit time.Duration, resp *rowlockv1.EnqueueResponse, e *Error,
 ) (*rowlockv1.EnqueueResponse, *Error) {
-	left := e != errConnEnded
+	maybeSent := e != errConnEnded
 	if e == errConnEnded || e == errConnBroken { // the request is idempotent, and gRPC shows whether more than that connection is at fault
-		d.fate.note(ep, left, e)
+		d.outcome.record(ep, maybeSent, e)
 		var sent bool
 		resp, sent, e = d.sendUnary(ep, begin.Add(limit))
-		left = left || sent
+		maybeSent = maybeSent || sent
 	}
-	d.fate.note(ep, left, e)
-	d.arrive(begin, left, e)
+	d.outcome.record(ep, maybeSent, e)
+	d.recordAttempt(begin, maybeSent, e)
 	return resp, e
 }
 
@@ -245,43 +245,44 @@ func (d *delivery) join(s *session) {
 	}
 }
 
-// depart fills the request with the tasks whose callers still wait, which can then no longer be withdrawn. It reports false if there
-// are none.
-func (d *delivery) depart() bool {
-	if d.fate.tried { // a retry must be identical
+// freezeTasks fills the request with the tasks whose callers are still waiting. Those tasks can then no longer be withdrawn. It returns
+// false if there are none.
+func (d *delivery) freezeTasks() bool {
+	if d.outcome.tried { // a retry must be identical
 		return true
 	}
 	d.producer.mu.Lock()
 	d.sent = waiting(d.tasks)
-	d.batch.away = d.batch.away || len(d.sent) > 0
+	d.batch.inFlight = d.batch.inFlight || len(d.sent) > 0
 	d.producer.mu.Unlock()
 	d.size = put(d.request, d.sent, len(d.producer.config.DialOptions) > 0)
 	return len(d.sent) > 0
 }
 
-// arrive records the result of an attempt. If no request can have been sent, callers may withdraw their tasks again.
-func (d *delivery) arrive(begin time.Time, left bool, e *Error) {
+// recordAttempt records the result of an attempt. If no request can have been sent, callers may withdraw their tasks again.
+func (d *delivery) recordAttempt(begin time.Time, maybeSent bool, e *Error) {
 	p := d.producer
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.trouble == nil {
+	if p.outage == nil {
 		p.since, p.failed = begin, 0
 	}
-	if p.trouble, p.failed = e, p.failed+1; e != nil && !e.retryable() {
-		p.trouble = nil
+	if p.outage, p.failed = e, p.failed+1; e != nil && !e.retryable() {
+		p.outage = nil
 	}
-	d.batch.tried = d.batch.tried || left
-	d.batch.away = d.batch.tried
+	d.batch.tried = d.batch.tried || maybeSent
+	d.batch.inFlight = d.batch.tried
 }
 
-// judge decides whether to retry after an error, or returns the callers' error.
-func (d *delivery) judge(e *Error) (again bool, err error) {
+// shouldRetry decides whether to retry after an error, and waits for the backoff. If it does not retry, it returns the error for the
+// callers.
+func (d *delivery) shouldRetry(e *Error) (again bool, err error) {
 	forgotten := e.Reason == reasonUnknownProducer || e.Reason == reasonRestored && d.session != nil // a restore ends the session
 	if forgotten {
 		d.producer.sessions.forget(d.session)
 	}
 	switch {
-	case forgotten && !d.fate.tried && d.session != nil && d.sessions < maxForgotten:
+	case forgotten && !d.outcome.tried && d.session != nil && d.sessions < maxForgotten:
 		d.end() // it was never applied, so it can be retried under a new session
 		d.session = nil
 		d.sessions++
@@ -289,7 +290,7 @@ func (d *delivery) judge(e *Error) (again bool, err error) {
 	case forgotten || e.Reason == reasonSequenceForgotten:
 		return false, unknown(e)
 	}
-	until, failed := d.producer.persist(d.batch)
+	until, failed := d.producer.retryDeadline(d.batch)
 	d.retry.until, d.retry.attempt = until, max(d.retry.attempt, failed-1)
 	if err = d.retry.wait(d.producer.ctx, e); err == nil {
 		return true, nil
@@ -297,7 +298,7 @@ func (d *delivery) judge(e *Error) (again bool, err error) {
 	if d.producer.ctx.Err() != nil {
 		err = ErrClosed
 	}
-	return false, d.fate.tell(err)
+	return false, d.outcome.wrap(err)
 }
 
 // end releases the sequence.

@@ -14,16 +14,17 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A task is encoded by the call that enqueues it, before it joins those of others: what can't be sent is refused to its own
-// caller, and nothing that the caller still has is looked at later.
+// Each call encodes its own tasks before they join a shared batch. An encoding error therefore affects only that caller, and the client
+// never reads the caller's data later.
 
-// tasksField is the number of EnqueueRequest.tasks. An encoded message is as good as its fields one after the other, in any order.
+// tasksField is the field number of EnqueueRequest.tasks. Concatenated encoded fields form a valid message, so tasks can be encoded
+// separately.
 const tasksField protowire.Number = 1
 
-// encoded is a task as it is part of an EnqueueRequest; nil: its caller went away.
+// encoded is a task encoded as a field of an EnqueueRequest. It is nil if its caller has withdrawn it.
 type encoded []byte
 
-// encodeOne makes and encodes a task.
+// encodeOne builds and encodes a task.
 func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (encoded, error) {
 	var t rowlockv1.NewTask
 	if err := buildInto(&t, args, options); err != nil {
@@ -37,7 +38,7 @@ func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (e
 	return e, err
 }
 
-// encodeAll makes and encodes the tasks of one call.
+// encodeAll builds and encodes the tasks of one call.
 func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) ([]encoded, error) {
 	list := make([]encoded, len(tasks))
 	var buf []byte
@@ -59,11 +60,11 @@ func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) ([]encoded, er
 	return list, nil
 }
 
-// arena is how much memory the tasks of one call share.
+// arena is the size of the buffers that the tasks of one call share.
 const arena = 64 << 10
 
-// encode adds a task to a buffer, or begins another of at least the size where it hasn't room. It returns the buffer and the task, which is
-// its end.
+// encode appends a task to buf, or to a new buffer of at least size bytes if it does not fit. It returns the buffer and the encoded task,
+// which is the buffer's suffix.
 func encode(buf []byte, size int, t *rowlockv1.NewTask) ([]byte, encoded, error) {
 	n := proto.Size(t)
 	if n > maxTaskBytes {
@@ -85,13 +86,13 @@ func tooLarge(n int) error {
 	return refuse("a task of %d bytes is too large for a request", n)
 }
 
-// refuse is the refusal of what is wrong in itself, before anything is sent.
+// refuse returns an ErrInvalid error for a request that the client rejects without sending it.
 func refuse(format string, args ...any) error {
 	return &Error{Code: codes.InvalidArgument, Reason: "invalid", Message: fmt.Sprintf(format, args...)}
 }
 
-// put makes the encoded tasks those of a request. They stay as they are where nobody looks at them on their way; shown, they are its Tasks,
-// for a program's interceptors. It returns their size.
+// put sets the tasks of a request and returns their size. Normally they are attached as unknown fields, which avoids encoding them again.
+// If shown is true, they are decoded into r.Tasks, so that the program's interceptors can see them.
 func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 	var all []byte
 	if len(tasks) == 1 {
@@ -110,7 +111,7 @@ func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 	return len(all)
 }
 
-// checkText refuses a message that can't be sent as it has a text which isn't UTF-8.
+// checkText rejects a message with a string that is not valid UTF-8, which protobuf cannot encode.
 func checkText(m proto.Message) error {
 	if field := fields.OddText(m); field != "" {
 		return refuse("%s isn't valid UTF-8: only payloads and results can contain binary data", field)

@@ -18,7 +18,7 @@ import (
 
 const odd = "caf\xe9"
 
-// textOptions are one option for each text that a task can have, and sets it to an odd one.
+// textOptions returns one option for each string field of a task. Each option sets its field to invalid UTF-8.
 func textOptions(m protoreflect.MessageDescriptor, set func(protoreflect.Message) protoreflect.Message) map[string]client.Option {
 	options := map[string]client.Option{}
 	for i := range m.Fields().Len() {
@@ -49,8 +49,8 @@ func textOptions(m protoreflect.MessageDescriptor, set func(protoreflect.Message
 	return options
 }
 
-// A text that can't be sent is refused to its own caller, whichever of the task's it is, and takes nobody with it.
-func TestOddText(t *testing.T) {
+// TestInvalidUTF8FailsOnlyItsCaller checks that a task with invalid UTF-8 in any field is refused without affecting concurrent calls.
+func TestInvalidUTF8FailsOnlyItsCaller(t *testing.T) {
 	f := startFake(t)
 	arrived, release := make(chan struct{}, 8), make(chan struct{})
 	f.before = func(*rowlockv1.EnqueueRequest) error {
@@ -89,8 +89,8 @@ func TestOddText(t *testing.T) {
 	}
 }
 
-// The same for every other call: nothing is sent.
-func TestOddTextOfCalls(t *testing.T) {
+// TestInvalidUTF8IsRefusedLocally checks that other calls also refuse invalid UTF-8 without contacting a server.
+func TestInvalidUTF8IsRefusedLocally(t *testing.T) {
 	c := newClient(t, client.Config{Addrs: []string{deadAddr(t)}, RetryFor: -1})
 	for name, err := range map[string]error{
 		"Get":      second(c.Get(t.Context(), odd)),
@@ -104,13 +104,14 @@ func TestOddTextOfCalls(t *testing.T) {
 		}
 	}
 	if x, err := client.New(client.Config{Name: odd}); err == nil {
-		t.Errorf("New took the name: %v", x.Close())
+		t.Errorf("New accepted an invalid name (Close: %v)", x.Close())
 	}
 }
 
 func second[T any](_ T, err error) error { return err }
 
-// What a call was given may be used for something else at once: also while the request goes out again, and before options are used.
+// TestBuffersAreCopied checks that a caller can reuse its buffers immediately, even while a request is being retried or before options are
+// applied.
 func TestBuffersAreCopied(t *testing.T) {
 	f := startFake(t)
 	lost, release := make(chan struct{}, 1), make(chan struct{})
@@ -162,7 +163,7 @@ func TestBuffersAreCopied(t *testing.T) {
 		}
 		task, _ := got.(*rowlockv1.NewTask)
 		if task.GetLabels()["n"] != want || task.GetDependsOn()[0] != want || task.GetDependencies()[0].GetTaskId() != want {
-			t.Errorf("%q arrived with what belongs to another: %v", want, task)
+			t.Errorf("%q arrived with another task's options: %v", want, task)
 		}
 	}
 	payloads.Range(func(payload, _ any) bool {

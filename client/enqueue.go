@@ -85,12 +85,12 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 // task is sent.
 func (c *Client) EnqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 	if len(c.config.Middleware) > 0 {
-		tasks = own(tasks)
+		tasks = cloneTasks(tasks)
 	}
 	return c.enqueue(ctx, tasks)
 }
 
-// enqueueMany is EnqueueMany within the middleware.
+// enqueueMany implements EnqueueMany, inside the middleware.
 func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, e
 	return receipts, partial.orNil()
 }
 
-// one sends a single task, or puts it into the open batch.
+// one sends a single task inline, or adds it to the open batch.
 func (p *producer) one(ctx context.Context, t encoded) (place, error) {
 	if b := p.sendInline(ctx, t); b != nil {
 		return place{b, 0}, nil
@@ -146,9 +146,9 @@ func (p *producer) await(ctx context.Context, at place) Receipt {
 		return at.batch.receipts[at.index]
 	case <-ctx.Done():
 	}
-	if trouble, ok := p.abandon(at); ok {
-		if trouble != nil {
-			return Receipt{Err: fmt.Errorf("%w (last error: %w)", ctx.Err(), trouble)}
+	if outage, ok := p.abandon(at); ok {
+		if outage != nil {
+			return Receipt{Err: fmt.Errorf("%w (last error: %w)", ctx.Err(), outage)}
 		}
 		return Receipt{Err: ctx.Err()}
 	}
@@ -160,7 +160,7 @@ func (p *producer) await(ctx context.Context, at place) Receipt {
 	}
 }
 
-// build makes the API's task.
+// build converts arguments and options to the API's task.
 func build(args Args, options []Option) (*rowlockv1.NewTask, error) {
 	t := &rowlockv1.NewTask{}
 	if err := buildInto(t, args, options); err != nil {
@@ -172,7 +172,7 @@ func build(args Args, options []Option) (*rowlockv1.NewTask, error) {
 	return t, nil
 }
 
-// buildInto makes an empty task of the API the one that is asked for.
+// buildInto is like build, but fills in the empty task t and does not check its size.
 func buildInto(t *rowlockv1.NewTask, args Args, options []Option) error {
 	return buildIn(DefaultQueue, t, args, options)
 }

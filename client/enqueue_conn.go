@@ -30,7 +30,7 @@ var (
 	errDeclined = errors.New("enqueue connections are not supported at this address")
 )
 
-// route is where an endpoint's gRPC connection leads. An enqueue connection goes to the same IP address.
+// route is the destination of an endpoint's gRPC connection. An enqueue connection goes to the same IP address.
 type route struct {
 	addr      net.Addr
 	authority string
@@ -41,8 +41,8 @@ type enqueueConn struct {
 	pool          *pool
 	endpoint      *endpoint
 	route         *route
-	authorization string    // that it was opened with
-	wait          *patience // the end of its context closes the connection
+	authorization string       // the header value with which the connection was opened
+	wait          *pendingCall // cancelling its context closes the connection
 	network       net.Conn
 	in            *bufio.Reader
 	out           []byte
@@ -50,14 +50,14 @@ type enqueueConn struct {
 
 	// The current attempt.
 	deadline     time.Time
-	timeout      time.Time // of the connection; not after the deadline
+	timeout      time.Time // the connection's I/O deadline; never later than deadline
 	sendErr      error
 	interrupting sync.WaitGroup // see await
 }
 
 // open connects and authenticates. The caller must call close, also after an error.
 func (c *enqueueConn) open(ctx context.Context, authorization func() (string, error)) (err error) {
-	c.wait, c.route = c.endpoint.life.waiter(ctx), c.endpoint.route.Load()
+	c.wait, c.route = c.endpoint.liveness.newCall(ctx), c.endpoint.route.Load()
 	if c.route == nil {
 		return errDeclined
 	}
@@ -74,7 +74,7 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 		return err
 	}
 	context.AfterFunc(c.wait.ctx, func() { _ = raw.Close() })
-	if c.network, _, err = c.pool.transport.ClientHandshake(ctx, c.route.authority, &heardConn{raw, &c.endpoint.life.heard}); err != nil {
+	if c.network, _, err = c.pool.transport.ClientHandshake(ctx, c.route.authority, &countingConn{raw, &c.endpoint.liveness.reads}); err != nil {
 		return err
 	}
 	c.in = bufio.NewReader(c.network)
@@ -88,7 +88,7 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 	if _, err := c.network.Write(enqueuewire.AppendText(nil, enqueuewire.Open, c.authorization)); err != nil {
 		return err
 	}
-	if kind, _, err := enqueuewire.ReadFrame(c.in, maxAnswerBytes); kind != enqueuewire.Ready {
+	if kind, _, err := enqueuewire.ReadFrame(c.in, maxResponseBytes); kind != enqueuewire.Ready {
 		return errors.Join(errDeclined, err)
 	}
 	return nil
@@ -99,10 +99,10 @@ func (c *enqueueConn) close() { c.wait.end() }
 // send starts an attempt of a request. The caller must call receive, which also reports the errors of sending.
 //
 // Health checks use the gRPC connection, so they do not notice if only this one is dead. It therefore counts as broken when a response
-// takes longer than hanging.
+// takes longer than frozenAfter.
 func (c *enqueueConn) send(req *rowlockv1.EnqueueRequest, deadline time.Time) {
 	c.wait.begin()
-	c.deadline, c.timeout = deadline, time.Now().Add(hanging)
+	c.deadline, c.timeout = deadline, time.Now().Add(frozenAfter)
 	if deadline.Before(c.timeout) {
 		c.timeout = deadline
 	}
@@ -149,13 +149,13 @@ func (c *enqueueConn) readResponse() (*rowlockv1.EnqueueResponse, error) {
 		return nil, c.sendErr
 	}
 	for {
-		kind, body, err := enqueuewire.ReadFrame(c.in, maxAnswerBytes)
+		kind, body, err := enqueuewire.ReadFrame(c.in, maxResponseBytes)
 		if err != nil {
 			return nil, err
 		}
 		switch kind {
 		case enqueuewire.Leader:
-			c.pool.moveOn(c.endpoint, string(body))
+			c.pool.switchInBackground(c.endpoint, string(body))
 		case enqueuewire.Response:
 			resp := &rowlockv1.EnqueueResponse{}
 			return resp, proto.Unmarshal(body, resp)

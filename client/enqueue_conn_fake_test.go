@@ -29,7 +29,7 @@ type connFake struct {
 	hello func(net.Conn) bool
 
 	offered, open, carried atomic.Int64
-	token                  atomic.Value // of the last request on an enqueue connection
+	token                  atomic.Value // the token of the last request on an enqueue connection
 	leader                 atomic.Value
 	fault                  atomic.Pointer[connFault] // for the next request
 }

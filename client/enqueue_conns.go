@@ -36,7 +36,7 @@ type enqueueConns struct {
 	used     time.Time    // when the last small request ended
 	recent   int          // consecutive frequent requests
 	idle     *time.Timer  // runs closeIdle while a connection exists
-	avoided  *endpoint    // where a connection has failed
+	avoided  *endpoint    // the endpoint at which a connection last failed
 	avoidEnd time.Time
 	pause    time.Duration // after the last failure; zero once a request has succeeded on a connection
 }
@@ -58,7 +58,7 @@ func (s *enqueueConns) close() {
 	}
 }
 
-// consider notes a successful gRPC request, and opens a connection if small requests are frequent.
+// consider records a successful gRPC request, and opens a connection if small requests are frequent.
 func (s *enqueueConns) consider(ep *endpoint, size int) {
 	if !s.enabled || size > enqueuewire.MaxTaskBytes {
 		return

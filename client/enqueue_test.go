@@ -40,7 +40,7 @@ func TestInterceptorSeesTasks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := seen.Load(); n != 2 {
-		t.Errorf("it saw %d tasks", n)
+		t.Errorf("the interceptor saw %d tasks, want 2", n)
 	}
 	for _, r := range f.requests() {
 		if len(r.GetTasks()) != 2 || r.GetTasks()[1].GetKind() != "b" || r.GetTasks()[1].GetLabels()["by"] != "interceptor" {
@@ -49,7 +49,7 @@ func TestInterceptorSeesTasks(t *testing.T) {
 	}
 }
 
-// Calls that are made while others are on their way share requests.
+// Calls that are made while a request is in flight share the next request.
 func TestEnqueueCoalesces(t *testing.T) {
 	const callers = 200
 	f := startFake(t)
@@ -115,8 +115,9 @@ func TestEnqueueOverlapsOnASlowNetwork(t *testing.T) {
 	enqueue()
 }
 
-// A request whose answer is lost is sent again under its sequence, so that there is no second task.
-func TestEnqueueLostAnswer(t *testing.T) {
+// TestEnqueueRetriesLostResponse checks that a request whose response is lost is resent with the same identity, so that it creates no
+// duplicate.
+func TestEnqueueRetriesLostResponse(t *testing.T) {
 	for _, oneShot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("one shot %v", oneShot), func(t *testing.T) {
 			f := startFake(t)
@@ -145,7 +146,7 @@ func TestEnqueueLostAnswer(t *testing.T) {
 	}
 }
 
-// Whatever gets lost: what was acknowledged is there once, what was refused isn't there at all.
+// TestEnqueueExactlyOnce checks that each acknowledged task exists exactly once while requests and responses are lost at random.
 func TestEnqueueExactlyOnce(t *testing.T) {
 	f := startFake(t)
 	lose := func(*rowlockv1.EnqueueRequest) error {
@@ -175,7 +176,7 @@ func TestEnqueueExactlyOnce(t *testing.T) {
 	checkAckedBelow(t, f.requests())
 }
 
-// checkAckedBelow checks that no sequence was sent after a request had said that it was answered.
+// checkAckedBelow checks that acked_below never exceeds a request's own sequence number, and that it advances.
 func checkAckedBelow(t *testing.T, reqs []*rowlockv1.EnqueueRequest) {
 	t.Helper()
 	var highest uint64
@@ -190,8 +191,8 @@ func checkAckedBelow(t *testing.T, reqs []*rowlockv1.EnqueueRequest) {
 	}
 }
 
-// A producer that the servers have forgotten: what was never executed goes out under a new session; of what may have
-// been executed, nobody knows.
+// TestEnqueueForgottenProducer checks that a request is resent in a new session if it was never applied, and otherwise fails with an
+// unknown outcome.
 func TestEnqueueForgottenProducer(t *testing.T) {
 	forgotten := refusal(codes.FailedPrecondition, "unknown_producer")
 	t.Run("known outcome", func(t *testing.T) {
@@ -238,7 +239,7 @@ func TestEnqueueForgottenProducer(t *testing.T) {
 	})
 }
 
-// A malformed task doesn't take others with it that share its request by chance.
+// A malformed task does not cause other tasks in the same request to fail.
 func TestEnqueueIsolatesMalformed(t *testing.T) {
 	f := startFake(t)
 	f.before = func(r *rowlockv1.EnqueueRequest) error {
@@ -268,7 +269,7 @@ func TestEnqueueIsolatesMalformed(t *testing.T) {
 	}
 }
 
-// Any number of tasks goes through, in requests that the servers take.
+// EnqueueMany splits any number of tasks into requests within the servers' limits.
 func TestEnqueueManySplits(t *testing.T) {
 	f := startFake(t)
 	f.before = func(r *rowlockv1.EnqueueRequest) error {
@@ -301,8 +302,8 @@ func TestEnqueueManySplits(t *testing.T) {
 	}
 }
 
-// A caller that goes away takes its task back, unless it is on its way.
-func TestEnqueueContext(t *testing.T) {
+// TestCancelWithdrawsUnsentTask checks that cancelling a call withdraws its task, unless the task is already in flight.
+func TestCancelWithdrawsUnsentTask(t *testing.T) {
 	f := startFake(t)
 	arrived, release := make(chan struct{}, 8), make(chan struct{})
 	f.before = func(*rowlockv1.EnqueueRequest) error {
@@ -347,8 +348,8 @@ func TestEnqueueContext(t *testing.T) {
 	}
 }
 
-// Close lets calls fail that it cuts off.
-func TestEnqueueClose(t *testing.T) {
+// TestCloseFailsPendingCalls checks that calls in progress and later calls fail with ErrClosed.
+func TestCloseFailsPendingCalls(t *testing.T) {
 	f := startFake(t)
 	arrived := make(chan struct{}, 1)
 	f.before = func(*rowlockv1.EnqueueRequest) error {
@@ -382,8 +383,8 @@ func TestEnqueueClose(t *testing.T) {
 	}
 }
 
-// A conflict names the task that is there.
-func TestEnqueueConflict(t *testing.T) {
+// TestConflictNamesExistingTask checks that ErrConflict carries the ID of the task that holds the unique key.
+func TestConflictNamesExistingTask(t *testing.T) {
 	f := startFake(t)
 	f.before = func(*rowlockv1.EnqueueRequest) error {
 		return refusal(codes.AlreadyExists, "unique_taken", "task_id", "there")

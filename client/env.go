@@ -43,7 +43,7 @@ func ConfigFromEnv() (Config, error) {
 	config.Addrs = addrs
 	files := cert.Config{CA: setting("ROWLOCK_TLS_CA"), Cert: setting("ROWLOCK_TLS_CERT"), Key: setting("ROWLOCK_TLS_KEY")}
 	tokenFile, token := setting("ROWLOCK_TOKEN_FILE"), setting("ROWLOCK_TOKEN")
-	if os.Getenv("ROWLOCK_TASK_ID") != "" { // a worker runs this program, and has the lease's fencing token under that name
+	if os.Getenv("ROWLOCK_TASK_ID") != "" { // under a worker, ROWLOCK_TOKEN holds the lease's fencing token
 		token = ""
 	}
 	if dir := setting("ROWLOCK_CREDENTIALS_DIR"); dir != "" {
@@ -87,16 +87,16 @@ func ConfigFromEnv() (Config, error) {
 
 func setting(name string) string { return input.Trim(os.Getenv(name)) }
 
-// existing is a file of a directory; "": it isn't there.
+// existing returns the path of a file in dir, or "" if the file does not exist.
 func existing(dir, name string) string {
 	path := filepath.Join(dir, name)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
-	return path // one that can't be read is reported where it is read
+	return path // other errors are reported when the file is read
 }
 
-// tokenIn is the first token in a file. A server's own file has two of them while one replaces the other, and maybe hashes.
+// tokenIn returns the first token in a file. A server's token file may also contain hashes, and has two tokens during a rotation.
 func tokenIn(path string) (string, error) {
 	file, err := os.ReadFile(path)
 	if err != nil {
@@ -114,7 +114,7 @@ func tokenIn(path string) (string, error) {
 	return "", fmt.Errorf("%s has no token", path)
 }
 
-// local reports whether all addresses are this machine's.
+// local reports whether all addresses are loopback addresses.
 func local(addrs []string) bool {
 	for _, addr := range addrs {
 		addr, _ = splitPrefix(addr)
@@ -129,13 +129,13 @@ func local(addrs []string) bool {
 	return true
 }
 
-// rotating are credentials that look for new files before each handshake.
+// rotating wraps credentials to reload their files before each handshake.
 type rotating struct {
 	credentials.TransportCredentials
 	files *cert.Files
 }
 
-// ClientHandshake uses what the files hold now. Where that doesn't fit together yet, it goes on with what they held.
+// ClientHandshake reloads the files. If they are inconsistent, as during a rotation, it uses their previous contents.
 func (c rotating) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	_, _ = c.files.Reload()
 	return c.TransportCredentials.ClientHandshake(ctx, authority, conn)

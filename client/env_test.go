@@ -16,8 +16,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// settle sets the variables that ConfigFromEnv knows, and clears the others.
-func settle(t *testing.T, values ...string) {
+// setEnv sets the given ROWLOCK_ variables, and clears the others that ConfigFromEnv reads.
+func setEnv(t *testing.T, values ...string) {
 	t.Helper()
 	for _, name := range []string{"ADDR", "TLS_CA", "TLS_CERT", "TLS_KEY", "TOKEN", "TOKEN_FILE", "CREDENTIALS_DIR", "PAYLOAD_KEYS", "TASK_ID"} {
 		t.Setenv("ROWLOCK_"+name, "")
@@ -28,7 +28,7 @@ func settle(t *testing.T, values ...string) {
 	}
 }
 
-// write makes a file of a directory.
+// write creates a file in dir and returns its path.
 func write(t *testing.T, dir, name string, text []byte) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
@@ -58,19 +58,19 @@ func TestConfigFromEnv(t *testing.T) {
 		return m["authorization"]
 	}
 
-	settle(t)
+	setEnv(t)
 	if c, err := client.ConfigFromEnv(); err != nil || len(c.Addrs) != 0 || c.TransportCredentials != nil || c.CallCredentials != nil || c.Codec != nil {
 		t.Errorf("an empty environment: %+v, %v", c, err)
 	}
-	settle(t, "ADDR= a.example.com, b.example.com:7400 ", "TLS_CA="+ca, "TOKEN=secret", "PAYLOAD_KEYS="+keys)
+	setEnv(t, "ADDR= a.example.com, b.example.com:7400 ", "TLS_CA="+ca, "TOKEN=secret", "PAYLOAD_KEYS="+keys)
 	if c, err := client.ConfigFromEnv(); err != nil || len(c.Addrs) != 2 || c.Addrs[1] != "b.example.com:7400" || c.TransportCredentials == nil || sent(c) != "Bearer secret" || c.Codec == nil {
 		t.Errorf("all of it: %+v, %v", c, err)
 	}
-	settle(t, "ADDR=a.example.com", "CREDENTIALS_DIR="+dir)
+	setEnv(t, "ADDR=a.example.com", "CREDENTIALS_DIR="+dir)
 	if c, err := client.ConfigFromEnv(); err != nil || c.TransportCredentials == nil || sent(c) != "Bearer rowlock_abc" {
 		t.Errorf("a directory: %+v, %v", c, err)
 	}
-	settle(t, "TOKEN=17", "TASK_ID=0000000000001") // the lease's, of a program that a worker runs
+	setEnv(t, "TOKEN=17", "TASK_ID=0000000000001") // under a worker, the token is the lease's fencing token
 	if c, err := client.ConfigFromEnv(); err != nil || c.CallCredentials != nil {
 		t.Errorf("a task's program: %+v, %v", c, err)
 	}
@@ -81,15 +81,15 @@ func TestConfigFromEnv(t *testing.T) {
 		"ROWLOCK_TLS_CA":             {"TLS_CA=" + token},
 		"ROWLOCK_PAYLOAD_KEYS":       {"PAYLOAD_KEYS=" + token},
 	} {
-		settle(t, values...)
+		setEnv(t, values...)
 		if _, err := client.FromEnv(); err == nil || !strings.Contains(err.Error(), problem) {
 			t.Errorf("%v: %v", values, err)
 		}
 	}
 }
 
-// TestRotation: a client that runs for long trusts a new authority from the next connection on.
-func TestRotation(t *testing.T) {
+// TestRotatedCAIsTrustedOnReconnect checks that a running client trusts a new CA from its next connection on.
+func TestRotatedCAIsTrustedOnReconnect(t *testing.T) {
 	dir, fake, addr := t.TempDir(), startFake(t), deadAddr(t)
 	serve := func() (stop func()) {
 		authority, own, err := cert.NewAuthority("test", time.Now(), time.Hour)
@@ -114,7 +114,7 @@ func TestRotation(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			_ = s.Serve(listener) // it ends with Stop
+			_ = s.Serve(listener) // returns after Stop
 		}()
 		return func() {
 			s.Stop()
@@ -122,7 +122,7 @@ func TestRotation(t *testing.T) {
 		}
 	}
 	stop := serve()
-	settle(t, "ADDR="+addr, "TLS_CA="+filepath.Join(dir, "ca.crt"))
+	setEnv(t, "ADDR="+addr, "TLS_CA="+filepath.Join(dir, "ca.crt"))
 	c, err := client.FromEnv()
 	if err != nil {
 		t.Fatal(err)

@@ -54,7 +54,7 @@ var (
 	ErrClosed = errors.New("the client is closed")
 )
 
-// The reasons that servers give where the code alone doesn't tell, and what goes with them.
+// The reasons and metadata keys that servers attach to errors when the status code is not specific enough.
 const (
 	reasonUnknownProducer   = "unknown_producer"
 	reasonSequenceForgotten = "sequence_forgotten"
@@ -90,7 +90,7 @@ type Error struct {
 	// ExistingID is the task that holds the unique key, for ErrConflict.
 	ExistingID string
 
-	leader string // its API address, where the server hints at it
+	leader string // the leader's API address, if the server provided it
 	proxy  bool   // a proxy rejected the request without forwarding it
 }
 
@@ -146,7 +146,7 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// retryable reports whether the same call may succeed when it is made again.
+// retryable reports whether a retry of the same call may succeed.
 func (e *Error) retryable() bool {
 	switch e.Code {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Aborted:
@@ -157,7 +157,7 @@ func (e *Error) retryable() bool {
 	return false
 }
 
-// fromError makes an Error of what gRPC returned. It returns nil for nil.
+// fromError converts a gRPC error to an *Error. It returns nil for nil.
 func fromError(err error) *Error {
 	if err == nil {
 		return nil
@@ -186,7 +186,7 @@ func fromError(err error) *Error {
 	return e
 }
 
-// fromPart makes an error of the status of one part of a call; nil for nil.
+// fromPart converts the status of one item of a request to an error. It returns nil if the item succeeded.
 func fromPart(s *rowlockv1.Status, existingID string) error {
 	if s == nil || s.GetCode() == int32(codes.OK) {
 		return nil
@@ -198,7 +198,7 @@ func fromPart(s *rowlockv1.Status, existingID string) error {
 	return e
 }
 
-// unknown wraps the reason for which the outcome of a call isn't known.
+// unknown wraps err in ErrUnknownOutcome.
 func unknown(err error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, err) }
 
 // PartialError reports that some items of a request were refused. It unwraps to the first of their errors.
@@ -218,7 +218,7 @@ func (e *PartialError) Error() string {
 // Unwrap returns the first of the errors.
 func (e *PartialError) Unwrap() error { return e.First }
 
-// add counts the error of one part.
+// add records the error of one item.
 func (e *PartialError) add(err error) {
 	if e.Failed == 0 {
 		e.First = err
@@ -226,7 +226,7 @@ func (e *PartialError) add(err error) {
 	e.Failed++
 }
 
-// orNil is the error of the call as a whole.
+// orNil returns e, or nil if no item failed.
 func (e *PartialError) orNil() error {
 	if e.Failed == 0 {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Each status is the sentinels that its row names, and no other.
+// Each status matches exactly the sentinel errors in its row.
 func TestErrorIs(t *testing.T) {
 	sentinels := []error{
 		client.ErrInvalid, client.ErrNotFound, client.ErrConflict, client.ErrState, client.ErrStaleLease, client.ErrDraining,

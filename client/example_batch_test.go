@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// A batch counts the tasks that are added to it, and enqueues a task of its own when they have ended.
+// A batch tracks the tasks that are added to it, and enqueues a callback task when they have finished.
 func ExampleBatches() {
 	ctx := context.Background()
 	c := connect()

@@ -10,10 +10,10 @@ import (
 	"github.com/rowlock/rowlock/client/keyring"
 )
 
-// Payloads are encrypted before they leave. Who reads a task without the key learns which one is missing.
+// Payloads are encrypted before they are sent. A reader without the key gets an error that names the missing key.
 func ExampleCodec() {
 	ctx := context.Background()
-	// A program would open the file that 'rowlock key create' made: keyring.Open("payload.keys").
+	// A real program opens a file created by 'rowlock key create', with keyring.Open("payload.keys").
 	keys, err := keyring.Parse(keyring.Format([]*keyring.Key{keyring.NewKey(time.Now())}))
 	if err != nil {
 		panic(err)

@@ -29,7 +29,7 @@ func ExampleClient_Enqueue() {
 	// Output: send_email pending {"to":"ada@example.com"}
 }
 
-// EnqueueMany takes any number of tasks; each has a receipt of its own.
+// EnqueueMany accepts any number of tasks, and returns a receipt for each.
 func ExampleClient_EnqueueMany() {
 	ctx := context.Background()
 	c := connect()
@@ -56,7 +56,7 @@ func ExampleClient_EnqueueMany() {
 	// Output: 1000 receipts, 1000 pending
 }
 
-// Bytes that aren't JSON, or of a kind that has no type in this program, go as they are.
+// Raw sends a payload unchanged. Use it for data that is not JSON, or for a kind that has no type in this program.
 func ExampleRaw() {
 	ctx := context.Background()
 	c := connect()
@@ -76,7 +76,7 @@ func ExampleRaw() {
 	// Output: thumbnail ffd8ff
 }
 
-// A task with a delay is scheduled; so is one with RunAt.
+// A task with Delay or RunAt is in the scheduled state until its run time.
 func ExampleDelay() {
 	ctx := context.Background()
 	c := connect()
@@ -96,7 +96,7 @@ func ExampleDelay() {
 	// Output: scheduled 1h0m0s
 }
 
-// A task with a higher priority is ahead of those that came before it.
+// A task with a higher priority is leased before tasks that were enqueued earlier.
 func ExamplePriority() {
 	ctx := context.Background()
 	c := connect()
@@ -120,7 +120,7 @@ func ExamplePriority() {
 	// Output: 9 pending
 }
 
-// A unique key keeps a queue from having two tasks for the same thing. The error names the task that is there.
+// A unique key prevents duplicate tasks in a queue. The error identifies the existing task.
 func ExampleUnique() {
 	ctx := context.Background()
 	c := connect()
@@ -139,7 +139,7 @@ func ExampleUnique() {
 	// Output: refused; it is the first: true
 }
 
-// With the mode Return, the task that is there is as good as a new one.
+// With the mode Return, a duplicate returns the existing task instead of an error.
 func ExampleUniqueMode() {
 	ctx := context.Background()
 	c := connect()
@@ -159,7 +159,7 @@ func ExampleUniqueMode() {
 	// existing: true
 }
 
-// A key that is kept for a window counts also after its task has ended.
+// With UniqueFor, the key stays taken even after its task has finished.
 func ExampleUniqueFor() {
 	ctx := context.Background()
 	c := connect()
@@ -180,7 +180,7 @@ func ExampleUniqueFor() {
 	// Output: true
 }
 
-// Labels, the trace context and the fair key stay with the task, for the worker and for operators.
+// Labels, the trace context and the fair key are stored with the task, and are visible to workers and operators.
 func ExampleLabels() {
 	ctx := context.Background()
 	c := connect()
@@ -233,7 +233,7 @@ func ExampleDependsOn() {
 	// Output: blocked
 }
 
-// How often and when a task is retried, how long an attempt may take, and how long it may wait for its start.
+// Options control the number of attempts, the delay between them, the duration of each, and how long the task may wait to start.
 func ExampleBackoff() {
 	ctx := context.Background()
 	c := connect()
@@ -257,18 +257,18 @@ func ExampleBackoff() {
 	// Output: 5 2s 30s 1h0m0s
 }
 
-// Newsletter has options of its own.
+// Newsletter has default options.
 type Newsletter struct{ Issue int }
 
-// Kind names the tasks.
+// Kind implements client.Args.
 func (Newsletter) Kind() string { return "newsletter" }
 
-// EnqueueOptions are those of all newsletters.
+// EnqueueOptions implements client.WithOptions.
 func (Newsletter) EnqueueOptions() []client.Option {
 	return []client.Option{client.Queue("bulk"), client.Priority(1)}
 }
 
-// A type of arguments may say which options its tasks have; those of a call override them.
+// An arguments type can define default options. Options passed to a call override them.
 func ExampleWithOptions() {
 	ctx := context.Background()
 	c := connect()

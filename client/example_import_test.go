@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// What was read of a task puts it back, should it be deleted by mistake.
+// Tasks that were read earlier can be imported again, for example after an accidental deletion.
 func ExampleClient_Import() {
 	ctx := context.Background()
 	c := connect()

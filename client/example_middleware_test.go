@@ -9,7 +9,7 @@ import (
 
 type tenantKey struct{}
 
-// byTenant labels whatever is enqueued for a tenant, and has the tenants take turns.
+// byTenant labels each task with the context's tenant, and uses the tenant as its fair key.
 func byTenant(next client.EnqueueFunc) client.EnqueueFunc {
 	return func(ctx context.Context, tasks []client.NewTask) ([]client.Receipt, error) {
 		if tenant, ok := ctx.Value(tenantKey{}).(string); ok {
@@ -21,7 +21,7 @@ func byTenant(next client.EnqueueFunc) client.EnqueueFunc {
 	}
 }
 
-// Middleware gives tasks what their callers need not think of.
+// Middleware can add options to every task, so that callers do not have to.
 func ExampleMiddleware() {
 	c, err := server.Connect(client.Config{Middleware: []client.Middleware{byTenant}})
 	if err != nil {

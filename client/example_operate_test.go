@@ -21,7 +21,7 @@ func enqueue(ctx context.Context, c *client.Client, queue string, n int, options
 	return ids
 }
 
-// List goes through any number of tasks, page by page.
+// List iterates over any number of tasks, and fetches pages as needed.
 func ExampleClient_List() {
 	ctx := context.Background()
 	c := connect()
@@ -46,7 +46,7 @@ func ExampleClient_List() {
 	// user-2@example.com
 }
 
-// Explain says in words why a task isn't running.
+// Explain reports why a task is not running.
 func ExampleClient_Explain() {
 	ctx := context.Background()
 	c := connect()
@@ -62,7 +62,7 @@ func ExampleClient_Explain() {
 	// Output: delayed
 }
 
-// Cancel ends tasks. Calls for many tasks tell of each what became of it.
+// Cancel cancels tasks. Like other calls that change several tasks, it returns a result for each.
 func ExampleClient_Cancel() {
 	ctx := context.Background()
 	c := connect()
@@ -102,7 +102,7 @@ func ExampleClient_Reschedule() {
 	}
 	fmt.Println(task.Queue, task.State)
 
-	if _, err := c.Retry(ctx, ids...); err != nil { // at once, after all
+	if _, err := c.Retry(ctx, ids...); err != nil { // run it now instead
 		fmt.Println(err)
 		return
 	}
@@ -155,7 +155,7 @@ func ExampleQueues() {
 	// purged 2
 }
 
-// Status tells about the cluster.
+// Status describes the cluster.
 func ExampleClient_Status() {
 	ctx := context.Background()
 	c := connect()

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// An operation changes all tasks that a filter selects, and goes on by itself.
+// An operation changes all tasks that match a filter. It runs on the servers, even if the client disconnects.
 func ExampleOperations() {
 	ctx := context.Background()
 	c := connect()

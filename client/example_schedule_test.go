@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Report is the arguments of a task that a schedule makes: the servers fill in For at each tick.
+// Report holds the arguments of a scheduled task. The servers expand the placeholder in For at each tick.
 type Report struct {
 	For string `json:"for"`
 }
@@ -16,7 +16,7 @@ type Report struct {
 // Kind implements client.Args.
 func (Report) Kind() string { return "report" }
 
-// Put has a task made every night, Berlin time. Its history tells what became of every tick.
+// This schedule enqueues a task every night, Berlin time. Its history records the outcome of every tick.
 func ExampleSchedules_Put() {
 	ctx := context.Background()
 	c := connect()
@@ -32,7 +32,7 @@ func ExampleSchedules_Put() {
 		fmt.Println(err)
 		return
 	}
-	// Make up for three nights of March.
+	// Backfill three nights in March.
 	march := time.Date(2026, time.March, 1, 0, 0, 0, 0, time.UTC)
 	made, err := schedules.Backfill(ctx, "nightly-report", client.Backfill{From: march, To: march.AddDate(0, 0, 3)})
 	if err != nil {

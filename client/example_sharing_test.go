@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Tasks with a fair key take turns with those of other keys; the queue limits how many of each run, and how fast they start.
+// Tasks with different fair keys take turns. The queue can limit the concurrency and the start rate of each key.
 func ExampleFairKey() {
 	ctx := context.Background()
 	c := connect()

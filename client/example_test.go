@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// One client serves a whole process. It connects by itself, and again when a connection is lost.
+// One client serves a whole process. It connects on first use, and reconnects automatically.
 func Example() {
 	addr, err := server.Addr() // usually from the program's configuration
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Watch tells what happens to tasks from a position on, here that of a list: nothing is missed in between.
+// Watch streams task events from a position. Starting at the position of a list ensures that no change is missed.
 func ExampleClient_Watch() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -37,7 +37,7 @@ func ExampleClient_Watch() {
 	// Output: pending to cancelled
 }
 
-// Result waits for what a task's handler returns.
+// Result waits for a task and decodes the value that its handler returned.
 func ExampleResult() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -55,7 +55,7 @@ func ExampleResult() {
 	// Output: true
 }
 
-// Debounce makes one task of calls that follow each other, with the last one's arguments.
+// Debounce merges calls in quick succession into one task, with the arguments of the last call.
 func ExampleDebounce() {
 	ctx := context.Background()
 	c := connect()
@@ -80,7 +80,7 @@ func ExampleDebounce() {
 	// true scheduled {"to":"lovelace@example.com"}
 }
 
-// A queue with a bound refuses what is beyond it.
+// A queue with a size limit refuses further tasks when it is full.
 func ExampleQueues_Set_bounds() {
 	ctx := context.Background()
 	c := connect()

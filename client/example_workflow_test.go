@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// Tasks that depend on each other are enqueued as a graph, all or none of them. A refund is for the case that shipping fails.
+// Dependent tasks are enqueued atomically as a graph. Here, the refund runs only if shipping fails.
 func ExampleWorkflows_Enqueue() {
 	ctx := context.Background()
 	c := connect()
@@ -52,8 +52,8 @@ func ExampleWorkflows_Enqueue() {
 	// 4 <nil>
 }
 
-// A graph that can't be is refused with an error that says why.
-func TestBadGraph(t *testing.T) {
+// TestInvalidGraphIsRefused checks that the error for a cycle names its tasks.
+func TestInvalidGraphIsRefused(t *testing.T) {
 	c := connect()
 	defer c.Close()
 	step := client.Raw("step", nil)
@@ -77,8 +77,8 @@ func TestBadGraph(t *testing.T) {
 	t.Logf("%d workflows", n)
 }
 
-// Tasks outside of graphs can have all kinds of dependencies too.
-func TestDependencies(t *testing.T) {
+// TestDependenciesOutsideGraphs checks that standalone tasks can use every kind of dependency.
+func TestDependenciesOutsideGraphs(t *testing.T) {
 	c := connect()
 	defer c.Close()
 	parents := enqueue(t.Context(), c, "kin", 2)

@@ -1,6 +1,6 @@
 package client
 
-// Waiting is how many tasks wait to be sent.
+// Waiting returns the number of tasks that are waiting to be sent.
 func Waiting(c *Client) int {
 	p := c.producer
 	p.mu.Lock()

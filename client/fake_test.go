@@ -19,19 +19,18 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// fakeServer is a server for faults of the network: it executes each call once, as the real one does, and a hook decides
-// what becomes of the call and its answer.
+// fakeServer simulates network faults. Like a real server, it applies each request once. Hooks can drop a request or its response.
 type fakeServer struct {
 	rowlockv1.UnimplementedTaskServiceServer
 	addr string
 
-	// before is called before a call is executed, after before it is answered; an error is the answer.
+	// before is called before a request is applied, and after is called before its response is sent. An error replaces the response.
 	before, after func(*rowlockv1.EnqueueRequest) error
 
 	mu        sync.Mutex // guards what follows
 	producers uint64
 	answers   map[string]*rowlockv1.EnqueueResponse
-	kinds     map[string]int // how many tasks there are of a kind
+	kinds     map[string]int // the number of tasks of each kind
 	calls     []*rowlockv1.EnqueueRequest
 }
 
@@ -101,21 +100,21 @@ func (f *fakeServer) execute(req *rowlockv1.EnqueueRequest) *rowlockv1.EnqueueRe
 	return resp
 }
 
-// count is how many tasks of a kind there are.
+// count returns the number of tasks of a kind.
 func (f *fakeServer) count(kind string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.kinds[kind]
 }
 
-// requests returns the calls that were executed, repeated ones included.
+// requests returns the requests that passed the before hook, including retries.
 func (f *fakeServer) requests() []*rowlockv1.EnqueueRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]*rowlockv1.EnqueueRequest(nil), f.calls...)
 }
 
-// refusal is a status with a reason, as the servers send it.
+// refusal returns a status error with a reason, as the servers send it.
 func refusal(code codes.Code, reason string, metadata ...string) error {
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: "rowlock", Metadata: map[string]string{}}
 	for i := 0; i < len(metadata); i += 2 {
@@ -128,7 +127,7 @@ func refusal(code codes.Code, reason string, metadata ...string) error {
 	return s.Err()
 }
 
-// newClient connects to servers that answer, though their machine may stand still for a while.
+// newClient returns a client with long timeouts, so that a stalled test machine does not cause failures.
 func newClient(t *testing.T, config client.Config) *client.Client {
 	t.Helper()
 	config.AttemptTimeout = cmp.Or(config.AttemptTimeout, time.Minute)
@@ -147,24 +146,24 @@ func newClient(t *testing.T, config client.Config) *client.Client {
 	return c
 }
 
-// receive returns the next value of a channel, for which it waits for at most a minute.
+// receive returns the next value from a channel. It fails the test after a minute.
 func receive[T any](t *testing.T, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
 	case <-time.After(time.Minute):
-		t.Fatalf("no %T came within a minute", v)
+		t.Fatalf("received no %T within a minute", v)
 	}
 	return v
 }
 
-// eventually waits for a condition, for at most a minute.
+// eventually waits for a condition. It fails the test after a minute.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for !condition() {
 		if time.Now().After(deadline) {
-			t.Fatalf("did not come to pass: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 		<-time.After(time.Millisecond)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxImportBytes is how many bytes of tasks one request of an import has at most; the servers take 4 MiB.
+// maxImportBytes limits the size of the tasks in one import request. The servers accept 4 MiB.
 const maxImportBytes = 3 << 20
 
 // Imported is the outcome of importing one task.
@@ -50,7 +50,7 @@ func DryRun() ImportOption {
 // Families tracks parent tasks across the requests of an import, to distinguish them from unrelated tasks with the same IDs. Use it if you
 // send ImportTasks requests yourself; Import does this automatically.
 type Families struct {
-	parents map[string]*timestamppb.Timestamp // when they were enqueued; nil: they haven't come yet
+	parents map[string]*timestamppb.Timestamp // each parent's enqueue time; nil until it has been sent
 }
 
 // Expect must be called for each task in the import, before the first request.
@@ -58,7 +58,7 @@ func (f *Families) Expect(t *rowlockv1.Task) {
 	if f.parents == nil {
 		f.parents = map[string]*timestamppb.Timestamp{}
 	}
-	for _, id := range named(t) {
+	for _, id := range referencedIDs(t) {
 		f.parents[id] = nil
 	}
 }
@@ -67,7 +67,7 @@ func (f *Families) Expect(t *rowlockv1.Task) {
 func (f *Families) Complete(r *rowlockv1.ImportTasksRequest) {
 	seen := map[string]bool{}
 	for _, t := range r.GetTasks() {
-		for _, id := range named(t) {
+		for _, id := range referencedIDs(t) {
 			if at := f.parents[id]; at != nil && !seen[id] {
 				seen[id] = true
 				r.Parents = append(r.Parents, &rowlockv1.ImportTasksRequest_Parent{Id: id, EnqueuedAt: at})
@@ -81,8 +81,8 @@ func (f *Families) Complete(r *rowlockv1.ImportTasksRequest) {
 	}
 }
 
-// named are the tasks that a task names.
-func named(t *rowlockv1.Task) []string {
+// referencedIDs returns the IDs of the tasks that t refers to.
+func referencedIDs(t *rowlockv1.Task) []string {
 	ids := slices.Clone(t.GetDependsOn())
 	for _, d := range t.GetDependencies() {
 		ids = append(ids, d.GetTaskId())
@@ -151,7 +151,7 @@ func (t *TaskInfo) dependencies() (all []*rowlockv1.Dependency) {
 
 var optionsToProto = taskoption.Copier[rowlockv1.Task, TaskInfo]()
 
-// proto is the API's task with all that an import takes.
+// proto converts the task to the API's form, with all fields that an import uses.
 func (t *TaskInfo) proto() *rowlockv1.Task {
 	p := &rowlockv1.Task{
 		Id: t.ID, State: t.State.proto(), Priority: bounded(t.Priority), Payload: t.Payload,
@@ -179,7 +179,7 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 	return p
 }
 
-// stampOf makes the API's time; nil for the zero time.
+// stampOf converts a time to a protobuf timestamp. It returns nil for the zero time.
 func stampOf(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil

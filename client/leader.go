@@ -15,15 +15,15 @@ import (
 const (
 	// leaderHeader names the leader to which a member forwarded the call.
 	leaderHeader = "rowlock-leader"
-	// approachTimeout bounds connecting to the leader. A worker waits for that before it starts.
-	approachTimeout = time.Second
+	// leaderConnectTimeout bounds connecting to the leader. A worker waits for that before it starts.
+	leaderConnectTimeout = time.Second
 	// firstPause is how long an unreachable address is avoided; its machine may only have been busy. The pause doubles with each attempt,
 	// up to longestPause, because behind a load balancer the leader is never reachable.
 	firstPause, longestPause = 5 * time.Second, 5 * time.Minute
 )
 
-// approach tracks attempts to connect to leaders.
-type approach struct {
+// leaderSwitch tracks attempts to connect to the leader.
+type leaderSwitch struct {
 	ended   chan struct{}    // closed when the current attempt ends; nil if there is none
 	avoided map[string]pause // unreachable addresses
 }
@@ -44,33 +44,33 @@ func leaderIn(header metadata.MD) string {
 	return ""
 }
 
-// moveOn runs toLeader in the background.
-func (p *pool) moveOn(ep *endpoint, leader string) {
+// switchInBackground runs toLeader in the background.
+func (p *pool) switchInBackground(ep *endpoint, leader string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.closed && p.approach.ended == nil {
+	if !p.closed && p.switching.ended == nil {
 		p.background.Go(func() { p.toLeader(ep, leader) })
 	}
 }
 
 // toLeader replaces the current endpoint with the leader if that is reachable, and reports whether it did.
 func (p *pool) toLeader(ep *endpoint, leader string) bool {
-	next := p.begin(ep, leader)
+	next := p.beginSwitch(ep, leader)
 	if next == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, approachTimeout)
+	ctx, cancel := context.WithTimeout(p.ctx, leaderConnectTimeout)
 	defer cancel()
-	return p.arrive(ep, next, next.connect(ctx))
+	return p.finishSwitch(ep, next, next.connect(ctx))
 }
 
-// begin returns the leader's endpoint to connect to, or nil if there is nothing to do now.
-func (p *pool) begin(ep *endpoint, leader string) *endpoint {
+// beginSwitch starts a switch from ep and returns the leader's endpoint. It returns nil if no switch should be attempted now.
+func (p *pool) beginSwitch(ep *endpoint, leader string) *endpoint {
 	addr, err := completeAddr(leader)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil || p.closed || p.approach.ended != nil || p.current.Load() != ep || ep.addr == addr ||
-		time.Now().Before(p.approach.avoided[addr].end) {
+	if err != nil || p.closed || p.switching.ended != nil || p.current.Load() != ep || ep.addr == addr ||
+		time.Now().Before(p.switching.avoided[addr].end) {
 		return nil
 	}
 	next := p.known(addr)
@@ -78,30 +78,30 @@ func (p *pool) begin(ep *endpoint, leader string) *endpoint {
 		next, _ = p.dial(addr)
 	}
 	if next != nil {
-		p.approach.ended = make(chan struct{})
+		p.switching.ended = make(chan struct{})
 	}
 	return next
 }
 
-// arrive completes the move that begin started.
-func (p *pool) arrive(ep, next *endpoint, connected bool) bool {
+// finishSwitch completes the switch that beginSwitch started, and reports whether the current endpoint changed.
+func (p *pool) finishSwitch(ep, next *endpoint, connected bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	defer close(p.approach.ended)
-	p.approach.ended = nil
+	defer close(p.switching.ended)
+	p.switching.ended = nil
 	known := slices.Contains(p.endpoints, next)
 	if !connected || p.closed {
 		if !known {
 			_ = next.conn.Close()
 		}
-		if p.approach.avoided == nil || len(p.approach.avoided) >= maxEndpoints {
-			p.approach.avoided = map[string]pause{}
+		if p.switching.avoided == nil || len(p.switching.avoided) >= maxEndpoints {
+			p.switching.avoided = map[string]pause{}
 		}
-		length := min(max(firstPause, 2*p.approach.avoided[next.addr].length), longestPause)
-		p.approach.avoided[next.addr] = pause{length: length, end: time.Now().Add(length)}
+		length := min(max(firstPause, 2*p.switching.avoided[next.addr].length), longestPause)
+		p.switching.avoided[next.addr] = pause{length: length, end: time.Now().Add(length)}
 		return false
 	}
-	delete(p.approach.avoided, next.addr)
+	delete(p.switching.avoided, next.addr)
 	if !known {
 		p.endpoints = append(p.endpoints, next)
 	}
@@ -126,10 +126,10 @@ func (s *stream) move() {
 // movedTo reports whether another call has replaced ep with the leader. It waits for a move that is in progress.
 func (p *pool) movedTo(ep *endpoint, leader string) bool {
 	p.mu.Lock()
-	ended := p.approach.ended
+	ended := p.switching.ended
 	p.mu.Unlock()
 	if ended != nil {
-		<-ended // within approachTimeout
+		<-ended // within leaderConnectTimeout
 	}
 	addr, err := completeAddr(leader)
 	current := p.current.Load()

@@ -8,12 +8,12 @@ import (
 	"github.com/rowlock/rowlock/client/clienttest"
 )
 
-// server is what the examples talk to: a real one.
+// server is the real server that the examples use.
 var server clienttest.Shared
 
 func TestMain(m *testing.M) { os.Exit(server.Main(m)) }
 
-// connect is what the examples begin with. A test binary has no better way out of a failure than a panic.
+// connect returns a client for the examples. It panics on failure, because examples have no *testing.T.
 func connect() *client.Client {
 	c, err := server.Connect(client.Config{})
 	if err != nil {
@@ -22,10 +22,10 @@ func connect() *client.Client {
 	return c
 }
 
-// SendEmail is the arguments of the examples' tasks.
+// SendEmail holds the arguments of the examples' tasks.
 type SendEmail struct {
 	To string `json:"to"`
 }
 
-// Kind names the tasks.
+// Kind implements client.Args.
 func (SendEmail) Kind() string { return "send_email" }

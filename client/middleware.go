@@ -14,7 +14,7 @@ type EnqueueFunc func(ctx context.Context, tasks []NewTask) ([]Receipt, error)
 // the servers enqueue those tasks later.
 type Middleware func(next EnqueueFunc) EnqueueFunc
 
-// around puts the middleware around a function; the first is the outermost.
+// around wraps enqueue in the middleware. The first is the outermost.
 func around(middleware []Middleware, enqueue EnqueueFunc) EnqueueFunc {
 	for _, m := range slices.Backward(middleware) {
 		enqueue = m(enqueue)
@@ -22,8 +22,8 @@ func around(middleware []Middleware, enqueue EnqueueFunc) EnqueueFunc {
 	return enqueue
 }
 
-// own copies tasks, so that middleware which adds options changes nothing of the caller's.
-func own(tasks []NewTask) []NewTask {
+// cloneTasks copies tasks, so that middleware can add options without modifying the caller's slices.
+func cloneTasks(tasks []NewTask) []NewTask {
 	tasks = slices.Clone(tasks)
 	for i := range tasks {
 		tasks[i].Options = slices.Clip(tasks[i].Options)
@@ -33,7 +33,7 @@ func own(tasks []NewTask) []NewTask {
 
 // enqueueOne passes a single task through the middleware.
 func (c *Client) enqueueOne(ctx context.Context, t NewTask) (Receipt, error) {
-	receipts, err := c.enqueue(ctx, own([]NewTask{t}))
+	receipts, err := c.enqueue(ctx, cloneTasks([]NewTask{t}))
 	switch {
 	case len(receipts) == 1 && receipts[0].Err != nil:
 		return receipts[0], receipts[0].Err

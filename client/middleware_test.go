@@ -10,8 +10,9 @@ import (
 	"github.com/rowlock/rowlock/client/clienttest"
 )
 
-// TestMiddleware: whatever enqueues tasks goes through it, the first outermost, and the caller's own tasks stay as they are.
-func TestMiddleware(t *testing.T) {
+// TestMiddlewareWrapsEveryEnqueue checks that all ways to enqueue pass through the middleware in order, and that the caller's tasks are not
+// modified.
+func TestMiddlewareWrapsEveryEnqueue(t *testing.T) {
 	var seen []string
 	add := func(name string) client.Middleware {
 		return func(next client.EnqueueFunc) client.EnqueueFunc {
@@ -53,8 +54,8 @@ func TestMiddleware(t *testing.T) {
 	}
 }
 
-// TestMiddlewareRefuses: an error of the middleware is the caller's, and nothing is enqueued.
-func TestMiddlewareRefuses(t *testing.T) {
+// TestMiddlewareErrorPreventsEnqueue checks that the caller receives a middleware's error, and that nothing is enqueued.
+func TestMiddlewareErrorPreventsEnqueue(t *testing.T) {
 	closed := errors.New("the shop is closed")
 	m := clienttest.NewMemory(t)
 	c := m.Connect(client.Config{Middleware: []client.Middleware{func(client.EnqueueFunc) client.EnqueueFunc {

@@ -14,9 +14,9 @@ type Action string
 
 // The actions.
 const (
-	CancelAction Action = "cancel" // end it; the worker of a running one is told
-	RetryAction  Action = "retry"  // make it pending at once, with fresh attempts
-	DeleteAction Action = "delete" // remove it for good
+	CancelAction Action = "cancel" // cancels the task, and notifies its worker if it is running
+	RetryAction  Action = "retry"  // makes the task pending immediately, with its attempts reset
+	DeleteAction Action = "delete" // deletes the task permanently
 )
 
 func (a Action) proto() rowlockv1.Operation_Action {
@@ -29,10 +29,10 @@ type OperationState string
 // The states.
 const (
 	OperationRunning OperationState = "running"
-	OperationWaiting OperationState = "waiting_canary" // to see what becomes of the tasks that were retried first
-	OperationDone    OperationState = "done"           // has visited all tasks
-	OperationAborted OperationState = "aborted"        // was ended by a call
-	OperationStopped OperationState = "stopped"        // ended itself; Message says why
+	OperationWaiting OperationState = "waiting_canary" // waiting for the outcome of the canary tasks
+	OperationDone    OperationState = "done"           // all tasks have been visited
+	OperationAborted OperationState = "aborted"        // ended by Abort
+	OperationStopped OperationState = "stopped"        // stopped automatically; Message has the reason
 )
 
 // Ended reports whether the state is final.
@@ -73,10 +73,10 @@ type OperationInfo struct {
 	Action    Action         `json:"action"`
 	Selection Selection      `json:"selection"`
 	Name      string         `json:"name,omitempty"`
-	Rate      int            `json:"rate,omitempty"` // tasks per second at most
+	Rate      int            `json:"rate,omitempty"` // the maximum number of tasks per second
 	Canary    *Canary        `json:"canary,omitempty"`
 	State     OperationState `json:"state"`
-	Message   string         `json:"message,omitempty"` // why it stopped
+	Message   string         `json:"message,omitempty"` // the reason that it stopped
 	Expected  uint64         `json:"expected,omitempty"`
 	// Visited counts the tasks evaluated against the filter. Matched counts those that matched or could not be evaluated. Each matched task
 	// is Changed, Skipped because another request changed it first, or Failed. Errors has the first ten failures.
@@ -90,7 +90,7 @@ type OperationInfo struct {
 	StartedAt time.Time `json:"started_at,omitzero"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
 	EndedAt   time.Time `json:"ended_at,omitzero"`
-	NextAt    time.Time `json:"next_at,omitzero"` // of the next step, by its rate or its canary
+	NextAt    time.Time `json:"next_at,omitzero"` // when the rate or the canary allows the next step
 	// Stage is 1 or 2 during the canary, then 3. CanaryFailed of the CanaryTasks in the last evaluated stage failed again.
 	Stage        int `json:"stage"`
 	CanaryTasks  int `json:"canary_tasks,omitempty"`
@@ -158,7 +158,7 @@ func (o Operations) Start(ctx context.Context, a Action, s Selection, options ..
 type OperationCount struct {
 	Matched  uint64      `json:"matched"`
 	Visited  uint64      `json:"visited"`
-	Failed   uint64      `json:"failed"`   // the filter couldn't be evaluated
+	Failed   uint64      `json:"failed"`   // tasks for which the filter could not be evaluated
 	Examples []*TaskInfo `json:"examples"` // up to five
 	// Complete reports whether all tasks were visited. If false, the count timed out after 30 s or at the context's deadline.
 	Complete bool `json:"complete"`

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestOptionNames: what a program can give has a name that it knows.
-func TestOptionNames(t *testing.T) {
+// TestErrorsUseGoOptionNames checks that every settable API field has a Go name, and that error messages use it.
+func TestErrorsUseGoOptionNames(t *testing.T) {
 	for holder, message := range map[string]proto.Message{
 		"": (*rowlockv1.NewTask)(nil), "backoff.": (*rowlockv1.Backoff)(nil), "settings.": (*rowlockv1.QueueSettings)(nil),
 		"settings.key_rate.": (*rowlockv1.Rate)(nil), "spec.": (*rowlockv1.ScheduleSpec)(nil), "misfire.": (*rowlockv1.Misfire)(nil),
@@ -20,7 +20,7 @@ func TestOptionNames(t *testing.T) {
 		fields := message.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
 			name := holder + string(fields.Get(i).Name())
-			if optionName(name) == "" && name != "payload_json" { // which nothing fills in Go
+			if optionName(name) == "" && name != "payload_json" { // no Go option sets payload_json
 				t.Errorf("%s has no name", name)
 			}
 		}

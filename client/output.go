@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// outputPoll is how often a task that is followed is asked for more.
+	// outputPoll is the interval at which a followed task's output is polled.
 	outputPoll = 500 * time.Millisecond
-	// outputRest is for how long a task that has ended is still asked: its last words come after its outcome.
-	outputRest = 2 * time.Second
+	// outputLinger is how long polling continues after a task has ended, because its final output can arrive after its outcome.
+	outputLinger = 2 * time.Second
 )
 
 // OutputQuery selects a task's output. Zero fields match all output.
@@ -48,7 +48,7 @@ type Output struct {
 func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, error] {
 	return func(yield func(*Output, error) bool) {
 		request := &rowlockv1.GetOutputRequest{Id: q.TaskID, Attempt: uint32(max(q.Attempt, 0)), Last: q.LastLines > 0}
-		var ended time.Time // when the task was first seen to have ended, and nothing came
+		var ended time.Time // when a poll first found the task ended and no new output
 		for {
 			answer, err := c.output.GetOutput(ctx, request)
 			if err != nil {
@@ -82,7 +82,7 @@ func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, e
 				ended = time.Time{}
 			case ended.IsZero():
 				ended = time.Now()
-			case time.Since(ended) > outputRest:
+			case time.Since(ended) > outputLinger:
 				return
 			}
 			select {
@@ -95,9 +95,9 @@ func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, e
 	}
 }
 
-// lastLines cuts pieces down to their last lines. A last one without an end counts too.
+// lastLines trims pieces to the given number of final lines. An unterminated last line counts as a line.
 func lastLines(pieces []*Output, lines int) []*Output {
-	open := true // nothing follows, and an end of a line there begins none
+	open := true // no data follows, so a final newline does not start a line
 	for i := len(pieces) - 1; i >= 0; i-- {
 		p := pieces[i]
 		for at := len(p.Data); at > 0; {

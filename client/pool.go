@@ -33,18 +33,18 @@ const (
 	// maxDialWait is the longest pause between two attempts to connect to one address.
 	maxDialWait = time.Second
 	// A response may contain 1,000 tasks with payloads.
-	maxAnswerBytes = 64 << 20
-	streamWindow   = 1 << 20
-	connWindow     = 4 << 20
+	maxResponseBytes = 64 << 20
+	streamWindow     = 1 << 20
+	connWindow       = 4 << 20
 	// maxEndpoints bounds the known addresses, including those learned from servers.
 	maxEndpoints = 32
 )
 
 // endpoint is a server's address and its connection, which is opened on first use.
 type endpoint struct {
-	addr string
-	conn *grpc.ClientConn
-	life life
+	addr     string
+	conn     *grpc.ClientConn
+	liveness livenessMonitor
 	// route changes with each new connection. It is nil before the first.
 	route atomic.Pointer[route]
 }
@@ -56,7 +56,7 @@ type pool struct {
 	transport credentials.TransportCredentials
 	options   []grpc.DialOption
 	current   atomic.Pointer[endpoint]
-	reach     reach
+	reach     reachability
 	served    atomic.Bool // a server has responded
 
 	ctx        context.Context // for background goroutines
@@ -66,15 +66,15 @@ type pool struct {
 	mu        sync.Mutex // guards the fields below, and changes of current
 	endpoints []*endpoint
 	closed    bool
-	approach  approach
+	switching leaderSwitch
 }
 
-func newPool(config Config, alarm *slog.Logger) (*pool, error) {
+func newPool(config Config, firstLogger *slog.Logger) (*pool, error) {
 	transport := config.TransportCredentials
 	if transport == nil {
 		transport = insecure.NewCredentials()
 	}
-	p := &pool{config: config, transport: transport, reach: reach{first: alarm, later: config.Logger}}
+	p := &pool{config: config, transport: transport, reach: reachability{first: firstLogger, later: config.Logger}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.options = []grpc.DialOption{
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
@@ -86,7 +86,7 @@ func newPool(config Config, alarm *slog.Logger) (*pool, error) {
 		}),
 		grpc.WithInitialWindowSize(streamWindow),
 		grpc.WithInitialConnWindowSize(connWindow),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
 		grpc.WithDisableServiceConfig(),
 	}
 	if config.CallCredentials != nil {
@@ -114,13 +114,13 @@ func (p *pool) add(addr string) (*endpoint, error) {
 // dial creates an endpoint without adding it to the pool.
 func (p *pool) dial(addr string) (*endpoint, error) {
 	e := &endpoint{addr: addr}
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(listening{p.transport, e})}, p.options...)
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(observingCredentials{p.transport, e})}, p.options...)
 	target, prefix := splitPrefix(addr)
 	conn, err := grpc.NewClient("passthrough:///"+target, append(options, withPrefix(prefix)...)...)
 	if err != nil {
 		return nil, fmt.Errorf("client: address %q: %w", addr, err)
 	}
-	e.conn, e.life.check = conn, healthOf(conn)
+	e.conn, e.liveness.check = conn, healthOf(conn)
 	return e, nil
 }
 
@@ -147,17 +147,17 @@ func (p *pool) Invoke(ctx context.Context, method string, args, reply any, opts 
 		}
 	}
 	named, _ := args.(interface{ GetRequestId() string })
-	f := fate{reads: reads(method), named: named != nil && named.GetRequestId() != ""}
+	f := outcomeTracker{reads: reads(method), named: named != nil && named.GetRequestId() != ""}
 	r := retrier{bound: p.config.RetryFor, began: time.Now()}
 	for {
 		ep := p.current.Load()
-		left, e := p.once(ctx, ep, method, args, reply, opts...)
+		sent, e := p.once(ctx, ep, method, args, reply, opts...)
 		if e == nil {
 			return nil
 		}
-		f.note(ep, left, e)
+		f.record(ep, sent, e)
 		if err := r.wait(ctx, e); err != nil {
-			return f.tell(p.final(ctx, err))
+			return f.wrap(p.final(ctx, err))
 		}
 	}
 }
@@ -181,8 +181,8 @@ func (e *endpoint) connect(ctx context.Context) bool {
 }
 
 // once makes one attempt of a unary call, and chooses the endpoint for the next. It reports whether the request may have been sent.
-func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (left bool, _ *Error) {
-	w := ep.life.wait(ctx)
+func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (sent bool, _ *Error) {
+	w := ep.liveness.wait(ctx)
 	defer w.end()
 	var to peer.Peer
 	var header metadata.MD
@@ -197,14 +197,14 @@ func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, repl
 	if e == nil {
 		p.served.Store(true)
 		if leader := leaderIn(header); leader != "" {
-			p.moveOn(ep, leader)
+			p.switchInBackground(ep, leader)
 		}
 		return true, nil
 	}
 	if ctx.Err() == nil && w.ctx.Err() != nil {
 		e = silent(ep)
 	}
-	p.judge(w.ctx, ep, e)
+	p.failOverIfAtFault(w.ctx, ep, e)
 	return to.Addr != nil, e
 }
 
@@ -239,9 +239,9 @@ func (p *pool) final(ctx context.Context, err error) error {
 	return err
 }
 
-// judge decides whether an error is the endpoint's fault. After the context has ended, that is only so if it ended because the server
-// did not respond.
-func (p *pool) judge(ctx context.Context, ep *endpoint, e *Error) {
+// failOverIfAtFault fails over if an error is the endpoint's fault. Once the context is done, that is the case only if it was cancelled
+// because the server did not respond.
+func (p *pool) failOverIfAtFault(ctx context.Context, ep *endpoint, e *Error) {
 	switch {
 	case ctx.Err() == nil:
 		p.failed(ep, e)
@@ -321,7 +321,7 @@ func (p *pool) known(addr string) *endpoint {
 // NewStream opens a stream at the current endpoint. It implements grpc.ClientConnInterface.
 func (p *pool) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	ep := p.current.Load()
-	w := ep.life.wait(ctx)
+	w := ep.liveness.wait(ctx)
 	s, err := ep.conn.NewStream(w.ctx, desc, method, opts...)
 	if err != nil {
 		e := p.errorOf(err)
@@ -329,33 +329,33 @@ func (p *pool) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 		if ctx.Err() == nil && w.ctx.Err() != nil {
 			e = silent(ep)
 		}
-		p.judge(w.ctx, ep, e)
+		p.failOverIfAtFault(w.ctx, ep, e)
 		w.end()
 		return nil, p.final(ctx, e)
 	}
 	p.reach.found()
-	f := fate{reads: reads(method) || desc.ServerStreams, tried: !reads(method) && !desc.ServerStreams}
-	return &stream{ClientStream: s, pool: p, endpoint: ep, wait: w, caller: ctx, fate: f, lasting: method == rowlockv1.WorkerService_Work_FullMethodName}, nil
+	f := outcomeTracker{reads: reads(method) || desc.ServerStreams, tried: !reads(method) && !desc.ServerStreams}
+	return &stream{ClientStream: s, pool: p, endpoint: ep, wait: w, caller: ctx, outcome: f, longLived: method == rowlockv1.WorkerService_Work_FullMethodName}, nil
 }
 
 // stream tells the pool when its endpoint is unavailable. Its user can report that too, by cancelling the stream's context with the
 // cause ErrUnavailable.
 type stream struct {
 	grpc.ClientStream
-	pool     *pool
-	endpoint *endpoint
-	wait     *patience
-	caller   context.Context // ends only if the caller gives up
-	fate     fate
-	lasting  bool // long-lived, so it moves to the leader before its second message
+	pool      *pool
+	endpoint  *endpoint
+	wait      *pendingCall
+	caller    context.Context // ends only if the caller gives up
+	outcome   outcomeTracker
+	longLived bool // a long-lived stream, which moves to the leader before its second message
 }
 
 // RecvMsg receives the next message.
 func (s *stream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil {
-		if s.lasting {
-			s.lasting = false
+		if s.longLived {
+			s.longLived = false
 			s.pool.served.Store(true)
 			s.move()
 		}
@@ -366,12 +366,12 @@ func (s *stream) RecvMsg(m any) error {
 		return err
 	}
 	e := s.pool.errorOf(err)
-	s.pool.judge(s.wait.ctx, s.endpoint, e) // gRPC has already cancelled the stream's own context
+	s.pool.failOverIfAtFault(s.wait.ctx, s.endpoint, e) // gRPC has already cancelled the stream's own context
 	if e.Code == codes.Canceled && s.caller.Err() == nil && errors.Is(context.Cause(s.wait.ctx), ErrUnavailable) {
 		e = silent(s.endpoint)
 	}
 	if e.refused() {
 		return e
 	}
-	return s.fate.tell(e)
+	return s.outcome.wrap(e)
 }

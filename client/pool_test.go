@@ -18,8 +18,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// deadAddr is an address at which nobody listens, and at which nobody will until the test ends: its port is none that the system
-// gives out by itself, also not to whoever dials it, and a UDP socket reserves it among tests.
+// deadAddr returns a loopback address at which nothing listens until the test ends. The port is below the ephemeral range, so the system
+// never assigns it to a connection, and a UDP socket reserves it against other tests.
 func deadAddr(t *testing.T) string {
 	t.Helper()
 	for range 1000 {
@@ -38,8 +38,8 @@ func deadAddr(t *testing.T) string {
 	return ""
 }
 
-// A server that can't be reached loses its place to the next.
-func TestFailover(t *testing.T) {
+// TestUnreachableServerFailsOver checks that the client moves to the next address.
+func TestUnreachableServerFailsOver(t *testing.T) {
 	f := startFake(t)
 	c := newClient(t, client.Config{Addrs: []string{deadAddr(t), f.addr}})
 	if _, err := c.Enqueue(t.Context(), raw("a")); err != nil {
@@ -47,8 +47,8 @@ func TestFailover(t *testing.T) {
 	}
 }
 
-// A server that isn't the leader names it, also if its address wasn't known.
-func TestLeaderHint(t *testing.T) {
+// TestClientFollowsLeaderHint checks that the client moves to the leader that a follower names, even at an unknown address.
+func TestClientFollowsLeaderHint(t *testing.T) {
 	leader, follower := startFake(t), startFake(t)
 	follower.before = func(*rowlockv1.EnqueueRequest) error {
 		return refusal(codes.Unavailable, "not_leader", "leader", leader.addr)
@@ -59,8 +59,8 @@ func TestLeaderHint(t *testing.T) {
 	}
 }
 
-// A server that takes calls and doesn't answer them loses its place too; the call keeps its sequence.
-func TestHungServer(t *testing.T) {
+// TestHungServerFailsOver checks that the client leaves a server that accepts calls but never responds to them.
+func TestHungServerFailsOver(t *testing.T) {
 	t.Parallel()
 	hung, f := startFake(t), startFake(t)
 	release := make(chan struct{})
@@ -75,8 +75,9 @@ func TestHungServer(t *testing.T) {
 	}
 }
 
-// A call that nobody answers ends with its retry time or its context; it is known not to have been executed.
-func TestUnavailable(t *testing.T) {
+// TestUnreachableServerHasKnownOutcome checks that a call that reaches no server ends after RetryFor or with its context, and is known not
+// to have been applied.
+func TestUnreachableServerHasKnownOutcome(t *testing.T) {
 	c := newClient(t, client.Config{Addrs: []string{deadAddr(t)}, RetryFor: 50 * time.Millisecond})
 	_, err := c.Enqueue(t.Context(), raw("a"))
 	if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknownOutcome) {
@@ -93,9 +94,9 @@ func TestUnavailable(t *testing.T) {
 	}
 }
 
-// late is a context whose time is up when the client first says that no server can be reached.
+// late is a context that expires when the client first logs that no server is reachable.
 type late struct {
-	context.Context // it is one
+	context.Context // provides Deadline and Value
 	up              chan struct{}
 	once            sync.Once
 }
@@ -116,8 +117,8 @@ func (l *late) Write(said []byte) (int, error) {
 	return len(said), nil
 }
 
-// A caller that gives up before any server was reached has its task back for sure: it isn't sent when one comes.
-func TestUnreachable(t *testing.T) {
+// TestAbandonedTaskIsNeverSent checks that a task whose caller gave up before any server was reached is not sent when a server appears.
+func TestAbandonedTaskIsNeverSent(t *testing.T) {
 	for name, oneShot := range map[string]bool{"one-shot": true, "session": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -131,8 +132,8 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// giveUp gives up a task between two tries to reach a server, starts one, and checks what it gets. It returns false where a try was still under way:
-// then the task may be sent yet, or nobody knows what the trouble is.
+// giveUp abandons a task between two connection attempts, starts a server, and checks what it receives. It returns false if an attempt was
+// still in progress, because the task's outcome or the cause may then be unknown.
 func giveUp(t *testing.T, oneShot bool) bool {
 	t.Helper()
 	addr := deadAddr(t)
@@ -150,13 +151,13 @@ func giveUp(t *testing.T, oneShot bool) bool {
 		t.Errorf("%v, %v", r, err)
 	}
 	if n := f.count("a"); n != 0 {
-		t.Errorf("%d tasks that their caller had given up", n)
+		t.Errorf("got %d abandoned tasks at the server, want 0", n)
 	}
 	return true
 }
 
-// The same where an address takes connections and says nothing.
-func TestMuteAddress(t *testing.T) {
+// TestSilentListenerHasKnownOutcome checks that the outcome is also known if an address accepts connections but never sends anything.
+func TestSilentListenerHasKnownOutcome(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -170,8 +171,8 @@ func TestMuteAddress(t *testing.T) {
 	}
 }
 
-// Bad configurations are refused with one clear error.
-func TestConfig(t *testing.T) {
+// TestConfigIsValidated checks that invalid configurations are refused and valid addresses are accepted.
+func TestConfigIsValidated(t *testing.T) {
 	for _, config := range []client.Config{
 		{Addrs: []string{""}},
 		{Addrs: []string{"host:"}},
@@ -181,7 +182,7 @@ func TestConfig(t *testing.T) {
 		{AttemptTimeout: -1},
 	} {
 		if c, err := client.New(config); err == nil {
-			t.Errorf("New(%+v) took it: %v", config, c.Close())
+			t.Errorf("New(%+v) succeeded, want an error (Close: %v)", config, c.Close())
 		}
 	}
 	for _, addr := range []string{"host", "host:1", "::1", "[::1]:7300", "127.0.0.1"} {

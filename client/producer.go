@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// shortestCall is the time that a healthy server gets to respond, however small RetryFor is.
-const shortestCall = time.Second
+// minAttemptTimeout is the time that a healthy server gets to respond, however small RetryFor is.
+const minAttemptTimeout = time.Second
 
 // Small requests overlap when the last slowRequests each took slowRequest or longer. The time is then spent on the network, and there is
 // little to gain from batching.
@@ -22,7 +22,7 @@ type producer struct {
 	pool     *pool
 	sessions sessions
 	conns    *enqueueConns
-	ctx      context.Context // of the senders
+	ctx      context.Context // the context of the senders
 	cancel   context.CancelFunc
 	senders  sync.WaitGroup
 
@@ -33,8 +33,8 @@ type producer struct {
 	sending int        // senders with a request in flight
 	alone   bool       // the last request had one task, and nothing else was waiting when it ended
 	slow    int        // consecutive requests that took slowRequest or longer
-	trouble *Error     // the current retryable error, or nil
-	since   time.Time  // when the first request that failed with it was sent
+	outage  *Error     // the current retryable error, or nil
+	since   time.Time  // when the first request of the current outage was sent
 	failed  int        // consecutive failures
 	started bool
 	closed  bool
@@ -92,7 +92,7 @@ func (p *producer) addOne(t encoded) place {
 	if n := len(p.queue); n > 0 {
 		last = p.queue[n-1]
 	}
-	if last == nil || !last.takes(len(t)) || p.aged(last) {
+	if last == nil || !last.hasSpace(len(t)) || p.aged(last) {
 		last = newBatch("")
 		p.queue = append(p.queue, last)
 	}
@@ -113,7 +113,7 @@ func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(pl
 	p.start()
 	for part := 0; len(tasks) > 0; part++ {
 		b := newBatch("")
-		for len(tasks) > 0 && (len(b.tasks) == 0 || b.takes(len(tasks[0]))) {
+		for len(tasks) > 0 && (len(b.tasks) == 0 || b.hasSpace(len(tasks[0]))) {
 			placed(place{b, b.add(tasks[0])})
 			tasks = tasks[1:]
 		}
@@ -127,20 +127,20 @@ func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(pl
 // RetryFor bounds a call during an outage, including its time in the queue. It counts from the start of the call or of the outage,
 // whichever is later.
 
-// persist returns the deadline of a failed batch and the number of consecutive failures.
-func (p *producer) persist(b *batch) (until time.Time, failed int) {
+// retryDeadline returns the deadline of a failed batch and the number of consecutive failures.
+func (p *producer) retryDeadline(b *batch) (until time.Time, failed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if b.until.IsZero() {
-		b.until = p.over(b)
+		b.until = p.initialDeadline(b)
 	}
 	return b.until, p.failed
 }
 
-// over returns the deadline of a batch that has not been tried. The caller holds mu.
-func (p *producer) over(b *batch) time.Time {
+// initialDeadline returns the deadline of a batch that has not been tried. The caller holds mu.
+func (p *producer) initialDeadline(b *batch) time.Time {
 	from := b.began
-	if p.trouble != nil && p.since.After(from) {
+	if p.outage != nil && p.since.After(from) {
 		from = p.since
 	}
 	return from.Add(p.config.RetryFor)
@@ -150,13 +150,13 @@ func (p *producer) over(b *batch) time.Time {
 func (p *producer) limit(b *batch, now time.Time) (time.Duration, *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.config.RetryFor < 0 || p.trouble == nil {
+	if p.config.RetryFor < 0 || p.outage == nil {
 		return p.firstLimit(), nil
 	}
 	until := b.until
 	if until.IsZero() {
-		if until = p.over(b); until.Before(now) {
-			return 0, p.trouble
+		if until = p.initialDeadline(b); until.Before(now) {
+			return 0, p.outage
 		}
 	}
 	return min(p.config.AttemptTimeout, max(until.Sub(now), p.config.RetryFor/10)), nil
@@ -167,13 +167,13 @@ func (p *producer) firstLimit() time.Duration {
 	if p.config.RetryFor < 0 {
 		return p.config.AttemptTimeout
 	}
-	return min(p.config.AttemptTimeout, max(p.config.RetryFor, shortestCall))
+	return min(p.config.AttemptTimeout, max(p.config.RetryFor, minAttemptTimeout))
 }
 
 // aged reports whether a batch has waited so long that new calls need a separate one, with a later deadline.
 // The caller holds mu.
 func (p *producer) aged(b *batch) bool {
-	return p.trouble != nil && p.config.RetryFor > 0 && time.Since(b.began) > p.config.RetryFor/10
+	return p.outage != nil && p.config.RetryFor > 0 && time.Since(b.began) > p.config.RetryFor/10
 }
 
 // ready reports whether a batch should be sent now. The caller holds mu.
@@ -182,7 +182,7 @@ func (p *producer) ready() bool {
 	case 0:
 		return false
 	case 1:
-		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.trouble == nil
+		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.outage == nil
 	}
 	return true // all but the last are full
 }
@@ -200,14 +200,14 @@ func (p *producer) start() {
 
 // abandon withdraws a task whose caller has stopped waiting, and returns the error of any current outage. It reports false if the task
 // may have been sent.
-func (p *producer) abandon(at place) (trouble *Error, ok bool) {
+func (p *producer) abandon(at place) (outage *Error, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if at.batch.away {
+	if at.batch.inFlight {
 		return nil, false
 	}
 	at.batch.tasks[at.index] = nil
-	return p.trouble, true
+	return p.outage, true
 }
 
 // send delivers batches until the producer is closed.
@@ -236,7 +236,7 @@ func (p *producer) finished(b *batch, took time.Duration) {
 	}
 }
 
-// take waits for a batch; nil means that the producer is closed.
+// take waits for a batch to send. It returns nil if the producer is closed.
 func (p *producer) take() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -244,7 +244,7 @@ func (p *producer) take() *batch {
 		switch {
 		case p.closed:
 			return nil
-		case !p.ready() || p.sending >= p.config.InFlight: // a caller that sends by itself counts too
+		case !p.ready() || p.sending >= p.config.InFlight: // callers that send inline count too
 			p.idle++
 			p.work.Wait()
 			p.idle--

@@ -30,7 +30,7 @@ func (p *producer) sendInline(ctx context.Context, t encoded) *batch {
 	d := p.newDelivery(b, "", b.tasks)
 	d.join(session)
 	d.request.AckedBelow = session.ackedBelow()
-	d.depart()
+	d.freezeTasks()
 
 	limit := p.firstLimit()
 	c.send(d.request, b.began.Add(limit))
@@ -54,7 +54,7 @@ func (p *producer) sendInline(ctx context.Context, t encoded) *batch {
 func (p *producer) beginInline() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.alone || p.sending > 0 || len(p.queue) > 0 || p.trouble != nil || p.closed {
+	if !p.alone || p.sending > 0 || len(p.queue) > 0 || p.outage != nil || p.closed {
 		return false
 	}
 	p.sending++

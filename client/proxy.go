@@ -17,7 +17,7 @@ var (
 	httpStatus   = regexp.MustCompile(`^unexpected HTTP status code received from server: (\d{3})`)
 	brokenStream = regexp.MustCompile(`^(stream terminated by RST_STREAM|server closed the stream without sending trailers|unexpected EOF)`)
 	htmlBody     = regexp.MustCompile(`(?s)("text/html[^"]*")\ndata: .*`)
-	// rejectedPlaintext is how servers and proxies that require TLS treat a client without it.
+	// rejectedPlaintext matches the errors that a plaintext client gets from a server or proxy that requires TLS.
 	rejectedPlaintext = regexp.MustCompile(`error reading server preface: .*(frame too large|EOF|connection reset)|write: broken pipe`)
 )
 

@@ -2,7 +2,7 @@ package client
 
 import "testing"
 
-// The transport scenarios in sdk/conformance test the rest of this file's subject behind nginx.
+// The transport scenarios in sdk/conformance test the rest of proxy.go behind nginx.
 func TestAddressWithPrefix(t *testing.T) {
 	for addr, want := range map[string]string{
 		"n1/team/tasks/":     "n1:7300/team/tasks",

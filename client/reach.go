@@ -8,21 +8,21 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// reach logs once when no server is reachable, so that a program does not just seem to hang.
-type reach struct {
+// reachability logs a warning once when no server is reachable, so that the program does not appear to hang.
+type reachability struct {
 	first *slog.Logger // used until a server has been reached
 	later *slog.Logger
 
-	lost atomic.Bool // missed is not empty
+	lost atomic.Bool // set while the missed map is not empty
 	met  atomic.Bool // a server has been reached
 
 	mu     sync.Mutex             // guards the fields below
 	missed map[*endpoint]struct{} // unreachable since the last success
-	told   bool
+	warned bool
 }
 
 // found records that a server was reached.
-func (r *reach) found() {
+func (r *reachability) found() {
 	if !r.met.Load() {
 		r.met.Store(true)
 	}
@@ -33,7 +33,7 @@ func (r *reach) found() {
 	defer r.mu.Unlock()
 	r.lost.Store(false)
 	clear(r.missed)
-	r.told = false
+	r.warned = false
 }
 
 // missed records that a call could not reach a server.
@@ -49,10 +49,10 @@ func (p *pool) missed(ep *endpoint, e *Error) {
 	}
 	r.missed[ep] = struct{}{}
 	r.lost.Store(true)
-	tell := !r.told && all > 0 && len(r.missed) >= all
-	r.told = r.told || tell
+	warn := !r.warned && all > 0 && len(r.missed) >= all
+	r.warned = r.warned || warn
 	r.mu.Unlock()
-	if !tell {
+	if !warn {
 		return
 	}
 	log := r.later

@@ -106,7 +106,7 @@ func (c *Client) List(ctx context.Context, q Query) iter.Seq2[*TaskInfo, error] 
 	})
 }
 
-// pages goes through pages until there is no cursor to go on with.
+// pages iterates over the items of successive pages until the cursor is empty.
 func pages[T any](cursor string, page func(cursor string) ([]T, string, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for {
@@ -142,7 +142,7 @@ type Explanation struct {
 type Reason struct {
 	Code     string    `json:"code"`
 	Message  string    `json:"message"`
-	Until    time.Time `json:"until,omitzero"`     // when it ends by itself
+	Until    time.Time `json:"until,omitzero"`     // when the cause will end without intervention
 	Position uint64    `json:"position,omitempty"` // tasks ahead of it, for waits_for_turn
 }
 

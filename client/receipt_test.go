@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// TestReceiptJSON: a receipt has the API's names, and those that programs have read so far; either is read back.
+// TestReceiptJSON checks that a receipt is written with both the API's and the Go field names, and that either form can be read.
 func TestReceiptJSON(t *testing.T) {
 	taken := &client.Error{Code: codes.AlreadyExists, Reason: "unique_taken", Message: "taken", ExistingID: "0000000000001"}
 	text, err := json.Marshal([]client.Receipt{{ID: "0000000000002", Existing: true}, {Err: taken}, {Err: errors.New("odd")}})

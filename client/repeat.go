@@ -60,26 +60,26 @@ func derivedID(id, part string) string {
 	return id + part
 }
 
-// fate tracks whether any attempt of a call may have been applied.
-type fate struct {
+// outcomeTracker tracks whether any attempt of a call may have been applied.
+type outcomeTracker struct {
 	reads bool // the call changes nothing
-	named bool // the servers apply it once, however often it is sent
+	named bool // the call has a request ID or sequence number, so it is applied at most once
 	tried bool // an attempt may have been applied
 	// triedAt is the endpoint of all attempts that may have been applied, or nil if they went to several.
 	triedAt *endpoint
 }
 
-// note records the result of an attempt, and whether it may have been sent.
-func (f *fate) note(ep *endpoint, left bool, e *Error) {
+// record records the result of an attempt. sent reports whether the request may have been sent.
+func (f *outcomeTracker) record(ep *endpoint, sent bool, e *Error) {
 	switch {
 	case f.reads || e == nil:
 	case e.proxy:
 		if e.Reason == reasonTooLarge && f.triedAt == ep {
 			f.tried = false // the earlier attempts were just as large
 		}
-	case f.named && e.answers():
+	case f.named && e.isFinal():
 		f.tried = false // the server would have replayed an earlier attempt's response
-	case left && !e.refused():
+	case sent && !e.refused():
 		if !f.tried {
 			f.triedAt = ep
 		} else if f.triedAt != ep {
@@ -89,8 +89,8 @@ func (f *fate) note(ep *endpoint, left bool, e *Error) {
 	}
 }
 
-// tell returns the error of a call that ends with err.
-func (f *fate) tell(err error) error {
+// wrap returns the caller's error for a call that ends with err. It adds ErrUnknownOutcome if an attempt may have been applied.
+func (f *outcomeTracker) wrap(err error) error {
 	if f.tried {
 		return unknown(err)
 	}
@@ -123,8 +123,8 @@ func (e *Error) refused() bool {
 	return false
 }
 
-// answers reports whether the error is the call's final result, which every retry would get too.
-func (e *Error) answers() bool {
+// isFinal reports whether the error is the call's final result, which every retry would get too.
+func (e *Error) isFinal() bool {
 	switch e.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange:
 		return true

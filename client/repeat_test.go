@@ -22,7 +22,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// forgetful is a server that takes any call and loses the answer.
+// forgetful is a server that accepts every call and loses its response.
 type forgetful struct {
 	addr string
 
@@ -51,7 +51,7 @@ func startForgetful(t *testing.T) *forgetful {
 	return f
 }
 
-// take notes the request ID of each call.
+// take records the request ID of each call.
 func (f *forgetful) take(_ any, stream grpc.ServerStream) error {
 	path, _ := grpc.MethodFromServerStream(stream)
 	path = path[1:]
@@ -76,7 +76,7 @@ func (f *forgetful) take(_ any, stream grpc.ServerStream) error {
 	return status.Error(codes.Unavailable, "the connection broke")
 }
 
-// changes are the calls that change something.
+// changes returns the calls that change state.
 func changes(c *client.Client) map[string]func(context.Context) error {
 	const id = "0000000000001"
 	return map[string]func(context.Context) error{
@@ -121,9 +121,9 @@ func changes(c *client.Client) map[string]func(context.Context) error {
 	}
 }
 
-// Whatever changes something has an unknown outcome when its answer is lost, and goes out under one ID, which its caller may choose, however
-// often it is repeated.
-func TestLostAnswers(t *testing.T) {
+// TestLostResponsesKeepRequestID checks that every call that changes state has an unknown outcome if its response is lost, and that all its
+// retries use the caller's request ID.
+func TestLostResponsesKeepRequestID(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: 500 * time.Millisecond})
@@ -147,13 +147,13 @@ func TestLostAnswers(t *testing.T) {
 	for name := range changes(c) {
 		ids := f.ids[strings.TrimSuffix(name, "Many")]
 		if len(ids) < 2 || slices.ContainsFunc(ids, func(id string) bool { return id != "order-4711" }) {
-			t.Errorf("%s went out under %q", name, ids)
+			t.Errorf("%s was sent with the IDs %q, want the caller's ID on every attempt", name, ids)
 		}
 	}
 }
 
-// A refusal is an answer, also one that says that the server can't take the call now.
-func TestRefusedForSure(t *testing.T) {
+// TestRefusalHasKnownOutcome checks that a server's explicit refusal is a known outcome, even with the code Unavailable.
+func TestRefusalHasKnownOutcome(t *testing.T) {
 	for _, reason := range []string{"not_leader", "stopping"} {
 		f := startFake(t)
 		f.before = func(*rowlockv1.EnqueueRequest) error { return refusal(codes.Unavailable, reason) }
@@ -164,8 +164,8 @@ func TestRefusedForSure(t *testing.T) {
 	}
 }
 
-// Each call of the API is known to change something or not: an unknown outcome of a read is nobody's business, that of a change is.
-func TestEachCallIsKnown(t *testing.T) {
+// TestOnlyWritesHaveUnknownOutcomes checks that every API method is classified correctly as a read or a write.
+func TestOnlyWritesHaveUnknownOutcomes(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput
@@ -199,7 +199,7 @@ func message(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 	return kind.New().Interface()
 }
 
-// A call as a whole is given up RetryFor after servers ceased to answer, however many requests it takes.
+// TestRetryForBoundsCalls checks that RetryFor limits a whole call, however many requests it needs.
 func TestRetryForBoundsCalls(t *testing.T) {
 	f := startFake(t)
 	var requests atomic.Int32
@@ -217,6 +217,6 @@ func TestRetryForBoundsCalls(t *testing.T) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
 	if n := requests.Load(); n > 2*parts {
-		t.Errorf("%d requests for %d parts: each was retried for as long", n, parts)
+		t.Errorf("got %d requests for %d parts, want at most 2 per part", n, parts)
 	}
 }

@@ -15,7 +15,7 @@ const (
 
 // retrier decides whether and when a call is retried.
 type retrier struct {
-	began   time.Time // of the call
+	began   time.Time // when the call started
 	until   time.Time // zero before the first failure
 	bound   time.Duration
 	attempt int
@@ -29,7 +29,7 @@ func (r *retrier) wait(ctx context.Context, e *Error) error {
 	now := time.Now()
 	if r.until.IsZero() {
 		// The time that it took to notice the failure counts. A long wait at a healthy server before that does not.
-		r.until = now.Add(r.bound - min(now.Sub(r.began), hanging))
+		r.until = now.Add(r.bound - min(now.Sub(r.began), frozenAfter))
 	}
 	pause := backoff(r.attempt, firstRetryWait, maxRetryWait)
 	pause = max(pause, e.RetryAfter)

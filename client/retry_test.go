@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// A caller that has waited for a group without a leader is back soon after it has one, and not sooner than an overloaded
-// server wants it.
+// TestRetryPauses checks that retries are frequent enough to find a new leader quickly, but respect the delay that an overloaded server
+// requests.
 func TestRetryPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := retrier{bound: time.Minute}

@@ -16,8 +16,8 @@ import (
 // ScheduleInfo is a snapshot of a schedule. Times that do not apply are zero.
 type ScheduleInfo struct {
 	Name       string `json:"name"`
-	Expression string `json:"expression"`          // several are one a line
-	TimeZone   string `json:"time_zone,omitempty"` // empty: UTC
+	Expression string `json:"expression"`          // multiple expressions are separated by newlines
+	TimeZone   string `json:"time_zone,omitempty"` // empty means UTC
 	// Description says in English when the schedule fires. Older servers omit it.
 	Description string `json:"description,omitempty"`
 	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a mistyped placeholder.
@@ -45,7 +45,7 @@ type ScheduleInfo struct {
 	Failures    int    `json:"failures,omitempty"`
 	Ended       string `json:"ended,omitempty"`
 	Paused      bool   `json:"paused"`
-	Revision    uint64 `json:"revision"` // counts the puts
+	Revision    uint64 `json:"revision"` // the number of puts
 	// NextAt is the nominal time of the next tick, and NextDueAt includes its jitter. NextTimes has up to five upcoming ticks; lists omit
 	// it.
 	NextAt    time.Time   `json:"next_at,omitzero"`
@@ -62,7 +62,7 @@ type ScheduleInfo struct {
 	// GroupTasks is the number of tasks in each tick's workflow or batch, or 0 for a single-task schedule.
 	GroupTasks int       `json:"group_tasks,omitempty"`
 	CreatedAt  time.Time `json:"created_at,omitzero"`
-	UpdatedAt  time.Time `json:"updated_at,omitzero"` // of the last put
+	UpdatedAt  time.Time `json:"updated_at,omitzero"` // the time of the last put
 }
 
 // MarshalJSON uses the API's field names.
@@ -80,9 +80,9 @@ type Misfire string
 
 // The policies.
 const (
-	MisfireFireOnce Misfire = "fire_once" // the last of the late ticks fires, in place of all
-	MisfireSkip     Misfire = "skip"      // none fires
-	MisfireCatchUp  Misfire = "catch_up"  // up to a number of them fire, the last ones
+	MisfireFireOnce Misfire = "fire_once" // only the latest missed tick fires
+	MisfireSkip     Misfire = "skip"      // no missed tick fires
+	MisfireCatchUp  Misfire = "catch_up"  // the latest missed ticks fire, up to a limit
 )
 
 // Overlap is the policy for a tick while a task from an earlier tick is unfinished.
@@ -90,10 +90,10 @@ type Overlap string
 
 // The policies.
 const (
-	OverlapSkip      Overlap = "skip"      // it is skipped
-	OverlapAllow     Overlap = "allow"     // it makes another task, up to 1,000 at a time
-	OverlapQueueOne  Overlap = "queue_one" // it waits until those tasks have ended; further ticks are skipped meanwhile
-	OverlapTerminate Overlap = "terminate" // it cancels those tasks, and starts at once
+	OverlapSkip      Overlap = "skip"      // the tick is skipped
+	OverlapAllow     Overlap = "allow"     // the tick enqueues another task, up to 1,000 unfinished ones
+	OverlapQueueOne  Overlap = "queue_one" // the tick waits for the earlier tasks; further ticks are skipped meanwhile
+	OverlapTerminate Overlap = "terminate" // the tick cancels the earlier tasks and fires immediately
 	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the latest waiting tick fires.
 	OverlapCancel Overlap = "cancel"
 )
@@ -109,7 +109,7 @@ type ScheduleTick struct {
 	// WorkflowID or BatchID is set instead of TaskID for a workflow or batch.
 	WorkflowID string        `json:"workflow_id,omitempty"`
 	BatchID    string        `json:"batch_id,omitempty"`
-	Late       time.Duration `json:"-"` // after it was due; JSON has late_seconds
+	Late       time.Duration `json:"-"` // the delay after the tick was due; JSON has late_seconds
 	// Reason is the machine-readable cause of a skipped tick, and Message is its human-readable form.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
@@ -249,7 +249,7 @@ type Backfill struct {
 // Backfilled is the outcome of one tick in a Backfill.
 type Backfilled struct {
 	NominalAt time.Time `json:"nominal_at"`
-	TaskID    string    `json:"task_id,omitempty"` // of the new task; empty in a dry run
+	TaskID    string    `json:"task_id,omitempty"` // the new task; empty in a dry run
 	// WorkflowID or BatchID is set instead of TaskID for a workflow or batch.
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`

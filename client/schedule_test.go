@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// TestSchedules goes through the calls for schedules against a real server.
+// TestSchedules exercises the schedule API against a real server.
 func TestSchedules(t *testing.T) {
 	ctx := t.Context()
 	c := connect()

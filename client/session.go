@@ -51,7 +51,7 @@ type sessions struct {
 	name string
 	pool *pool
 
-	mu      sync.Mutex // guards current, and is held while one opens
+	mu      sync.Mutex // guards current, and is held while a session is being opened
 	current *session
 }
 

@@ -19,8 +19,8 @@ type Status struct {
 	AppliedIndex    uint64    `json:"applied_index"`
 	CheckpointIndex uint64    `json:"checkpoint_index"`
 	Version         string    `json:"version"`
-	FeatureLevel    int       `json:"feature_level"`   // the cluster's
-	SupportedLevel  int       `json:"supported_level"` // by this member
+	FeatureLevel    int       `json:"feature_level"`   // the level that the cluster uses
+	SupportedLevel  int       `json:"supported_level"` // the highest level that this member supports
 	StateTime       time.Time `json:"state_time,omitzero"`
 	Members         []Member  `json:"members"`
 	LiveTasks       uint64    `json:"live_tasks"`

@@ -17,13 +17,13 @@ type State string
 
 // The states.
 const (
-	Scheduled  State = "scheduled"   // a future run time, or a retry's backoff
-	Blocked    State = "blocked"     // waits for other tasks
+	Scheduled  State = "scheduled"   // waiting for its run time or a retry's backoff
+	Blocked    State = "blocked"     // waiting for other tasks
 	Pending    State = "pending"     // ready to be leased
 	Running    State = "running"     // leased by a worker
-	Completed  State = "completed"   // done, with a result
-	Cancelled  State = "cancelled"   // ended by a call, or replaced through its unique key
-	DeadLetter State = "dead_letter" // ended without success; kept until somebody acts
+	Completed  State = "completed"   // finished successfully
+	Cancelled  State = "cancelled"   // cancelled by a request, or replaced through its unique key
+	DeadLetter State = "dead_letter" // failed permanently; kept until it is retried or deleted
 )
 
 // Ended reports whether a task in this state will not run again unless it is retried manually.
@@ -48,23 +48,24 @@ type TaskInfo struct {
 	State        State             `json:"state"`
 	Priority     int               `json:"priority"`
 	Payload      []byte            `json:"payload,omitempty"`
-	PayloadBytes int               `json:"payload_bytes"` // as the servers have it
+	PayloadBytes int               `json:"payload_bytes"` // the size as stored
 	Labels       map[string]string `json:"labels,omitempty"`
 	FairKey      string            `json:"fair_key,omitempty"`
 	SingletonKey string            `json:"singleton_key,omitempty"`
-	Ordered      bool              `json:"ordered,omitempty"` // its singleton key stays taken until it has ended
+	Ordered      bool              `json:"ordered,omitempty"` // the task holds its singleton key until it has ended
 	StickyKey    string            `json:"sticky_key,omitempty"`
 	Require      map[string]string `json:"require,omitempty"`
 	UniqueKey    string            `json:"unique_key,omitempty"`
-	UniqueWindow time.Duration     `json:"-"` // after its enqueue, in which its key stays taken; JSON has unique_window_seconds
-	TraceContext string            `json:"trace_context,omitempty"`
+	// UniqueWindow is how long the unique key stays taken after the task is enqueued.
+	UniqueWindow time.Duration `json:"-"` // JSON has unique_window_seconds
+	TraceContext string        `json:"trace_context,omitempty"`
 	// Attempt is the number of leases that have counted as attempts. RetryCount is the number of failed attempts.
 	Attempt         int    `json:"attempt"`
 	MaxAttempts     int    `json:"max_attempts"`
 	RetryCount      int    `json:"retry_count"`
 	WorkerDeaths    int    `json:"worker_deaths"`
 	MaxWorkerDeaths int    `json:"max_worker_deaths"`
-	WorkerID        string `json:"worker_id,omitempty"` // that holds, or last held, the lease
+	WorkerID        string `json:"worker_id,omitempty"` // the worker that holds or last held the lease
 	// EnqueuedAt is when the task was accepted, and RunAt when it becomes pending. ExpiresAt is when it is dead-lettered if it has not
 	// started. HeartbeatAt is the time of the worker's last progress report.
 	EnqueuedAt  time.Time     `json:"enqueued_at,omitzero"`
@@ -73,7 +74,7 @@ type TaskInfo struct {
 	FinishedAt  time.Time     `json:"finished_at,omitzero"`
 	ExpiresAt   time.Time     `json:"expires_at,omitzero"`
 	HeartbeatAt time.Time     `json:"heartbeat_at,omitzero"`
-	Timeout     time.Duration `json:"-"` // of one attempt; JSON has timeout_seconds
+	Timeout     time.Duration `json:"-"` // per attempt; JSON has timeout_seconds
 	Result      []byte        `json:"result,omitempty"`
 	Errors      []TaskError   `json:"errors,omitempty"` // oldest first
 	// Reason is failed, attempts_exhausted, expired, poison or dependency_failed for a dead letter. For a cancelled task, it is cancelled,
@@ -218,13 +219,13 @@ func taskOf(p *rowlockv1.Task) *TaskInfo {
 	return t
 }
 
-// seconds makes a duration of the API's seconds, rounded to microseconds, which is what the servers keep.
+// seconds converts the API's seconds to a duration. It rounds to microseconds, the servers' precision.
 func seconds(s float64) time.Duration {
 	const most = float64(math.MaxInt64 / int64(time.Microsecond))
 	return time.Duration(min(math.Round(s*1e6), most)) * time.Microsecond
 }
 
-// at makes a time of the API's; the zero time where it has none.
+// at converts a protobuf timestamp to a time. It returns the zero time for nil.
 func at(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}

@@ -41,8 +41,8 @@ func (t NewTask) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// staysJSON reports whether a payload means the same after databases and programs have read and written it as JSON. Raw bytes might be
-// signed, null is as good as none, and PostgreSQL refuses zero characters.
+// staysJSON reports whether a payload keeps its meaning after databases and programs have re-encoded it as JSON. Raw bytes might be signed,
+// null cannot be distinguished from no payload, and PostgreSQL rejects NUL characters.
 func staysJSON(args Args, payload []byte) bool {
 	_, isRaw := args.(raw)
 	return !isRaw && !bytes.Equal(payload, []byte("null")) && !bytes.Contains(payload, []byte(`\u0000`))

@@ -23,7 +23,7 @@ func Queue(name string) Option {
 // Priority sets the priority, from 0 to 9. 9 is leased first, and the default is 5.
 func Priority(p int) Option {
 	return func(t *rowlockv1.NewTask) {
-		u := uint32(min(max(p, -1), 1<<16)) // what is out of range stays so
+		u := uint32(min(max(p, -1), 1<<16)) // an invalid value stays invalid after the conversion
 		t.Priority = &u
 	}
 }
@@ -48,7 +48,7 @@ func MaxWorkerDeaths(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.MaxWorkerDeaths = bounded(n) }
 }
 
-// bounded keeps a negative number one that the servers refuse.
+// bounded converts n to a uint32. A negative or oversized n becomes the maximum value, which the servers refuse.
 func bounded(n int) uint32 {
 	if n < 0 {
 		return 1<<32 - 1
@@ -238,11 +238,11 @@ type When string
 
 // The kinds of dependencies.
 const (
-	OnSuccess When = "success" // it has completed
+	OnSuccess When = "success" // the parent has completed
 	// OnFailure requires the parent to be dead-lettered, cancelled or deleted. If the parent completes, the dependent task is cancelled
 	// with the reason not_needed.
 	OnFailure When = "failure"
-	OnEnd     When = "any" // it has ended, however
+	OnEnd     When = "any" // the parent has ended, with any outcome
 )
 
 func (w When) proto() rowlockv1.Dependency_When {

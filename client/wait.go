@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// waitCall is how long one call waits at the server; then the next one does.
+	// waitCall is how long one WaitTask request blocks at the server before it is repeated.
 	waitCall = 30 * time.Second
-	// Servers that can't keep the call waiting are asked again and again.
+	// The bounds of the polling interval, for servers that cannot hold the request open.
 	firstPoll = 20 * time.Millisecond
 	maxPoll   = time.Second
 )
@@ -47,7 +47,7 @@ func (c *Client) wait(ctx context.Context, req *rowlockv1.WaitTaskRequest, done 
 	}
 }
 
-// poll asks again and again, at most once a second for a task that takes long.
+// poll reads the task until done returns true, backing off to once a second.
 func (c *Client) poll(ctx context.Context, id string, done func(*TaskInfo) bool) (*TaskInfo, error) {
 	for attempt := 0; ; attempt++ {
 		t, err := c.Get(ctx, id)

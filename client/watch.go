@@ -17,9 +17,9 @@ type EventType string
 
 // The types of events.
 const (
-	StateChanged EventType = "state"      // the task came to a state: to the same anew when it was rescheduled
-	Moved        EventType = "moved"      // the task is in another queue now
-	Progressed   EventType = "progressed" // its worker gave a sign of progress
+	StateChanged EventType = "state"      // the task entered a state, or re-entered it after being rescheduled
+	Moved        EventType = "moved"      // the task moved to another queue
+	Progressed   EventType = "progressed" // the task's worker reported progress
 )
 
 // Event describes a change to a task.
@@ -30,7 +30,7 @@ type Event struct {
 	At        time.Time `json:"at,omitzero"`
 	TaskID    string    `json:"task_id"`
 	Queue     string    `json:"queue"`
-	FromQueue string    `json:"from_queue,omitempty"` // of a moved task
+	FromQueue string    `json:"from_queue,omitempty"` // the previous queue of a moved task
 	Kind      string    `json:"kind"`
 	// From is empty for a new task, and To is empty for a deleted task.
 	From State `json:"from_state,omitempty"`
@@ -68,7 +68,7 @@ type WatchQuery struct {
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[*Event, error] {
 	q.IDs, q.States = slices.Clone(q.IDs), slices.Clone(q.States)
 	return func(yield func(*Event, error) bool) {
-		w := &watching{client: c, query: q, request: q.request()}
+		w := &watcher{client: c, query: q, request: q.request()}
 		for {
 			again, err := w.once(ctx, yield)
 			switch {
@@ -82,17 +82,17 @@ func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[*Event, erro
 	}
 }
 
-// watching is a Watch that goes on from stream to stream.
-type watching struct {
+// watcher holds the state of a Watch across its streams.
+type watcher struct {
 	client  *Client
 	query   WatchQuery
-	request *rowlockv1.WatchRequest // After moves along
+	request *rowlockv1.WatchRequest // After advances with each event
 	retry   retrier
-	lost    int // members in a row that refused, for a reason of their own
+	lost    int // consecutive members that refused for a reason local to them
 }
 
-// once watches on one stream. It returns whether to go on with another, or the error with which to end.
-func (w *watching) once(ctx context.Context, yield func(*Event, error) bool) (again bool, err error) {
+// once reads one stream to its end. It reports whether to open another, or returns the final error.
+func (w *watcher) once(ctx context.Context, yield func(*Event, error) bool) (again bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, failure := w.client.watch.Watch(ctx, w.request)
@@ -103,7 +103,7 @@ func (w *watching) once(ctx context.Context, yield func(*Event, error) bool) (ag
 			break
 		}
 		accepted = true
-		if w.lost = 0; m.GetPosition() != w.request.GetAfter() { // a stream that only ever begins is no use
+		if w.lost = 0; m.GetPosition() != w.request.GetAfter() { // only progress resets the retry deadline
 			w.retry = retrier{}
 		}
 		for _, e := range m.GetEvents() {
@@ -117,11 +117,11 @@ func (w *watching) once(ctx context.Context, yield func(*Event, error) bool) (ag
 			w.query.OnPosition(m.GetPosition())
 		}
 	}
-	return w.judge(ctx, failure, accepted)
+	return w.shouldResume(ctx, failure, accepted)
 }
 
-// judge decides after a stream that ended.
-func (w *watching) judge(ctx context.Context, failure error, accepted bool) (again bool, err error) {
+// shouldResume decides whether to open another stream after one has ended.
+func (w *watcher) shouldResume(ctx context.Context, failure error, accepted bool) (again bool, err error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -130,14 +130,14 @@ func (w *watching) judge(ctx context.Context, failure error, accepted bool) (aga
 	}
 	e := fromError(failure)
 	switch {
-	case e.Reason == reasonPositionLost, e.Reason == reasonTooManyWatchers: // of this member: others may serve it
+	case e.Reason == reasonPositionLost, e.Reason == reasonTooManyWatchers: // specific to this member; another may succeed
 		if w.lost++; w.lost >= w.client.pool.size() {
 			return false, e
 		}
 		w.client.pool.skip()
 		return true, nil
 	case e.Code == codes.Unknown && e.Message == "EOF", e.Code == codes.Internal, e.Code == codes.Canceled:
-		// The stream broke on its way, or was given up because the server gave no sign of life.
+		// The stream broke in transit, or was cancelled because the server stopped responding.
 		e.Code = codes.Unavailable
 	case e.Code == codes.Unauthenticated && accepted:
 		// The stream's token expired, was rotated or has new grants. The next stream is opened with the current credentials.

@@ -18,16 +18,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// fakeWatch is a member that tells events 1 to 9, each of its position, until one at which it breaks.
+// fakeWatch is a member that sends events with the positions 1 to 9, and can break the stream at one of them.
 type fakeWatch struct {
 	rowlockv1.UnimplementedWatchServiceServer
 	addr string
 
 	mu     sync.Mutex // guards what follows
-	from   []string   // where the streams began
-	knows  int        // the first position from which it can go on
-	breaks int        // 0: never
-	waits  []error    // what calls of WaitTask are answered; nil: not done yet
+	from   []string   // the starting position of each stream
+	knows  int        // the earliest position from which it can resume
+	breaks int        // the position at which the stream breaks; 0 means never
+	waits  []error    // the results of successive WaitTask calls; nil means not done yet
 }
 
 func startFakeWatch(t *testing.T) *fakeWatch {
@@ -68,7 +68,7 @@ func (f *fakeWatch) Watch(req *rowlockv1.WatchRequest, stream rowlockv1.WatchSer
 		if at == breaks {
 			return refusal(codes.Unavailable, "stopping")
 		}
-		// The message is behind two events, of which one is told: the other was left out.
+		// The response has the same position as its only event.
 		e := &rowlockv1.Event{Position: strconv.Itoa(at), TaskId: "t", ToState: rowlockv1.Task_pending, Type: rowlockv1.Event_state}
 		if err := stream.Send(&rowlockv1.WatchResponse{Events: []*rowlockv1.Event{e}, Position: e.GetPosition()}); err != nil {
 			return err
@@ -102,13 +102,13 @@ func watchUntil(ctx context.Context, c *client.Client, q client.WatchQuery, last
 	return got, nil
 }
 
-// TestWatchGoesOn: from member to member, nothing is missed and nothing comes twice.
-func TestWatchGoesOn(t *testing.T) {
+// TestWatchResumesAcrossMembers checks that no event is missed or repeated when streams break.
+func TestWatchResumesAcrossMembers(t *testing.T) {
 	a, b := startFakeWatch(t), startFakeWatch(t)
 	a.breaks, b.breaks = 4, 7
 	c := newClient(t, client.Config{Addrs: []string{a.addr, b.addr}})
 	var told []string
-	go func() { // the third stream finds a whole again
+	go func() { // repair a before the third stream reaches it
 		for {
 			b.mu.Lock()
 			n := len(b.from)
@@ -138,8 +138,8 @@ func TestWatchGoesOn(t *testing.T) {
 	}
 }
 
-// TestWatchLost: a position that one member doesn't know may be known to another; if to none, that is the end.
-func TestWatchLost(t *testing.T) {
+// TestWatchTriesOtherMembersForLostPosition checks that Watch fails with ErrPositionLost only if no member retains the position.
+func TestWatchTriesOtherMembersForLostPosition(t *testing.T) {
 	a, b := startFakeWatch(t), startFakeWatch(t)
 	a.knows = 3
 	c := newClient(t, client.Config{Addrs: []string{a.addr, b.addr}})
@@ -163,8 +163,8 @@ func TestWatchLost(t *testing.T) {
 	}
 }
 
-// TestWaitGoesOn: through calls whose time is over, and servers that stop meanwhile.
-func TestWaitGoesOn(t *testing.T) {
+// TestWaitSurvivesTimeoutsAndFailover checks that Wait continues after a request times out or its server stops leading.
+func TestWaitSurvivesTimeoutsAndFailover(t *testing.T) {
 	f := startFakeWatch(t)
 	f.waits = []error{nil, refusal(codes.Unavailable, "not_leader"), nil}
 	c := newClient(t, client.Config{Addrs: []string{f.addr}})

@@ -11,7 +11,7 @@ import (
 type WorkerInfo struct {
 	SessionID   uint64            `json:"session_id"`
 	WorkerID    string            `json:"worker_id"`
-	Queues      map[string]int    `json:"queues"` // with their weights
+	Queues      map[string]int    `json:"queues"` // queue names and their weights
 	Kinds       []string          `json:"kinds,omitempty"`
 	Pool        string            `json:"pool,omitempty"`
 	Labels      map[string]string `json:"labels,omitempty"`
@@ -20,7 +20,7 @@ type WorkerInfo struct {
 	HeartbeatAt time.Time         `json:"heartbeat_at,omitzero"`
 	// SilentSince is set once the worker has sent no heartbeat for a third of its session TTL.
 	SilentSince time.Time `json:"silent_since,omitzero"`
-	Draining    bool      `json:"draining,omitempty"` // it takes no more tasks
+	Draining    bool      `json:"draining,omitempty"` // the worker accepts no new tasks
 }
 
 // Workers lists the workers whose sessions are open.

@@ -21,7 +21,7 @@ type graphTask struct {
 	ref  string
 	from NewTask
 	task *rowlockv1.NewTask
-	err  error // of what was added
+	err  error // the error from building the task
 }
 
 // NewGraph returns an empty graph. The name is informational and may be empty.
@@ -62,10 +62,10 @@ type WorkflowState string
 
 // The states.
 const (
-	WorkflowRunning   WorkflowState = "running"   // some haven't ended
-	WorkflowCompleted WorkflowState = "completed" // all have ended, and none in the dead letter queue
-	WorkflowFailed    WorkflowState = "failed"    // all have ended, some in the dead letter queue
-	WorkflowCancelled WorkflowState = "cancelled" // all have ended, and somebody cancelled the workflow
+	WorkflowRunning   WorkflowState = "running"   // some tasks have not ended
+	WorkflowCompleted WorkflowState = "completed" // all tasks have ended, and none is a dead letter
+	WorkflowFailed    WorkflowState = "failed"    // all tasks have ended, and some are dead letters
+	WorkflowCancelled WorkflowState = "cancelled" // all tasks have ended, and the workflow was cancelled
 )
 
 // WorkflowInfo describes an enqueued graph and counts its tasks by state. It is kept for up to 24 h after all its tasks are completed,
@@ -134,7 +134,7 @@ func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) 
 			receipts[i].ID = receipt.TaskIDs[t.ref]
 		}
 		return receipts, nil
-	})(ctx, own(from))
+	})(ctx, cloneTasks(from))
 	return receipt, err
 }
 

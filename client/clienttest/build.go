@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// module is the one that has the server.
+// module is the path of the module that contains the server.
 const module = "github.com/rowlock/rowlock"
 
 // Build compiles the server version that the current directory's Go module requires, and returns the path of the binary in dir.
@@ -32,38 +32,39 @@ func build(source, dir string, environment ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("clienttest: %w", err)
 	}
-	environment = append(environment, "GOWORK=off") // a workspace is the program's
+	environment = append(environment, "GOWORK=off") // the program's workspace does not apply to the server
 	if _, err := run(source, environment, "build", "-mod=readonly", "-o", binary, "./cmd/rowlock"); err != nil {
 		return "", fmt.Errorf("clienttest: building the server: %w", err)
 	}
 	return binary, nil
 }
 
-// buildKept builds the server where it stays, so that the next run of the tests finds it linked; in temporary where there is no such place.
-func buildKept(temporary string) (string, error) {
+// buildCached builds the server in the user's cache directory, so that later test runs need not link it again. It falls back to the
+// directory temporary if there is no cache.
+func buildCached(temporary string) (string, error) {
 	source, err := sourceDir()
 	if err != nil {
 		return "", err
 	}
-	dir, err := keptDir(source)
+	dir, err := cacheDir(source)
 	if err != nil {
 		return build(source, temporary)
 	}
-	// The linker's directory is on the same disk, so that the new binary takes the place of an old one at once: other tests may start it now.
+	// Link on the same file system, so that the new binary replaces the old one atomically. Other tests may be starting it.
 	binary, err := build(source, dir, "GOTMPDIR="+dir)
 	if err == nil {
 		now := time.Now()
-		_ = os.Chtimes(binary, now, now) // of no use but to keptDir
+		_ = os.Chtimes(binary, now, now) // marks the binary as recently used for cacheDir
 	}
 	return binary, err
 }
 
-// keptFor is how long a server is kept that no test uses.
-const keptFor = 30 * 24 * time.Hour
+// cacheLifetime is how long an unused server binary stays in the cache.
+const cacheLifetime = 30 * 24 * time.Hour
 
-// keptDir makes the directory for the server of a source, and removes those of others that are old.
-func keptDir(source string) (string, error) {
-	if runtime.GOOS == "windows" { // where a binary that runs can't be replaced
+// cacheDir creates the cache directory for a source directory's server, and removes expired binaries of other sources.
+func cacheDir(source string) (string, error) {
+	if runtime.GOOS == "windows" { // Windows cannot replace a running binary
 		return "", errors.ErrUnsupported
 	}
 	cache, err := os.UserCacheDir()
@@ -75,16 +76,16 @@ func keptDir(source string) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
-	others, _ := filepath.Glob(filepath.Join(all, "*", "rowlock")) // the pattern is a good one
+	others, _ := filepath.Glob(filepath.Join(all, "*", "rowlock")) // the pattern is valid
 	for _, other := range others {
-		if info, err := os.Stat(other); err == nil && filepath.Dir(other) != dir && time.Since(info.ModTime()) > keptFor {
-			_ = os.RemoveAll(filepath.Dir(other)) // or it stays
+		if info, err := os.Stat(other); err == nil && filepath.Dir(other) != dir && time.Since(info.ModTime()) > cacheLifetime {
+			_ = os.RemoveAll(filepath.Dir(other)) // best effort
 		}
 	}
 	return dir, nil
 }
 
-// sourceDir is where the module is; it is downloaded where only a vendored part of it is there.
+// sourceDir returns the module's directory. It downloads the module if only a vendored subset is present.
 func sourceDir() (string, error) {
 	list := []string{"list", "-mod=readonly", "-m", "-f", "{{.Dir}}", module}
 	dir, err := run("", nil, list...)
@@ -102,7 +103,7 @@ func sourceDir() (string, error) {
 	return dir, nil
 }
 
-// run runs go in a directory, with more in its environment, and returns what it prints.
+// run runs the go command in dir with additional environment variables, and returns its output.
 func run(dir string, environment []string, args ...string) (string, error) {
 	var out, problem bytes.Buffer
 	cmd := exec.Command("go", args...)

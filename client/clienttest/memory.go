@@ -32,13 +32,13 @@ type Memory struct {
 	client   *client.Client
 }
 
-// inMemory is how many bytes a connection holds.
-const inMemory = 1 << 20
+// bufferSize is the buffer size of an in-memory connection, in bytes.
+const bufferSize = 1 << 20
 
 // NewMemory returns a Memory that is closed when the test ends.
 func NewMemory(tb TB) *Memory {
 	tb.Helper()
-	m := &Memory{tb: tb, listener: bufconn.Listen(inMemory), store: newStore()}
+	m := &Memory{tb: tb, listener: bufconn.Listen(bufferSize), store: newStore()}
 	server := grpc.NewServer(grpc.UnaryInterceptor(explain), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(stream)
 		return unimplemented(method)
@@ -50,7 +50,7 @@ func NewMemory(tb TB) *Memory {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = server.Serve(m.listener) // it ends with Stop
+		_ = server.Serve(m.listener) // returns after Stop
 	}()
 	tb.Cleanup(func() {
 		server.Stop()
@@ -73,7 +73,7 @@ func (m *Memory) Connect(config client.Config) *client.Client {
 	if err != nil {
 		m.tb.Fatalf("clienttest: %v", err)
 	}
-	m.tb.Cleanup(func() { _ = c.Close() }) // nothing is on its way any more
+	m.tb.Cleanup(func() { _ = c.Close() }) // no request is in flight
 	return c
 }
 
@@ -94,7 +94,7 @@ func (m *Memory) Tasks() []*client.TaskInfo {
 	return list
 }
 
-// explain says of what Memory has no method for what has.
+// explain replaces Unimplemented errors with a message that recommends a real server.
 func explain(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	answer, err := handler(ctx, req)
 	if status.Code(err) == codes.Unimplemented {

@@ -12,29 +12,29 @@ import (
 	"github.com/rowlock/rowlock/client/clienttest"
 )
 
-// SendEmail is what a program's tasks are about.
+// SendEmail holds the arguments of an example task.
 type SendEmail struct {
 	To string `json:"to"`
 }
 
-// Kind names the tasks.
+// Kind implements client.Args.
 func (SendEmail) Kind() string { return "send_email" }
 
-// Bill is another kind, whose arguments are a pointer.
+// Bill is a task whose Kind method has a pointer receiver.
 type Bill struct {
 	Cents int `json:"cents"`
 }
 
-// Kind names the tasks.
+// Kind implements client.Args.
 func (*Bill) Kind() string { return "bill" }
 
-// signUp is a program's function to test.
+// signUp is the code under test.
 func signUp(ctx context.Context, c *client.Client, address string) error {
 	_, err := c.Enqueue(ctx, SendEmail{To: address}, client.Queue("mail"), client.Unique("welcome/"+address), client.Delay(time.Hour))
 	return err
 }
 
-// exampleT stands for the *testing.T of a program's own tests.
+// exampleT stands in for the *testing.T of a program's own tests.
 type exampleT struct{ cleanups []func() }
 
 func (*exampleT) Helper()                           {}
@@ -50,7 +50,7 @@ func (t *exampleT) end() {
 	}
 }
 
-// What a function enqueues is tested without a server.
+// A test can check the tasks that a function enqueues without starting a server.
 func ExampleRequireEnqueued() {
 	t := &exampleT{} // in a test: t *testing.T
 	defer t.end()
@@ -64,17 +64,17 @@ func ExampleRequireEnqueued() {
 	// Output: ada@example.com scheduled
 }
 
-// lastWords keeps what a test that fails would say.
-type lastWords struct {
+// failureRecorder records the message of Fatalf instead of failing the test.
+type failureRecorder struct {
 	*testing.T
 	said string
 }
 
-func (l *lastWords) Fatalf(format string, args ...any) { l.said = fmt.Sprintf(format, args...) }
+func (l *failureRecorder) Fatalf(format string, args ...any) { l.said = fmt.Sprintf(format, args...) }
 
-func TestRequire(t *testing.T) {
+func TestRequireMatchesOptions(t *testing.T) {
 	m := clienttest.NewMemory(t)
-	failing := &lastWords{T: t}
+	failing := &failureRecorder{T: t}
 	clienttest.RequireEnqueued[SendEmail](failing, m)
 	if failing.said != "0 tasks of kind send_email were enqueued, want one; nothing was enqueued" {
 		t.Error(failing.said)
@@ -87,7 +87,7 @@ func TestRequire(t *testing.T) {
 	}
 	clienttest.RequireNoneEnqueued[*Bill](t, m, client.Label("b", "3"))
 	clienttest.RequireNoneEnqueued[*Bill](t, m, client.Queue("mail"))
-	clienttest.RequireNoneEnqueued[*Bill](t, m, client.Priority(5)) // it wasn't asked for
+	clienttest.RequireNoneEnqueued[*Bill](t, m, client.Priority(5)) // the default priority was not set as an option
 	clienttest.RequireNoneEnqueued[SendEmail](t, m)
 	clienttest.RequireNoneEnqueued[*Bill](failing, m)
 	if !strings.Contains(failing.said, `want none; enqueued tasks:`) || !strings.Contains(failing.said, `bill in default, pending: {"cents":700}`) {
@@ -97,8 +97,8 @@ func TestRequire(t *testing.T) {
 	clienttest.RequireNoneEnqueued[*Bill](t, m)
 }
 
-// TestMemory: what programs rely on when they enqueue is as with a server.
-func TestMemory(t *testing.T) {
+// TestMemoryBehavesLikeAServer checks unique keys, validation, request IDs and batches.
+func TestMemoryBehavesLikeAServer(t *testing.T) {
 	m := clienttest.NewMemory(t)
 	c, ctx, mail := m.Client(), t.Context(), SendEmail{To: "ada"}
 	first, err := c.Enqueue(ctx, mail, client.Unique("k"))

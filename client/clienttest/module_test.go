@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// programTest is a test as a program has it that uses the SDK.
+// programTest is a test file of a program that uses the SDK.
 const programTest = `package program
 
 import (
@@ -37,7 +37,7 @@ func TestEnqueue(t *testing.T) {
 }
 `
 
-// TestInAnotherModule runs a test of a program that has a module of its own, whose go.sum knows what the program itself needs and no more.
+// TestInAnotherModule runs the tests of a program in its own module, whose go.sum lists only the program's dependencies.
 func TestInAnotherModule(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -76,7 +76,7 @@ func TestInAnotherModule(t *testing.T) {
 	}
 	run("list", "-mod=mod", "-test", "-deps", ".") // fills in go.sum
 	run("test", "-vet=off", "-count=1", ".")       // vet would analyze every dependency
-	if runtime.GOOS != "linux" {                   // others have their caches elsewhere
+	if runtime.GOOS != "linux" {                   // other systems ignore XDG_CACHE_HOME
 		return
 	}
 	first := server(t, kept)
@@ -86,7 +86,7 @@ func TestInAnotherModule(t *testing.T) {
 	}
 }
 
-// server is the binary that is kept below a directory.
+// server returns the only server binary below a directory.
 func server(t *testing.T, below string) os.FileInfo {
 	t.Helper()
 	var found []os.FileInfo
@@ -99,7 +99,7 @@ func server(t *testing.T, below string) os.FileInfo {
 		return err
 	})
 	if err != nil || len(found) != 1 {
-		t.Fatalf("%d servers are kept: %v", len(found), err)
+		t.Fatalf("got %d cached servers (%v), want 1", len(found), err)
 	}
 	return found[0]
 }

@@ -29,7 +29,7 @@ func Enqueued[A client.Args](tb TB, m *Memory, options ...client.Option) []Task[
 	}
 	var found []Task[A]
 	for _, t := range m.Tasks() {
-		if t.Kind != kind || t.State == client.Cancelled || !has(m.store.asked(t.ID), want) {
+		if t.Kind != kind || t.State == client.Cancelled || !has(m.store.request(t.ID), want) {
 			continue
 		}
 		one := Task[A]{TaskInfo: t}
@@ -46,8 +46,8 @@ func RequireEnqueued[A client.Args](tb TB, m *Memory, options ...client.Option) 
 	tb.Helper()
 	found := Enqueued[A](tb, m, options...)
 	if len(found) != 1 {
-		tb.Fatalf("%d tasks of kind %s were enqueued%s, want one%s", len(found), kindOf[A](), withOptions(options), m.told())
-		return Task[A]{} // a TB that goes on
+		tb.Fatalf("%d tasks of kind %s were enqueued%s, want one%s", len(found), kindOf[A](), withOptions(options), m.summary())
+		return Task[A]{} // reached only if Fatalf returns
 	}
 	return found[0]
 }
@@ -56,7 +56,7 @@ func RequireEnqueued[A client.Args](tb TB, m *Memory, options ...client.Option) 
 func RequireNoneEnqueued[A client.Args](tb TB, m *Memory, options ...client.Option) {
 	tb.Helper()
 	if found := Enqueued[A](tb, m, options...); len(found) > 0 {
-		tb.Fatalf("%d tasks of kind %s were enqueued%s, want none%s", len(found), kindOf[A](), withOptions(options), m.told())
+		tb.Fatalf("%d tasks of kind %s were enqueued%s, want none%s", len(found), kindOf[A](), withOptions(options), m.summary())
 	}
 }
 
@@ -67,8 +67,8 @@ func withOptions(options []client.Option) string {
 	return " with these options"
 }
 
-// told lists what was enqueued, for a test that has failed.
-func (m *Memory) told() string {
+// summary lists the enqueued tasks for a failure message.
+func (m *Memory) summary() string {
 	tasks := m.Tasks()
 	if len(tasks) == 0 {
 		return "; nothing was enqueued"
@@ -81,7 +81,7 @@ func (m *Memory) told() string {
 	return text.String()
 }
 
-// kindOf asks a type for its kind; where it is a pointer, what it points to must be there.
+// kindOf returns the kind of A. If A is a pointer type, it calls Kind on a new value instead of nil.
 func kindOf[A client.Args]() string {
 	var a A
 	if t := reflect.TypeFor[A](); t.Kind() == reflect.Pointer {
@@ -92,7 +92,7 @@ func kindOf[A client.Args]() string {
 	return a.Kind()
 }
 
-// has reports whether a task has all that another one has; of labels, those.
+// has reports whether task has every field that is set in want. For maps such as labels, only the keys in want are compared.
 func has(task, want *rowlockv1.NewTask) bool {
 	same := true
 	want.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

@@ -16,7 +16,7 @@ import (
 const (
 	startTime = 60 * time.Second
 	stopTime  = 20 * time.Second
-	// logTail is how much of a server's log is kept for the error of one that doesn't start.
+	// logTail is how much of the log is included in the error if a server does not start.
 	logTail = 8 << 10
 )
 
@@ -26,7 +26,7 @@ type Server struct {
 	Addr, HTTPAddr string
 
 	process *exec.Cmd
-	drained chan struct{} // its log has ended
+	drained chan struct{} // closed when the log has been read to the end
 }
 
 // Start runs binary, which may be a name in PATH, and waits until it is ready. args are passed to 'rowlock dev'.
@@ -41,7 +41,7 @@ func Start(binary string, args ...string) (*Server, error) {
 	}
 	s.process.Stdout, s.process.Stderr = writer, writer
 	err = s.process.Start()
-	_ = writer.Close() // the server has its own
+	_ = writer.Close() // the child process has its own copy
 	if err != nil {
 		_ = reader.Close()
 		return nil, fmt.Errorf("clienttest: %w", err)
@@ -61,7 +61,7 @@ func Start(binary string, args ...string) (*Server, error) {
 	return s, nil
 }
 
-// read looks for the line that says that the server is ready, and then reads on, as a full pipe would stop it.
+// read waits for the log line that reports readiness. It then discards the rest of the log, because a full pipe would block the server.
 func (s *Server) read(log io.ReadCloser, ready chan<- error) {
 	defer close(s.drained)
 	defer log.Close()
@@ -88,7 +88,7 @@ func (s *Server) Stop() error {
 	if err := s.process.Process.Signal(syscall.SIGTERM); err != nil {
 		return fmt.Errorf("clienttest: %w", err)
 	}
-	timer := time.AfterFunc(stopTime, func() { _ = s.process.Process.Kill() }) // Wait tells
+	timer := time.AfterFunc(stopTime, func() { _ = s.process.Process.Kill() }) // Wait reports the kill
 	defer timer.Stop()
 	err := s.process.Wait()
 	<-s.drained
@@ -98,14 +98,14 @@ func (s *Server) Stop() error {
 	return nil
 }
 
-// kill ends a server that didn't start.
+// kill stops a server that failed to start.
 func (s *Server) kill() error {
-	_ = s.process.Process.Kill() // it may have ended by itself
+	_ = s.process.Process.Kill() // it may already have exited
 	err := s.process.Wait()
 	<-s.drained
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return nil // as was to be expected
+		return nil // expected after a kill
 	}
 	return err
 }

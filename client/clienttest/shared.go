@@ -52,7 +52,7 @@ func (s *Shared) start() (err error) {
 	}
 	binary := os.Getenv(BinaryVariable)
 	if binary == "" {
-		if binary, err = buildKept(s.dir); err != nil {
+		if binary, err = buildCached(s.dir); err != nil {
 			return err
 		}
 	}

@@ -17,19 +17,19 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// store is the tasks of a Memory.
+// store holds the state of a Memory.
 type store struct {
-	mu       sync.Mutex // guards what follows
-	tasks    []*kept
-	next     int
-	batches  map[string]*rowlockv1.Batch
-	answered map[string]proto.Message // by request ID, or producer and sequence
+	mu        sync.Mutex // guards what follows
+	tasks     []*storedTask
+	next      int
+	batches   map[string]*rowlockv1.Batch
+	responses map[string]proto.Message // keyed by request ID, or by producer and sequence number
 }
 
-// kept is a task as it was asked for and as it is.
-type kept struct {
-	asked *rowlockv1.NewTask
-	task  *rowlockv1.Task
+// storedTask holds a task's enqueue request and its current state.
+type storedTask struct {
+	request *rowlockv1.NewTask
+	task    *rowlockv1.Task
 }
 
 func newStore() *store {
@@ -41,7 +41,7 @@ func newStore() *store {
 func (s *store) reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tasks, s.batches, s.answered = nil, map[string]*rowlockv1.Batch{}, map[string]proto.Message{}
+	s.tasks, s.batches, s.responses = nil, map[string]*rowlockv1.Batch{}, map[string]proto.Message{}
 }
 
 func (s *store) ids() []string {
@@ -54,45 +54,45 @@ func (s *store) ids() []string {
 	return ids
 }
 
-// asked returns what the tasks were enqueued with, by ID.
-func (s *store) asked(id string) *rowlockv1.NewTask {
+// request returns the request with which a task was enqueued, or nil.
+func (s *store) request(id string) *rowlockv1.NewTask {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k := s.find(id); k != nil {
-		return k.asked
+		return k.request
 	}
 	return nil
 }
 
-// find needs mu, as all below.
-func (s *store) find(id string) *kept {
-	i := slices.IndexFunc(s.tasks, func(k *kept) bool { return k.task.GetId() == id })
+// find returns the task with the given ID, or nil. The caller must hold mu for this and the following methods of store.
+func (s *store) find(id string) *storedTask {
+	i := slices.IndexFunc(s.tasks, func(k *storedTask) bool { return k.task.GetId() == id })
 	if i < 0 {
 		return nil
 	}
 	return s.tasks[i]
 }
 
-// id has the form of a task's.
+// id returns a new ID in the format of a task ID.
 func (s *store) id() string {
 	s.next++
 	return fmt.Sprintf("%013d", s.next)
 }
 
-// holder is the live task that has the unique key of another; nil: none has.
-func (s *store) holder(t *rowlockv1.NewTask) *kept {
+// holder returns the live task that holds t's unique key, or nil.
+func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
 	if t.GetUniqueKey() == "" {
 		return nil
 	}
 	for _, k := range s.tasks {
-		if k.asked.GetUniqueKey() == t.GetUniqueKey() && k.asked.GetQueue() == t.GetQueue() && k.task.GetState() != rowlockv1.Task_cancelled {
+		if k.request.GetUniqueKey() == t.GetUniqueKey() && k.request.GetQueue() == t.GetQueue() && k.task.GetState() != rowlockv1.Task_cancelled {
 			return k
 		}
 	}
 	return nil
 }
 
-// enqueue takes a task, or answers with the one that has its unique key.
+// enqueue adds a task, applying its unique mode if the key is taken.
 func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
 	if t.GetPriority() > 9 {
 		return refuse(codes.InvalidArgument, "invalid", fmt.Sprintf("priority must be 0 to 9, not %d", t.GetPriority()))
@@ -111,7 +111,7 @@ func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
 		case rowlockv1.UniqueMode_return:
 			return &rowlockv1.EnqueueResult{TaskId: id, Existing: true}
 		case rowlockv1.UniqueMode_debounce:
-			there.task.Payload, there.asked.Payload = t.GetPayload(), t.GetPayload()
+			there.task.Payload, there.request.Payload = t.GetPayload(), t.GetPayload()
 			return &rowlockv1.EnqueueResult{TaskId: id, Existing: true}
 		case rowlockv1.UniqueMode_replace:
 			there.task.State, there.task.Reason = rowlockv1.Task_cancelled, "replaced"
@@ -121,7 +121,7 @@ func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
 			return r
 		}
 	}
-	return &rowlockv1.EnqueueResult{TaskId: s.keep(t).GetId()}
+	return &rowlockv1.EnqueueResult{TaskId: s.create(t).GetId()}
 }
 
 func refuse(code codes.Code, reason, message string) *rowlockv1.EnqueueResult {
@@ -130,8 +130,8 @@ func refuse(code codes.Code, reason, message string) *rowlockv1.EnqueueResult {
 
 var copyOptions = taskoption.Copier[rowlockv1.Task, rowlockv1.NewTask]()
 
-// keep makes a task.
-func (s *store) keep(t *rowlockv1.NewTask) *rowlockv1.Task {
+// create stores a new task.
+func (s *store) create(t *rowlockv1.NewTask) *rowlockv1.Task {
 	now := timestamppb.Now()
 	out := &rowlockv1.Task{
 		Id: s.id(), State: rowlockv1.Task_pending, Priority: 5, Payload: t.GetPayload(),
@@ -161,7 +161,7 @@ func (s *store) keep(t *rowlockv1.NewTask) *rowlockv1.Task {
 		b.Total++
 		b.Waiting++
 	}
-	s.tasks = append(s.tasks, &kept{t, out})
+	s.tasks = append(s.tasks, &storedTask{t, out})
 	return out
 }
 
@@ -169,21 +169,21 @@ func later(than *timestamppb.Timestamp, seconds float64) *timestamppb.Timestamp 
 	return timestamppb.New(than.AsTime().Add(duration(seconds)))
 }
 
-// once makes the answer to a call, or gives the one that the same call got.
+// once calls answer, or returns the stored response if a request with the same name has already succeeded.
 func once[A proto.Message](s *store, name string, answer func() (A, error)) (A, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if there, ok := s.answered[name].(A); ok && name != "" {
+	if there, ok := s.responses[name].(A); ok && name != "" {
 		return there, nil
 	}
 	made, err := answer()
 	if err == nil && name != "" {
-		s.answered[name] = made
+		s.responses[name] = made
 	}
 	return made, err
 }
 
-// taskService is what programs call to enqueue tasks, and to look at and cancel those.
+// taskService implements enqueueing, reading and cancelling tasks.
 type taskService struct {
 	rowlockv1.UnimplementedTaskServiceServer
 	store *store
@@ -253,7 +253,7 @@ func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueG
 	return once(w.store, req.GetRequestId(), func() (*rowlockv1.EnqueueGraphResponse, error) {
 		out := &rowlockv1.EnqueueGraphResponse{TaskIds: map[string]string{}}
 		for _, n := range req.GetTasks() {
-			t := w.store.keep(n)
+			t := w.store.create(n)
 			if out.GetWorkflowId() == "" {
 				out.WorkflowId = t.GetId()
 			}

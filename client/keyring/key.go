@@ -29,11 +29,12 @@ type Key struct {
 // NewKey generates a key. The creation time is informational.
 func NewKey(now time.Time) *Key {
 	var secret [chacha20poly1305.KeySize]byte
-	_, _ = rand.Read(secret[:]) // it never fails
+	_, _ = rand.Read(secret[:]) // never fails
 	return keyOf(secret, now.UTC().Truncate(time.Second))
 }
 
-// keyOf makes the key of a secret. Its ID follows from that: two keys never share one, and a secret that was mistyped is noticed.
+// keyOf returns the key for a secret. The ID is derived from the secret, so different keys have different IDs and a mistyped secret is
+// detected.
 func keyOf(secret [chacha20poly1305.KeySize]byte, created time.Time) *Key {
 	k := &Key{created: created, secret: secret}
 	name := hmac.New(sha256.New, secret[:])
@@ -41,7 +42,7 @@ func keyOf(secret [chacha20poly1305.KeySize]byte, created time.Time) *Key {
 	copy(k.id[:], name.Sum(nil))
 	var err error
 	if k.cipher, err = chacha20poly1305.NewX(secret[:]); err != nil {
-		panic(err) // it has the right length
+		panic(err) // unreachable: the secret has the right length
 	}
 	return k
 }
@@ -58,10 +59,10 @@ func (k *Key) String() string { return k.ID() }
 // GoString does the same for %#v.
 func (k *Key) GoString() string { return k.ID() }
 
-// secretWord is before each secret, by which people, and programs that look for secrets in places where none should be, know it.
-const secretWord = "rowlock-payload-key-"
+// secretPrefix precedes each secret in a key file, so that people and secret scanners can recognize it.
+const secretPrefix = "rowlock-payload-key-"
 
-// head is the beginning of a file of keys.
+// head is the comment at the top of a key file.
 const head = "# Encryption keys for payloads and results. The first key encrypts, and any key decrypts: see 'rowlock key --help'.\n" +
 	"# Keep this file secret. Data encrypted with a lost key cannot be recovered.\n"
 
@@ -69,12 +70,12 @@ const head = "# Encryption keys for payloads and results. The first key encrypts
 func Format(keys []*Key) []byte {
 	text := bytes.NewBufferString(head)
 	for _, k := range keys {
-		fmt.Fprintf(text, "%s %s %s%s\n", k.ID(), k.created.Format(time.RFC3339), secretWord, base64.RawURLEncoding.EncodeToString(k.secret[:]))
+		fmt.Fprintf(text, "%s %s %s%s\n", k.ID(), k.created.Format(time.RFC3339), secretPrefix, base64.RawURLEncoding.EncodeToString(k.secret[:]))
 	}
 	return text.Bytes()
 }
 
-// parse reads the text of a file.
+// parse parses the contents of a key file.
 func parse(text []byte) (keys []*Key, err error) {
 	const longest = 1 << 10
 	seen := map[[idBytes]byte]bool{}
@@ -99,18 +100,18 @@ func parse(text []byte) (keys []*Key, err error) {
 	return keys, err
 }
 
-// parseKey reads a line. Its errors don't quote it.
+// parseKey parses one line. Its errors never quote the secret.
 func parseKey(line string) (*Key, error) {
 	fields := strings.Fields(line)
-	if len(fields) != 3 || !strings.HasPrefix(fields[2], secretWord) {
-		return nil, errors.New("want a key as 'rowlock key' writes it: its ID, a time, and " + secretWord + "…")
+	if len(fields) != 3 || !strings.HasPrefix(fields[2], secretPrefix) {
+		return nil, errors.New("want a key as 'rowlock key' writes it: its ID, a time, and " + secretPrefix + "…")
 	}
 	created, err := time.Parse(time.RFC3339, fields[1])
 	if err != nil {
 		return nil, errors.New("want a time such as 2030-01-31T08:00:00Z after the key's ID")
 	}
 	var secret [chacha20poly1305.KeySize]byte
-	raw, err := base64.RawURLEncoding.Strict().DecodeString(strings.TrimPrefix(fields[2], secretWord))
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(strings.TrimPrefix(fields[2], secretPrefix))
 	if err != nil || len(raw) != len(secret) {
 		return nil, errors.New("the key is incomplete: copy the line again from the original file")
 	}

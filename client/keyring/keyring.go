@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// An open file is read again when it was last read this long ago, at the next call,
-	fresh = 10 * time.Second
-	// and for the sake of a key that isn't in it at most so often.
-	again = time.Second
+	// reloadInterval is the age at which the key file is reloaded by the next call.
+	reloadInterval = 10 * time.Second
+	// missReloadInterval is the minimum interval between reloads that are caused by a missing key.
+	missReloadInterval = time.Second
 )
 
 // Keyring holds the keys from a key file. It is safe for concurrent use. The zero value has no keys and encrypts nothing.
 type Keyring struct {
-	path string // empty: the keys stay as they are
+	path string // empty if the keys are never reloaded
 	now  func() time.Time
 
 	mu   sync.RWMutex // guards what follows
-	keys []*Key       // replaced as a whole, never by none
+	keys []*Key       // replaced as a whole, and never by an empty list
 	text []byte
 	read time.Time
 }
@@ -55,7 +55,7 @@ func Parse(text []byte) (*Keyring, error) {
 
 // Keys returns the keys. The first is used for encryption.
 func (k *Keyring) Keys() []*Key {
-	k.refresh(fresh)
+	k.refresh(reloadInterval)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return slices.Clone(k.keys)
@@ -64,9 +64,9 @@ func (k *Keyring) Keys() []*Key {
 // IsEmpty reports whether the keyring has no keys.
 func (k *Keyring) IsEmpty() bool { return k.first() == nil }
 
-// first returns the key that encrypts; nil: there is none.
+// first returns the encryption key, or nil if there are no keys.
 func (k *Keyring) first() *Key {
-	k.refresh(fresh)
+	k.refresh(reloadInterval)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	if len(k.keys) == 0 {
@@ -75,12 +75,12 @@ func (k *Keyring) first() *Key {
 	return k.keys[0]
 }
 
-// find returns the key with an ID; nil: the file hasn't it either.
+// find returns the key with the given ID, reloading the file if necessary. It returns nil if the key is still missing.
 func (k *Keyring) find(id string) *Key {
 	if key := k.lookUp(id); key != nil {
 		return key
 	}
-	k.refresh(again)
+	k.refresh(missReloadInterval)
 	return k.lookUp(id)
 }
 
@@ -93,7 +93,7 @@ func (k *Keyring) lookUp(id string) *Key {
 	return nil
 }
 
-// refresh reads the file if it was last read so long ago.
+// refresh reloads the file if it was last read at least age ago.
 func (k *Keyring) refresh(age time.Duration) {
 	if k.path == "" {
 		return
@@ -107,7 +107,7 @@ func (k *Keyring) refresh(age time.Duration) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if now.Sub(k.read) < age { // another call has just done it
+	if now.Sub(k.read) < age { // another call has just reloaded it
 		return
 	}
 	k.read = now

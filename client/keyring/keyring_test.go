@@ -29,8 +29,8 @@ func seal(t *testing.T, k *Keyring, subject, data string) []byte {
 	return sealed
 }
 
-// TestRotation: a file has several keys. The first encrypts, all decrypt, and one that isn't there is named.
-func TestRotation(t *testing.T) {
+// TestFirstKeyEncryptsAndAllDecrypt checks key rotation, and that the error for a missing key has its ID.
+func TestFirstKeyEncryptsAndAllDecrypt(t *testing.T) {
 	old, next := NewKey(time.Now()), NewKey(time.Now())
 	before := seal(t, ring(t, old), "s", "before")
 	both := ring(t, next, old)
@@ -51,8 +51,8 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// TestAltered: whatever is changed, cut off or added, or put into the place of something else, is refused.
-func TestAltered(t *testing.T) {
+// TestAlteredDataIsRejected checks that modified, truncated or extended data is rejected, as is data with a different subject.
+func TestAlteredDataIsRejected(t *testing.T) {
 	key := NewKey(time.Now())
 	k := ring(t, key)
 	sealed := seal(t, k, "payload:a", "the secret")
@@ -60,10 +60,10 @@ func TestAltered(t *testing.T) {
 		t.Fatalf("encrypted: %q", sealed)
 	}
 	if bytes.Equal(sealed, seal(t, k, "payload:a", "the secret")) {
-		t.Error("the same is encrypted in the same way twice")
+		t.Error("encrypting the same data twice gave the same ciphertext")
 	}
 	if _, err := k.Decode(t.Context(), "payload:b", sealed); !errors.Is(err, ErrAltered) {
-		t.Errorf("in another's place: %v", err)
+		t.Errorf("with another subject: got %v, want ErrAltered", err)
 	}
 	for i := len(mark); i < len(sealed); i++ {
 		bad := bytes.Clone(sealed)
@@ -83,12 +83,12 @@ func TestAltered(t *testing.T) {
 	later := bytes.Clone(sealed)
 	later[len(mark)]++
 	if _, err := k.Decode(t.Context(), "payload:a", later); !errors.Is(err, ErrFormat) {
-		t.Errorf("of a later version: %v", err)
+		t.Errorf("a later format version: got %v, want ErrFormat", err)
 	}
 }
 
-// TestFormatStays: what this version has encrypted must be readable for ever, with the file that it wrote.
-func TestFormatStays(t *testing.T) {
+// TestReleasedFormatStaysReadable checks that a stored key file and ciphertext can still be decrypted.
+func TestReleasedFormatStaysReadable(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("testdata", "keys"))
 	if err != nil {
 		t.Fatal(err)
@@ -106,9 +106,9 @@ func TestFormatStays(t *testing.T) {
 	}
 }
 
-// TestFile: an open keyring takes up what the file has: at once where a key is missing, soon where another is to encrypt. A file that is
-// broken changes nothing.
-func TestFile(t *testing.T) {
+// TestKeyFileIsReloaded checks that a missing key triggers an early reload, that a new encryption key takes effect after reloadInterval,
+// and that an invalid file is ignored.
+func TestKeyFileIsReloaded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys")
 	write := func(text []byte) {
 		t.Helper()
@@ -126,7 +126,7 @@ func TestFile(t *testing.T) {
 	k.now = func() time.Time { return now }
 
 	write(Format([]*Key{old, next}))
-	now = now.Add(again)
+	now = now.Add(missReloadInterval)
 	sealed := seal(t, ring(t, next), "s", "x")
 	if got, err := k.Decode(t.Context(), "s", sealed); string(got) != "x" || err != nil {
 		t.Errorf("with a key that was added: %q, %v", got, err)
@@ -135,22 +135,22 @@ func TestFile(t *testing.T) {
 	if id := KeyID(seal(t, k, "s", "x")); id != old.ID() {
 		t.Errorf("the file was read at once: %s", id)
 	}
-	now = now.Add(fresh)
+	now = now.Add(reloadInterval)
 	if id := KeyID(seal(t, k, "s", "x")); id != next.ID() {
 		t.Errorf("encrypted with %s, want %s", id, next)
 	}
 	write([]byte("nonsense"))
-	now = now.Add(fresh)
+	now = now.Add(reloadInterval)
 	if id := KeyID(seal(t, k, "s", "x")); id != next.ID() {
-		t.Errorf("a broken file leaves %q", id)
+		t.Errorf("got key %q after an invalid file, want the previous key", id)
 	}
 }
 
-// TestBadFiles: a file that isn't whole is refused with its line, and the errors don't tell the secret.
-func TestBadFiles(t *testing.T) {
+// TestInvalidKeyFilesAreRejected checks that errors give the line number and never reveal the secret.
+func TestInvalidKeyFilesAreRejected(t *testing.T) {
 	good := string(Format([]*Key{NewKey(time.Now())}))
 	line := strings.TrimSpace(good[strings.LastIndex(good[:len(good)-1], "\n")+1:])
-	secret := line[strings.Index(line, secretWord)+len(secretWord):]
+	secret := line[strings.Index(line, secretPrefix)+len(secretPrefix):]
 	flipped := "A"
 	if secret[0] == 'A' {
 		flipped = "B"
@@ -170,7 +170,7 @@ func TestBadFiles(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		} else if strings.Contains(err.Error(), secret[1:9]) {
-			t.Errorf("%s: the error tells the key: %v", name, err)
+			t.Errorf("%s: the error reveals the secret: %v", name, err)
 		}
 	}
 	if k, err := Parse([]byte("\ufeff" + strings.ReplaceAll(good, "\n", " \r\n"))); err != nil || k.IsEmpty() {
@@ -178,7 +178,7 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// TestKeysAreNotPrinted: a key that is printed by mistake tells its ID alone.
+// TestKeysAreNotPrinted checks that formatting a key prints only its ID.
 func TestKeysAreNotPrinted(t *testing.T) {
 	key := NewKey(time.Now())
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
@@ -188,7 +188,7 @@ func TestKeysAreNotPrinted(t *testing.T) {
 	}
 }
 
-// FuzzDecode: no bytes make the decoder panic, and it takes nothing for encrypted that isn't.
+// FuzzDecode checks that Decode never panics, returns plaintext unchanged, and accepts no forged ciphertext.
 func FuzzDecode(f *testing.F) {
 	text, err := os.ReadFile(filepath.Join("testdata", "keys"))
 	if err != nil {
@@ -214,7 +214,7 @@ func FuzzDecode(f *testing.F) {
 				t.Errorf("plain data: %q, %v", plain, err)
 			}
 		case err == nil && !bytes.Equal(data, sealed):
-			t.Errorf("decrypted what nobody encrypted: %q", plain)
+			t.Errorf("decrypted a forged ciphertext to %q", plain)
 		}
 	})
 }

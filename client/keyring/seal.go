@@ -22,7 +22,7 @@ const (
 )
 
 // ErrAltered means that the data failed authentication: it was modified, or was encrypted for a different subject.
-var ErrAltered = errors.New("it isn't what was encrypted here: it was changed, or belongs to another kind of task or another task")
+var ErrAltered = errors.New("cannot decrypt: the data was modified, or belongs to another task or kind")
 
 // ErrFormat means that data was encrypted by a later version of this package.
 var ErrFormat = errors.New("it was encrypted by a later version: update this program")
@@ -76,11 +76,11 @@ func (k *Key) seal(subject string, data []byte) []byte {
 	out = append(out, k.id[:]...)
 	associated := append(bytes.Clone(out), subject...)
 	nonce := out[headerBytes : headerBytes+chacha20poly1305.NonceSizeX]
-	_, _ = rand.Read(nonce) // it never fails
+	_, _ = rand.Read(nonce) // never fails
 	return k.cipher.Seal(out[:headerBytes+len(nonce)], nonce, data, associated)
 }
 
-// open decrypts data that has the key's ID, and its length.
+// open decrypts data. The caller has checked its key ID and minimum length.
 func (k *Key) open(subject string, data []byte) ([]byte, error) {
 	associated := append(bytes.Clone(data[:headerBytes]), subject...)
 	nonce, sealed := data[headerBytes:headerBytes+chacha20poly1305.NonceSizeX], data[headerBytes+chacha20poly1305.NonceSizeX:]

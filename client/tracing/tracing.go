@@ -35,7 +35,7 @@ func Middleware(provider trace.TracerProvider) client.Middleware {
 			ctx, span := start(ctx, tracer, tasks)
 			defer span.End()
 			carry := Context(ctx)
-			for i := range tasks { // first, so that the caller's own option comes over it
+			for i := range tasks { // insert it first, so that the caller's own option overrides it
 				tasks[i].Options = slices.Insert(tasks[i].Options, 0, carry)
 			}
 			receipts, err := next(ctx, tasks)
@@ -80,7 +80,7 @@ func start(ctx context.Context, tracer trace.Tracer, tasks []client.NewTask) (co
 	return tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attributes...))
 }
 
-// destination is the queue that all tasks go to; "": there are several.
+// destination returns the queue of the tasks, or "" if they go to several queues.
 func destination(tasks []client.NewTask) (queue string) {
 	for i, t := range tasks {
 		if name := queueOf(&t); i == 0 {

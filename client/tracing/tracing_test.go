@@ -17,8 +17,9 @@ type mail struct{}
 
 func (mail) Kind() string { return "mail" }
 
-// TestMiddleware: each call has a span within the caller's, and its tasks carry it, unless they say otherwise.
-func TestMiddleware(t *testing.T) {
+// TestEnqueueCreatesSpan checks that each call has a child span of the caller's, which its tasks carry unless they set their own trace
+// context.
+func TestEnqueueCreatesSpan(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))
 	m := clienttest.NewMemory(t)
