@@ -61,6 +61,8 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
+      - run: .ci/install-commands container | xargs -0 -r -n 1 bash -euc
+        shell: bash # sets pipefail
       - run: docker build -f deploy/Containerfile -t rowlock:ci .
       - uses: aquasecurity/trivy-action@57a97c7e7821a5776cebc9bb87c984fa69cba8f1 # v0.35.0
         with:

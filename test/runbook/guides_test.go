@@ -47,7 +47,7 @@ curl() {
 }
 `
 
-var guideComment = regexp.MustCompile(`^<!--\s*(setup|with|not executed):\s*(.*)$`)
+var guideComment = regexp.MustCompile(`^<!--\s*(setup|with|not executed|install):\s*(.*)$`)
 
 // script is a page as a script whose lines have the page's numbers.
 func script(text string) (string, error) {
@@ -84,7 +84,7 @@ func script(text string) (string, error) {
 					return "", fmt.Errorf("line %d: want <!-- with: EXAMPLE=VARIABLE -->", i+1)
 				}
 				replace = append(replace, from, "$"+to)
-			case "not executed":
+			case "not executed", "install": // test/release covers installation
 				state = skipped
 			default:
 				if lines[i] = content; !end {

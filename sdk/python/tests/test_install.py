@@ -1,4 +1,4 @@
-"""Installs the SDK from a wheel and from git, and uses it outside the checkout. Dependencies come from the test's environment."""
+"""Installs the SDK from a wheel and as documented, and uses it outside the checkout. Dependencies come from this environment."""
 
 import os
 import shutil
@@ -11,7 +11,8 @@ from pathlib import Path
 from tests.server import ROOT, Server
 
 PACKAGE = Path(__file__).parents[1]
-OFFLINE = ["-q", "--no-index", "--no-build-isolation"]
+# pip inverts the second variable: "0" disables build isolation, which would download setuptools.
+OFFLINE = {"PIP_NO_INDEX": "1", "PIP_NO_BUILD_ISOLATION": "0"}
 
 PYTEST_FILE = """
 from models import Order, bill
@@ -31,6 +32,7 @@ class Install(unittest.TestCase):
         self.dir = Path(directory.name).resolve()
         self.python = self.dir / "venv/bin/python"
         self.environment = {k: v for k, v in os.environ.items() if k != "PYTHONPATH" and not k.startswith("GIT_")}
+        self.environment |= OFFLINE | {"PATH": f"{self.python.parent}{os.pathsep}{os.environ['PATH']}"}
         self.run_in(self.dir, sys.executable, "-m", "venv", "--without-pip", "--system-site-packages", "venv")
         # A copy of what git would commit, so that uncommitted changes are tested and ignored files are not.
         self.repository = self.dir / "repository"
@@ -44,8 +46,10 @@ class Install(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout
 
-    def install_and_use(self, requirement):
-        self.run_in(self.dir, self.python, "-m", "pip", "install", *OFFLINE, "--no-compile", requirement)
+    def pip_install(self, *arguments):
+        self.run_in(self.dir, self.python, "-m", "pip", "install", "-q", "--no-compile", *arguments)
+
+    def use(self):
         shutil.rmtree(self.repository)
         server = Server()
         self.addCleanup(server.remove)
@@ -56,13 +60,32 @@ class Install(unittest.TestCase):
         self.run_in(self.dir, self.python, "installed.py", *modules)
 
     def test_wheel_and_pytest_plugin(self):
-        self.run_in(self.dir, self.python, "-m", "pip", "wheel", *OFFLINE, "--no-deps", self.repository / "sdk/python")
-        self.install_and_use(*self.dir.glob("rowlock-*.whl"))
+        self.run_in(self.dir, self.python, "-m", "pip", "wheel", "-q", "--no-deps", self.repository / "sdk/python")
+        self.pip_install(*self.dir.glob("rowlock-*.whl"))
+        self.use()
         (self.dir / "test_app.py").write_text(PYTEST_FILE)
         self.assertIn("2 passed", self.run_in(self.dir, self.python, "-m", "pytest", "test_app.py"))
 
-    def test_git(self):
+    def test_documented_commands_upgrade_the_released_sdk(self):
+        self.commit()
+        released = (ROOT / ".ci/released").read_text().split()[-1]
+        old = self.dir / "released"
+        old.mkdir()
+        self.run_in(ROOT, "sh", "-c", 'git archive "$1:sdk/python" | tar -x -C "$2"', "sh", released, old)
+        self.run_in(old, self.python, "-m", "pip", "wheel", "-q", "--no-deps", ".")
+        version = (ROOT / "cmd/rowlock/VERSION").read_text().strip()
+        for commands in self.run_in(ROOT, ROOT / ".ci/install-commands", "python").split("\0")[:-1]:
+            with self.subTest(commands):
+                self.pip_install("--force-reinstall", "--no-deps", *old.glob("rowlock-*.whl"))
+                self.assertNotEqual(self.installed_version(), version)
+                self.run_in(self.repository, "bash", "-euc", commands)
+                self.assertEqual(self.installed_version(), version)
+        self.use()
+
+    def commit(self):
         git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
         for command in (["init"], ["add", "."], ["commit", "-m", "SDK"]):
             self.run_in(self.repository, *git, *command)
-        self.install_and_use(f"rowlock @ git+file://localhost{self.repository}#subdirectory=sdk/python")
+
+    def installed_version(self):
+        return self.run_in(self.dir, self.python, "-c", "import rowlock; print(rowlock.__version__)").strip()
