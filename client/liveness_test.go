@@ -3,75 +3,25 @@ package client_test
 import (
 	"context"
 	"errors"
-	"io"
-	"net"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/faultproxy"
 )
 
-// hangingProxy forwards connections to a server. Once hung is closed, it keeps them open but forwards nothing.
-type hangingProxy struct {
-	addr string
-	hung chan struct{}
-}
-
-func startHanging(t *testing.T, to string) *hangingProxy {
+// startFreezable returns the address of a proxy for a server, and a function after which the proxy forwards nothing.
+func startFreezable(t *testing.T, server string) (addr string, freeze func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	p, err := faultproxy.Start("127.0.0.1:0", server)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &hangingProxy{addr: l.Addr().String(), hung: make(chan struct{})}
-	var mu sync.Mutex
-	var open []net.Conn
-	go func() {
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", to)
-			if err != nil {
-				near.Close()
-				continue
-			}
-			mu.Lock()
-			open = append(open, near, far)
-			mu.Unlock()
-			go h.pass(near, far)
-			go h.pass(far, near)
-		}
-	}()
-	t.Cleanup(func() {
-		l.Close()
-		mu.Lock()
-		defer mu.Unlock()
-		for _, c := range open {
-			c.Close()
-		}
-	})
-	return h
-}
-
-func (h *hangingProxy) pass(from io.Reader, to io.Writer) {
-	buf := make([]byte, 4096)
-	for {
-		n, err := from.Read(buf)
-		if err != nil {
-			return
-		}
-		select {
-		case <-h.hung:
-			continue
-		default:
-		}
-		if _, err := to.Write(buf[:n]); err != nil {
-			return
-		}
+	t.Cleanup(p.Close)
+	return p.Addr(), func() {
+		p.Requests.Pause()
+		p.Responses.Pause()
 	}
 }
 
@@ -79,12 +29,12 @@ func (h *hangingProxy) pass(from io.Reader, to io.Writer) {
 func TestFrozenServerFailsOverEarly(t *testing.T) {
 	t.Parallel()
 	f := startFake(t)
-	h := startHanging(t, f.addr)
-	c := newClient(t, client.Config{Addrs: []string{h.addr, f.addr}, AttemptTimeout: time.Hour})
+	addr, freeze := startFreezable(t, f.addr)
+	c := newClient(t, client.Config{Addrs: []string{addr, f.addr}, AttemptTimeout: time.Hour})
 	if _, err := c.Enqueue(t.Context(), raw("a")); err != nil {
 		t.Fatal(err)
 	}
-	close(h.hung)
+	freeze()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if _, err := c.Enqueue(ctx, raw("b")); err != nil || f.count("b") != 1 {
@@ -98,14 +48,14 @@ func TestFrozenServerEndsStreamAsUnavailable(t *testing.T) {
 	t.Parallel()
 	for _, connected := range []bool{true, false} {
 		f := startFake(t)
-		h := startHanging(t, f.addr)
-		c := newClient(t, client.Config{Addrs: []string{h.addr}})
+		addr, freeze := startFreezable(t, f.addr)
+		c := newClient(t, client.Config{Addrs: []string{addr}})
 		if connected {
 			if _, err := c.Enqueue(t.Context(), raw("a")); err != nil {
 				t.Fatal(err)
 			}
 		}
-		close(h.hung)
+		freeze()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		stream, err := rowlockv1.NewRestoreServiceClient(c.Conn()).RestoreCluster(ctx)

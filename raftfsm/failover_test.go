@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/faultproxy"
 )
 
 // untimed disables raft's timers, so that any election is an early one.
@@ -20,9 +21,9 @@ func untimed(c *Config) {
 }
 
 // untimedCluster starts voters behind relays. The first one leads, and all have applied the feature level.
-func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*relay) {
+func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*faultproxy.Proxy) {
 	t.Helper()
-	var relays []*relay
+	var relays []*faultproxy.Proxy
 	g := &testCluster{t: t}
 	for i := range n {
 		g.add(i == 0, func(c *Config) {
@@ -85,12 +86,12 @@ func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
-	relays[0].block(true)
-	relays[1].block(true)
+	relays[0].Block("")
+	relays[1].Block("")
 	eventually(t, "the isolated follower suspects the leader", func() bool { return g.members[1].failover.suspicion.Load() != nil })
 	g.mustApply(enqueue("q", 1))
 	g.members[0].network.Close()
-	relays[1].block(false)
+	relays[1].Unblock()
 	next := g.successor()
 	if next != g.members[2] || next.raft.CurrentTerm() != term+1 || next.enqueued("q") != 1 {
 		t.Errorf("%s leads in term %d with %d tasks, want n3 in term %d with 1",
@@ -103,11 +104,11 @@ func TestNoEarlyElectionByOneFollower(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
-	relays[0].block(true)
-	relays[1].block(true)
+	relays[0].Block("")
+	relays[1].Block("")
 	eventually(t, "the isolated follower suspects the leader", func() bool { return g.members[1].failover.suspicion.Load() != nil })
 	g.expectNoElection(term)
-	relays[1].block(false)
+	relays[1].Unblock()
 	eventually(t, "the suspicion ends", func() bool { return g.members[1].failover.suspicion.Load() == nil })
 	g.expectNoElection(term)
 }
@@ -118,8 +119,8 @@ func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
 	term := g.members[0].raft.CurrentTerm()
 	g.members[0].mute()
-	relays[1].block(false)
-	relays[2].block(false)
+	relays[1].Cut()
+	relays[2].Cut()
 	g.expectNoElection(term)
 }
 
@@ -151,9 +152,9 @@ func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	old.mute()
-	for i, r := range relays {
-		r.block(i == 0)
-	}
+	relays[0].Block("")
+	relays[1].Cut()
+	relays[2].Cut()
 	// A message that was in flight can dispel the suspicion, and raft's timers are off. This stands in for the election timer.
 	timer := time.Now()
 	eventually(t, "a new leader", func() bool {

@@ -204,7 +204,7 @@ func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 	g, relays := untimedCluster(t, 2, task.SupportedLevel)
 	leader, follower := g.members[0], g.members[1]
 	const entries = 4
-	relays[1].delay.Store(int64(50 * time.Millisecond))
+	relays[1].Responses.SetDelay(50 * time.Millisecond)
 	eventually(t, "the limit rises", func() bool {
 		leader.leadership.lease.wait()
 		leader.roundTrip = roundTrip{}
@@ -215,8 +215,8 @@ func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 
 	var proposals sync.WaitGroup
 	defer proposals.Wait()
-	relays[1].paused.Lock()
-	defer relays[1].paused.Unlock()
+	relays[1].Responses.Pause()
+	defer relays[1].Responses.Resume()
 	for i := range uint64(entries) {
 		proposals.Go(func() { _, _ = leader.Propose(t.Context(), enqueue("q", 1)) }) // only the entry matters
 		eventually(t, "the follower has the entry", func() bool { return follower.raft.LastIndex() > acknowledged+i })

@@ -3,93 +3,35 @@ package worker_test
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/worker"
 )
 
-// flakyProxy forwards connections to a server, and repeatedly closes all of them.
-type flakyProxy struct {
-	listener net.Listener
-	server   string
-	done     chan struct{}
-	running  sync.WaitGroup
-
-	mu    sync.Mutex // guards conns
-	conns map[net.Conn]struct{}
-}
-
-func startFlakyProxy(t *testing.T, server string) *flakyProxy {
+// startFlakyProxy returns the address of a proxy that closes all connections every 20 to 120 ms. The interval grows slowly, so that the
+// test also makes progress on a busy machine.
+func startFlakyProxy(t *testing.T, server string) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	p, err := faultproxy.Start("127.0.0.1:0", server)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &flakyProxy{listener: listener, server: server, done: make(chan struct{}), conns: make(map[net.Conn]struct{})}
-	p.running.Go(p.accept)
-	p.running.Go(p.cut)
-	t.Cleanup(p.stop)
-	return p
-}
-
-func (p *flakyProxy) stop() {
-	close(p.done)
-	p.listener.Close()
-	p.cutAll()
-	p.running.Wait()
-}
-
-func (p *flakyProxy) accept() {
-	for {
-		from, err := p.listener.Accept()
-		if err != nil {
-			return
+	t.Cleanup(p.Close)
+	go func() {
+		for begin := time.Now(); ; p.Cut() {
+			select {
+			case <-time.After(20*time.Millisecond + rand.N(100*time.Millisecond) + time.Since(begin)/50):
+			case <-t.Context().Done():
+				return
+			}
 		}
-		to, err := net.Dial("tcp", p.server)
-		if err != nil {
-			from.Close()
-			continue
-		}
-		p.mu.Lock()
-		p.conns[from], p.conns[to] = struct{}{}, struct{}{}
-		p.mu.Unlock()
-		p.running.Go(func() { p.pass(from, to) })
-		p.running.Go(func() { p.pass(to, from) })
-	}
-}
-
-// pass copies data in one direction, and closes both connections when it ends.
-func (p *flakyProxy) pass(from, to net.Conn) {
-	_, _ = io.Copy(to, from)
-	from.Close()
-	to.Close()
-}
-
-// cut closes the connections every 20 to 120 ms. The interval grows slowly, so that the test also makes progress on a busy machine.
-func (p *flakyProxy) cut() {
-	for begin := time.Now(); ; {
-		select {
-		case <-time.After(20*time.Millisecond + rand.N(100*time.Millisecond) + time.Since(begin)/50):
-			p.cutAll()
-		case <-p.done:
-			return
-		}
-	}
-}
-
-func (p *flakyProxy) cutAll() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for c := range p.conns {
-		c.Close()
-	}
-	clear(p.conns)
+	}()
+	return p.Addr()
 }
 
 // TestFlakyNetwork checks that every task is enqueued and completed exactly once while connections keep breaking.
@@ -98,7 +40,7 @@ func TestFlakyNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.New(client.Config{Addrs: []string{startFlakyProxy(t, addr).listener.Addr().String()}, RetryFor: 5 * time.Minute})
+	c, err := client.New(client.Config{Addrs: []string{startFlakyProxy(t, addr)}, RetryFor: 5 * time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

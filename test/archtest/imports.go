@@ -32,6 +32,9 @@ var arrows = map[string][]string{
 	"deploy":    {},
 }
 
+// testTools are the packages that the test files of any package may import. They import no other package of the project.
+var testTools = []string{"test/faultproxy", "test/process"}
+
 // impure are the packages of the standard library that the pure core must keep out.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
@@ -73,7 +76,7 @@ func Imports(packages []Package) []string {
 		}
 		for _, path := range unique(p.Imports, p.TestImports, p.XTestImports) {
 			target, ours := p.rel(path)
-			if !ours {
+			if !ours || slices.Contains(testTools, target) && !slices.Contains(p.Imports, path) {
 				continue
 			}
 			to := room(target)
