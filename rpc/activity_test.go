@@ -37,7 +37,8 @@ func TestActivitySurvivesRestart(t *testing.T) {
 	}
 }
 
-// TestActivitySurvivesRollingRestart restarts each of three members while the others take tasks. The second one loses its history file.
+// TestActivitySurvivesRollingRestart restarts each of three members while the others accept tasks. The second member loses its history
+// file.
 func TestActivitySurvivesRollingRestart(t *testing.T) {
 	t.Parallel()
 	var dirs []string
@@ -72,7 +73,7 @@ func TestActivitySurvivesRollingRestart(t *testing.T) {
 		enqueue(leader)
 		group[i] = startIn(t, dirs[i], withActivityFile, func(n *raftfsm.Config, _ *Config) {
 			n.ClusterID, n.Bootstrap, n.NodeID, n.RaftAddr = "test", false, self.NodeID, self.Address
-			n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = patience/6, patience/6, patience/7
+			n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = testTimeout/6, testTimeout/6, testTimeout/7
 		})
 		enqueue(leader)
 	}

@@ -35,19 +35,19 @@ type alertService struct {
 
 const (
 	maxAlertQueues = 100
-	// leastAge is less than which waiting tasks are no reason for a message: the leader looks every ten seconds.
-	leastAge = 10.0
+	// minAlertAge is the smallest age threshold, in seconds, because the leader evaluates alerts every ten seconds.
+	minAlertAge = 10.0
 )
 
 var queuePattern = regexp.MustCompile(`^[A-Za-z0-9*][A-Za-z0-9._*-]{0,127}$`)
 
 func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*pb.PutAlertResponse, error) {
-	r, err := s.read(req)
+	r, err := s.newRecord(req)
 	if err != nil {
 		return nil, err
 	}
 	revision, count := task.NoRevision, 0
-	old, err := s.view(ctx, r.Name)
+	old, err := s.readRecord(ctx, r.Name)
 	switch {
 	case err == nil:
 		revision = old.Revision()
@@ -74,8 +74,8 @@ func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*
 	return &pb.PutAlertResponse{Alert: viewAlert(&r)}, nil
 }
 
-// read checks what a caller wants.
-func (s *alertService) read(req *pb.PutAlertRequest) (r alert.Record, err error) {
+// newRecord validates a request and converts it to an alert record.
+func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err error) {
 	r = alert.Record{Name: req.GetName(), Format: req.GetFormat(), URL: req.GetUrl(), ChangedAt: s.now().UTC().Truncate(time.Second)}
 	r.Queues, r.FailureRate, r.Age, r.DeadLetters = req.GetQueues(), req.FailureRate, req.AgeSeconds, req.DeadLetters
 	if r.Format == "" {
@@ -95,8 +95,8 @@ func (s *alertService) read(req *pb.PutAlertRequest) (r alert.Record, err error)
 		return r, fault.Invalid("a condition is required: failure_rate, age_seconds or dead_letters")
 	case r.FailureRate != nil && !(*r.FailureRate >= 0 && *r.FailureRate < 1):
 		return r, fault.Invalid("failure_rate is %g, want 0 to less than 1: 0.05 is 5 %%", *r.FailureRate)
-	case r.Age != nil && !(*r.Age >= leastAge && *r.Age <= maxLife.Seconds()):
-		return r, fault.Invalid("age_seconds is %g, want %g or more", *r.Age, leastAge)
+	case r.Age != nil && !(*r.Age >= minAlertAge && *r.Age <= maxTTL.Seconds()):
+		return r, fault.Invalid("age_seconds is %g, want %g or more", *r.Age, minAlertAge)
 	case r.URL != "":
 		if err := alert.CheckURL(r.URL); err != nil {
 			return r, fault.Invalid("url: %v", err)
@@ -107,7 +107,7 @@ func (s *alertService) read(req *pb.PutAlertRequest) (r alert.Record, err error)
 
 var errNoAlert = errors.New("no such alert")
 
-func (s *alertService) view(ctx context.Context, name string) (r alert.Record, err error) {
+func (s *alertService) readRecord(ctx context.Context, name string) (r alert.Record, err error) {
 	var d task.Document
 	var ok bool
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
@@ -163,18 +163,18 @@ func (s *alertService) ListAlerts(ctx context.Context, req *pb.ListAlertsRequest
 }
 
 func (s *alertService) DeleteAlert(ctx context.Context, req *pb.DeleteAlertRequest) (*pb.DeleteAlertResponse, error) {
-	if _, err := s.view(ctx, req.GetName()); err != nil {
+	if _, err := s.readRecord(ctx, req.GetName()); err != nil {
 		return nil, noAlert(err, req.GetName())
 	}
 	return &pb.DeleteAlertResponse{}, s.propose(ctx, &task.DeleteDocument{Space: task.SpaceAlert, Name: req.GetName()})
 }
 
-// TestAlert is passed on to the leader, as its messages come from there.
+// TestAlert sends a test notification. It runs on the leader, which also sends the real ones.
 func (s *alertService) TestAlert(ctx context.Context, req *pb.TestAlertRequest) (*pb.TestAlertResponse, error) {
 	if !s.node.Serving() {
 		return nil, node.NotLeader(s.node)
 	}
-	r, err := s.view(ctx, req.GetName())
+	r, err := s.readRecord(ctx, req.GetName())
 	if err != nil {
 		return nil, noAlert(err, req.GetName())
 	}

@@ -18,7 +18,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// hook is a webhook with what it got.
+// hook is a webhook server that records its notifications.
 type hook struct {
 	*httptest.Server
 	got    []map[string]any
@@ -42,7 +42,7 @@ func newHook(t *testing.T) *hook {
 	return h
 }
 
-// last is the status of the newest message, and how many there are.
+// last returns the status of the newest notification, and the number of notifications.
 func (h *hook) last() (string, int) {
 	if len(h.got) == 0 {
 		return "", 0
@@ -51,18 +51,18 @@ func (h *hook) last() (string, int) {
 	return status, len(h.got)
 }
 
-// TestAlert: a webhook gets one message when an alert begins to fire for a queue and one when all is over, whoever leads meanwhile, and one
-// that it didn't take again.
-func TestAlert(t *testing.T) {
+// TestAlertFiresAndResolves checks that a webhook gets one notification when an alert starts firing for a queue and one when it is
+// resolved, even across a leader change, and that a failed notification is resent.
+func TestAlertFiresAndResolves(t *testing.T) {
 	var ahead atomic.Int64
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alerts = now, time.Hour })
+	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
 	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
 	dead := uint64(0)
 	put := &pb.PutAlertRequest{Name: "dead", Queues: []string{"mail*"}, DeadLetters: &dead, Url: h.URL + "/secret"}
-	answer, err := alerts.PutAlert(m.ctx(), put)
-	if err != nil || answer.GetAlert().GetWebhook() != h.URL+"/…" {
-		t.Fatalf("%v, %v", answer, err)
+	response, err := alerts.PutAlert(m.ctx(), put)
+	if err != nil || response.GetAlert().GetWebhook() != h.URL+"/…" {
+		t.Fatalf("got %v, error %v", response, err)
 	}
 	leader := m.server.alerts
 	expect := func(step, want string, messages int) {
@@ -73,26 +73,26 @@ func TestAlert(t *testing.T) {
 		}
 	}
 	expect("nothing is wrong", "", 0)
-	m.bury("other", m.session("other"), "x")
+	m.deadLetter("other", m.session("other"), "x")
 	expect("another queue's dead letter", "", 0)
-	ids := m.bury("mail", m.session("mail"), "x")
+	ids := m.deadLetter("mail", m.session("mail"), "x")
 	expect("a dead letter", "firing", 1)
 	expect("the same", "firing", 1)
-	put.Url = "" // it keeps the one that it has
+	put.Url = "" // keep the current URL
 	if _, err := alerts.PutAlert(m.ctx(), put); err != nil {
 		t.Fatal(err)
 	}
 	expect("put again", "firing", 1)
-	leader = alert.New(m.node, now, slog.New(slog.DiscardHandler)) // as if another member led
+	leader = alert.New(m.node, now, slog.New(slog.DiscardHandler)) // simulate a new leader
 	expect("the next leader", "firing", 1)
 
 	h.broken.Store(true)
-	more := m.bury("mail2", m.session("mail2"), "x")
+	more := m.deadLetter("mail2", m.session("mail2"), "x")
 	expect("a second queue", "firing", 2)
 	expect("it waits before it tries again", "firing", 2)
 	list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
 	if err != nil || len(list.GetAlerts()) != 1 || !strings.Contains(list.GetAlerts()[0].GetProblem(), "500") || len(list.GetAlerts()[0].GetCauses()) != 2 {
-		t.Fatalf("%v, %v", list, err)
+		t.Fatalf("got %v, error %v", list, err)
 	}
 	h.broken.Store(false)
 	ahead.Add(int64(time.Minute))
@@ -116,21 +116,21 @@ func TestAlert(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); status.Code(err) != codes.NotFound {
-		t.Errorf("an alert that was deleted: %v", err)
+		t.Errorf("an alert that was deleted: %v, want NotFound", err)
 	}
 }
 
-// TestAlertConditions: old tasks and failing attempts count, the latter only when there are enough.
+// TestAlertConditions checks the age and failure rate conditions. The failure rate requires a minimum number of attempts.
 func TestAlertConditions(t *testing.T) {
 	var ahead atomic.Int64
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alerts = now, time.Hour })
+	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
 	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
 	age, rate := 60.0, 0.5
 	if _, err := alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", AgeSeconds: &age, FailureRate: &rate, Url: h.URL}); err != nil {
 		t.Fatal(err)
 	}
-	look := func(want int) {
+	poll := func(want int) {
 		t.Helper()
 		m.server.alerts.Look(t.Context())
 		if _, n := h.last(); n != want {
@@ -138,22 +138,22 @@ func TestAlertConditions(t *testing.T) {
 		}
 	}
 	m.enqueue(some(1, "old")...)
-	look(0)
+	poll(0)
 	ahead.Add(int64(2 * time.Minute))
-	look(1)
+	poll(1)
 	session := m.session("fails")
-	m.bury("fails", session, "1", "2", "3")
-	look(1)
-	m.bury("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
-	look(2)
+	m.deadLetter("fails", session, "1", "2", "3")
+	poll(1)
+	m.deadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
+	poll(2)
 	causes, _ := json.Marshal(h.got[1]["causes"])
 	if !strings.Contains(string(causes), `"failure_rate","queue":"fails"`) || !strings.Contains(string(causes), `"age_seconds","queue":"old"`) {
 		t.Errorf("it fires for %s", causes)
 	}
 }
 
-// TestBadAlerts: what is wrong is named, and the secret isn't.
-func TestBadAlerts(t *testing.T) {
+// TestInvalidAlertsAreRejected checks that errors name the invalid field and do not quote the URL's secret.
+func TestInvalidAlertsAreRejected(t *testing.T) {
 	m, h := start(t), newHook(t)
 	alerts := pb.NewAlertServiceClient(m.conn)
 	rate, age, dead := 5.0, 1.0, uint64(1)

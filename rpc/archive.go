@@ -22,7 +22,7 @@ type archiveNode interface {
 }
 
 const (
-	// defaultLogBytes and maxLogBytes bound the data of an answer of ReadLog, which an entry may exceed.
+	// defaultLogBytes and maxLogBytes limit the data in a ReadLog response. A single entry may exceed them.
 	defaultLogBytes = 2 << 20
 	maxLogBytes     = 3 << 20
 )
@@ -43,12 +43,12 @@ func (s *archiveService) ReadLog(ctx context.Context, req *pb.ReadLogRequest) (*
 	if bytes == 0 {
 		bytes = defaultLogBytes
 	}
-	// Whoever leads has executed all that was acknowledged.
+	// A linearizable read ensures that all acknowledged entries have been applied.
 	if err := s.node.Read(ctx, false, func(*raftfsm.View) error { return nil }); err != nil {
 		return nil, err
 	}
 	out := &pb.ReadLogResponse{AppliedIndex: s.node.Applied(), Version: s.version}
-	if err := s.continues(req, out.GetAppliedIndex()); err != nil {
+	if err := s.checkContinuity(req, out.GetAppliedIndex()); err != nil {
 		return nil, err
 	}
 	_, err := s.node.ReadLog(req.GetAfterIndex(), int(bytes), func(e raftfsm.LogEntry) error {
@@ -56,12 +56,12 @@ func (s *archiveService) ReadLog(ctx context.Context, req *pb.ReadLogRequest) (*
 		return nil
 	})
 	if errors.Is(err, raftfsm.ErrLogGap) {
-		return nil, gap(req.GetAfterIndex(), err)
+		return nil, logGapError(req.GetAfterIndex(), err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// Looked at behind the reading: the log of a state that was restored meanwhile is of its timeline.
+	// Read the timeline after the log, so that a restore during the read is detected.
 	st := s.node.Status()
 	out.ClusterId, out.NodeId, out.FeatureLevel, out.StateTime = st.ClusterID, st.NodeID, st.FeatureLevel, message.Timestamp(st.StateTime)
 	s.node.Machine(func(m *task.Machine) { out.Timeline = raftfsm.TimelineName(m) })
@@ -70,14 +70,14 @@ func (s *archiveService) ReadLog(ctx context.Context, req *pb.ReadLogRequest) (*
 		return nil, fault.New(codes.FailedPrecondition, "other_cluster", "this is cluster %s, not %s", out.GetClusterId(), req.GetClusterId())
 	case req.GetTimeline() != "" && req.GetTimeline() != out.GetTimeline():
 		return nil, fault.New(codes.FailedPrecondition, "other_timeline",
-			"the cluster was restored and is on timeline %s, not %s: "+
-				"create a full backup of the new timeline first", out.GetTimeline(), req.GetTimeline())
+			"the cluster was restored and is on timeline %s, not %s: create a full backup of the new timeline first",
+			out.GetTimeline(), req.GetTimeline())
 	}
 	return out, nil
 }
 
-// continues checks that the log goes on where the caller is.
-func (s *archiveService) continues(req *pb.ReadLogRequest, applied uint64) error {
+// checkContinuity verifies that the caller's last entry belongs to this cluster's log.
+func (s *archiveService) checkContinuity(req *pb.ReadLogRequest, applied uint64) error {
 	after := req.GetAfterIndex()
 	if after > applied {
 		return fault.New(codes.FailedPrecondition, "other_history",
@@ -87,7 +87,7 @@ func (s *archiveService) continues(req *pb.ReadLogRequest, applied uint64) error
 		return nil
 	}
 	term, err := s.node.LogTerm(after)
-	if errors.Is(err, raftfsm.ErrLogGap) { // whether the next one is there is what matters
+	if errors.Is(err, raftfsm.ErrLogGap) { // the entry may be compacted, as long as the next one exists
 		return nil
 	}
 	if err == nil && term != req.GetAfterTerm() {
@@ -97,24 +97,24 @@ func (s *archiveService) continues(req *pb.ReadLogRequest, applied uint64) error
 	return err
 }
 
-func gap(after uint64, err error) error {
+func logGapError(after uint64, err error) error {
 	return fault.New(codes.FailedPrecondition, "log_gap",
 		"%v: the log after entry %d has been compacted: create a full backup first, with 'rowlock backup save'", err, after)
 }
 
-// NoteArchived has the members keep the log from an entry on.
+// NoteArchived records how far the log has been archived, so that members keep the later entries.
 func (s *archiveService) NoteArchived(ctx context.Context, req *pb.NoteArchivedRequest) (*pb.NoteArchivedResponse, error) {
 	if i := req.GetIndex(); i == 0 || i > s.node.Applied() {
 		return nil, fault.Invalid("index: %d: want 1 to %d, the last applied entry", i, s.node.Applied())
 	}
 	_, err := node.Propose(ctx, s.node, &task.NoteArchived{Index: req.GetIndex()}, false)
-	if err != nil && !errors.Is(err, task.Invalid) { // another archive is further already
+	if err != nil && !errors.Is(err, task.Invalid) { // Invalid means that another archiver is already further ahead
 		return nil, err
 	}
 	return &pb.NoteArchivedResponse{}, nil
 }
 
-// archiveStatus is how the continuous archive does; nil: there is none.
+// archiveStatus returns the status of the log archive, or nil if none is configured.
 func archiveStatus(n node.Archivist) *pb.ArchiveStatus {
 	a, ok := n.Archive()
 	if !ok {

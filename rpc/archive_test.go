@@ -28,7 +28,7 @@ func TestReadLog(t *testing.T) {
 	}
 	one, err := c.ReadLog(m.ctx(), &pb.ReadLogRequest{AfterIndex: 1, AfterTerm: all.GetEntries()[0].GetTerm(), MaxBytes: 1, ClusterId: all.GetClusterId(), Timeline: all.GetTimeline()})
 	if err != nil || len(one.GetEntries()) == 0 || one.GetEntries()[0].GetIndex() != 2 {
-		t.Errorf("behind entry 1 comes %v: %v", one.GetEntries(), err)
+		t.Errorf("after entry 1: got %v, error %v; want entry 2 first", one.GetEntries(), err)
 	}
 	for name, x := range map[string]struct {
 		req  *pb.ReadLogRequest
@@ -59,10 +59,10 @@ func TestNoteArchived(t *testing.T) {
 	}
 	for _, index := range []uint64{0, 1 << 40} {
 		if _, err := c.NoteArchived(m.ctx(), &pb.NoteArchivedRequest{Index: index}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%d: %v", index, err)
+			t.Errorf("%d: %v, want InvalidArgument", index, err)
 		}
 	}
 	if a, _ := m.node.Archive(); a.Index != 2 {
-		t.Errorf("archived up to %d", a.Index)
+		t.Errorf("archived up to %d, want 2", a.Index)
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// auditPart is how many records are looked at under one lock.
-const auditPart = 1000
+// auditBatchSize is the number of records that are read under one lock.
+const auditBatchSize = 1000
 
-// ListAudit looks through the records until it has as many as it was asked for.
+// ListAudit scans the audit log until it has found a page of matching records.
 func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest) (*pb.ListAuditResponse, error) {
 	limit, err := pageLimit(req.GetLimit())
 	if err != nil {
@@ -24,9 +24,9 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 		var part []task.AuditRecord
 		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 			if req.After != nil {
-				part = v.Audit(at, auditPart)
+				part = v.Audit(at, auditBatchSize)
 			} else {
-				part = v.AuditBefore(at, auditPart)
+				part = v.AuditBefore(at, auditBatchSize)
 			}
 			first, before := v.AuditChain()
 			out.First, out.HashBeforeFirst = first, before[:]
@@ -46,7 +46,7 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 				return out, nil
 			}
 		}
-		if len(part) < auditPart {
+		if len(part) < auditBatchSize {
 			return out, nil
 		}
 	}

@@ -17,17 +17,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestAudit shows who did what, by whichever way, and that nothing is in it that isn't for everybody's eyes.
-func TestAudit(t *testing.T) {
+// TestAuditRecordsActions checks that the audit log records who did what, over gRPC, HTTP and forwarding, and that it contains no secrets.
+func TestAuditRecordsActions(t *testing.T) {
 	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
 	const secret = "s3cr3t-in-a-payload"
-	made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(bearing(lead.ctx(), root), &pb.CreateTokenRequest{Name: "ada", Grants: []*pb.Grant{{Role: "operator"}}})
+	made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(withToken(lead.ctx(), root), &pb.CreateTokenRequest{Name: "ada", Grants: []*pb.Grant{{Role: "operator"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ada := bearing(lead.ctx(), made.GetSecret())
+	ada := withToken(lead.ctx(), made.GetSecret())
 	enqueued, err := lead.tasks.Enqueue(ada, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing", Payload: []byte(`"` + secret + `"`), DelaySeconds: 3600}}})
 	if err != nil {
 		t.Fatal(err)
@@ -43,11 +43,11 @@ func TestAudit(t *testing.T) {
 	}
 	req.Header.Set("Authorization", "Bearer "+made.GetSecret())
 	req.Header.Set("Rowlock-Reason", "over HTTP")
-	answer, err := http.DefaultClient.Do(req)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatal(answer, err)
+	response, err := http.DefaultClient.Do(req)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatal(response, err)
 	}
-	answer.Body.Close()
+	response.Body.Close()
 	if _, err := lead.tasks.CancelTasks(ada, &pb.CancelTasksRequest{Ids: []string{id}}); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestAudit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = pb.NewOperationServiceClient(follower.conn).StartOperation(ada, &pb.StartOperationRequest{ // the same call again
+	_, err = pb.NewOperationServiceClient(follower.conn).StartOperation(ada, &pb.StartOperationRequest{ // a retry
 		Action: pb.Operation_delete, Selection: &pb.Selection{Queue: "billing", Where: `payload == "` + secret + `"`}, RequestId: "once",
 	})
 	if err != nil {
@@ -66,7 +66,7 @@ func TestAudit(t *testing.T) {
 	if _, err := lead.queues.PurgeQueue(ada, &pb.PurgeQueueRequest{Name: "none"}); err == nil {
 		t.Fatal("a queue that isn't there was purged")
 	}
-	backup, err := pb.NewBackupServiceClient(follower.conn).SaveBackup(bearing(follower.ctx(), root), &pb.SaveBackupRequest{})
+	backup, err := pb.NewBackupServiceClient(follower.conn).SaveBackup(withToken(follower.ctx(), root), &pb.SaveBackupRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestAudit(t *testing.T) {
 	}
 	var got []string
 	lead.until("all of it is recorded", func() bool {
-		list, err := pb.NewAccessServiceClient(follower.conn).ListAudit(bearing(lead.ctx(), root), &pb.ListAuditRequest{After: new(uint64)})
+		list, err := pb.NewAccessServiceClient(follower.conn).ListAudit(withToken(lead.ctx(), root), &pb.ListAuditRequest{After: new(uint64)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestAudit(t *testing.T) {
 				t.Errorf("%s came from %q", r.GetAction(), r.GetFrom())
 			}
 			if text := r.String(); strings.Contains(text, secret) || strings.Contains(text, strings.TrimPrefix(made.GetSecret(), "rowlock_")[11:]) {
-				t.Errorf("the audit tells a secret: %s", text)
+				t.Errorf("the audit log contains a secret: %s", text)
 			}
 		}
 		return len(got) >= 7
@@ -107,14 +107,15 @@ func TestAudit(t *testing.T) {
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	list, err := pb.NewAccessServiceClient(lead.conn).ListAudit(bearing(lead.ctx(), root), &pb.ListAuditRequest{Action: "PURGE", Target: "none", Limit: 1})
+	list, err := pb.NewAccessServiceClient(lead.conn).ListAudit(withToken(lead.ctx(), root), &pb.ListAuditRequest{Action: "PURGE", Target: "none", Limit: 1})
 	if err != nil || len(list.GetRecords()) != 1 || list.GetRecords()[0].GetWho() != "ada" {
 		t.Errorf("who purged the queue: %v, %v", list, err)
 	}
 }
 
-// TestAuditOfNothingDone is about calls of which nothing comes to be proposed: their record stands alone, and the leader goes on.
-func TestAuditOfNothingDone(t *testing.T) {
+// TestAuditOfRequestWithoutCommands checks that a request that proposes no command still gets an audit record, and that the leader keeps
+// running.
+func TestAuditOfRequestWithoutCommands(t *testing.T) {
 	m := start(t, withSupportedLevel(task.LevelCorrected))
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 	const none = "000000000000Z"

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// maxBackups bounds the backups that a member sends at a time: each is a copy of the state on its disk.
+	// maxBackups limits a member's concurrent backups, because each keeps a copy of the state file on its disk.
 	maxBackups = 2
-	// backupChunk is how many bytes of the state file a message has.
+	// backupChunk is the number of bytes of the state file in one message.
 	backupChunk = 256 << 10
-	// verdictTimeout is how long the members get to agree on the state, once it is sent.
+	// verdictTimeout is how long the members have to agree on the state hash.
 	verdictTimeout = 30 * time.Second
-	// backupTimeout is how long a client may take for one chunk before its copy is given up.
+	// backupTimeout is how long a client may take to receive one chunk before the backup is aborted.
 	backupTimeout = 2 * time.Minute
 )
 
@@ -34,18 +34,18 @@ type backupService struct {
 	pb.UnimplementedBackupServiceServer
 	node    node.Copier
 	version string
-	places  chan struct{}   // one for each backup that is being sent
-	stopped context.Context // ends when the server stops
+	slots   chan struct{}   // a semaphore for backups in progress
+	stopped context.Context // cancelled when the server stops
 	stop    context.CancelFunc
 }
 
 func newBackupService(n node.Copier, version string) *backupService {
-	s := &backupService{node: n, version: version, places: make(chan struct{}, maxBackups)}
+	s := &backupService{node: n, version: version, slots: make(chan struct{}, maxBackups)}
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	return s
 }
 
-// Faults of a backup.
+// Errors that end a backup.
 var (
 	errManyBackups = fault.New(codes.ResourceExhausted, "too_many_backups",
 		"too many concurrent backups (limit %d per member): retry when one has finished, or use another member", maxBackups)
@@ -55,8 +55,8 @@ var (
 // SaveBackup streams this member's state.
 func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupService_SaveBackupServer) error {
 	select {
-	case s.places <- struct{}{}:
-		defer func() { <-s.places }()
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
 	default:
 		return errManyBackups
 	}
@@ -73,7 +73,7 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 	if err := out.Send(ctx, &pb.SaveBackupResponse{Part: &pb.SaveBackupResponse_Header{Header: s.header(b)}}); err != nil {
 		return err
 	}
-	// The members compare while the bytes are on their way.
+	// The members compare their state hashes while the copy is sent.
 	verdict := make(chan *pb.BackupVerdict, 1)
 	go func() { verdict <- s.verdict(ctx, b) }()
 	if err := sendImage(ctx, out, b); err != nil {
@@ -96,10 +96,10 @@ func (s *backupService) header(b *raftfsm.Backup) *pb.BackupHeader {
 	}
 }
 
-// sendImage sends all of the copy.
+// sendImage streams the copy of the state file in chunks.
 func sendImage(ctx context.Context, out *sender.Sender[*pb.SaveBackupResponse], from io.Reader) error {
 	for {
-		chunk := make([]byte, backupChunk) // gRPC keeps it until it is sent
+		chunk := make([]byte, backupChunk) // not reusable, because gRPC keeps it until it is sent
 		n, err := io.ReadFull(from, chunk)
 		if n > 0 {
 			if err := out.Send(ctx, &pb.SaveBackupResponse{Part: &pb.SaveBackupResponse_Data{Data: chunk[:n]}}); err != nil {
@@ -115,7 +115,7 @@ func sendImage(ctx context.Context, out *sender.Sender[*pb.SaveBackupResponse], 
 	}
 }
 
-// verdict waits for the members to agree on the state.
+// verdict waits for the members to agree on the state hash.
 func (s *backupService) verdict(ctx context.Context, b *raftfsm.Backup) *pb.BackupVerdict {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()

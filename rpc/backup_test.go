@@ -22,7 +22,7 @@ import (
 
 func (m *member) backups() pb.BackupServiceClient { return pb.NewBackupServiceClient(m.conn) }
 
-// saved is what a stream of a backup had.
+// saved holds the contents of a backup stream.
 type saved struct {
 	header  *pb.BackupHeader
 	path    string
@@ -43,25 +43,25 @@ func (m *member) save() saved {
 	}
 	defer f.Close()
 	for {
-		answer, err := stream.Recv()
+		response, err := stream.Recv()
 		switch {
 		case errors.Is(err, io.EOF):
 			return out
 		case err != nil:
 			m.t.Fatal(err)
-		case answer.GetHeader() != nil:
-			out.header = answer.GetHeader()
-		case answer.GetVerdict() != nil:
-			out.verdict = answer.GetVerdict()
+		case response.GetHeader() != nil:
+			out.header = response.GetHeader()
+		case response.GetVerdict() != nil:
+			out.verdict = response.GetVerdict()
 		default:
-			if _, err := f.Write(answer.GetData()); err != nil {
+			if _, err := f.Write(response.GetData()); err != nil {
 				m.t.Fatal(err)
 			}
 		}
 	}
 }
 
-// TestSaveBackup asks both members of a group: each sends its own state, which both agree on.
+// TestSaveBackup takes a backup from each of two members. Each sends its own state, and both agree on its hash.
 func TestSaveBackup(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 2)
@@ -88,12 +88,13 @@ func TestSaveBackup(t *testing.T) {
 	}
 }
 
-// TestManyBackups: a member sends only so many at a time, and a client that goes away leaves its place and no file.
-func TestManyBackups(t *testing.T) {
+// TestConcurrentBackupsAreLimited checks the limit on a member's concurrent backups, and that a disconnected client frees its slot and
+// leaves no file.
+func TestConcurrentBackupsAreLimited(t *testing.T) {
 	t.Parallel()
 	var dir string
 	m := start(t, func(n *raftfsm.Config, _ *Config) { dir = n.DataDir })
-	payload := make([]byte, 0, 200<<10) // that don't compress, and are more than the flow control window together
+	payload := make([]byte, 0, 200<<10) // incompressible; together they exceed the flow control window
 	for i := 0; len(payload) < 200<<10; i++ {
 		payload = fmt.Appendf(payload, "%08x", crc32.ChecksumIEEE([]byte{byte(i), byte(i >> 8)}))
 	}
@@ -108,7 +109,7 @@ func TestManyBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 		if first, err := stream.Recv(); err != nil || first.GetHeader().GetSize() < 2*members.Window {
-			t.Fatalf("%v, %v", first, err)
+			t.Fatalf("got %v, error %v", first, err)
 		}
 	}
 	refused := func() error {
@@ -124,11 +125,11 @@ func TestManyBackups(t *testing.T) {
 		t.Errorf("one too many: %v", err)
 	}
 	cancel()
-	m.until("the places are free again", func() bool { return len(m.server.backups.places) == 0 })
+	m.until("the places are free again", func() bool { return len(m.server.backups.slots) == 0 })
 	if got := m.save(); !got.verdict.GetAgreed() {
 		t.Errorf("verdict %v", got.verdict)
 	}
-	m.until("nothing is left behind", func() bool {
+	m.until("no temporary files remain", func() bool {
 		left, err := os.ReadDir(filepath.Join(dir, "incoming"))
 		if err != nil {
 			t.Fatal(err)

@@ -91,23 +91,22 @@ func newCallback(limits message.Limits, out *task.NewTask, t *pb.NewTask) error 
 	return limits.NewTask(out, t)
 }
 
-// idleTimeout checks how long a batch may be left open; 0: as long as the machine says.
+// idleTimeout validates a batch's idle timeout. Zero selects the state machine's default.
 func idleTimeout(given float64) (task.Duration, error) {
 	idle, err := message.Microseconds("", "idle_timeout_seconds", given)
 	if err != nil {
 		return 0, err
 	}
 	if least := task.Duration(1e6); idle != 0 && (idle < least || idle > task.MaxBatchIdle) {
-		return 0, fault.Invalid("idle_timeout_seconds must be 1 to %.0f (366 days), "+
-			"or omitted for 7 days, but is %v", message.Seconds(task.MaxBatchIdle), given)
+		return 0, fault.Invalid("idle_timeout_seconds must be 1 to %.0f (366 days), or omitted for 7 days, but is %v",
+			message.Seconds(task.MaxBatchIdle), given)
 	}
 	return idle, nil
 }
 
 const (
 	maxCallbackPayload = 16 << 10
-	// maxCallbackSize is how many bytes the callbacks of a batch may have together, as SizeOf measures them: it leaves room for
-	// their framing.
+	// maxCallbackSize limits the total size of a batch's callbacks, as measured by SizeOf. It leaves space for their framing.
 	maxCallbackSize = task.MaxBatchCallbackBytes - 4<<10
 )
 
@@ -170,8 +169,8 @@ func (s *batchService) CancelBatch(ctx context.Context, req *pb.CancelBatchReque
 	return &pb.CancelBatchResponse{Batch: b, Tasks: item.Other}, err
 }
 
-// propose replicates a command whose result is one item. A request_id that was used for another batch, or another call, is
-// found by the answer on record.
+// propose replicates a command whose result has one item. If the recorded result does not match, the request ID was already used for
+// another batch or method, and propose returns ErrMixedUp.
 func (s *batchService) propose(ctx context.Context, id task.ID, requestID string, c task.Command) (task.Item, error) {
 	if err := message.CheckRequestID(requestID); err != nil {
 		return task.Item{}, err
@@ -204,7 +203,7 @@ func (s *batchService) read(ctx context.Context, id task.ID, stale bool) (out *p
 	return out, err
 }
 
-// viewBatch is a batch as the API shows it.
+// viewBatch converts a batch to its API message.
 func viewBatch(b *task.Batch) *pb.Batch {
 	out := &pb.Batch{
 		Id: b.ID.String(), Name: b.Name, State: pb.Batch_open, Total: b.Counts.Total(), Waiting: b.Counts.Waiting,
@@ -228,7 +227,8 @@ func viewBatch(b *task.Batch) *pb.Batch {
 	return out
 }
 
-// viewCallback is a callback as the API shows it; nil where the batch has none. One that is due is still waiting.
+// viewCallback converts a callback to its API message, or returns nil if the batch has no such callback. A callback that is due is reported
+// as waiting.
 func viewCallback(c *task.BatchCallback) *pb.BatchCallback {
 	if c.State == task.CallbackNone {
 		return nil
@@ -245,11 +245,11 @@ func viewCallback(c *task.BatchCallback) *pb.BatchCallback {
 		out.State = pb.BatchCallback_enqueued
 	case c.State == task.CallbackDone:
 		out.State = pb.BatchCallback_refused
-	case c.Code != task.OK: // also while it is due again
+	case c.Code != task.OK: // includes a rejected callback that is due again
 		out.State = pb.BatchCallback_retrying
 	}
 	if code := c.Code; code != task.OK {
-		if code == task.Existing { // the key's holder isn't the batch's
+		if code == task.Existing { // the task that holds the unique key is not this batch's callback
 			code = task.UniqueTaken
 		}
 		out.Error = fault.Part(&fault.Task{ID: c.ID, Code: code})

@@ -12,7 +12,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-const nobody = "0ZZZZZZZZZZZZ"
+const missingID = "0ZZZZZZZZZZZZ"
 
 func (m *member) createBatch(req *pb.CreateBatchRequest) *pb.Batch {
 	m.t.Helper()
@@ -32,8 +32,8 @@ func (m *member) batch(id string) *pb.Batch {
 	return out.GetBatch()
 }
 
-// TestBatch follows a batch through the API: its counts, its callbacks, and what its tasks and their workers see of it.
-func TestBatch(t *testing.T) {
+// TestBatchLifecycle follows a batch through the API, and checks its counts, its callbacks, and the batch fields of its tasks and leases.
+func TestBatchLifecycle(t *testing.T) {
 	m := start(t)
 	b := m.createBatch(&pb.CreateBatchRequest{
 		Name:      "nightly",
@@ -63,7 +63,7 @@ func TestBatch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // closing again is fine
+	for range 2 { // closing is idempotent
 		out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
 		if err != nil {
 			t.Fatal(err)
@@ -86,7 +86,8 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// TestCancelBatch: what waits and runs ends, the worker is told, and on_success doesn't come. What can't be enqueued says why.
+// TestCancelBatch checks that cancelling a batch cancels its tasks and suppresses on_success, and that a rejected callback reports the
+// reason.
 func TestCancelBatch(t *testing.T) {
 	m := start(t)
 	if _, err := m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "shut"}); err != nil {
@@ -99,16 +100,16 @@ func TestCancelBatch(t *testing.T) {
 	}
 	m.enqueue(tasks...)
 	req := &pb.CancelBatchRequest{Id: b.GetId(), RequestId: "stop it"}
-	for range 2 { // the second one gets the answer of the first
+	for range 2 { // the retry gets the recorded response
 		out, err := m.batches.CancelBatch(m.ctx(), req)
 		if err != nil || out.GetTasks() != 50 || !out.GetBatch().GetCancelRequested() {
-			t.Errorf("%v, %v", out, err)
+			t.Errorf("got %v, error %v", out, err)
 		}
 	}
 	m.until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
 	b = m.batch(b.GetId())
 	if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting {
-		t.Errorf("%v", b)
+		t.Errorf("got %v", b)
 	}
 	if c := b.GetOnComplete(); c.GetState() != pb.BatchCallback_retrying || c.GetError().GetReason() != "draining" || c.GetTaskId() != "" {
 		t.Errorf("a callback for a queue that is drained: %v", c)
@@ -137,11 +138,11 @@ func TestListBatches(t *testing.T) {
 		}
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%v, not %v", got, want)
+		t.Errorf("%v, want %v", got, want)
 	}
 }
 
-func TestBadBatches(t *testing.T) {
+func TestInvalidBatchRequestsAreRejected(t *testing.T) {
 	m := start(t)
 	ops := func() *pb.NewTask { return &pb.NewTask{Queue: "ops"} }
 	full := func() *pb.NewTask {
@@ -152,7 +153,7 @@ func TestBadBatches(t *testing.T) {
 		return &pb.NewTask{Queue: "ops", Payload: make([]byte, maxCallbackPayload), Labels: labels}
 	}
 	inBatch, depends, large := ops(), ops(), ops()
-	inBatch.BatchId, depends.DependsOn, large.Payload = nobody, []string{nobody}, make([]byte, maxCallbackPayload+1)
+	inBatch.BatchId, depends.DependsOn, large.Payload = missingID, []string{missingID}, make([]byte, maxCallbackPayload+1)
 	for want, req := range map[string]*pb.CreateBatchRequest{
 		"on_success.queue is required: the queue's name":   {OnSuccess: &pb.NewTask{Kind: "x"}},
 		"on_death.queue \"-\" is not a valid queue name":   {OnDeath: &pb.NewTask{Queue: "-"}},
@@ -168,17 +169,17 @@ func TestBadBatches(t *testing.T) {
 	} {
 		_, err := m.batches.CreateBatch(m.ctx(), req)
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("refused with %v, not %q", err, want)
+			t.Errorf("refused with %v, want %q", err, want)
 		}
 	}
 	if out, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{}); err != nil || len(out.GetBatches()) != 0 {
 		t.Errorf("a refused call made %v, %v", out, err)
 	}
 	for _, callback := range []*pb.NewTask{
-		{Queue: "q", Dependencies: []*pb.Dependency{{TaskId: nobody}}}, {Queue: "q", OnParentFailure: pb.ParentFailure_cancel},
+		{Queue: "q", Dependencies: []*pb.Dependency{{TaskId: missingID}}}, {Queue: "q", OnParentFailure: pb.ParentFailure_cancel},
 	} {
 		if _, err := m.batches.CreateBatch(m.ctx(), &pb.CreateBatchRequest{OnDeath: callback}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("a callback that waits for other tasks: %v", err)
+			t.Errorf("a callback that waits for other tasks: %v, want InvalidArgument", err)
 		}
 	}
 	closed := m.createBatch(&pb.CreateBatchRequest{}).GetId()
@@ -186,28 +187,34 @@ func TestBadBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{
-		{Queue: "q", BatchId: closed}, {Queue: "q", BatchId: nobody}, {Queue: "q"},
+		{Queue: "q", BatchId: closed}, {Queue: "q", BatchId: missingID}, {Queue: "q"},
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []string{"batch_closed", "no_such_batch", ""} {
 		if got := out.GetResults()[i].GetError(); got.GetReason() != want || want != "" && !strings.HasPrefix(got.GetMessage(), "batch_id: ") {
-			t.Errorf("task %d is refused with %v, not %s", i, got, want)
+			t.Errorf("task %d is refused with %v, want %s", i, got, want)
 		}
 	}
 	if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", BatchId: "x"}}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an ID that is none: %v", err)
+		t.Errorf("an ID that is none: %v, want InvalidArgument", err)
 	}
 	other := m.createBatch(&pb.CreateBatchRequest{}).GetId()
 	for what, c := range map[string]struct {
 		call func() error
 		code codes.Code
 	}{
-		"get unknown":    {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: nobody}); return err }, codes.NotFound},
+		"get unknown":    {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: missingID}); return err }, codes.NotFound},
 		"get without ID": {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{}); return err }, codes.InvalidArgument},
-		"close unknown":  {func() error { _, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: nobody}); return err }, codes.NotFound},
-		"cancel unknown": {func() error { _, err := m.batches.CancelBatch(m.ctx(), &pb.CancelBatchRequest{Id: nobody}); return err }, codes.NotFound},
+		"close unknown": {func() error {
+			_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: missingID})
+			return err
+		}, codes.NotFound},
+		"cancel unknown": {func() error {
+			_, err := m.batches.CancelBatch(m.ctx(), &pb.CancelBatchRequest{Id: missingID})
+			return err
+		}, codes.NotFound},
 		"used request ID": {func() error {
 			_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: other, RequestId: "used"})
 			return err
@@ -227,8 +234,9 @@ func TestBadBatches(t *testing.T) {
 	}
 }
 
-// TestCallbackIsTriedAgain: a callback whose queue is full, or whose unique key is taken, says so, and is enqueued when there is room.
-func TestCallbackIsTriedAgain(t *testing.T) {
+// TestRejectedCallbackIsRetried checks that a callback whose queue is full, or whose unique key is taken, reports the reason and is
+// enqueued once it can be.
+func TestRejectedCallbackIsRetried(t *testing.T) {
 	t.Parallel()
 	m := start(t)
 	m.set("ops", &pb.QueueSettings{MaxTasks: 1})
@@ -270,7 +278,7 @@ func TestCallbackIsTriedAgain(t *testing.T) {
 	}
 }
 
-// keptBatch is a batch that nobody closes, with a task that came before the batch could expire: on a slow machine not the first one is.
+// keptBatch returns an open batch with one waiting task. On a slow machine the batch can expire before the task is added, so it retries.
 func (m *member) keptBatch() *pb.Batch {
 	m.t.Helper()
 	var b *pb.Batch
@@ -285,7 +293,7 @@ func (m *member) keptBatch() *pb.Batch {
 	return b
 }
 
-// TestBatchExpires: what nobody closes is closed by itself, and calls back, though not as a success.
+// TestBatchExpires checks that an idle batch closes by itself, and enqueues on_complete but not on_success.
 func TestBatchExpires(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -311,7 +319,7 @@ func TestBatchExpires(t *testing.T) {
 	}
 }
 
-// counted is the value of a counter without labels.
+// counted returns the value of a counter without labels.
 func (m *member) counted(name string) float64 {
 	m.t.Helper()
 	families, err := m.registry.Gather()
@@ -327,7 +335,7 @@ func (m *member) counted(name string) float64 {
 	return 0
 }
 
-// TestBatchMetrics: callbacks that were refused are counted each time, and batches that expired.
+// TestBatchMetrics checks that each rejection of a callback and each expired batch is counted.
 func TestBatchMetrics(t *testing.T) {
 	t.Parallel()
 	m := start(t)

@@ -31,12 +31,12 @@ type clusterService struct {
 	pb.UnimplementedClusterServiceServer
 	node    clusterNode
 	version string
-	api     string // where clients reach this member
-	http    string // where its metrics are
+	api     string // this member's advertised API address
+	http    string // its advertised HTTP address
 	now     func() time.Time
 }
 
-// GetStatus tells how this member sees the cluster. It answers without a leader too.
+// GetStatus returns this member's view of the cluster. It does not need a leader.
 func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	st := s.node.Status()
 	out := &pb.GetStatusResponse{
@@ -75,7 +75,7 @@ func viewMember(m raftfsm.Member) *pb.Member {
 	return &pb.Member{Id: m.NodeID, Address: m.Address, Role: role, Leader: m.Leader, ServerId: m.ServerID}
 }
 
-// ListMembers tells how all members do, by their names.
+// ListMembers returns the state of every member, sorted by node ID.
 func (s *clusterService) ListMembers(context.Context, *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
 	list, err := s.node.Members()
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *clusterService) ListMembers(context.Context, *pb.ListMembersRequest) (*
 	return out, nil
 }
 
-// JoinCluster takes a server into the cluster.
+// JoinCluster adds a server to the cluster.
 func (s *clusterService) JoinCluster(ctx context.Context, req *pb.JoinClusterRequest) (*pb.JoinClusterResponse, error) {
 	m := req.GetMember()
 	switch own := s.node.Status().ClusterID; {
@@ -117,7 +117,7 @@ func (s *clusterService) JoinCluster(ctx context.Context, req *pb.JoinClusterReq
 	return &pb.JoinClusterResponse{Member: m}, nil
 }
 
-// RemoveMember takes a member out of the cluster.
+// RemoveMember removes a member from the cluster.
 func (s *clusterService) RemoveMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
 	return &pb.RemoveMemberResponse{}, s.change(req, func() error { return s.node.Remove(ctx, req.GetId()) })
 }
@@ -140,12 +140,12 @@ func (s *clusterService) TransferLeadership(ctx context.Context, req *pb.Transfe
 	return &pb.TransferLeadershipResponse{LeaderId: s.newLeader(ctx)}, nil
 }
 
-// newLeader waits a while until this member has heard of the one that leads now; empty: it hasn't.
+// newLeader waits briefly for this member to learn the new leader, and returns its node ID. It returns "" on timeout.
 func (s *clusterService) newLeader(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, members.LeaderPatience)
 	defer cancel()
-	look := time.NewTicker(members.LeaderPoll)
-	defer look.Stop()
+	ticker := time.NewTicker(members.LeaderPoll)
+	defer ticker.Stop()
 	for {
 		for _, m := range s.node.Status().Members {
 			if m.Leader {
@@ -153,14 +153,14 @@ func (s *clusterService) newLeader(ctx context.Context) string {
 			}
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return ""
 		}
 	}
 }
 
-// change makes a change that names a member.
+// change checks that the request names a member, and then calls fn.
 func (s *clusterService) change(req interface{ GetId() string }, fn func() error) error {
 	if req.GetId() == "" {
 		return fault.Invalid("id is required: the node ID of a member")
@@ -168,7 +168,7 @@ func (s *clusterService) change(req interface{ GetId() string }, fn func() error
 	return fn()
 }
 
-// ResumeCluster ends a suspension.
+// ResumeCluster resumes a suspended cluster.
 func (s *clusterService) ResumeCluster(ctx context.Context, _ *pb.ResumeClusterRequest) (*pb.ResumeClusterResponse, error) {
 	r, err := node.Propose(ctx, s.node, &task.ResumeCluster{}, true)
 	if err != nil {

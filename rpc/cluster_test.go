@@ -12,6 +12,6 @@ func TestStatusOfMember(t *testing.T) {
 	out, err := m.cluster.GetStatus(m.ctx(), &pb.GetStatusRequest{})
 	if err != nil || out.GetNodeId() != "n1" || out.GetRole() != "leader" || out.GetLeaderId() != "n1" || out.GetVersion() != "test" ||
 		out.GetLiveTasks() != 2 || len(out.GetMembers()) != 1 || out.GetMembers()[0].GetRole() != "voter" || !out.GetMembers()[0].GetLeader() {
-		t.Errorf("%v, %v", out, err)
+		t.Errorf("got %v, error %v", out, err)
 	}
 }

@@ -22,60 +22,62 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Config is all that a Server needs to know. Zero fields take the defaults of their comments.
+// Config configures a Server. Zero fields take the documented defaults.
 type Config struct {
-	// Node is the member that answers. Required.
+	// Node is the member whose API is served. It is required.
 	Node node.Node
-	// APIAddr is host:port to listen on for gRPC; port 0 picks one. Default 127.0.0.1:7300.
+	// APIAddr is the host:port to listen on for gRPC. Port 0 picks a free port. The default is 127.0.0.1:7300.
 	APIAddr string
-	// HTTPAddr is the same for HTTP: the JSON gateway, metrics and probes. Default 127.0.0.1:7302.
+	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is 127.0.0.1:7302.
 	HTTPAddr string
-	// Version is what GetStatus tells.
+	// Version is the version that GetStatus reports.
 	Version string
 	// Logger is required.
 	Logger *slog.Logger
-	// Registerer takes the API's metrics; nil: none. Gatherer is what /metrics shows; nil: there is no /metrics.
+	// Registerer registers the API's metrics, and Gatherer supplies /metrics. Either may be nil, which disables it.
 	Registerer prometheus.Registerer
 	Gatherer   prometheus.Gatherer
-	// MetricQueues is how many queues have a label of their own in the metrics, the busiest; the others share one. Default 100.
+	// MetricQueues is the number of queues that get their own metric label. The busiest are chosen, and the rest share one label. The
+	// default is 100.
 	MetricQueues int
-	// Limits bound what one call may carry.
+	// Limits are the size limits of a request.
 	Limits message.Limits
 	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of the Go memory limit, from 16 to 512 MiB.
 	RequestMemory int64
 	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts in the Host and Origin headers.
 	// "*" turns the check off. If HTTPAddr is not a loopback address, the headers are checked only if this is set.
 	AllowedHosts []string
-	// Dashboard serves the page at / and its files below /dashboard/; nil: there is none.
+	// Dashboard serves the page at / and its files under /dashboard/. It may be nil.
 	Dashboard http.Handler
-	// ActivityFile is the path at which the activity history is stored; empty: it is kept in memory only.
+	// ActivityFile is the path of the activity history. If it is empty, the history is kept only in memory.
 	ActivityFile string
-	// Pprof serves /debug/pprof/ too.
+	// Pprof enables /debug/pprof/.
 	Pprof bool
-	// StopTimeout is how long calls in progress may take to end when the server stops. Default 5 s.
+	// StopTimeout is how long requests in progress have to finish when the server stops. The default is 5 s.
 	StopTimeout time.Duration
-	// MaxLag is the number of log entries by which a member that is ready may lag. Default 10,000.
+	// MaxLag is the number of log entries by which a member may lag and still be ready. The default is 10,000.
 	MaxLag uint64
-	// AdvertiseHost is the host under which clients and other members reach this one; empty: the one of APIAddr.
+	// AdvertiseHost is the host at which clients and other members reach this member. The default is the host of APIAddr.
 	AdvertiseHost string
-	// Security is how clients and this member know each other; nil: nothing is encrypted.
+	// Security configures TLS between clients and this member. If it is nil, TLS is disabled.
 	Security *cert.Security
-	// Bootstrap are this server's own tokens. With any, callers need a token: one of these, or one that the state knows.
+	// Bootstrap holds this server's bootstrap tokens. If there are any, callers need a bootstrap token or an access token.
 	Bootstrap access.Bootstrap
-	// Anonymous serves callers without a token as well, while a cluster that runs turns tokens on.
+	// Anonymous also admits callers without a token, so that a running cluster can enable tokens gradually.
 	Anonymous bool
-	// Surroundings tells what GetSecurity is to say of this server's ports, files and copies, which the API doesn't know; nil: nothing.
+	// Surroundings returns the parts of the GetSecurity response that the API does not know: the server's ports, files and backups. It may
+	// be nil.
 	Surroundings func() *pb.GetSecurityResponse
-	// Issuers issue tokens that are good here too.
+	// Issuers are the OIDC issuers whose tokens are also accepted.
 	Issuers access.Issuers
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
-	room room // tests make it tiny
-	// alerts is how often the leader looks whether an alert fires. Only tests have another.
-	alerts time.Duration
-	// patience is how often the usual time calls wait for somebody to lead. Default 1. Tests of what must not fail have more.
-	patience int
+	concurrency concurrencyLimits // lowered by tests
+	// alertInterval is how often the leader evaluates alerts. Only tests change it.
+	alertInterval time.Duration
+	// timeoutScale multiplies the time that requests wait for a leader. The default is 1. Tests raise it to tolerate slow elections.
+	timeoutScale int
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -100,14 +102,14 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.patience == 0 {
-		c.patience = 1
+	if c.timeoutScale == 0 {
+		c.timeoutScale = 1
 	}
-	if c.alerts == 0 {
-		c.alerts = alert.LookEvery
+	if c.alertInterval == 0 {
+		c.alertInterval = alert.LookEvery
 	}
-	if c.room == (room{}) {
-		c.room = standardRoom()
+	if c.concurrency == (concurrencyLimits{}) {
+		c.concurrency = defaultConcurrencyLimits()
 	}
 	c.Limits = c.Limits.WithDefaults()
 	return c, c.validate()
@@ -140,23 +142,23 @@ func CheckAllowedHosts(hosts []string) error {
 	return err
 }
 
-// room is how many calls there may be at a time.
-type room struct {
-	streams int // of one connection, all in all
-	long    int // of one connection, long ones
-	waiting int // calls of WaitTask that wait at a member, and again so many of Lease
-	conns   int // connections of clients, to each port; 0: any number
-	http    int // long ones over HTTP, each of which takes a connection and so a file of the process
-	lane    int // long calls that share a connection on which they are passed on
+// concurrencyLimits limits concurrent requests and connections.
+type concurrencyLimits struct {
+	streams int // all requests, per connection
+	long    int // long requests, per connection
+	waiting int // waiting WaitTask requests per member, and separately waiting Lease requests
+	conns   int // client connections per port; 0 means no limit
+	http    int // long HTTP requests, each of which uses a connection and thus a file descriptor
+	perLane int // forwarded long requests that share a connection
 }
 
-func standardRoom() room {
-	r := room{streams: 16_384, long: 10_000, waiting: 10_000, conns: 50_000, http: 20_000, lane: members.LongLane}
+func defaultConcurrencyLimits() concurrencyLimits {
+	r := concurrencyLimits{streams: 16_384, long: 10_000, waiting: 10_000, conns: 50_000, http: 20_000, perLane: members.LongLane}
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil && files.Cur/2 < uint64(r.http) {
 		r.http = int(files.Cur / 2)
 	}
-	if files.Cur > 0 && files.Cur/3 < uint64(r.conns) { // a third stays for the log, the state and the other members
+	if files.Cur > 0 && files.Cur/3 < uint64(r.conns) { // leave a third for the log, the state and the other members
 		r.conns = int(files.Cur / 3)
 	}
 	return r

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 )
 
-// boundedListener turns connections away beyond a number, so that whoever opens them by the thousand leaves files for the log and the state.
-// It closes them instead of letting them wait: others' calls wait behind them otherwise.
+// boundedListener limits open connections, so that clients cannot use up the file descriptors that the log and the state file need. It
+// closes excess connections immediately. If it left them in the accept queue, other clients would wait behind them.
 type boundedListener struct {
 	net.Listener
-	most    int64
+	limit   int64
 	open    atomic.Int64
 	refused atomic.Uint64
 }
@@ -21,16 +21,16 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.open.Add(1) <= l.most {
+		if l.open.Add(1) <= l.limit {
 			return &countedConn{Conn: conn, done: sync.OnceFunc(func() { l.open.Add(-1) })}, nil
 		}
 		l.open.Add(-1)
 		l.refused.Add(1)
-		_ = conn.Close() // nothing was said on it
+		_ = conn.Close() // no data was exchanged
 	}
 }
 
-// countedConn gives its place back when it is closed.
+// countedConn decrements its listener's count when it is closed.
 type countedConn struct {
 	net.Conn
 	done func()

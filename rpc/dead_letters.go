@@ -13,10 +13,10 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// maxGroups bounds the groups of one call.
+// maxGroups limits the groups that one request tracks.
 const maxGroups = 10_000
 
-// ListDeadLetterGroups goes through all dead letters.
+// ListDeadLetterGroups scans the dead letters, and groups them by queue, kind and error fingerprint.
 func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.ListDeadLetterGroupsRequest) (*pb.ListDeadLetterGroupsResponse, error) {
 	if req.GetQueue() != "" {
 		if err := message.CheckQueue("", "queue", req.GetQueue()); err != nil {
@@ -35,7 +35,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	if err != nil {
 		return nil, err
 	}
-	if err := s.queueThere(ctx, req.GetQueue()); err != nil {
+	if err := s.checkQueueExists(ctx, req.GetQueue()); err != nil {
 		return nil, err
 	}
 	selected := raftfsm.Scan{Queue: req.GetQueue(), Within: within, Kind: req.GetKind(), States: []task.State{task.DeadLetter}}
@@ -55,7 +55,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	return out, nil
 }
 
-// groups are dead letters by what they have in common.
+// groups counts dead letters by queue, kind and error fingerprint.
 type groups struct {
 	by     map[groupKey]*group
 	prints filter.Prints
@@ -75,7 +75,7 @@ type group struct {
 }
 
 func (g *groups) add(t *task.Task) {
-	key := groupKey{t.Queue, t.Kind, g.prints.Of(t)} // queues and kinds are texts of their own: they outlive the task
+	key := groupKey{t.Queue, t.Kind, g.prints.Of(t)} // queue and kind are separate strings, so the key can outlive t
 	x := g.by[key]
 	if x == nil {
 		if len(g.by) == maxGroups {
@@ -91,7 +91,7 @@ func (g *groups) add(t *task.Task) {
 	}
 }
 
-// largest returns the groups with the most tasks, those with the newest first among equals.
+// largest returns up to limit groups with the most tasks. Among groups of equal size, the most recent comes first.
 func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 	out := make([]*pb.DeadLetterGroup, 0, len(g.by))
 	for key, x := range g.by {

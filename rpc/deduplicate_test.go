@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// queueOwner is a caller whose token reaches one queue.
+// queueOwner is a caller whose token grants access to one queue.
 type queueOwner struct {
 	m            *member
 	queue, token string
@@ -27,7 +27,7 @@ type queueOwner struct {
 func newQueueOwner(m *member, root, queue string) *queueOwner {
 	m.t.Helper()
 	grants := []*pb.Grant{{Role: "producer", Queues: []string{queue}}, {Role: "worker", Queues: []string{queue}}}
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(bearing(m.ctx(), root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
+	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -41,9 +41,9 @@ func newQueueOwner(m *member, root, queue string) *queueOwner {
 	return o
 }
 
-func (o *queueOwner) ctx() context.Context { return bearing(o.m.ctx(), o.token) }
+func (o *queueOwner) ctx() context.Context { return withToken(o.m.ctx(), o.token) }
 
-// enqueue sends one task and returns its ID. The response must replay the task with the ID replays, or be new if that is empty.
+// enqueue sends one task and returns its ID. If replays is not empty, the response must be a replay with that task ID.
 func (o *queueOwner) enqueue(req *pb.EnqueueRequest, replays string) string {
 	o.m.t.Helper()
 	req.Tasks = []*pb.NewTask{{Queue: o.queue}}
@@ -95,7 +95,7 @@ func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
 	produced := mail.enqueue(producer, "")
 
 	rotate := &pb.RotateTokenRequest{Name: "mail", OverlapSeconds: new(0.0)}
-	rotated, err := pb.NewAccessServiceClient(m.conn).RotateToken(bearing(m.ctx(), root), rotate)
+	rotated, err := pb.NewAccessServiceClient(m.conn).RotateToken(withToken(m.ctx(), root), rotate)
 	if err != nil {
 		t.Fatal(err)
 	}

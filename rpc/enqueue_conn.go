@@ -11,8 +11,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// enqueueConnShare is the part of the API port's connections that may be enqueue connections. Each belongs to a client that also has a
-// gRPC connection, and they must not keep other clients out.
+// enqueueConnShare limits enqueue connections to 1/enqueueConnShare of the API port's connections. Their clients also have gRPC
+// connections, so they must not crowd out other clients.
 const enqueueConnShare = 4
 
 // newEnqueueConns returns a server that passes its requests through the interceptor, as unary Enqueue requests.
@@ -22,8 +22,8 @@ func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 	handler := func(ctx context.Context, req any) (any, error) { return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
 	reject := func(ctx context.Context, err error) error { return i.reject(ctx, method, i.now(), err) }
 	limit := math.MaxInt
-	if s.cfg.room.conns > 0 {
-		limit = s.cfg.room.conns / enqueueConnShare
+	if s.cfg.concurrency.conns > 0 {
+		limit = s.cfg.concurrency.conns / enqueueConnShare
 	}
 	return enqueueconn.New(enqueueconn.Config{
 		Budget: s.budget, MaxConns: limit, Reject: reject,

@@ -25,7 +25,7 @@ var errDeclined, errClosing = errors.New("declined"), errors.New("closing")
 type wireClient struct {
 	net.Conn
 	in     *bufio.Reader
-	leader string // named with the last response
+	leader string // the leader address sent with the last response
 }
 
 func (m *member) dialEnqueue(token string) (*wireClient, error) {
@@ -34,7 +34,7 @@ func (m *member) dialEnqueue(token string) (*wireClient, error) {
 		return nil, err
 	}
 	m.t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(4 * patience))
+	conn.SetDeadline(time.Now().Add(4 * testTimeout))
 	c := &wireClient{Conn: conn, in: bufio.NewReader(conn)}
 	io.WriteString(c, enqueuewire.Hello)
 	if _, accepted, err := enqueuewire.Match(c.in, enqueuewire.Accept); !accepted {
@@ -88,12 +88,12 @@ func oneTask(queue, requestID string) *pb.EnqueueRequest {
 	return &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, 8<<10)}}, RequestId: requestID}
 }
 
-func TestEnqueueConnIsEnqueue(t *testing.T) {
+func TestEnqueueConnMatchesUnaryEnqueue(t *testing.T) {
 	m := start(t)
 	s := m.enqueueConn("")
 	first, err := s.send(oneTask("q", "a"))
 	if err != nil || s.leader != "" || first.Replayed != nil {
-		t.Fatalf("%v, %v", first, err)
+		t.Fatalf("got %v, error %v", first, err)
 	}
 	id := first.GetResults()[0].GetTaskId()
 	if got := m.get(id).GetQueue(); got != "q" {
@@ -110,7 +110,7 @@ func TestEnqueueConnIsEnqueue(t *testing.T) {
 		t.Errorf("a new request after a replayed one: %v, %v", next, err)
 	}
 	if held := m.metric("rowlock_api_request_memory_bytes"); held != 0 {
-		t.Errorf("an idle connection holds %v bytes", held)
+		t.Errorf("an idle connection holds %v bytes, want 0", held)
 	}
 
 	_, want := m.tasks.Enqueue(m.ctx(), oneTask("not a queue", ""))
@@ -131,7 +131,7 @@ func TestEnqueueConnBadFrames(t *testing.T) {
 	s := m.enqueueConn("")
 	for _, body := range []string{"", "\x0a\x7f", "\x0a\x03\x0a\x01\xff"} {
 		if _, err := s.exchange(enqueuewire.AppendText(nil, enqueuewire.Request, body)); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%q: %v", body, err)
+			t.Errorf("%q: %v, want InvalidArgument", body, err)
 		}
 	}
 	if _, err := s.send(oneTask("q", "")); err != nil {
@@ -153,9 +153,12 @@ func TestEnqueueConnBadFrames(t *testing.T) {
 	}
 }
 
-// Enqueue connections are optional, so they leave room for other clients.
+// Enqueue connections are optional, so they must leave connections for other clients.
 func TestEnqueueConnLimit(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.room = standardRoom(); c.room.conns = 4 })
+	m := start(t, func(_ *raftfsm.Config, c *Config) {
+		c.concurrency = defaultConcurrencyLimits()
+		c.concurrency.conns = 4
+	})
 	first := m.enqueueConn("")
 	if _, err := m.dialEnqueue(""); !errors.Is(err, errDeclined) {
 		t.Errorf("a second connection: %v", err)
@@ -172,7 +175,7 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 	tokens := pb.NewAccessServiceClient(group[0].conn)
 	create := func(name string, rate float64) string {
 		grants := []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}}
-		made, err := tokens.CreateToken(bearing(group[0].ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
+		made, err := tokens.CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,11 +198,11 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 			}
 		}
 		s := m.enqueueConn(token)
-		if _, err := tokens.RevokeToken(bearing(m.ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
+		if _, err := tokens.RevokeToken(withToken(m.ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
 			t.Fatal(err)
 		}
 		if resp, err := s.send(oneTask("mine", "")); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("member %d, after the revocation: %v, %v", i, resp, err)
+			t.Errorf("member %d, after the revocation: %v, %v, want Unauthenticated", i, resp, err)
 		}
 		if _, err := s.exchange(nil); !errors.Is(err, errClosing) {
 			t.Errorf("member %d kept the connection of a revoked token: %v", i, err)
@@ -207,7 +210,7 @@ func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
 	}
 	for _, token := range []string{"", "wrong"} {
 		if _, err := group[0].dialEnqueue(token); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("with the token %q: %v", token, err)
+			t.Errorf("with the token %q: %v, want Unauthenticated", token, err)
 		}
 	}
 }

@@ -20,26 +20,26 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// startGroup runs a leader and members that follow it as voters.
+// startGroup starts a cluster of voters. The first member is the leader.
 func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 	t.Helper()
-	// A machine that stands still for some seconds doesn't cost the leader its place. The first elects itself at once all the same, as the lease
-	// is shorter than the heartbeat's timeout.
-	steadily := func(n *raftfsm.Config, c *Config) {
+	// Long timeouts keep the leader in place if the machine stalls for a few seconds. The first member still elects itself immediately,
+	// because the lease is shorter than the heartbeat timeout.
+	stableLeader := func(n *raftfsm.Config, c *Config) {
 		n.ClusterID = "test"
 		n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = 10*time.Second, 10*time.Second, 9*time.Second
 		for _, o := range options {
 			o(n, c)
 		}
 	}
-	list := []*member{start(t, steadily)}
+	list := []*member{start(t, stableLeader)}
 	lead := list[0]
 	for i := 1; i < size; i++ {
 		m := start(t, func(n *raftfsm.Config, c *Config) {
-			steadily(n, c)
+			stableLeader(n, c)
 			n.Bootstrap, n.NodeID = false, "n"+string(rune('1'+i))
 		})
-		founding.Announce(bearing(m.ctx(), m.server.cfg.Bootstrap.Token), m.node, nil, []string{lead.server.APIAddr()}, m.server.cfg.Logger)
+		founding.Announce(withToken(m.ctx(), m.server.cfg.Bootstrap.Token), m.node, nil, []string{lead.server.APIAddr()}, m.server.cfg.Logger)
 		list = append(list, m)
 	}
 	lead.until("all vote", func() bool {
@@ -51,7 +51,7 @@ func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 		}
 		return voters == size
 	})
-	t.Cleanup(func() { // who leads stops last, so that none is elected who then waits for the others
+	t.Cleanup(func() { // stop the leader last, so that no successor is elected and then waits for stopped members
 		var leads []*member
 		for _, m := range list {
 			if m.node.Serving() {
@@ -67,8 +67,8 @@ func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 	return list
 }
 
-// TestAnyMemberTakesAnyCall makes calls at a follower.
-func TestAnyMemberTakesAnyCall(t *testing.T) {
+// TestFollowerForwardsRequests sends unary and streaming requests to a follower.
+func TestFollowerForwardsRequests(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 2)
 	lead, m := group[0], group[1]
@@ -77,40 +77,41 @@ func TestAnyMemberTakesAnyCall(t *testing.T) {
 	if err != nil || string(got.GetTask().GetPayload()) != "x" || got.GetLag() != nil {
 		t.Errorf("%v %v", got, err)
 	}
-	// The leader's refusals arrive as they are.
+	// The leader's errors are passed through unchanged.
 	_, err = m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "none"})
 	_, want := lead.queues.GetQueue(lead.ctx(), &pb.GetQueueRequest{Name: "none"})
 	if status.Code(err) != codes.NotFound || err.Error() != want.Error() || fault.Reason(status.Convert(err)) != "not_found" {
 		t.Errorf("%v, from the leader itself %v", err, want)
 	}
-	// Caller's metadata and deadline are the leader's too; what was forwarded isn't forwarded again.
+	// A request that is marked as forwarded is not forwarded again.
 	marked := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1")
 	if _, err := m.queues.GetQueue(marked, &pb.GetQueueRequest{Name: "q"}); fault.Reason(status.Convert(err)) != "not_leader" {
 		t.Errorf("forwarded twice: %v", err)
 	}
-	// A worker's whole life through the follower.
+	// A worker stream is proxied through the follower.
 	w := m.work(hello("q"), 4)
 	w.until(func() bool { return len(w.tasks) == 1 })
 	leased := w.tasks[0]
 	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_Completed{
 		Completed: []byte("done")}}}})
 	w.until(func() bool { return len(w.acked) == 1 })
-	// HTTP passes the same way.
+	// A stale read is served by the follower, and reports its lag.
 	lead.until("the follower has it", func() bool {
 		got, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true})
 		if err != nil {
 			return false
 		}
-		if got.GetLag() == nil || got.GetLag().GetSeconds() < 0 || got.GetLag().GetSeconds() > patience.Seconds() {
+		if got.GetLag() == nil || got.GetLag().GetSeconds() < 0 || got.GetLag().GetSeconds() > testTimeout.Seconds() {
 			t.Fatalf("lag %v", got.GetLag())
 		}
 		return string(got.GetTask().GetResult()) == "done"
 	})
 }
 
-// TestNoLeader: without a leader calls end with a clear error, in time; stale reads and the status are answered.
-func TestNoLeader(t *testing.T) {
-	t.Parallel() // it waits until a leader's lease has run out
+// TestRequestsFailWithoutLeader checks that requests fail with a clear error before their deadline, while stale reads and GetStatus still
+// work.
+func TestRequestsFailWithoutLeader(t *testing.T) {
+	t.Parallel() // the test waits for the leader lease to expire
 	group := startGroup(t, 2)
 	lead, m := group[0], group[1]
 	ids := m.enqueue(&pb.NewTask{Queue: "q"})
@@ -123,13 +124,13 @@ func TestNoLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := w.end(); s.Code() != codes.Unavailable {
-		t.Errorf("the stream ended with %v", s)
+		t.Errorf("the stream ended with %v, want Unavailable", s)
 	}
 	lead.stop()
 	m.until("it leads no longer", func() bool { return !m.node.Serving() && m.node.OtherLeader() == "" })
-	_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0]}) // before the caller's deadline
+	_, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0]}) // must fail before the caller's deadline
 	if s := status.Convert(err); s.Code() != codes.Unavailable || fault.Reason(s) != "not_leader" {
-		t.Errorf("%v", err)
+		t.Errorf("got %v", err)
 	}
 	if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[0], Stale: true}); err != nil {
 		t.Errorf("stale: %v", err)
@@ -139,7 +140,7 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// deposedNode is a member that refuses to read, once.
+// deposedNode is a node whose first read fails.
 type deposedNode struct {
 	node.Node
 	why     error
@@ -153,8 +154,9 @@ func (n *deposedNode) Read(ctx context.Context, stale bool, fn func(*raftfsm.Vie
 	return n.Node.Read(ctx, stale, fn)
 }
 
-// TestLeaderChangesWithinACall: a call of which a part was executed isn't taken for one of which nothing was, and made once more.
-func TestLeaderChangesWithinACall(t *testing.T) {
+// TestPartlyAppliedRequestIsNotRepeated checks that a request that is rejected after one of its parts was applied reports an unknown
+// outcome, and is not run again.
+func TestPartlyAppliedRequestIsNotRepeated(t *testing.T) {
 	m := start(t)
 	parent := m.enqueue(&pb.NewTask{Queue: "parents"})[0]
 	w := m.work(hello("parents"), 1)
@@ -165,7 +167,7 @@ func TestLeaderChangesWithinACall(t *testing.T) {
 	for queue, why := range map[string]error{"deposed": &raftfsm.NotLeaderError{}, "stopped": raftfsm.ErrStopped} {
 		tasks := &taskService{node: &deposedNode{Node: m.node, why: why}, limits: m.server.cfg.Limits, now: time.Now}
 		list := some(message.PartTasks+1, queue)
-		list[message.PartTasks].DependsOn = []string{parent} // it has finished: the second part takes a look at the history
+		list[message.PartTasks].DependsOn = []string{parent} // the parent has finished, so the second part reads the history
 		info := &grpc.UnaryServerInfo{FullMethod: pb.TaskService_Enqueue_FullMethodName}
 		_, err := m.server.forward.Unary(node.BeginCall(t.Context(), m.node.Timeline()), &pb.EnqueueRequest{Tasks: list}, info, func(ctx context.Context, req any) (any, error) {
 			return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest))

@@ -30,11 +30,11 @@ import (
 )
 
 const (
-	// innerBuffer is the buffer of the gateway's connection within the process.
+	// innerBuffer is the buffer size of the gateway's in-process connections.
 	innerBuffer = 256 << 10
 )
 
-// newGRPC makes the gRPC server for clients.
+// newGRPC returns the gRPC server for clients.
 func (s *Server) newGRPC() *grpc.Server {
 	i := s.newInterceptor(access.Clients)
 	s.enqueues = s.newEnqueueConns(i)
@@ -47,7 +47,7 @@ func (s *Server) newGRPC() *grpc.Server {
 	return g.Server
 }
 
-// newPeerGRPC makes the gRPC server for the other members.
+// newPeerGRPC returns the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
 	g := s.bareGRPC(s.newInterceptor(access.Members))
 	pb.RegisterPeerServiceServer(g, peerService{members.NewService(s.cfg.Node, s.cfg.Version, s.advertised()), s.activity})
@@ -64,10 +64,10 @@ func (p peerService) ReadActivity(ctx context.Context, req *pb.ReadActivityReque
 	return p.activity.ReadActivity(ctx, req)
 }
 
-// advertised is where clients reach this member.
+// advertised returns the address at which clients reach this member's API.
 func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
 
-// advertisedHTTP is the same for HTTP.
+// advertisedHTTP returns the address at which clients reach this member's HTTP port.
 func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
 
 func (s *Server) advertise(addr string) string {
@@ -81,8 +81,8 @@ func (s *Server) advertise(addr string) string {
 	return net.JoinHostPort(s.cfg.AdvertiseHost, port)
 }
 
-// callWorkers is how many goroutines, whose stacks have grown already, wait for calls. Streams keep theirs; without a free one a call gets a
-// new goroutine.
+// callWorkers is the number of pooled goroutines that handle requests, which avoids growing a new stack each time. A stream occupies one
+// until it ends. If none is free, a request gets a new goroutine.
 const callWorkers = 64
 
 func (s *Server) newTaskService() *taskService {
@@ -92,17 +92,17 @@ func (s *Server) newTaskService() *taskService {
 func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
 		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
-		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.room.long), guard: s.guard, port: port, budget: s.budget,
+		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.concurrency.long), guard: s.guard, port: port, budget: s.budget,
 	}
 }
 
-// bareGRPC makes a gRPC server with the services that clients, and members for them, call.
+// bareGRPC returns a gRPC server with the services that clients call, directly or through a forwarding member.
 func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	server := grpc.NewServer(append(more,
 		grpc.UnaryInterceptor(i.unary),
 		grpc.StreamInterceptor(i.stream),
 		grpc.MaxRecvMsgSize(message.MaxMessage),
-		grpc.MaxConcurrentStreams(uint32(s.cfg.room.streams)),
+		grpc.MaxConcurrentStreams(uint32(s.cfg.concurrency.streams)),
 		grpc.NumStreamWorkers(callWorkers),
 		grpc.StaticStreamWindowSize(members.Window),
 		grpc.StaticConnWindowSize(2*members.Window),
@@ -110,7 +110,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 		grpc.WriteBufferSize(members.Buffer),
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.MaxHeaderListSize(httpapi.MaxHeader),
-		// A peer that vanished is noticed; one that pings too often is turned away.
+		// Detect dead peers, and disconnect peers that ping too often.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)...)
@@ -128,7 +128,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	pb.RegisterWatchServiceServer(g, s.watch)
 	pb.RegisterArchiveServiceServer(g, &archiveService{node: s.cfg.Node, version: s.cfg.Version})
 	pb.RegisterRestoreServiceServer(g, &restoreService{node: s.cfg.Node})
-	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.Now, life: s.cfg.Issuers.Life()})
+	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.Now, sessionTTL: s.cfg.Issuers.Life()})
 	pb.RegisterAlertServiceServer(g, &alertService{node: s.cfg.Node, keeper: s.alerts, now: s.cfg.Now})
 	pb.RegisterActivityServiceServer(g, s.activity)
 	externalscaler.RegisterExternalScalerServer(g, scaler.New(s.cfg.Node, s.guard, s.watch.Within))
@@ -137,7 +137,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	return g
 }
 
-// setHealth sets what the health service answers for the server and for each service.
+// setHealth sets the health status of the server and of each service.
 func (s *Server) setHealth(serving bool) {
 	status := healthpb.HealthCheckResponse_NOT_SERVING
 	if serving {
@@ -154,8 +154,8 @@ func (s *Server) setHealth(serving bool) {
 	}
 }
 
-// interceptor stands before every handler, whether the call came over gRPC or HTTP: it counts and times calls, makes
-// statuses of errors, and keeps a handler that panics from taking the member with it.
+// interceptor wraps every handler, for both gRPC and HTTP requests. It records metrics, applies authorization and forwarding, converts
+// errors to statuses, and recovers from panics so that they do not crash the member.
 type interceptor struct {
 	metrics *callMetrics
 	log     *slog.Logger
@@ -163,7 +163,7 @@ type interceptor struct {
 
 	leaderAPI func() string
 	forward   *members.Forwarder
-	timeline  func() uint64 // of this member's state
+	timeline  func() uint64 // returns this member's current timeline
 	long      *members.LongCalls
 	guard     *access.Guard
 	port      access.Port
@@ -174,7 +174,7 @@ type interceptor struct {
 
 func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (reply any, err error) {
 	begin := i.now()
-	i.metrics.begun(info.FullMethod)
+	i.metrics.countStarted(info.FullMethod)
 	ctx = node.BeginCall(ctx, i.timeline())
 	func() {
 		defer i.recover(&err)
@@ -188,7 +188,7 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 		reply, err = i.forward.Unary(ctx, req, info, i.guard.Unary(i.port, info.FullMethod, deduplicated(handler)))
 	}()
 	i.guard.Denied(ctx, i.port, info.FullMethod, err)
-	err = i.ended(info.FullMethod, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
+	err = i.finish(info.FullMethod, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 
 func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	begin := i.now()
-	i.metrics.begun(info.FullMethod)
+	i.metrics.countStarted(info.FullMethod)
 	func() {
 		defer i.recover(&err)
 		var limited grpc.ServerStream
@@ -214,17 +214,17 @@ func (i *interceptor) stream(srv any, stream grpc.ServerStream, info *grpc.Strea
 		err = i.forward.Stream(srv, limited, info, i.guard.Stream(i.port, info.FullMethod, handler))
 	}()
 	i.guard.Denied(stream.Context(), i.port, info.FullMethod, err)
-	return i.ended(info.FullMethod, true, begin, err, func(hint metadata.MD) error {
+	return i.finish(info.FullMethod, true, begin, err, func(hint metadata.MD) error {
 		stream.SetTrailer(hint)
 		return nil
 	})
 }
 
-// ended makes the call's status.
-func (i *interceptor) ended(method string, stream bool, begin time.Time, err error, trailer func(metadata.MD) error) error {
+// finish records a request's metrics and converts its error to a status. If the error names the leader, it also sets the trailer.
+func (i *interceptor) finish(method string, stream bool, begin time.Time, err error, trailer func(metadata.MD) error) error {
 	err = fault.WithLeader(err, i.leaderAPI)
 	s := fault.Status(err)
-	i.metrics.ended(method, stream, i.now().Sub(begin), s.Code())
+	i.metrics.countFinished(method, stream, i.now().Sub(begin), s.Code())
 	if err == nil {
 		return nil
 	}

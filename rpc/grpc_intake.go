@@ -73,9 +73,9 @@ func (i *interceptor) receive(method string, handler grpc.MethodHandler) grpc.Me
 
 // reject counts and logs a unary request that failed before it reached the interceptor, and returns its status.
 func (i *interceptor) reject(ctx context.Context, method string, begin time.Time, err error) error {
-	i.metrics.begun(method)
+	i.metrics.countStarted(method)
 	i.guard.Denied(ctx, i.port, method, err)
-	return i.ended(method, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
+	return i.finish(method, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
 }
 
 func (i *interceptor) decode(ctx context.Context, method string, request *intake.Request, into any, unlimited func(any) error) (err error) {

@@ -38,13 +38,13 @@ func TestAuthenticationPrecedesDecoding(t *testing.T) {
 			if !strings.HasPrefix(name, "/rowlock.v1.") {
 				continue
 			}
-			for _, ctx := range []context.Context{m.ctx(), bearing(m.ctx(), unknown)} {
+			for _, ctx := range []context.Context{m.ctx(), withToken(m.ctx(), unknown)} {
 				stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)
 				if err == nil {
 					err = stream.RecvMsg(&pb.Task{})
 				}
 				if status.Code(err) != codes.Unauthenticated {
-					t.Fatalf("%s: %v", name, err)
+					t.Fatalf("%s: %v, want Unauthenticated", name, err)
 				}
 			}
 		}

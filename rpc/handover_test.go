@@ -9,10 +9,10 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestHandoverUnnoticed: while the leadership is handed over no call fails, at whichever member, though nobody repeats one.
-func TestHandoverUnnoticed(t *testing.T) {
+// TestHandoverFailsNoRequest checks that no request to any member fails during leadership transfers, even though the clients do not retry.
+func TestHandoverFailsNoRequest(t *testing.T) {
 	t.Parallel()
-	group := startGroup(t, 3, func(_ *raftfsm.Config, c *Config) { c.patience = 20 })
+	group := startGroup(t, 3, func(_ *raftfsm.Config, c *Config) { c.timeoutScale = 20 })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var callers sync.WaitGroup

@@ -14,7 +14,7 @@ import (
 func TestDirectRoutesMatchTheGateway(t *testing.T) {
 	t.Parallel()
 	group, root := startGuarded(t, 2)
-	made, err := pb.NewAccessServiceClient(group[0].conn).CreateToken(bearing(group[0].ctx(), root), &pb.CreateTokenRequest{
+	made, err := pb.NewAccessServiceClient(group[0].conn).CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{
 		Name: "a", Grants: []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}},
 	})
 	if err != nil {

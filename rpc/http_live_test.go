@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// follow opens a stream of live answers and returns a function that waits for one with a text.
+// follow opens a live stream, and returns a function that waits for a line containing the given text.
 func (m *member) follow(body, token string) (until func(text string) string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.ctx(), http.MethodPost, "http://"+m.server.HTTPAddr()+"/v1/live", strings.NewReader(body))
@@ -38,8 +38,9 @@ func (m *member) follow(body, token string) (until func(text string) string) {
 	}
 }
 
-// TestLive: a stream tells what calls answer, and again when that changes, also at a member that doesn't lead and when another one does.
-func TestLive(t *testing.T) {
+// TestLiveStreamSendsChanges checks that a live stream sends each response and later changes to it, on a follower and across a leader
+// change.
+func TestLiveStreamSendsChanges(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 3)
 	m := group[1]
@@ -57,8 +58,8 @@ func TestLive(t *testing.T) {
 	until(`"pending":"4"`)
 }
 
-// TestLiveRefusals: what can't be followed is refused with what can.
-func TestLiveRefusals(t *testing.T) {
+// TestInvalidLiveRequestsAreRejected checks that each error says what is allowed instead.
+func TestInvalidLiveRequestsAreRejected(t *testing.T) {
 	m := start(t)
 	for body, want := range map[string]string{
 		`{}`:                                "must have 1 to 50",

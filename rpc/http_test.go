@@ -22,7 +22,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// call makes an HTTP call, as curl does, and returns the status code and the body.
+// call sends an HTTP request with curl's default content type, and returns the status code and body.
 func (m *member) call(method, path, body string) (int, string) {
 	m.t.Helper()
 	req, err := http.NewRequestWithContext(m.ctx(), method, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
@@ -44,7 +44,7 @@ func (m *member) call(method, path, body string) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-// json makes an HTTP call that must succeed, and decodes the answer.
+// json sends an HTTP request that must succeed, and decodes the response.
 func (m *member) json(method, path, body string) map[string]any {
 	m.t.Helper()
 	code, text := m.call(method, path, body)
@@ -58,8 +58,8 @@ func (m *member) json(method, path, body string) map[string]any {
 	return out
 }
 
-// A task's whole life over HTTP, as a shell script with curl would have it.
-func TestGateway(t *testing.T) {
+// TestTaskLifecycleOverHTTP takes a task through its lifecycle over HTTP, as a shell script with curl would.
+func TestTaskLifecycleOverHTTP(t *testing.T) {
 	m := start(t)
 	out := m.json("POST", "/v1/tasks", `{"tasks": [{"queue": "mail", "kind": "send", "payload_json": {"to": ["a", "b"], "n": 1}}, {"queue": "mail"}], "request_id": "r1"}`)
 	results := out["results"].([]any)
@@ -116,7 +116,7 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// Every bad request gets one clear error as JSON.
+// Every invalid request gets one clear JSON error.
 func TestGatewayErrors(t *testing.T) {
 	m := start(t)
 	id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "u"})[0]
@@ -168,7 +168,7 @@ func TestGatewayErrors(t *testing.T) {
 			t.Errorf("%s: %d %+v", name, code, e)
 		}
 	}
-	// A large body without a length is cut off too.
+	// A large body without a Content-Length is also rejected.
 	req, err := http.NewRequestWithContext(m.ctx(), "POST", "http://"+m.server.HTTPAddr()+"/v1/tasks", io.MultiReader(strings.NewReader(big)))
 	if err != nil {
 		t.Fatal(err)
@@ -182,8 +182,8 @@ func TestGatewayErrors(t *testing.T) {
 	}
 }
 
-// A second server in the process starts while the first answers; this is for the race detector.
-func TestSecondServer(t *testing.T) {
+// A second server starts in the same process while the first serves requests. This test is meant for the race detector.
+func TestSecondServerStartsWithoutRace(t *testing.T) {
 	m := start(t)
 	started := make(chan struct{})
 	go func() {
@@ -195,14 +195,14 @@ func TestSecondServer(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		_ = second.close() // nobody listens any more
+		_ = second.close() // release its listeners
 	}()
 	m.json("GET", "/v1/tasks?limit=1", "")
 	<-started
 	m.json("GET", "/v1/tasks?limit=1", "")
 }
 
-func TestProbes(t *testing.T) {
+func TestProbesAndMetrics(t *testing.T) {
 	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Pprof = true })
 	m.enqueue(some(3, "q")...)
 	m.call("GET", "/v1/tasks/0000000000ZZZ", "")
@@ -247,12 +247,12 @@ func TestHealthAndReflection(t *testing.T) {
 	}
 	out, err := stream.Recv()
 	if err != nil || !strings.Contains(out.String(), "rowlock.v1.WorkerService") {
-		t.Errorf("%v, %v", out, err)
+		t.Errorf("got %v, error %v", out, err)
 	}
 }
 
-// Garbage on either port, and messages larger than any call takes, hurt nobody.
-func TestGarbage(t *testing.T) {
+// The server survives garbage on either port, and oversized messages.
+func TestMalformedInputIsRejected(t *testing.T) {
 	m := start(t)
 	for _, addr := range []string{m.server.APIAddr(), m.server.HTTPAddr()} {
 		for _, junk := range [][]byte{
@@ -263,13 +263,13 @@ func TestGarbage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = conn.Write(junk) // the server may hang up in the middle
+			_, _ = conn.Write(junk) // the server may close the connection first
 			_ = conn.Close()
 		}
 	}
 	huge := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 32<<20)}}}
 	if _, err := m.tasks.Enqueue(m.ctx(), huge); status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("a huge message: %v", err)
+		t.Errorf("a huge message: %v, want ResourceExhausted", err)
 	}
 	var raw []byte
 	err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Enqueue", []byte("\xff\xff\xff"), &raw, grpc.ForceCodec(rawCodec{}))
@@ -277,19 +277,19 @@ func TestGarbage(t *testing.T) {
 		t.Errorf("a message that isn't protobuf: %v", err)
 	}
 	if err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Nothing", &pb.GetTaskRequest{}, &pb.GetTaskResponse{}); status.Code(err) != codes.Unimplemented {
-		t.Errorf("an unknown method: %v", err)
+		t.Errorf("an unknown method: %v, want Unimplemented", err)
 	}
 	m.enqueue(some(1, "q")...)
 }
 
-// rawCodec sends bytes as they are.
+// rawCodec sends bytes without encoding them.
 type rawCodec struct{}
 
 func (rawCodec) Marshal(v any) ([]byte, error)   { return v.([]byte), nil }
 func (rawCodec) Unmarshal(b []byte, v any) error { *v.(*[]byte) = b; return nil }
 func (rawCodec) Name() string                    { return "proto" }
 
-func TestConfig(t *testing.T) {
+func TestInvalidConfigIsRejected(t *testing.T) {
 	m := start(t)
 	good := m.server.cfg
 	good.Registerer, good.APIAddr, good.HTTPAddr = nil, "127.0.0.1:0", "127.0.0.1:0"
@@ -310,8 +310,8 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestActivity checks the HTTP route of the activity history.
-func TestActivity(t *testing.T) {
+// TestActivityOverHTTP checks the HTTP route of the activity history.
+func TestActivityOverHTTP(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(3, "q")...)
 	response, err := http.Get("http://" + m.server.HTTPAddr() + "/v1/activity?seconds=60")

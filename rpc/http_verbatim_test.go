@@ -8,7 +8,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestWorkerOverHTTP: a worker gets and gives JSON, and is told why it has lost a lease.
+// TestWorkerOverHTTP checks that an HTTP worker receives and returns JSON, and is told why it lost a lease.
 func TestWorkerOverHTTP(t *testing.T) {
 	m := start(t)
 	m.json("POST", "/v1/queues/q", `{"settings": {"max_attempts": 2, "backoff": {"delays_seconds": [600]}}}`)
@@ -44,7 +44,7 @@ func TestWorkerOverHTTP(t *testing.T) {
 			m.json("POST", "/v1/tasks/"+id+"/cancel", "{}")
 		case "reset":
 			m.json("POST", "/v1/tasks/"+id+":reset", "{}")
-			m.json("POST", "/v1/tasks/"+id+":delete", "{}") // so that no later lease gets it
+			m.json("POST", "/v1/tasks/"+id+":delete", "{}") // so that it is not leased again
 		case "timeout":
 			m.until("the attempt is over", func() bool { return m.get(id).GetState() == pb.Task_scheduled })
 		default:
@@ -52,7 +52,7 @@ func TestWorkerOverHTTP(t *testing.T) {
 			m.json("POST", "/v1/tasks/"+id+":delete", "{}")
 		}
 	}
-	for range 2 { // an answer may be lost
+	for range 2 { // the reasons are repeated, because a response may be lost
 		revoked := m.json("POST", "/v1/sessions/"+session+":heartbeat", `{"held": [`+strings.Join(held, ",")+`]}`)["revoked"].([]any)
 		for _, r := range revoked {
 			r := r.(map[string]any)
@@ -67,8 +67,8 @@ func TestWorkerOverHTTP(t *testing.T) {
 	m.json("POST", "/v1/sessions/"+session+"/close", "{}")
 }
 
-// TestGuessedPaths: what people write before they have read the reference works, and what can't is told where it belongs.
-func TestGuessedPaths(t *testing.T) {
+// TestAlternativePathsWork checks that paths that users commonly guess work, and that errors for misplaced fields show the correct form.
+func TestAlternativePathsWork(t *testing.T) {
 	m := start(t)
 	m.json("POST", "/v1/queues", `{"name": "q", "settings": {"max_attempts": 7}}`)
 	m.json("POST", "/v1/queues/q/pause", "")

@@ -18,9 +18,11 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func withRoom(r room) memberOption { return func(_ *raftfsm.Config, c *Config) { c.room = r } }
+func withConcurrency(r concurrencyLimits) memberOption {
+	return func(_ *raftfsm.Config, c *Config) { c.concurrency = r }
+}
 
-// short makes a short call, which must be answered although others wait.
+// short sends a short request, which must succeed while long requests are waiting.
 func (m *member) short(what, id string) {
 	m.t.Helper()
 	if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: id}); err != nil {
@@ -28,10 +30,10 @@ func (m *member) short(what, id string) {
 	}
 }
 
-// TestLongCallsOfAConnection: long calls of every kind fill a connection up to their bound; a further one is refused, a short one
-// answered.
-func TestLongCallsOfAConnection(t *testing.T) {
-	m := start(t, withRoom(room{streams: 5, long: 4, waiting: 100, http: 100, lane: 100}))
+// TestLongCallsAreLimitedPerConnection fills a connection with long requests of every kind. A further long request is rejected, and a short
+// one succeeds.
+func TestLongCallsAreLimitedPerConnection(t *testing.T) {
+	m := start(t, withConcurrency(concurrencyLimits{streams: 5, long: 4, waiting: 100, http: 100, perLane: 100}))
 	id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
 	ctx, cancel := context.WithCancel(m.ctx())
 	defer cancel()
@@ -80,19 +82,19 @@ func TestLongCallsOfAConnection(t *testing.T) {
 		}
 	}
 	m.short("long ones", id)
-	if got := m.lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // it doesn't wait
+	if got := m.lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // a Lease request without a wait is short
 		t.Errorf("leased %v", got)
 	}
-	cancel() // their places are free again
+	cancel() // frees their slots
 	m.until("others may wait", func() bool {
 		_, err := watches.WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: id, WaitSeconds: 0.001})
 		return err == nil
 	})
 }
 
-// TestLongCallsOverHTTP: the same for the gateway, whose calls all pass one way into the process.
-func TestLongCallsOverHTTP(t *testing.T) {
-	m := start(t, withRoom(room{streams: 2, long: 2, waiting: 3, http: 5, lane: 2}))
+// TestLongCallsAreLimitedOverHTTP checks the same limits for the gateway, whose requests share its in-process connections.
+func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
+	m := start(t, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 3, http: 5, perLane: 2}))
 	id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
 	ctx, cancel := context.WithCancel(m.ctx())
 	defer cancel()
@@ -105,7 +107,7 @@ func TestLongCallsOverHTTP(t *testing.T) {
 		}
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
-			return &http.Response{} // the test is over
+			return &http.Response{} // the test has ended
 		}
 		_ = resp.Body.Close()
 		return resp
@@ -114,7 +116,7 @@ func TestLongCallsOverHTTP(t *testing.T) {
 		go get("/v1/tasks/" + id + ":wait?wait_seconds=60")
 	}
 	m.until("three wait for a task", func() bool { return m.metric("rowlock_task_waiters") == 3 })
-	// As many wait at this member as may, though there is room over HTTP.
+	// The member's limit on waiters is reached, although the HTTP limit is not.
 	if resp := get("/v1/tasks/" + id + ":wait?wait_seconds=60"); resp.StatusCode != http.StatusTooManyRequests || resp.Header.Get("Retry-After") == "" {
 		t.Errorf("a fourth: %v", resp)
 	}
@@ -143,11 +145,11 @@ func TestLongCallsOverHTTP(t *testing.T) {
 	}
 }
 
-// TestLongCallsAtAFollower: long calls that a follower passes on leave room for short ones, although the leader takes few of one
-// connection.
-func TestLongCallsAtAFollower(t *testing.T) {
+// TestForwardedLongCallsDoNotBlockShortOnes checks that a follower can still forward short requests while long ones exceed the leader's
+// limit for one connection.
+func TestForwardedLongCallsDoNotBlockShortOnes(t *testing.T) {
 	t.Parallel()
-	group := startGroup(t, 2, withRoom(room{streams: 2, long: 2, waiting: 100, http: 100, lane: 2}))
+	group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 100, http: 100, perLane: 2}))
 	lead, follower := group[0], group[1]
 	id := follower.enqueue(some(1, "q")...)[0]
 	ctx, cancel := context.WithCancel(lead.ctx())

@@ -12,13 +12,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestLimitsAreDocumented: docs/limits.md has the bounds that are in force.
+// TestLimitsAreDocumented checks that docs/limits.md lists the actual limits.
 func TestLimitsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, r := message.Limits{}.WithDefaults(), standardRoom()
+	l, r := message.Limits{}.WithDefaults(), defaultConcurrencyLimits()
 	for _, row := range []string{
 		fmt.Sprintf("| payload | %d MiB;", l.PayloadBytes>>20),
 		fmt.Sprintf("| result | %d MiB |", l.ResultBytes>>20),
@@ -55,7 +55,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	}
 }
 
-// thousands writes a number below a million as the pages do.
+// thousands formats a number below a million with a comma, as the documentation does.
 func thousands(n int) string {
 	if n < 1000 {
 		return fmt.Sprint(n)

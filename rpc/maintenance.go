@@ -28,19 +28,19 @@ type maintenanceService struct {
 	cfg   *Config
 }
 
-// meant refuses a call that was for another member.
-func (s *maintenanceService) meant(member string) error {
+// checkMember rejects a request that is addressed to another member.
+func (s *maintenanceService) checkMember(member string) error {
 	st := s.node.Status()
 	if member == "" || member == st.NodeID || member == st.ServerID {
 		return nil
 	}
-	return fault.New(codes.FailedPrecondition, "other_member", "this is member %s, not %s: "+
-		"send the request to that member's API address", st.NodeID, member)
+	return fault.New(codes.FailedPrecondition, "other_member", "this is member %s, not %s: send the request to that member's API address",
+		st.NodeID, member)
 }
 
-// VacuumMember gives the free pages of this member's files back.
+// VacuumMember returns the free pages of this member's files to the file system.
 func (s *maintenanceService) VacuumMember(req *pb.VacuumMemberRequest, stream pb.MaintenanceService_VacuumMemberServer) error {
-	if err := s.meant(req.GetMember()); err != nil {
+	if err := s.checkMember(req.GetMember()); err != nil {
 		return err
 	}
 	if req.GetBytesPerSecond() < 0 {
@@ -63,7 +63,7 @@ func (s *maintenanceService) VacuumMember(req *pb.VacuumMemberRequest, stream pb
 	return nil
 }
 
-// vacuum does one file. A caller who goes away ends it.
+// vacuum vacuums one file. It stops if the client disconnects.
 func (s *maintenanceService) vacuum(ctx context.Context, file string, rate int64, send func(*pb.VacuumMemberResponse) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -85,7 +85,7 @@ func (s *maintenanceService) vacuum(ctx context.Context, file string, rate int64
 
 // CheckMember verifies a copy of this member's state.
 func (s *maintenanceService) CheckMember(req *pb.CheckMemberRequest, stream pb.MaintenanceService_CheckMemberServer) error {
-	if err := s.meant(req.GetMember()); err != nil {
+	if err := s.checkMember(req.GetMember()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -113,7 +113,7 @@ func (s *maintenanceService) CheckMember(req *pb.CheckMemberRequest, stream pb.M
 	return stream.Send(&pb.CheckMemberResponse{Summary: summary})
 }
 
-// hex16 is a state hash or a timeline as people and programs see it.
+// hex16 formats a state hash or timeline ID as 16 hexadecimal digits.
 func hex16(n uint64) string { return fmt.Sprintf("%016x", n) }
 
 func viewFinding(f *raftfsm.Finding) *pb.CheckFinding {

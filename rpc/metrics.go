@@ -24,9 +24,9 @@ type metrics struct {
 
 	operations *operationCollector
 	limits     *limitCollector
-	workers    []prometheus.Collector // of those who serve them
+	workers    []prometheus.Collector // from the worker service
 	expiry     prometheus.Collector
-	unnamed    prometheus.Collector
+	anonymous  prometheus.Collector
 	denied     prometheus.Collector
 	refused    prometheus.Collector
 
@@ -36,11 +36,11 @@ type metrics struct {
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
 		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
-		m.queues, m.operations, m.limits, m.expiry, m.unnamed, m.denied, m.refused, m.enqueueConns,
+		m.queues, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.enqueueConns,
 	)
 }
 
-// register registers all, or none.
+// register registers all collectors. After an error, none remains registered.
 func (m *metrics) register(r prometheus.Registerer) error {
 	if r == nil {
 		return nil
@@ -77,14 +77,14 @@ func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
 			Name: "rowlock_api_connections_refused_total",
 			Help: "Client connections rejected at the limit. Each port accepts 50,000, or a third of the process's open file limit.",
 		}, func() float64 { return float64(conns()) }),
-		unnamed: prometheus.NewCounterFunc(prometheus.CounterOpts{
+		anonymous: prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "rowlock_api_calls_without_token_total",
 			Help: "Requests without a token that `--accept-anonymous` allowed.",
 		}, func() float64 { return float64(guard.Unnamed()) }),
 	}
 }
 
-// expiryMetric says how long the member's certificates are good for: for ever where it has none, so that nothing warns of their end.
+// expiryMetric reports when the member's certificates expire. Without TLS it is +Inf, so that expiry alerts do not fire.
 func expiryMetric(security *cert.Security) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "rowlock_tls_expiry_timestamp_seconds",
@@ -97,16 +97,16 @@ func expiryMetric(security *cert.Security) prometheus.Collector {
 	})
 }
 
-// callMetrics count calls. Requests and errors have the same labels, so that their ratio works.
+// callMetrics counts requests. The requests and errors counters have the same labels, so that queries can divide them.
 type callMetrics struct {
 	requests  *prometheus.CounterVec
 	errors    *prometheus.CounterVec
 	responses *prometheus.CounterVec
 	duration  *prometheus.HistogramVec
-	methods   map[string]*methodMetrics // by full name; read only once the server runs
+	methods   map[string]*methodMetrics // by full method name; read-only after the server starts
 }
 
-// prepare makes the series of a server's methods, so that they are there before the first call.
+// prepare creates the series of a server's methods, so that they exist before the first request.
 func (m *callMetrics) prepare(s *grpc.Server) {
 	for service, info := range s.GetServiceInfo() {
 		for _, method := range info.Methods {
@@ -120,8 +120,8 @@ func (m *callMetrics) prepare(s *grpc.Server) {
 	}
 }
 
-// ended counts a call. A stream's duration means nothing.
-func (m *callMetrics) ended(fullMethod string, stream bool, took time.Duration, code codes.Code) {
+// countFinished records the result of a request. The duration of a stream is not meaningful and is not recorded.
+func (m *callMetrics) countFinished(fullMethod string, stream bool, took time.Duration, code codes.Code) {
 	s := m.methods[fullMethod]
 	if s == nil {
 		return
@@ -137,7 +137,7 @@ func (m *callMetrics) ended(fullMethod string, stream bool, took time.Duration, 
 	}
 }
 
-func (m *callMetrics) begun(fullMethod string) {
+func (m *callMetrics) countStarted(fullMethod string) {
 	if s := m.methods[fullMethod]; s != nil {
 		s.requests.Inc()
 	}

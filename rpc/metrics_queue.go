@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// otherQueues is the label of all queues that have none of their own. No queue can have this name.
+	// otherQueues is the label shared by the queues without their own label. It is not a valid queue name.
 	otherQueues = "_other"
-	// defaultMetricQueues is how many queues have a label where the configuration doesn't say.
+	// defaultMetricQueues is the default for Config.MetricQueues.
 	defaultMetricQueues = 100
 )
 
-// queueCollector shows what the queues hold. Only the leader does, or sums over members would count it several times.
+// queueCollector exports queue metrics. Only the leader exports them, so that a sum over members counts each task once.
 type queueCollector struct {
 	node   node.Inspector
 	now    func() time.Time
@@ -31,9 +31,9 @@ type queueCollector struct {
 	labels queueLabels
 }
 
-func newQueueCollector(n node.Inspector, most int, now func() time.Time) *queueCollector {
+func newQueueCollector(n node.Inspector, limit int, now func() time.Time) *queueCollector {
 	return &queueCollector{
-		node: n, now: now, queues: newQueueDescs(), labels: queueLabels{most: most},
+		node: n, now: now, queues: newQueueDescs(), labels: queueLabels{limit: limit},
 		sessions: prometheus.NewDesc("rowlock_worker_sessions", "Open worker sessions. Leader only.", nil, nil),
 		leases:   prometheus.NewDesc("rowlock_leases", "Live leases. Leader only.", nil, nil),
 	}
@@ -45,7 +45,7 @@ func (c *queueCollector) Describe(ch chan<- *prometheus.Desc) {
 	c.queues.describe(ch)
 }
 
-// Collect reads the queues in steps, so that no reader holds the machine for long.
+// Collect reads the queues in batches, so that it holds the state's lock only briefly.
 func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.node.Status().Serving {
 		return
@@ -58,10 +58,10 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 		c.node.Machine(func(m *task.Machine) { meters, from = m.MeterQueues(meters, from, step) })
 	}
 	running, workers := uint64(0), countWorkers(sessions)
-	all := make([]queueFigures, len(meters))
+	all := make([]queueSample, len(meters))
 	for i := range meters {
 		running += meters[i].Live[task.Running]
-		all[i] = queueFigures{QueueMeter: &meters[i], workers: workers.of(meters[i].Name), served: true}
+		all[i] = queueSample{QueueMeter: &meters[i], workers: workers.of(meters[i].Name), hasWorkers: true}
 	}
 	c.mu.Lock()
 	all = c.labels.apply(all)
@@ -74,29 +74,29 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
-// queueFigures are what is shown under one label.
-type queueFigures struct {
+// queueSample holds the values that are exported under one queue label.
+type queueSample struct {
 	*task.QueueMeter
-	workers uint32
-	served  bool // workers means something
+	workers    uint32
+	hasWorkers bool // whether workers is valid
 }
 
-// queueLabels gives the busiest queues labels of their own, and adds up the others, so that a scrape has an end however many queues there are.
+// queueLabels bounds the size of a scrape. It gives the busiest queues their own labels, and sums the rest under otherQueues.
 //
-// A queue keeps its label until another is twice as busy. What it counted under its own label doesn't come to the others' counters, or
-// leave them, when that changes: they only grow, as counters must.
+// A queue keeps its label until another is twice as busy. Counters must never decrease, so otherQueues accumulates only the increases that
+// occur while a queue has no label. Earlier counts do not move when a queue gains or loses its label.
 type queueLabels struct {
-	most  int
-	named map[uint32]bool             // those that have one; nil until there are too many queues
-	last  map[uint32]task.QueueTotals // of all, when they were last looked at
+	limit int
+	named map[uint32]bool             // queues with their own label; nil until the limit is first exceeded
+	last  map[uint32]task.QueueTotals // every queue's totals at the previous scrape
 	other task.QueueTotals
 }
 
-func (l *queueLabels) apply(all []queueFigures) []queueFigures {
-	if len(all) <= l.most && l.named == nil {
+func (l *queueLabels) apply(all []queueSample) []queueSample {
+	if len(all) <= l.limit && l.named == nil {
 		return all
 	}
-	busy := func(q *queueFigures) uint64 {
+	busy := func(q *queueSample) uint64 {
 		n := q.Recent + 1
 		for _, live := range q.Live {
 			n += live
@@ -106,10 +106,10 @@ func (l *queueLabels) apply(all []queueFigures) []queueFigures {
 		}
 		return n
 	}
-	slices.SortStableFunc(all, func(a, b queueFigures) int { return cmp.Compare(busy(&b), busy(&a)) })
-	own := min(l.most, len(all))
+	slices.SortStableFunc(all, func(a, b queueSample) int { return cmp.Compare(busy(&b), busy(&a)) })
+	own := min(l.limit, len(all))
 	rest := &task.QueueMeter{Name: otherQueues}
-	others := queueFigures{QueueMeter: rest}
+	others := queueSample{QueueMeter: rest}
 	named, last := make(map[uint32]bool, own), make(map[uint32]task.QueueTotals, len(all))
 	for i := range all {
 		q := &all[i]
@@ -120,15 +120,16 @@ func (l *queueLabels) apply(all []queueFigures) []queueFigures {
 		}
 		before := l.last[q.Number]
 		l.other.Add(&q.QueueTotals, &before)
-		others.join(q)
+		others.merge(q)
 	}
 	l.named, l.last = named, last
 	rest.QueueTotals = l.other
 	return append(all[:own:own], others)
 }
 
-// join adds what a queue holds now. The oldest task is that of all, and the workers are those of the waiting queue that has fewest.
-func (o *queueFigures) join(q *queueFigures) {
+// merge adds a queue's gauges to o. The result has the oldest pending task of all merged queues, and the smallest worker count of those
+// with pending tasks.
+func (o *queueSample) merge(q *queueSample) {
 	for state, n := range q.Live {
 		o.Live[state] += n
 	}
@@ -139,16 +140,16 @@ func (o *queueFigures) join(q *queueFigures) {
 	if o.OldestAt == 0 || q.OldestAt < o.OldestAt {
 		o.OldestAt = q.OldestAt
 	}
-	if !o.served || q.workers < o.workers {
-		o.workers, o.served = q.workers, true
+	if !o.hasWorkers || q.workers < o.workers {
+		o.workers, o.hasWorkers = q.workers, true
 	}
 }
 
-// queueDescs are the metrics that have the label queue.
+// queueDescs describes the metrics with a queue label.
 type queueDescs struct {
 	size, tasks, bytes, oldest, workers *prometheus.Desc
 
-	// Totals are of the replicated state: they go on where they were when another member leads.
+	// These totals come from the replicated state, so they continue across leader changes.
 	enqueued, completed, failed *prometheus.Desc
 	waited, ran                 *prometheus.Desc
 }
@@ -182,7 +183,7 @@ func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
 // gaugeStates are the states that have a gauge.
 var gaugeStates = []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running, task.DeadLetter}
 
-func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueFigures, now time.Time) {
+func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now time.Time) {
 	show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{q.Name}, labels...)...)
 	}
@@ -193,7 +194,7 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueFigures, now t
 	show(d.size, prometheus.GaugeValue, float64(q.Live[task.Pending]))
 	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
 	show(d.oldest, prometheus.GaugeValue, oldest)
-	if q.served {
+	if q.hasWorkers {
 		show(d.workers, prometheus.GaugeValue, float64(q.workers))
 	}
 	for _, st := range gaugeStates {
@@ -206,15 +207,15 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueFigures, now t
 	histogram(ch, d.ran, &q.Ran, q.Name)
 }
 
-// histogram shows durations, if there are any.
+// histogram exports t, unless it is empty.
 func histogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, t *task.Timing, queue string) {
 	if t.Count() == 0 {
 		return
 	}
 	buckets, total := map[float64]uint64{}, uint64(0)
-	for i, most := range task.TimingBounds() {
+	for i, limit := range task.TimingBounds() {
 		total += t.Buckets[i]
-		buckets[seconds(most)] = total
+		buckets[seconds(limit)] = total
 	}
 	ch <- prometheus.MustNewConstHistogram(desc, t.Count(), seconds(t.Sum), buckets, queue)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// series are the values of a member's metrics, by name and labels; histograms by their counts.
+// series returns the values of a member's metrics, by name and labels. For a histogram, the value is its count.
 func series(t *testing.T, from prometheus.Gatherer) map[string]float64 {
 	t.Helper()
 	families, err := from.Gather()
@@ -37,9 +37,9 @@ func series(t *testing.T, from prometheus.Gatherer) map[string]float64 {
 	return out
 }
 
-// TestBusiestQueues: beyond the bound, the busiest queues have labels of their own, and nothing is lost of the others. Their counters only
-// grow, whichever queues change places.
-func TestBusiestQueues(t *testing.T) {
+// TestBusiestQueuesGetMetricLabels checks that beyond the limit only the busiest queues have their own labels, that the rest are summed,
+// and that counters never decrease when labels move.
+func TestBusiestQueuesGetMetricLabels(t *testing.T) {
 	m := start(t, func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 2 })
 	enqueue := func(queue string, n int) {
 		t.Helper()
@@ -64,7 +64,7 @@ func TestBusiestQueues(t *testing.T) {
 		"task_queue_size a": 9, "task_queue_size b": 6, "task_queue_size c": none, "task_queue_size _other": 5, "rowlock_queue_enqueued_total _other": 5,
 		"rowlock_queue_workers _other": 0,
 	})
-	enqueue("c", 4) // more than b, but not twice
+	enqueue("c", 4) // busier than b, but less than twice as busy
 	check("c grows", map[string]float64{"task_queue_size b": 6, "task_queue_size c": none, "rowlock_queue_enqueued_total _other": 9})
 	enqueue("c", 12)
 	check("c is busier", map[string]float64{
@@ -79,11 +79,11 @@ func TestBusiestQueues(t *testing.T) {
 		}
 	}
 	if total != 37 {
-		t.Errorf("all queues together have %v tasks", total)
+		t.Errorf("all queues together have %v tasks, want 37", total)
 	}
 }
 
-// TestQueueWorkers: a worker counts for the queues that it names, and for those of its patterns.
+// TestQueueWorkers checks that a worker counts for the queues that it names and those that its patterns match.
 func TestQueueWorkers(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(1, "mail")...)
@@ -99,7 +99,7 @@ func TestQueueWorkers(t *testing.T) {
 			t.Errorf("%v workers serve %s, want %v", got, queue, want)
 		}
 	}
-	if age := have["rowlock_queue_oldest_pending_seconds lonely"]; age <= 0 || age > patience.Seconds() {
+	if age := have["rowlock_queue_oldest_pending_seconds lonely"]; age <= 0 || age > testTimeout.Seconds() {
 		t.Errorf("the oldest task has waited for %v s", age)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// operationCollector shows how many bulk operations go on. Only the leader does, as with the queues.
+// operationCollector exports the number of unfinished bulk operations. Like queueCollector, it does so only on the leader.
 type operationCollector struct {
 	node  node.Inspector
 	count *prometheus.Desc

@@ -54,7 +54,7 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 	return &pb.StartOperationResponse{Operation: op}, nil
 }
 
-// selection checks a selection. A queue that it names must be there: a typing mistake shall not look like an empty set.
+// selection validates and authorizes a selection. Its queue must exist, so that a misspelled name is not mistaken for an empty result.
 func (s *operationService) selection(ctx context.Context, action pb.Operation_Action, in *pb.Selection) (*selection, error) {
 	sel, err := newSelection(action, in)
 	if err != nil {
@@ -63,10 +63,10 @@ func (s *operationService) selection(ctx context.Context, action pb.Operation_Ac
 	if sel.within, err = permit.From(ctx).Search(sel.queue, sel.filter); err != nil {
 		return nil, err
 	}
-	return sel, s.queueThere(ctx, sel.queue)
+	return sel, s.checkQueueExists(ctx, sel.queue)
 }
 
-func (s *operationService) queueThere(ctx context.Context, name string) error {
+func (s *operationService) checkQueueExists(ctx context.Context, name string) error {
 	if name == "" {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (s *operationService) ListOperations(ctx context.Context, req *pb.ListOpera
 	return out, nil
 }
 
-// unfinishedBefore is a page of the operations that haven't ended, the newest first.
+// unfinishedBefore returns a page of the unfinished operations, newest first.
 func unfinishedBefore(v *raftfsm.View, before task.ID, limit int) []task.Operation {
 	ops := slices.DeleteFunc(v.UnfinishedOperations(), func(op task.Operation) bool { return before != 0 && op.ID >= before })
 	slices.Reverse(ops)
@@ -181,7 +181,7 @@ const (
 	maxCanaryWait      = 24 * 3600
 	defaultCanaryWait  = 300
 	defaultCanaryShare = 10 // percent
-	// countExamples is how many tasks CountOperation shows.
+	// countExamples is the number of example tasks that CountOperation returns.
 	countExamples = 5
 )
 
@@ -227,20 +227,20 @@ func setCanary(plan *task.OperationPlan, in *pb.Canary) error {
 	return nil
 }
 
-// operationID parses the ID of an operation, which looks like a task's.
+// operationID parses an operation ID, which has the same format as a task ID.
 func operationID(s string) (task.ID, error) {
 	if s == "" {
 		return 0, fault.Invalid("id is required: an operation's ID")
 	}
 	id, err := task.ParseID(s)
 	if err != nil {
-		return 0, fault.Invalid("id %q is not an operation ID: want 13 characters of Crockford base32, "+
-			"as printed by 'rowlock operation list'", message.Clip(s))
+		return 0, fault.Invalid(
+			"id %q is not an operation ID: want 13 characters of Crockford base32, as printed by 'rowlock operation list'", message.Clip(s))
 	}
 	return id, nil
 }
 
-// operationActions and operationStates are the API's words for the machine's.
+// operationActions and operationStates map the state machine's values to the API's enums.
 var (
 	operationActions = [...]pb.Operation_Action{
 		task.OperationCancel: pb.Operation_cancel,
@@ -256,7 +256,7 @@ var (
 	}
 )
 
-// viewOperation is an operation as the API shows it.
+// viewOperation converts an operation to its API message.
 func viewOperation(op *task.Operation) *pb.Operation {
 	out := &pb.Operation{
 		Id: op.ID.String(), Action: operationActions[op.Action], Name: op.Name, Rate: op.Rate, State: operationStates[op.State],
@@ -278,7 +278,7 @@ func viewOperation(op *task.Operation) *pb.Operation {
 	return out
 }
 
-// operationMessage says why an operation stopped.
+// operationMessage explains why an operation stopped.
 func operationMessage(op *task.Operation) string {
 	switch {
 	case op.Why != "":
@@ -292,14 +292,14 @@ func operationMessage(op *task.Operation) string {
 	return ""
 }
 
-// operationFault is why an operation didn't change a task.
+// operationFault explains why an operation did not change a task.
 func operationFault(e task.OperationError) error {
 	if e.Code == task.Invalid {
 		return fault.Invalid("cannot evaluate the filter for this task: it is too expensive, or the payload is unreadable")
 	}
 	if e.Code == task.DependencyFailed {
-		return fault.New(codes.FailedPrecondition, "dependency_failed", "it remains a dead letter because a dependency failed after "+
-			"the operation started: retry the dependency first")
+		return fault.New(codes.FailedPrecondition, "dependency_failed",
+			"it remains a dead letter because a dependency failed after the operation started: retry the dependency first")
 	}
 	return &fault.Task{ID: e.ID, Code: e.Code, State: e.State}
 }

@@ -7,8 +7,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestCountWithin: who can't wait hears what was counted by then, and that it isn't all; what is known at once is exact all the same.
-func TestCountWithin(t *testing.T) {
+// TestCountStopsAtItsTimeLimit checks that a count that runs out of time is marked incomplete, and that one that needs no scan is exact
+// regardless.
+func TestCountStopsAtItsTimeLimit(t *testing.T) {
 	m := start(t)
 	const n = 700
 	m.enqueue(some(n, "q")...)

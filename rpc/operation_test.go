@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// bury makes a dead letter of each error, in a queue.
-func (m *member) bury(queue string, session uint64, errors ...string) []string {
+// deadLetter creates one dead letter in the queue for each error message.
+func (m *member) deadLetter(queue string, session uint64, errors ...string) []string {
 	m.t.Helper()
 	ids := m.enqueue(some(len(errors), queue)...)
 	texts := map[string]string{}
@@ -32,14 +32,14 @@ func (m *member) bury(queue string, session uint64, errors ...string) []string {
 	return ids
 }
 
-// operations is for calls that a group takes once its feature level has risen.
+// operations waits until the feature level supports bulk operations, and returns their client.
 func (m *member) operations() pb.OperationServiceClient {
 	m.t.Helper()
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelFeatures })
 	return pb.NewOperationServiceClient(m.conn)
 }
 
-// ended waits for an operation.
+// ended waits until an operation has ended, and returns it.
 func (m *member) ended(id string) (op *pb.Operation) {
 	m.t.Helper()
 	m.until("the operation ends", func() bool {
@@ -53,16 +53,16 @@ func (m *member) ended(id string) (op *pb.Operation) {
 	return op
 }
 
-func TestOperation(t *testing.T) {
+func TestOperationLifecycle(t *testing.T) {
 	m := start(t)
 	s := m.session("q", "r")
-	ids := m.bury("q", s, "dial tcp 10.0.0.1:80: i/o timeout", "no user \"ada\"", "dial tcp 10.0.0.2:443: i/o timeout")
-	m.bury("r", s, "dial tcp 10.0.0.3:80: i/o timeout")
+	ids := m.deadLetter("q", s, "dial tcp 10.0.0.1:80: i/o timeout", "no user \"ada\"", "dial tcp 10.0.0.2:443: i/o timeout")
+	m.deadLetter("r", s, "dial tcp 10.0.0.3:80: i/o timeout")
 	sel := &pb.Selection{Queue: "q", Where: `error.contains("timeout")`}
 	count, err := m.operations().CountOperation(m.ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
 	if err != nil || count.GetMatched() != 2 || count.GetVisited() != 3 || !count.GetComplete() || len(count.GetExamples()) != 2 ||
 		count.GetExamples()[0].GetId() != ids[0] {
-		t.Errorf("%v, %v", count, err)
+		t.Errorf("got %v, error %v", count, err)
 	}
 	req := &pb.StartOperationRequest{
 		Action: pb.Operation_retry, Selection: sel, Name: "ada", Expected: 2, Rate: 1000, RequestId: "one",
@@ -77,7 +77,7 @@ func TestOperation(t *testing.T) {
 		t.Errorf("the repeated call: %v, %v", again, err)
 	}
 	id := out.GetOperation().GetId()
-	for range 2 { // one, and one percent of two
+	for range 2 { // the canary stages of one task, and of 1% rounded up
 		var leased []*pb.LeasedTask
 		m.until("the canary's task is there", func() bool {
 			leased = m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 10})
@@ -90,18 +90,18 @@ func TestOperation(t *testing.T) {
 	op := m.ended(id)
 	if op.GetState() != pb.Operation_done || op.GetChanged() != 2 || op.GetVisited() != 3 || op.GetStage() != 3 ||
 		op.GetCanary().GetMaxFailedPercent() != 10 || op.GetSelection().GetWhere() != sel.GetWhere() || op.GetName() != "ada" {
-		t.Errorf("%v", op)
+		t.Errorf("got %v", op)
 	}
 	if got := m.get(ids[1]); got.GetState() != pb.Task_dead_letter || len(got.GetFingerprint()) != 16 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v", got)
 	}
 	_, err = m.operations().AbortOperation(m.ctx(), &pb.AbortOperationRequest{Id: id})
 	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "it is done") {
-		t.Errorf("%v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
-// TestOperationsOverHTTP goes through the paths, and the pages.
+// TestOperationsOverHTTP covers the HTTP routes and paging.
 func TestOperationsOverHTTP(t *testing.T) {
 	m := start(t)
 	m.operations()
@@ -115,11 +115,11 @@ func TestOperationsOverHTTP(t *testing.T) {
 		}
 	}
 	if got := m.json("POST", "/v1/operations:count", `{"action": "cancel", "selection": {"states": ["pending"]}}`); got["matched"] != "300" || got["complete"] != true {
-		t.Errorf("%v", got)
+		t.Errorf("got %v", got)
 	}
 	slow := m.json("POST", "/v1/operations", `{"action": "cancel", "rate": 1}`)["operation"].(map[string]any)["id"].(string)
 	if got := m.json("POST", "/v1/operations/"+slow+":abort", `{}`)["operation"].(map[string]any); got["state"] != "aborted" {
-		t.Errorf("%v", got)
+		t.Errorf("got %v", got)
 	}
 	var seen []string
 	for cursor := ""; ; {
@@ -136,33 +136,33 @@ func TestOperationsOverHTTP(t *testing.T) {
 	}
 	m.ended(ids[2])
 	if got := m.json("GET", "/v1/operations?unfinished=true", ""); len(got["operations"].([]any)) != 0 {
-		t.Errorf("%v", got)
+		t.Errorf("got %v", got)
 	}
 }
 
 func TestDeadLetterGroups(t *testing.T) {
 	m := start(t)
 	s := m.session("q", "r")
-	ids := m.bury("q", s, "user 1 is unknown", "boom", "user 22 is unknown", "user 333 is unknown")
-	m.bury("r", s, "boom")
+	ids := m.deadLetter("q", s, "user 1 is unknown", "boom", "user 22 is unknown", "user 333 is unknown")
+	m.deadLetter("r", s, "boom")
 	list := func(req *pb.ListDeadLetterGroupsRequest) []*pb.DeadLetterGroup {
 		t.Helper()
 		out, err := m.operations().ListDeadLetterGroups(m.ctx(), req)
 		if err != nil || !out.GetComplete() {
-			t.Fatalf("%v, %v", out, err)
+			t.Fatalf("got %v, error %v", out, err)
 		}
 		return out.GetGroups()
 	}
 	all := list(&pb.ListDeadLetterGroupsRequest{})
 	if len(all) != 3 || all[0].GetTasks() != 3 || all[0].GetExampleId() != ids[3] || all[0].GetExampleError() != "user 333 is unknown" ||
 		all[0].GetFirstAt().AsTime().After(all[0].GetLastAt().AsTime()) || all[0].GetExampleReason() != "failed" {
-		t.Errorf("%v", all)
+		t.Errorf("got %v", all)
 	}
 	if some := list(&pb.ListDeadLetterGroupsRequest{Queue: "r"}); len(some) != 1 || some[0].GetQueue() != "r" || some[0].GetFingerprint() == all[0].GetFingerprint() {
-		t.Errorf("%v", some)
+		t.Errorf("got %v", some)
 	}
 	if some := list(&pb.ListDeadLetterGroupsRequest{Where: `error == "boom"`, Limit: 1}); len(some) != 1 || some[0].GetTasks() != 1 {
-		t.Errorf("%v", some)
+		t.Errorf("got %v", some)
 	}
 	where := fmt.Sprintf("fingerprint == %q", all[0].GetFingerprint())
 	if got := m.all(&pb.ListTasksRequest{Where: where, Limit: 2}); fmt.Sprint(got) != fmt.Sprint([]string{ids[0], ids[2], ids[3]}) {
@@ -184,7 +184,7 @@ func TestListWhere(t *testing.T) {
 	}
 	out, err := m.tasks.ListTasks(m.ctx(), req)
 	if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 10" {
-		t.Errorf("%v, %v", out.GetTasks(), err)
+		t.Errorf("got %v, error %v", out.GetTasks(), err)
 	}
 	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestListWhere(t *testing.T) {
 	}
 }
 
-func TestBadOperations(t *testing.T) {
+func TestInvalidOperationsAreRejected(t *testing.T) {
 	m := start(t)
 	check := func(err error, code codes.Code, want string) {
 		t.Helper()
@@ -239,10 +239,10 @@ func TestBadOperations(t *testing.T) {
 	check(err, codes.InvalidArgument, "where: invalid filter")
 }
 
-// TestExplainOperation: a task says what is going to be done to it.
+// TestExplainOperation checks that a task's explanation names the operation that will change it.
 func TestExplainOperation(t *testing.T) {
 	m := start(t)
-	ids := m.bury("q", m.session("q"), "one", "two", "three")
+	ids := m.deadLetter("q", m.session("q"), "one", "two", "three")
 	sel := &pb.Selection{States: []pb.Task_State{pb.Task_dead_letter}, Where: `error != "two"`}
 	out, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
 		Action: pb.Operation_retry, Selection: sel, Canary: &pb.Canary{WaitSeconds: 3600}, Expected: 3,

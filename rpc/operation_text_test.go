@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestStoppedOperationSaysWhy has the numbers of a canary in a sentence.
-func TestStoppedOperationSaysWhy(t *testing.T) {
+// TestStoppedOperationMessage checks that the message includes the canary's numbers.
+func TestStoppedOperationMessage(t *testing.T) {
 	op := &task.Operation{State: task.OperationStopped, CanaryTasks: 20, CanaryFailed: 3, OperationPlan: task.OperationPlan{CanaryFailures: 100}}
 	const want = "3 of the first 20 tasks failed again, which is more than 10%; the remaining tasks were not retried"
 	if got := operationMessage(op); got != want {

@@ -18,14 +18,14 @@ import (
 
 func (m *member) output() pb.OutputServiceClient { return pb.NewOutputServiceClient(m.conn) }
 
-// wrote is a chunk of a lease.
+// wrote returns an output chunk for a lease.
 func wrote(t *pb.LeasedTask, sequence uint32, text string) *pb.OutputChunk {
 	return &pb.OutputChunk{
 		TaskId: t.GetId(), Queue: t.GetQueue(), Token: t.GetToken(), Attempt: t.GetAttempt(), Sequence: sequence, At: timestamppb.Now(), Data: []byte(text),
 	}
 }
 
-// write sends chunks to the member, and returns why each lease was refused.
+// write sends chunks to the member, and returns the reason for each refusal.
 func (m *member) write(chunks ...*pb.OutputChunk) (reasons []string) {
 	m.t.Helper()
 	out, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: chunks})
@@ -38,7 +38,7 @@ func (m *member) write(chunks ...*pb.OutputChunk) (reasons []string) {
 	return reasons
 }
 
-// read is all that a task wrote, as text. The last answer names all members that were missing in any.
+// read returns all output of a task as text, and the last response. That response lists the members that were missing from any page.
 func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
 	m.t.Helper()
 	var missing []string
@@ -60,18 +60,19 @@ func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutput
 	}
 }
 
-// readAll reads until every member has answered in time.
+// readAll repeats read until every member responds in time.
 func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
 	m.t.Helper()
-	m.until("every member answers", func() bool {
+	m.until("every member responds", func() bool {
 		text, last = m.read(req)
 		return len(last.GetMissingMembers()) == 0
 	})
 	return text, last
 }
 
-// TestOutput: what two attempts wrote to several members is read at any, in order and once; it goes with its task.
-func TestOutput(t *testing.T) {
+// TestOutputIsMergedFromAllMembers checks that output that two attempts wrote to several members can be read from any member, in order and
+// without duplicates, and that it is deleted with its task.
+func TestOutputIsMergedFromAllMembers(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 3)
 	lead, second, third := group[0], group[1], group[2]
@@ -83,11 +84,11 @@ func TestOutput(t *testing.T) {
 	if refused := third.write(wrote(first, 1, "1a ")); refused != nil {
 		t.Fatalf("refused: %v", refused)
 	}
-	second.write(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no answer, and went on elsewhere
+	second.write(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
 	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
 	w.until(func() bool { return len(w.tasks) == 2 })
 	again := w.tasks[1]
-	// The last words of an attempt come when the next has begun.
+	// The last output of an attempt can arrive after the next attempt has begun.
 	if refused := lead.write(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
 		t.Fatalf("refused: %v", refused)
 	}
@@ -100,7 +101,7 @@ func TestOutput(t *testing.T) {
 		t.Errorf("the second attempt wrote %q", text)
 	}
 	if text, out := lead.readAll(&pb.GetOutputRequest{Id: id, Last: true, LimitBytes: 1}); text != "2a " || !out.GetMore() {
-		t.Errorf("the last words are %q, more: %t", text, out.GetMore())
+		t.Errorf("the last page is %q, more: %t", text, out.GetMore())
 	}
 
 	third.stop()
@@ -115,7 +116,7 @@ func TestOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := lead.output().GetOutput(lead.ctx(), &pb.GetOutputRequest{Id: id}); status.Code(err) != codes.NotFound {
-		t.Errorf("of a deleted task: %v", err)
+		t.Errorf("of a deleted task: %v, want NotFound", err)
 	}
 	number, err := task.ParseID(id)
 	if err != nil {
@@ -132,8 +133,8 @@ func TestOutput(t *testing.T) {
 	}
 }
 
-// TestOutputRefused: nobody writes for a lease that isn't there, or beyond the bounds.
-func TestOutputRefused(t *testing.T) {
+// TestInvalidOutputIsRejected checks that output for an unknown lease, or beyond the limits, is not stored.
+func TestInvalidOutputIsRejected(t *testing.T) {
 	now := time.Now()
 	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now = func() time.Time { return now } })
 	m.enqueue(&pb.NewTask{Queue: "q"})
@@ -154,12 +155,12 @@ func TestOutputRefused(t *testing.T) {
 	}
 	big := wrote(leased, 1, string(make([]byte, 200<<10)))
 	if _, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a large chunk: %v", err)
+		t.Errorf("a large chunk: %v, want InvalidArgument", err)
 	}
 	if _, err := m.output().GetOutput(m.ctx(), &pb.GetOutputRequest{Id: leased.GetId(), After: "here"}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an odd position: %v", err)
+		t.Errorf("an odd position: %v, want InvalidArgument", err)
 	}
-	// One that writes too much leaves a note of what is missing.
+	// Output beyond the rate limit is replaced by a count of dropped bytes.
 	const size, chunks = 100 << 10, 60
 	for i := range uint32(chunks) {
 		m.write(wrote(leased, i+1, string(make([]byte, size))))
@@ -181,8 +182,8 @@ func TestOutputRefused(t *testing.T) {
 	}
 }
 
-// TestNoOutput: a member that is to keep none says so, and reads that of the others.
-func TestNoOutput(t *testing.T) {
+// TestOutputCanBeDisabled checks that a member that stores no output rejects writes, and still serves reads.
+func TestOutputCanBeDisabled(t *testing.T) {
 	m := start(t, func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = -1 })
 	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
 	w := m.work(hello("q"), 1)

@@ -14,15 +14,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// cursor is a place in a listing. Callers see it as text that means nothing to them.
+// cursor is a position in a list. Clients see it as an opaque string.
 type cursor struct {
-	kind  byte   // of the listing
-	query uint32 // what was asked for: a cursor goes with its query
-	a, b  uint64 // live tasks: the last ID; finished ones: the queue's number and the next sequence; batches: the last ID
-	name  string // queues: the last name
+	kind  byte   // the kind of list
+	query uint32 // hash of the query; a cursor is valid only for the same query
+	a, b  uint64 // the last ID in a; for finished tasks, the queue number in a and the next sequence in b
+	name  string // the last name, for lists that are sorted by name
 }
 
-// The kinds of listings.
+// The kinds of lists.
 const (
 	listLive byte = iota + 1
 	listFinished
@@ -34,11 +34,11 @@ const (
 	listOperations byte = 40
 	listTokens     byte = 42
 	listAlerts     byte = 44
-	listLiveNewest byte = 43 // live tasks; a: the last ID
-	listNewest     byte = 41 // finished tasks; a: the time at which the last finished, b: its queue's number, name: its sequence
+	listLiveNewest byte = 43 // live tasks; a is the last ID
+	listNewest     byte = 41 // finished tasks; a, b and name are the last task's finish time, queue number and sequence
 )
 
-// cursorHead is the length of a cursor without its name.
+// cursorHead is the encoded length of a cursor without its name.
 const cursorHead = 1 + 4 + 8 + 8
 
 func (c cursor) String() string {
@@ -50,7 +50,7 @@ func (c cursor) String() string {
 	return base64.RawURLEncoding.EncodeToString(append(b, c.name...))
 }
 
-// parseCursor reads what String wrote for the same kind of listing and the same query. Empty text is the beginning.
+// parseCursor decodes a cursor, which must be for the given kind of list and query. An empty string is the start of the list.
 func parseCursor(s string, kind byte, query uint32) (cursor, error) {
 	c := cursor{kind: kind, query: query}
 	if s == "" {
@@ -68,7 +68,7 @@ func parseCursor(s string, kind byte, query uint32) (cursor, error) {
 	return c, nil
 }
 
-// queryHash stands for what a listing asks for.
+// queryHash returns a hash of a list request's parameters.
 func queryHash(states []task.State, words ...string) uint32 {
 	h := fnv.New32a()
 	for _, s := range states {
@@ -81,7 +81,7 @@ func queryHash(states []task.State, words ...string) uint32 {
 	return h.Sum32()
 }
 
-// pageLimit checks a list call's limit.
+// pageLimit validates the limit of a list request, and applies the default.
 func pageLimit(limit uint32) (int, error) {
 	if limit > message.MaxPage {
 		return 0, fault.Invalid("limit must be 1 to %d, not %d", message.MaxPage, limit)
@@ -92,8 +92,8 @@ func pageLimit(limit uint32) (int, error) {
 	return int(limit), nil
 }
 
-// readPage reads a page of a list that goes by a key of its items. read puts those behind the place into the answer, at most so
-// many, moves the place along, and reports whether there may be more; next is the cursor of these.
+// readPage reads one page of a list that is sorted by key, and returns the cursor of the next page. The read function adds up to limit
+// items after the cursor to the response, advances the cursor, and reports whether more items may follow.
 func readPage(
 	ctx context.Context, n node.Reader, req interface {
 		GetLimit() uint32
@@ -118,8 +118,8 @@ func readPage(
 	return next, err
 }
 
-// visiblePage reads a page of a list from which the items that the caller may not see are left out. The page is filled regardless, and
-// its cursor is the key of a visible item, so that it reveals no name of another team.
+// visiblePage reads one page of a list, omitting the items that the caller may not see. It keeps reading until the page is full. The cursor
+// is the key of a visible item, so that it does not reveal another team's names.
 type visiblePage[T any] struct {
 	kind  byte
 	query uint32

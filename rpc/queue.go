@@ -72,20 +72,21 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 	return out, err
 }
 
-// workerCount counts sessions by the queues that they name, and those that serve patterns by what they serve: many workers are alike.
+// workerCount counts the sessions that serve each queue. Sessions with patterns are grouped by their queue list, so that a list that many
+// workers share is matched only once.
 type workerCount struct {
 	named    map[string]uint32
-	patterns map[string]*alike
+	patterns map[string]*sessionGroup
 }
 
-// alike are sessions that serve the same.
-type alike struct {
-	one      *task.Session
+// sessionGroup counts the sessions that have the same queue list.
+type sessionGroup struct {
+	example  *task.Session
 	sessions uint32
 }
 
 func countWorkers(sessions []task.Session) workerCount {
-	c := workerCount{named: map[string]uint32{}, patterns: map[string]*alike{}}
+	c := workerCount{named: map[string]uint32{}, patterns: map[string]*sessionGroup{}}
 	for i := range sessions {
 		s := &sessions[i]
 		if !slices.ContainsFunc(s.Queues, func(q task.QueueWeight) bool { return task.IsPattern(q.Queue) }) {
@@ -99,18 +100,18 @@ func countWorkers(sessions []task.Session) workerCount {
 			serves += q.Queue + " "
 		}
 		if c.patterns[serves] == nil {
-			c.patterns[serves] = &alike{one: s}
+			c.patterns[serves] = &sessionGroup{example: s}
 		}
 		c.patterns[serves].sessions++
 	}
 	return c
 }
 
-// of is how many sessions serve a queue.
+// of returns the number of sessions that serve a queue.
 func (c workerCount) of(queue string) uint32 {
 	n := c.named[queue]
 	for _, a := range c.patterns {
-		if a.one.Serves(queue) {
+		if a.example.Serves(queue) {
 			n += a.sessions
 		}
 	}
@@ -150,7 +151,7 @@ func (s *queueService) PauseQueue(ctx context.Context, req *pb.PauseQueueRequest
 }
 
 func (s *queueService) ResumeQueue(ctx context.Context, req *pb.ResumeQueueRequest) (*pb.ResumeQueueResponse, error) {
-	if _, err := s.read(ctx, req.GetName(), false); err != nil { // unlike a pause, it makes no queue
+	if _, err := s.read(ctx, req.GetName(), false); err != nil { // unlike pausing, resuming does not create the queue
 		return nil, err
 	}
 	return &pb.ResumeQueueResponse{}, s.setMode(ctx, req.GetName(), req.GetRequestId(), task.QueueOpen)
@@ -228,7 +229,7 @@ func queueSettings(in *pb.QueueSettings) (out task.QueueSettings, err error) {
 	return out, err
 }
 
-// settingsFields returns the fields that a call names, or if it names none those that it sets.
+// settingsFields returns the settings that a request changes: the named fields or, if names is empty, the nonzero fields of s.
 func settingsFields(names []string, s *task.QueueSettings) (fields task.SettingsField, err error) {
 	table := []struct {
 		name string
@@ -272,7 +273,7 @@ names:
 	return fields, nil
 }
 
-// Bounds of a queue's limits.
+// Allowed ranges for a queue's rates and weights.
 const (
 	maxRateTasks   = 1_000_000
 	maxRateSeconds = 86_400
@@ -281,7 +282,7 @@ const (
 	maxWeights     = 1000
 )
 
-// setQueueLimits checks and converts the settings that limit a queue and share it out.
+// setQueueLimits validates and converts a queue's concurrency limits, rate limits and fair key weights.
 func setQueueLimits(out *task.QueueSettings, in *pb.QueueSettings) (err error) {
 	out.MaxRunning, out.KeyMaxRunning = in.GetMaxRunning(), in.GetKeyMaxRunning()
 	if out.Rate, err = rate("settings.rate", in.GetRate()); err != nil {
@@ -294,7 +295,7 @@ func setQueueLimits(out *task.QueueSettings, in *pb.QueueSettings) (err error) {
 	return err
 }
 
-// rate is the machine's form of a rate; nil is none.
+// rate validates and converts a rate limit. A nil message means no limit.
 func rate(field string, in *pb.Rate) (task.Rate, error) {
 	if in == nil {
 		return task.Rate{}, nil
@@ -306,7 +307,7 @@ func rate(field string, in *pb.Rate) (task.Rate, error) {
 	switch {
 	case in.GetTasks() == 0 || in.GetTasks() > maxRateTasks:
 		return task.Rate{}, fault.Invalid("%s.tasks must be 1 to %d, not %d: to stop a queue, pause it", field, maxRateTasks, in.GetTasks())
-	case !(per >= minRateSeconds && per <= maxRateSeconds): // NaN too
+	case !(per >= minRateSeconds && per <= maxRateSeconds): // also rejects NaN
 		return task.Rate{}, fault.Invalid("%s.per_seconds must be %g to %d, not %g", field, minRateSeconds, maxRateSeconds, per)
 	case in.GetBurst() > maxRateTasks:
 		return task.Rate{}, fault.Invalid("%s.burst must be at most %d, not %d", field, maxRateTasks, in.GetBurst())
@@ -353,7 +354,7 @@ func viewWeights(list []task.KeyWeight) map[string]uint32 {
 	return out
 }
 
-// setQuotas checks and converts the bounds of a queue, and where its dead letters go.
+// setQuotas validates and converts a queue's quotas and its dead-letter queue.
 func setQuotas(cmd *task.SetQueue, in *pb.QueueSettings) error {
 	out := &cmd.Settings
 	out.MaxTasks, out.MaxBytes, out.DeadLetterQueue = in.GetMaxTasks(), in.GetMaxBytes(), in.GetDeadLetterQueue()

@@ -57,7 +57,7 @@ func TestQueues(t *testing.T) {
 		t.Errorf("settings %v", got)
 	}
 	if _, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q0", Fields: []string{"nope"}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an unknown field: %v", err)
+		t.Errorf("an unknown field: %v, want InvalidArgument", err)
 	}
 	for name, call := range map[string]func() error{
 		"get":   func() error { _, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "no"}); return err },
@@ -68,7 +68,7 @@ func TestQueues(t *testing.T) {
 		},
 	} {
 		if err := call(); status.Code(err) != codes.NotFound {
-			t.Errorf("%s of a queue that isn't there: %v", name, err)
+			t.Errorf("%s of a queue that isn't there: %v, want NotFound", name, err)
 		}
 	}
 }
@@ -106,11 +106,11 @@ func TestQueueModes(t *testing.T) {
 		return err == nil && out.GetQueue().GetPending() == 0
 	})
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 }
 
-// set changes a queue's settings, once the group may.
+// set changes a queue's settings, retrying until the feature level allows it.
 func (m *member) set(name string, s *pb.QueueSettings) *pb.Queue {
 	m.t.Helper()
 	var out *pb.SetQueueResponse
@@ -145,7 +145,7 @@ func TestQuotas(t *testing.T) {
 	}
 	q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
 	if err != nil || q.GetQueue().GetLiveBytes() != 18 || q.GetQueue().GetSettings().GetMaxTasks() != 2 || q.GetQueue().GetPending() != 2 {
-		t.Errorf("%v, %v", q, err)
+		t.Errorf("got %v, error %v", q, err)
 	}
 	if _, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"max_tasks", "max_bytes"}}); err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ func TestDeadLetterQueue(t *testing.T) {
 		}
 	}
 	if q := m.set("mail", &pb.QueueSettings{DeadLetterQueue: "mail-dead"}); q.GetSettings().GetDeadLetterQueue() != "mail-dead" {
-		t.Errorf("%v", q)
+		t.Errorf("got %v", q)
 	}
 	id := m.enqueue(&pb.NewTask{Queue: "mail"})[0]
 	leased := m.lease(&pb.LeaseRequest{SessionId: m.session("mail")})
@@ -176,7 +176,7 @@ func TestDeadLetterQueue(t *testing.T) {
 	}
 	why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
 	if err != nil || !strings.Contains(why.GetSummary(), "it failed in queue mail") {
-		t.Errorf("%v, %v", why.GetSummary(), err)
+		t.Errorf("got %v, error %v", why.GetSummary(), err)
 	}
 	if _, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{id}}); err != nil {
 		t.Fatal(err)
@@ -186,7 +186,7 @@ func TestDeadLetterQueue(t *testing.T) {
 	}
 }
 
-func TestBadQueueLimits(t *testing.T) {
+func TestInvalidQueueLimitsAreRejected(t *testing.T) {
 	m := start(t)
 	many := map[string]uint32{}
 	for i := range 1001 {
@@ -206,16 +206,16 @@ func TestBadQueueLimits(t *testing.T) {
 	} {
 		_, err := m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "q", Settings: s})
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), strings.TrimSuffix(want, ", not -")) {
-			t.Errorf("%v is refused with %v, not %q", s, err, want)
+			t.Errorf("%v is refused with %v, want %q", s, err, want)
 		}
 	}
 	if q, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"}); status.Code(err) != codes.NotFound {
-		t.Errorf("a refused setting made %v, %v", q, err)
+		t.Errorf("a refused setting made %v, %v, want NotFound", q, err)
 	}
 }
 
-// TestLimitsHold: what a limit holds back waits, says why, and goes on as the limit allows.
-func TestLimitsHold(t *testing.T) {
+// TestQueueLimitsDelayTasks checks that a task held back by a limit waits, is explained correctly, and runs when the limit allows.
+func TestQueueLimitsDelayTasks(t *testing.T) {
 	m := start(t)
 	set := func(s *pb.QueueSettings, fields ...string) {
 		t.Helper()
@@ -238,14 +238,14 @@ func TestLimitsHold(t *testing.T) {
 	ids := m.enqueue(some(2, "q")...)
 	w.until(running(1))
 	if r := reason(ids[1]); r.GetCode() != "queue_limit" || !strings.Contains(r.GetMessage(), "1 task of queue q") {
-		t.Errorf("behind the queue's limit: %v", r)
+		t.Errorf("at the queue's limit: got %v, want queue_limit", r)
 	}
 	set(nil, "max_running")
 	w.until(running(2))
-	set(&pb.QueueSettings{MaxRunning: 1}) // fewer than run
+	set(&pb.QueueSettings{MaxRunning: 1}) // below the number of running tasks
 	ids = m.enqueue(some(1, "q")...)
 	if r := reason(ids[0]); r.GetCode() != "queue_limit" || !strings.Contains(r.GetMessage(), "1 task of queue q") {
-		t.Errorf("behind a limit below what runs: %v", r)
+		t.Errorf("with a limit below the running tasks: got %v, want queue_limit", r)
 	}
 	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}); err != nil {
 		t.Fatal(err)
@@ -256,7 +256,7 @@ func TestLimitsHold(t *testing.T) {
 	ids = m.enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "b"})
 	w.until(running(4))
 	if r := reason(ids[1]); r.GetCode() != "key_limit" || !strings.Contains(r.GetMessage(), `"a"`) {
-		t.Errorf("behind its key's limit: %v", r)
+		t.Errorf("at its key's limit: got %v, want key_limit", r)
 	}
 	first := w.tasks[2]
 	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(first, "")}})
@@ -266,19 +266,19 @@ func TestLimitsHold(t *testing.T) {
 	ids = m.enqueue(some(2, "q")...)
 	w.until(running(6))
 	if r := reason(ids[1]); r.GetCode() != "queue_rate" || !r.GetUntil().AsTime().After(time.Now()) {
-		t.Errorf("behind the queue's rate: %v", r)
+		t.Errorf("at the queue's rate limit: got %v, want queue_rate", r)
 	}
 	set(nil, "rate")
 	w.until(running(7))
 	set(&pb.QueueSettings{Rate: &pb.Rate{Tasks: 1, PerSeconds: 0.5}})
 	m.enqueue(some(2, "q")...)
-	w.until(running(9)) // by itself, when the rate lets it
+	w.until(running(9)) // the rate limit releases them without further requests
 	set(nil, "rate")
 
 	ids = m.enqueue(&pb.NewTask{Queue: "q", SingletonKey: "s"}, &pb.NewTask{Queue: "q", SingletonKey: "s"})
 	w.until(running(10))
 	if r := reason(ids[1]); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]) {
-		t.Errorf("behind another of its singleton key: %v", r)
+		t.Errorf("with its singleton key in use: got %v, want singleton", r)
 	}
 	picky := m.enqueue(&pb.NewTask{Queue: "q", Require: map[string]string{"gpu": "yes"}})[0]
 	if r := reason(picky); r.GetCode() != "no_capable_worker" || !strings.Contains(r.GetMessage(), "gpu=yes") {
@@ -289,11 +289,11 @@ func TestLimitsHold(t *testing.T) {
 	capable := m.work(h, 1)
 	capable.until(func() bool { return len(capable.tasks) == 1 && capable.tasks[0].GetId() == picky })
 	if n := m.late(); n != 0 {
-		t.Errorf("%g wake-ups came late", n)
+		t.Errorf("%g wake-ups came late, want 0", n)
 	}
 }
 
-// TestDeleteQueue: a queue goes once nothing but finished tasks is in it, and they with it.
+// TestDeleteQueue checks that a queue can be deleted once it has only finished tasks, which are deleted with it.
 func TestDeleteQueue(t *testing.T) {
 	m := start(t)
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })

@@ -44,7 +44,7 @@ type shape struct {
 	name     string
 	wire     []byte
 	json     string
-	elements int // that the server may decode
+	elements int // number of elements that the server may decode
 }
 
 const shapeSize = 192 << 10

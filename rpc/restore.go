@@ -25,7 +25,7 @@ type restoreService struct {
 	node restoreNode
 }
 
-// RestoreCluster puts the state of a backup in the place of the cluster's.
+// RestoreCluster replaces the cluster's state with a backup.
 func (s *restoreService) RestoreCluster(stream grpc.ClientStreamingServer[pb.RestoreClusterRequest, pb.RestoreClusterResponse]) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -57,7 +57,7 @@ func (s *restoreService) RestoreCluster(stream grpc.ClientStreamingServer[pb.Res
 	})
 }
 
-// check checks a header.
+// check validates a restore header, and returns its checksum and optional state hash.
 func (s *restoreService) check(h *pb.RestoreHeader) (sum [sha256.Size]byte, hash *uint64, err error) {
 	const maxWhy = 1 << 10
 	own := s.node.Status().ClusterID

@@ -13,12 +13,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestScaler asks a follower as KEDA does: by a trigger's metadata, and without headers.
+// TestScaler queries a follower as KEDA does, with the token in the trigger's metadata and no headers.
 func TestScaler(t *testing.T) {
 	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
-	admin := bearing(lead.ctx(), root)
+	admin := withToken(lead.ctx(), root)
 	secret := func(name, role, queues string) string {
 		made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
 			Name: name, Grants: []*pb.Grant{{Role: role, Queues: []string{queues}}},
@@ -52,7 +52,7 @@ func TestScaler(t *testing.T) {
 	told := func(want bool) {
 		t.Helper()
 		if out, err := live.Recv(); err != nil || out.GetResult() != want {
-			t.Fatalf("told %v, %v, want %v", out, err, want)
+			t.Fatalf("got %v, %v, want %v", out, err, want)
 		}
 	}
 	told(false)
@@ -93,7 +93,7 @@ func TestScaler(t *testing.T) {
 	}
 
 	follower.stop()
-	if out, err := live.Recv(); !errors.Is(err, io.EOF) { // KEDA would wait longer each time
-		t.Errorf("told %v, %v by a member that stops, want the stream's end", out, err)
+	if out, err := live.Recv(); !errors.Is(err, io.EOF) { // after an error, KEDA would wait longer each time
+		t.Errorf("got %v, %v from a stopping member, want io.EOF", out, err)
 	}
 }

@@ -25,18 +25,19 @@ type scheduleService struct {
 	limits message.Limits
 	now    func() time.Time
 
-	writing [256]sync.Mutex // by the hash of a name; see change
+	nameLocks [256]sync.Mutex // indexed by the hash of a schedule's name; see change
 }
 
 func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRequest) (*pb.PutScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	if err := asRead(req); err != nil {
+	if err := unpackSchedule(req); err != nil {
 		return nil, err
 	}
 	level := featureLevel(s.node)
-	if level < task.LevelFeatures { // a new cluster; the proposal is refused and retried if its level rises less far
+	// A new cluster, whose level is about to rise; if it rises too little, the proposal is rejected and retried.
+	if level < task.LevelFeatures {
 		level = task.SupportedLevel
 	}
 	cmd, parsed, warnings, err := s.put(req, level)
@@ -48,10 +49,10 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		return nil, err
 	}
 	cmd.Next, cmd.Due = parsed.Tick(cmd.Name, now)
-	if cmd.Next == 0 && !s.has(ctx, cmd) {
+	if cmd.Next == 0 && !s.existsWithSpec(ctx, cmd) {
 		if cmd.Spec.Dialect == task.DialectCalendar {
-			return nil, fault.Invalid("spec.expression has no future tick within its years, excluded dates and bounds: " +
-				"the schedule would never fire")
+			return nil, fault.Invalid(
+				"spec.expression has no future tick within its years, excluded dates and bounds: the schedule would never fire")
 		}
 		return nil, fault.Invalid("spec.end_at is before the first tick: the schedule would never fire")
 	}
@@ -79,7 +80,7 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 }
 
-// offsetOfDueTick returns the zone offset for the tick of the replaced schedule that a put may fire.
+// offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the schedule may fire.
 func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSchedule) (offset task.ZoneOffset, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		if old, ok := v.Schedule(cmd.Name); ok && old.Next != 0 {
@@ -90,13 +91,13 @@ func (s *scheduleService) offsetOfDueTick(ctx context.Context, cmd *task.PutSche
 	return offset, err
 }
 
-// has reports whether there is a schedule that fires at these times, though they may be over.
-func (s *scheduleService) has(ctx context.Context, cmd *task.PutSchedule) bool {
+// existsWithSpec reports whether the schedule already exists with the same spec. All its ticks may be in the past.
+func (s *scheduleService) existsWithSpec(ctx context.Context, cmd *task.PutSchedule) bool {
 	v, err := s.schedule(ctx, cmd.Name, false)
 	return err == nil && v.Spec == cmd.Spec
 }
 
-// clock is the time from which on ticks are looked for: this node's, or the state's if that is ahead.
+// clock returns the time after which to look for ticks: the wall clock or the state time, whichever is later.
 func (s *scheduleService) clock(ctx context.Context) (now task.Time, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
@@ -187,7 +188,7 @@ func (s *scheduleService) PauseSchedule(ctx context.Context, req *pb.PauseSchedu
 	return &pb.PauseScheduleResponse{}, err
 }
 
-// ResumeSchedule goes on with the first tick from now on.
+// ResumeSchedule resumes a schedule at its first future tick.
 func (s *scheduleService) ResumeSchedule(ctx context.Context, req *pb.ResumeScheduleRequest) (*pb.ResumeScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
@@ -206,7 +207,7 @@ func (s *scheduleService) ResumeSchedule(ctx context.Context, req *pb.ResumeSche
 	}
 }
 
-// resume works out at which tick a schedule goes on.
+// resume returns the command that resumes a schedule at its first future tick.
 func (s *scheduleService) resume(ctx context.Context, name string) (*task.SetSchedulePaused, error) {
 	v, err := s.schedule(ctx, name, false)
 	if err != nil {
@@ -236,12 +237,12 @@ func (s *scheduleService) DeleteSchedule(ctx context.Context, req *pb.DeleteSche
 	return &pb.DeleteScheduleResponse{}, err
 }
 
-// change proposes a command on one schedule; refusals name it.
+// change proposes a command on one schedule. If the schedule does not exist, the error includes its name.
 //
-// Commands on the same name are serialized. Otherwise one that was authorized while the name was unused could be applied to the
+// Commands on the same name are serialized. Otherwise a command that was authorized while the name was unused could be applied to a
 // schedule that another team has created in the meantime.
 func (s *scheduleService) change(ctx context.Context, name, requestID string, cmd task.Command) (task.Result, error) {
-	lock := &s.writing[queryHash(nil, name)%uint32(len(s.writing))]
+	lock := &s.nameLocks[queryHash(nil, name)%uint32(len(s.nameLocks))]
 	lock.Lock()
 	defer lock.Unlock()
 	res, err := node.Propose(ctx, s.node, node.Once(requestID, cmd), false)
@@ -277,9 +278,9 @@ func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListS
 }
 
 const (
-	// defaultBackfill is how many ticks a backfill may have unless the call says otherwise.
+	// defaultBackfill is the default limit on the ticks of a backfill.
 	defaultBackfill = 100
-	// maxBackfillBytes bounds the payloads of one backfill.
+	// maxBackfillBytes limits the total payload size of a backfill.
 	maxBackfillBytes = 64 << 20
 )
 
@@ -312,7 +313,7 @@ func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerSc
 		return &pb.TriggerScheduleResponse{Queued: true}, nil
 	}
 	out := &pb.TriggerScheduleResponse{}
-	*madeID(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId) = item.ID.String()
+	*idField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId) = item.ID.String()
 	return out, nil
 }
 
@@ -335,10 +336,10 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 	size := len(nominals) * (len(v.Template.Payload) + 1)
 	if v.Group != nil {
 		if n := len(nominals) * len(v.Group.Tasks); n > task.MaxBackfillTasks {
-			return nil, fault.Invalid("these %d ticks would create %d tasks, "+
-				"but a backfill may create at most %d: narrow the range", len(nominals), n, task.MaxBackfillTasks)
+			return nil, fault.Invalid("these %d ticks would create %d tasks, but a backfill may create at most %d: narrow the range",
+				len(nominals), n, task.MaxBackfillTasks)
 		}
-		size = len(nominals) * payloadOf(v.Group)
+		size = len(nominals) * payloadBytes(v.Group)
 	}
 	if size > maxBackfillBytes {
 		return nil, fault.Invalid("the payloads of these %d ticks have %d bytes together, but may have at most %d: narrow the range",
@@ -364,26 +365,26 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 	if len(res.Items) > len(nominals) {
 		return nil, fault.ErrMixedUp
 	}
-	out.Results = out.Results[:len(res.Items)] // a repeated call without an end has come to further ticks meanwhile
+	out.Results = out.Results[:len(res.Items)] // a retry without an end time may cover more ticks than the recorded result
 	for i, item := range res.Items {
 		if item.Code != task.OK {
 			out.Results[i].Error = fault.Part(tickError(v.Name, item))
 			continue
 		}
 		r := out.Results[i]
-		*madeID(task.GroupKind(item.Other), &r.TaskId, &r.WorkflowId, &r.BatchId) = item.ID.String()
+		*idField(task.GroupKind(item.Other), &r.TaskId, &r.WorkflowId, &r.BatchId) = item.ID.String()
 	}
 	return out, nil
 }
 
-// backfillTicks finds the ticks of a range.
+// backfillTicks returns the schedule's ticks in the requested range.
 func backfillTicks(v *task.Schedule, req *pb.BackfillScheduleRequest, now task.Time) ([]task.Time, error) {
-	most := int(req.GetMaxTicks())
-	if most == 0 {
-		most = defaultBackfill
+	limit := int(req.GetMaxTicks())
+	if limit == 0 {
+		limit = defaultBackfill
 	}
-	if most > task.MaxBackfill {
-		return nil, fault.Invalid("max_ticks must be 1 to %d, not %d", task.MaxBackfill, most)
+	if limit > task.MaxBackfill {
+		return nil, fault.Invalid("max_ticks must be 1 to %d, not %d", task.MaxBackfill, limit)
 	}
 	if req.GetFrom() == nil {
 		return nil, fault.Invalid("from is required: the start of the range to backfill")
@@ -411,8 +412,8 @@ func backfillTicks(v *task.Schedule, req *pb.BackfillScheduleRequest, now task.T
 	}
 	var nominals []task.Time
 	for at, _ := parsed.Tick(v.Name, from-1); at != 0 && at <= to; at, _ = parsed.Tick(v.Name, at) {
-		if len(nominals) == most {
-			return nil, fault.Invalid("the range has more than %d ticks: narrow it, or raise max_ticks up to %d", most, task.MaxBackfill)
+		if len(nominals) == limit {
+			return nil, fault.Invalid("the range has more than %d ticks: narrow it, or raise max_ticks up to %d", limit, task.MaxBackfill)
 		}
 		nominals = append(nominals, at)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// madeID is where what a tick made is named, or is in the way: among tasks, workflows or batches.
-func madeID[T any](kind task.GroupKind, ofTask, ofWorkflow, ofBatch *T) *T {
+// idField selects the task, workflow or batch field of a message, according to kind.
+func idField[T any](kind task.GroupKind, ofTask, ofWorkflow, ofBatch *T) *T {
 	switch kind {
 	case task.WorkflowGroup:
 		return ofWorkflow
@@ -18,7 +18,7 @@ func madeID[T any](kind task.GroupKind, ofTask, ofWorkflow, ofBatch *T) *T {
 	return ofTask
 }
 
-// group checks the workflow or batch that each tick makes.
+// group validates and converts the workflow or batch that each tick creates.
 func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest) (err error) {
 	w, b := req.GetWorkflow(), req.GetBatch()
 	if req.GetTask() != nil || w != nil && b != nil {
@@ -42,7 +42,7 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 		return fault.Invalid("%s%v", holder, err)
 	}
 	for i := range g.Tasks {
-		if err := again(&g.Tasks[i]); err != nil {
+		if err := checkRepeatable(&g.Tasks[i]); err != nil {
 			return fault.Invalid("%s%v", holder, err)
 		}
 		if err := checkExpanded(holder+"tasks.", c.Name, &g.Tasks[i], s.limits.PayloadBytes); err != nil {
@@ -54,8 +54,8 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 			continue
 		}
 		if t.RunAt != 0 {
-			return fault.Invalid("%s%s.run_at is not allowed in a schedule: use delay_seconds, "+
-				"which counts from when the task is enqueued", holder, task.CallbackKind(k))
+			return fault.Invalid("%s%s.run_at is not allowed in a schedule: use delay_seconds, which counts from when the task is enqueued",
+				holder, task.CallbackKind(k))
 		}
 		if err := checkExpanded(holder+task.CallbackKind(k).String()+".", c.Name, t, maxCallbackPayload); err != nil {
 			return err
@@ -69,8 +69,8 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 	return nil
 }
 
-// again says what a task can't have that is made at each tick.
-func again(t *task.NewTask) error {
+// checkRepeatable rejects options that make no sense for a task that every tick creates again.
+func checkRepeatable(t *task.NewTask) error {
 	name := ""
 	if t.Ref != "" {
 		name = " of task \"" + t.Ref + "\""
@@ -83,24 +83,24 @@ func again(t *task.NewTask) error {
 	case t.RunAt != 0:
 		return fault.Invalid("tasks.run_at%s is not allowed in a schedule: use delay_seconds, which counts from the tick", name)
 	case outside:
-		return fault.Invalid("tasks.dependencies%s refer to a task by ID, but each tick creates new tasks: "+
-			"use the ref of a task in the workflow", name)
+		return fault.Invalid(
+			"tasks.dependencies%s refer to a task by ID, but each tick creates new tasks: use the ref of a task in the workflow", name)
 	case t.Batch != 0:
 		return fault.Invalid("tasks.batch_id%s is not allowed in a schedule, which would outlive the batch", name)
 	}
 	return nil
 }
 
-// payloadOf is about how many bytes the payloads of a group take.
-func payloadOf(g *task.TaskGroup) (n int) {
+// payloadBytes returns the approximate total size of a group's payloads.
+func payloadBytes(g *task.TaskGroup) (n int) {
 	for i := range g.Tasks {
 		n += len(g.Tasks[i].Payload) + 1
 	}
 	return n
 }
 
-// viewMade shows what a tick makes.
-func viewMade(out *pb.Schedule, s *task.Schedule, payload bool) {
+// viewTemplates sets the task, workflow or batch template in a schedule's API message.
+func viewTemplates(out *pb.Schedule, s *task.Schedule, payload bool) {
 	g := s.Group
 	if g == nil {
 		out.Task = message.ViewTemplate(&s.Template, payload)

@@ -51,8 +51,9 @@ func checkPlaceholders(c *task.PutSchedule, level uint32) (warnings []string, er
 			warn("placeholders in the unique key are not replaced until the cluster reaches feature level %d: put the schedule again then",
 				task.LevelScheduleCalendar)
 		case len(key) > message.MaxUniqueKey:
-			return nil, fault.Invalid("unique_key has up to %d bytes after its placeholders are expanded, "+
-				"but may have at most %d: shorten it", len(key), message.MaxUniqueKey)
+			return nil, fault.Invalid(
+				"unique_key has up to %d bytes after its placeholders are expanded, but may have at most %d: shorten it",
+				len(key), message.MaxUniqueKey)
 		case key != t.UniqueKey:
 			c.Policy.ExpandAll = true
 		}

@@ -36,7 +36,8 @@ func TestPlaceholderWarnings(t *testing.T) {
 	}
 }
 
-// TestScheduleLocalDate fires a schedule in each way, in two zones of which at least one has another date than UTC at any time.
+// TestScheduleLocalDate fires a schedule by tick, trigger and backfill. It uses two zones, so that at any time at least one has a different
+// date from UTC.
 func TestScheduleLocalDate(t *testing.T) {
 	t.Parallel()
 	m := start(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// checkSchedule checks what most calls have: a name and a request's ID.
+// checkSchedule validates the name and request ID, which most schedule requests have.
 func checkSchedule(req interface {
 	GetName() string
 	GetRequestId() string
@@ -29,7 +29,7 @@ func checkScheduleName(name string) error {
 	if name == "" {
 		return fault.Invalid("name is required: the schedule's name")
 	}
-	if !message.ValidQueue(name) { // schedules are named by the same rule
+	if !message.ValidQueue(name) { // schedule names follow the same rule as queue names
 		return fault.Invalid("name %q is not a valid schedule name: %s", message.Clip(name), message.QueueRule)
 	}
 	return nil
@@ -38,12 +38,12 @@ func checkScheduleName(name string) error {
 const (
 	// defaultGrace is how late a tick may be, in seconds, before it counts as missed.
 	defaultGrace = 60
-	// shownTimes is how many of the next times are told.
+	// shownTimes is the number of upcoming ticks in a response.
 	shownTimes = 5
 )
 
-// asRead takes a schedule as GetSchedule returned it.
-func asRead(req *pb.PutScheduleRequest) error {
+// unpackSchedule copies the request's schedule field, which has the form that GetSchedule returns, into its individual fields.
+func unpackSchedule(req *pb.PutScheduleRequest) error {
 	s := req.GetSchedule()
 	if s == nil {
 		return nil
@@ -60,7 +60,7 @@ func asRead(req *pb.PutScheduleRequest) error {
 	return nil
 }
 
-// put checks a schedule. Which tick comes first is still to be found.
+// put validates a request and converts it to a command. The caller must set the first tick.
 func (s *scheduleService) put(req *pb.PutScheduleRequest, level uint32) (*task.PutSchedule, *cron.Schedule, []string, error) {
 	c := &task.PutSchedule{Name: req.GetName(), Paused: req.GetPaused()}
 	if err := scheduleSpec(&c.Spec, req.GetSpec()); err != nil {
@@ -97,7 +97,7 @@ func scheduleSpec(out *task.ScheduleSpec, in *pb.ScheduleSpec) (err error) {
 	return err
 }
 
-// specError gives what is wrong with a schedule's times the API's names.
+// specError converts a cron error to an API error, using the API's field names.
 func specError(err error) error {
 	var field *cron.FieldError
 	if !errors.As(err, &field) {
@@ -164,13 +164,13 @@ func overlapOf(p pb.Overlap_Policy) (task.OverlapPolicy, bool) {
 	return 0, false
 }
 
-// overlaps are the API's words for the machine's policies.
+// overlaps maps the state machine's overlap policies to the API's enum.
 var overlaps = [...]pb.Overlap_Policy{
 	task.OverlapSkip: pb.Overlap_skip, task.OverlapAllow: pb.Overlap_allow, task.OverlapQueueOne: pb.Overlap_queue_one,
 	task.OverlapTerminate: pb.Overlap_terminate, task.OverlapCancel: pb.Overlap_cancel,
 }
 
-// template checks the task that each tick makes.
+// template validates and converts the task that each tick creates.
 func (s *scheduleService) template(c *task.PutSchedule, in *pb.NewTask) error {
 	t := &c.Template
 	if in == nil {
@@ -194,16 +194,16 @@ func (s *scheduleService) template(c *task.PutSchedule, in *pb.NewTask) error {
 	return checkExpanded("task.", c.Name, t, s.limits.PayloadBytes)
 }
 
-// checkExpanded bounds a payload whose placeholders are filled in.
-func checkExpanded(holder, schedule string, t *task.NewTask, most int) error {
-	if n := len(longestExpansion(t, schedule).Payload); n > most {
+// checkExpanded checks the size of a payload after its placeholders are expanded.
+func checkExpanded(holder, schedule string, t *task.NewTask, limit int) error {
+	if n := len(longestExpansion(t, schedule).Payload); n > limit {
 		return fault.Invalid("%spayload has up to %d bytes after its placeholders are expanded, but may have at most %d: shorten it",
-			holder, n, most)
+			holder, n, limit)
 	}
 	return nil
 }
 
-// preview is what a put would make.
+// preview returns the schedule that the command would store.
 func preview(c *task.PutSchedule) *task.Schedule {
 	v := &task.Schedule{Name: c.Name, Spec: c.Spec, Policy: c.Policy, Template: c.Template, Group: c.Group, Paused: c.Paused, Next: c.Next, Due: c.Due}
 	if v.Policy.Ledger == 0 {
@@ -212,7 +212,7 @@ func preview(c *task.PutSchedule) *task.Schedule {
 	return v
 }
 
-// tickError is why a tick made no task.
+// tickError explains why a tick created no task.
 func tickError(schedule string, item task.Item) error {
 	switch item.Code {
 	case task.ScheduleOverlap, task.ScheduleFull:
@@ -233,7 +233,7 @@ func nextTimes(parsed *cron.Schedule, next task.Time) []*timestamppb.Timestamp {
 	return out
 }
 
-// viewSchedule is a schedule as the API shows it; in lists without what may be large.
+// viewSchedule converts a schedule to its API message. Unless whole is set, it omits the payloads and live IDs, which may be large.
 func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	out := &pb.Schedule{
 		Name: s.Name, Paused: s.Paused, Revision: s.Revision,
@@ -249,7 +249,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
 		out.Description = parsed.Describe() + describeLiterals(s)
 	}
-	viewMade(out, s, whole)
+	viewTemplates(out, s, whole)
 	for i, id := range s.Live {
 		if !whole {
 			break
@@ -258,7 +258,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 		if s.LiveGroups != nil {
 			kind = s.LiveGroups[i]
 		}
-		list := madeID(kind, &out.LiveTaskIds, &out.LiveWorkflowIds, &out.LiveBatchIds)
+		list := idField(kind, &out.LiveTaskIds, &out.LiveWorkflowIds, &out.LiveBatchIds)
 		*list = append(*list, id.String())
 	}
 	return out
@@ -282,7 +282,7 @@ func viewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 		NominalAt: message.Timestamp(e.Nominal), Outcome: e.Outcome.String(), Origin: e.Origin.String(), LateSeconds: message.Seconds(e.Late),
 	}
 	if e.Task != 0 {
-		*madeID(e.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = e.Task.String()
+		*idField(e.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = e.Task.String()
 	}
 	if e.Outcome == task.TickMissed {
 		out.MissedTicks, out.LastNominalAt = e.Missed, message.Timestamp(e.Last)
@@ -290,7 +290,7 @@ func viewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 	if e.Outcome == task.TickSkipped {
 		why := fault.Part(tickError(schedule, task.Item{ID: e.Task, Code: e.Code, Other: uint64(e.Group)}))
 		out.Reason, out.Message = why.GetReason(), why.GetMessage()
-		if e.Code == task.ScheduleOverlap { // the entry has the task, and everybody knows the schedule
+		if e.Code == task.ScheduleOverlap { // the tick already identifies the task and the schedule
 			out.Message = e.Code.Error()
 		}
 	}

@@ -21,14 +21,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// schedules returns a client, once the group's feature level has risen to where schedules are known.
+// schedules waits until the feature level supports schedules, and returns their client.
 func (m *member) schedules() pb.ScheduleServiceClient {
 	m.t.Helper()
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= 3 })
 	return pb.NewScheduleServiceClient(m.conn)
 }
 
-// onceADay is a schedule's expression of which no tick comes while a test runs: it is hours from now, and not when the clocks change.
+// onceADay returns a daily spec that does not fire during a test. Its time is hours away, and avoids daylight saving transitions.
 func onceADay() *pb.ScheduleSpec {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -48,7 +48,7 @@ func daily(name string) *pb.PutScheduleRequest {
 	}
 }
 
-// TestScheduleLifecycle goes through all calls.
+// TestScheduleLifecycle calls every method of the schedule service.
 func TestScheduleLifecycle(t *testing.T) {
 	m := start(t)
 	c, ctx := m.schedules(), m.ctx()
@@ -66,7 +66,7 @@ func TestScheduleLifecycle(t *testing.T) {
 		t.Errorf("dry run: %v", s)
 	}
 	if _, err := c.GetSchedule(ctx, &pb.GetScheduleRequest{Name: "nightly"}); status.Code(err) != codes.NotFound {
-		t.Errorf("after a dry run there is a schedule: %v", err)
+		t.Errorf("after a dry run there is a schedule: %v, want NotFound", err)
 	}
 	put, err = c.PutSchedule(ctx, daily("nightly"))
 	check(err)
@@ -107,7 +107,7 @@ func TestScheduleLifecycle(t *testing.T) {
 	check(err)
 	made.Replayed = new(true) // the only difference in the second response
 	if n := len(made.GetResults()); n != 3 || len(told.GetResults()) != n || told.GetResults()[0].GetTaskId() != "" || fmt.Sprint(made) != fmt.Sprint(repeated) {
-		t.Errorf("backfill told %v, made %v, then %v", told, made, repeated)
+		t.Errorf("backfill: dry run %v, first run %v, retry %v", told, made, repeated)
 	}
 	history, err := c.ListScheduleHistory(ctx, &pb.ListScheduleHistoryRequest{Name: "nightly", Limit: 4})
 	check(err)
@@ -142,7 +142,7 @@ func TestScheduleLifecycle(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// TestScheduleListIsBounded: schedules with much to tell come in pages that fit into an answer.
+// TestScheduleListIsBounded checks that large schedules are split into pages that fit in a response.
 func TestScheduleListIsBounded(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -178,7 +178,7 @@ func TestScheduleListIsBounded(t *testing.T) {
 	}
 }
 
-// TestScheduleErrors: what can't be is refused with the field's name, and nothing is stored.
+// TestScheduleErrors checks that an invalid request is rejected with the field's name, and that nothing is stored.
 func TestScheduleErrors(t *testing.T) {
 	m := start(t)
 	c, ctx := m.schedules(), m.ctx()
@@ -271,9 +271,9 @@ func TestScheduleErrors(t *testing.T) {
 	}
 }
 
-// TestScheduleIsPutAsRead: what GetSchedule tells of a schedule makes the same one again, under another name too: each field of it, and of the
-// task that it makes.
-func TestScheduleIsPutAsRead(t *testing.T) {
+// TestScheduleRoundTrips checks that putting the result of GetSchedule, even under another name, creates an identical schedule. It covers
+// every field of the schedule and of its task.
+func TestScheduleRoundTrips(t *testing.T) {
 	m := start(t)
 	c := m.schedules()
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
@@ -294,7 +294,7 @@ func TestScheduleIsPutAsRead(t *testing.T) {
 	}
 	for _, x := range []struct {
 		message proto.Message
-		not     string // fields that a schedule can't have, or that are the others'
+		not     string // fields that do not apply to a schedule, or that conflict with those set
 	}{
 		{req.GetTask(), "payload_json run_at depends_on dependencies on_parent_failure ref batch_id added_by unique_window_seconds ordered"},
 		{req.GetSpec(), ""}, {req.GetMisfire(), ""},
@@ -328,8 +328,8 @@ func TestScheduleIsPutAsRead(t *testing.T) {
 	}
 }
 
-// TestResumeWhileItIsPut: a schedule that is put anew while it is resumed fires at its new times only.
-func TestResumeWhileItIsPut(t *testing.T) {
+// TestResumeDuringPutUsesNewSpec checks that a schedule that is replaced while it is being resumed fires only at its new times.
+func TestResumeDuringPutUsesNewSpec(t *testing.T) {
 	m := start(t)
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 	put := func(expression string) {
@@ -354,7 +354,7 @@ func TestResumeWhileItIsPut(t *testing.T) {
 	}
 }
 
-// aWorkflow is one that a schedule may make.
+// aWorkflow returns a valid workflow template.
 func aWorkflow() *pb.ScheduledWorkflow {
 	return &pb.ScheduledWorkflow{Name: "w", Tasks: []*pb.NewTask{
 		{Queue: "q", Ref: "a", Payload: []byte(`{"id":9007199254740993,"at":"{{nominal_time}}"}`), SingletonKey: "s", Ordered: true},
@@ -362,9 +362,9 @@ func aWorkflow() *pb.ScheduledWorkflow {
 	}}
 }
 
-// TestScheduleOfGroups: a schedule may make a workflow or a batch. What is read of it can be put as it is, and what a tick made is named as what it
-// is: by a trigger, a backfill, the history, and who is refused because of it.
-func TestScheduleOfGroups(t *testing.T) {
+// TestScheduleCreatesWorkflowsAndBatches checks that workflow and batch schedules round-trip, and that triggers, backfills, the history and
+// overlap errors identify the result as a workflow or batch.
+func TestScheduleCreatesWorkflowsAndBatches(t *testing.T) {
 	m := start(t)
 	c := m.schedules()
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
@@ -414,7 +414,7 @@ func TestScheduleOfGroups(t *testing.T) {
 	}
 }
 
-// TestScheduleFires: a schedule makes tasks by itself, and its worker learns for which tick; over HTTP too.
+// TestScheduleFires checks that a schedule created over HTTP fires by itself, and that each lease identifies its tick.
 func TestScheduleFires(t *testing.T) {
 	t.Parallel()
 	m := start(t)

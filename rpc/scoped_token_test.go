@@ -14,14 +14,14 @@ func TestScopedTokenAtFollower(t *testing.T) {
 	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
-	admin := bearing(lead.ctx(), root)
+	admin := withToken(lead.ctx(), root)
 	token, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
 		Name: "mail", Grants: []*pb.Grant{{Role: "reader", Queues: []string{"mail.*"}}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	mail := bearing(lead.ctx(), token.GetSecret())
+	mail := withToken(lead.ctx(), token.GetSecret())
 	if _, err := pb.NewActivityServiceClient(follower.conn).GetActivity(mail, &pb.GetActivityRequest{}); err != nil {
 		t.Errorf("activity: %v", err)
 	}
@@ -44,7 +44,7 @@ func TestScopedTokenAtFollower(t *testing.T) {
 		}
 	}
 	if _, err := watch(foreign); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("watch a foreign task: %v", err)
+		t.Errorf("watch a foreign task: %v, want PermissionDenied", err)
 	}
 	for id, want := range map[string]codes.Code{own: codes.OK, foreign: codes.PermissionDenied} {
 		if _, err := follower.tasks.GetTask(mail, &pb.GetTaskRequest{Id: id, Stale: true}); status.Code(err) != want {

@@ -6,9 +6,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// GetSecurity tells how this member is protected.
+// GetSecurity returns this member's security settings.
 func (s *maintenanceService) GetSecurity(_ context.Context, req *pb.GetSecurityRequest) (*pb.GetSecurityResponse, error) {
-	if err := s.meant(req.GetMember()); err != nil {
+	if err := s.checkMember(req.GetMember()); err != nil {
 		return nil, err
 	}
 	out := &pb.GetSecurityResponse{}
@@ -20,7 +20,7 @@ func (s *maintenanceService) GetSecurity(_ context.Context, req *pb.GetSecurityR
 	out.RequiresToken, out.AcceptsAnonymous, out.AnonymousCalls = s.guard.On(), s.cfg.Anonymous, s.guard.Unnamed()
 	if security := s.cfg.Security; security != nil {
 		out.Tls, out.AcceptsPlaintext, out.RequiresCertificate = true, security.Plaintext, security.Clients
-		out.CertificatesEnd = moment(security.Files.Ends())
+		out.CertificatesEnd = optionalTimestamp(security.Files.Ends())
 	}
 	return out, nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// compile checks a filter that came in a field.
+// compile compiles a filter. An error names the request field that it came from.
 func compile(field, text string) (*filter.Filter, error) {
 	f, err := filter.Compile(text)
 	if err != nil {
@@ -25,16 +25,16 @@ func compile(field, text string) (*filter.Filter, error) {
 	return f, nil
 }
 
-// selection is a checked Selection for an action.
+// selection is a validated pb.Selection and its action.
 type selection struct {
 	action      task.OperationAction
 	queue, kind string
-	within      []string // the caller's queues; nil: all
+	within      []string // the queues that the caller may search; nil means all
 	states      []task.State
 	filter      *filter.Filter
 }
 
-// setStates takes the states that the action covers; without any, all live ones of these.
+// setStates validates and sets the selected states. The default is all live states that the action covers.
 func (s *selection) setStates(words []pb.Task_State) error {
 	covered := s.action.Covers()
 	for i, w := range words {
@@ -95,29 +95,31 @@ func stateList(list []task.State) string {
 }
 
 const (
-	// maxSearch is how long a call goes through tasks at most, and searchMargin what it leaves of its deadline for the answer.
+	// maxSearch limits how long a request scans tasks. searchMargin is the part of its deadline that is reserved for the response.
 	maxSearch    = 30 * time.Second
 	searchMargin = 500 * time.Millisecond
 )
 
-// search goes through the tasks that match a filter, portion by portion.
+// search scans the tasks that match a filter, in steps.
 type search struct {
 	node    node.Reader
 	scan    raftfsm.Scan
 	visited uint64
-	failed  uint64 // tasks for which the filter couldn't be evaluated
+	failed  uint64 // tasks for which the filter could not be evaluated
 	began   bool
-	from    uint64 // the log's index as of which the first portion was read
+	from    uint64 // the applied index at the first step
 	stale   bool
 }
 
-// newSearch is for a wall clock: the state's time stands still while nothing happens.
+// newSearch returns a search that evaluates f at the wall clock time now. State time is not enough, because it does not advance in an idle
+// cluster.
 func newSearch(n node.Reader, scan raftfsm.Scan, f *filter.Filter, now time.Time) *search {
 	scan.Filter, scan.Now = f, now.UnixMicro()
 	return &search{node: n, scan: scan}
 }
 
-// step goes on with the scan by next. Its first look is as fresh as the call wants it, and the others are at the same member.
+// step advances the scan by calling next. Only the search's first read is linearizable, unless stale is set. Later reads use this member's
+// state, which is at least as recent.
 func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error) error {
 	err := next(func(fn func(*raftfsm.View) error) error {
 		return s.node.Read(ctx, s.stale || s.began, func(v *raftfsm.View) error {
@@ -133,12 +135,12 @@ func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error)
 	return err
 }
 
-// chunk takes the next tasks that match, so many at most, before those at which take says stop. The filter is evaluated as long as within isn't
-// done.
-func (s *search) chunk(ctx, within context.Context, most int, take func(t *task.Task) (more bool)) error {
+// chunk passes up to limit further matches to take. If take returns false, the scan resumes after that task. Filter evaluation stops when
+// within is done.
+func (s *search) chunk(ctx, within context.Context, limit int, take func(t *task.Task) (more bool)) error {
 	var tasks []task.Task
 	err := s.step(ctx, func(read raftfsm.Reader) (err error) {
-		tasks, err = s.scan.Next(within, read, most)
+		tasks, err = s.scan.Next(within, read, limit)
 		return err
 	})
 	for i := range tasks {
@@ -150,7 +152,7 @@ func (s *search) chunk(ctx, within context.Context, most int, take func(t *task.
 	return err
 }
 
-// searchUntil is when a call stops going through tasks: in time for its answer.
+// searchUntil returns the time at which a request must stop scanning in order to respond before its deadline.
 func searchUntil(ctx context.Context) time.Time {
 	now := time.Now()
 	until := now.Add(maxSearch)
@@ -161,7 +163,7 @@ func searchUntil(ctx context.Context) time.Time {
 	return until
 }
 
-// all goes on to the end, by next, and reports whether there was time for it.
+// all calls next until the scan ends or the time until has passed, and reports whether the scan completed.
 func (s *search) all(ctx context.Context, until time.Time, next func(ctx context.Context, read raftfsm.Reader) error) (complete bool, err error) {
 	within, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
@@ -178,23 +180,24 @@ func (s *search) all(ctx context.Context, until time.Time, next func(ctx context
 	return true, nil
 }
 
-// count is how many tasks match, and whether there was time for all. It shows some.
-func (s *search) count(ctx context.Context, until time.Time, most int, show func(t *task.Task)) (n uint64, complete bool, err error) {
+// count returns the number of matching tasks, and whether the scan completed in time. It passes up to limit examples to show.
+func (s *search) count(ctx context.Context, until time.Time, limit int, show func(t *task.Task)) (n uint64, complete bool, err error) {
 	first := *s
-	s.scan.Examples = most
+	s.scan.Examples = limit
 	complete, err = s.all(ctx, until, func(ctx context.Context, read raftfsm.Reader) error {
 		found, err := s.scan.Count(ctx, read)
 		n += found
 		return err
 	})
-	if shown := len(s.scan.Found); shown == most || uint64(shown) == n {
+	if shown := len(s.scan.Found); shown == limit || uint64(shown) == n {
 		for i := range s.scan.Found {
 			show(&s.scan.Found[i])
 		}
 		return n, complete, err
 	}
-	for shown := 0; err == nil && shown < most && uint64(shown) < n && !first.scan.End; { // the census has counted them
-		err = first.chunk(ctx, ctx, most-shown, func(t *task.Task) bool {
+	// The summary index counted tasks without reading them.
+	for shown := 0; err == nil && shown < limit && uint64(shown) < n && !first.scan.End; {
+		err = first.chunk(ctx, ctx, limit-shown, func(t *task.Task) bool {
 			shown++
 			show(t)
 			return true

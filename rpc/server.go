@@ -55,17 +55,17 @@ type Server struct {
 	retired atomic.Bool // see Retire
 
 	apiListener, httpListener net.Listener
-	apiConns, httpConns       *boundedListener  // below them
-	inner                     *bufconn.Listener // the gateway's way to the gRPC server, within the process
+	apiConns, httpConns       *boundedListener  // the connection limiters beneath the two listeners
+	inner                     *bufconn.Listener // connects the gateway to the gRPC server in process
 }
 
-// New checks the configuration and listens on both ports. Nothing is answered until Run, which must be called.
+// New validates the configuration and listens on both ports. The caller must call Run to serve requests and release the listeners.
 func New(cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.room.lane), budget: intake.NewBudget(cfg.RequestMemory)}
+	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
 	s.guard = access.New(access.Config{
 		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.Now, Logger: cfg.Logger,
 		Record:  s.record,
@@ -75,15 +75,15 @@ func New(cfg Config) (*Server, error) {
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
-	s.workers = work.New(cfg.Node, cfg.Limits, cfg.room.waiting, cfg.Now, cfg.Logger)
+	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
-	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.room.waiting)
+	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
 	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.Now}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
 	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.Now, Logger: cfg.Logger})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.alerts = alert.New(cfg.Node, cfg.Now, cfg.Logger)
-	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.patience); err != nil {
+	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.timeoutScale); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.grpc, s.members = s.newGRPC(), s.newPeerGRPC()
@@ -106,7 +106,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 	addr, isTCP := s.httpListener.Addr().(*net.TCPAddr)
 	return httpapi.New(httpapi.Config{
 		Node: c.Node, Guard: s.guard, Dial: s.inner.DialContext, Direct: s.direct.intercept, Call: s.direct.call,
-		LongRequests: c.room.http, LongPerConn: c.room.lane,
+		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
 		Retired: s.retired.Load, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
 		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
 		Now: c.Now, Logger: c.Logger, Budget: s.budget,
@@ -116,13 +116,13 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 }
 
 func (s *Server) bound(l net.Listener) *boundedListener {
-	if s.cfg.room.conns == 0 {
-		return &boundedListener{Listener: l, most: math.MaxInt64}
+	if s.cfg.concurrency.conns == 0 {
+		return &boundedListener{Listener: l, limit: math.MaxInt64}
 	}
-	return &boundedListener{Listener: l, most: int64(s.cfg.room.conns)}
+	return &boundedListener{Listener: l, limit: int64(s.cfg.concurrency.conns)}
 }
 
-// record has an action recorded that went past the log: here if this member leads, else by the leader.
+// record adds an action that proposed no command to the audit log. A follower asks the leader to record it.
 func (s *Server) record(ctx context.Context, note task.AuditNote) error {
 	if s.cfg.Node.Serving() {
 		_, err := node.Propose(ctx, s.cfg.Node, &task.Audited{Note: note}, true)
@@ -144,7 +144,7 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
-// close undoes New.
+// close releases the resources that New acquired.
 func (s *Server) close() error {
 	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close())
 	if s.http != nil {
@@ -153,18 +153,18 @@ func (s *Server) close() error {
 	return err
 }
 
-// APIAddr is the address that gRPC is served at.
+// APIAddr returns the address of the gRPC listener.
 func (s *Server) APIAddr() string { return s.apiListener.Addr().String() }
 
-// HTTPAddr is the address that HTTP is served at.
+// HTTPAddr returns the address of the HTTP listener.
 func (s *Server) HTTPAddr() string { return s.httpListener.Addr().String() }
 
-// Retire makes the readiness probe and the health service say that this member isn't ready, while it serves on: whoever asks them
-// sends nobody any more. Call it some time before Run's context ends.
+// Retire makes the readiness probe and the health service report that this member is not ready, so that load balancers stop sending it
+// clients. The server continues to serve requests. Call Retire some time before cancelling Run's context.
 func (s *Server) Retire() { s.retired.Store(true) }
 
-// Run answers calls until ctx is done or a port fails. Then workers are told, calls in progress get StopTimeout to end,
-// and everything is stopped. The node must run longer than the server.
+// Run serves requests until ctx is done or a listener fails. It then disconnects workers, gives requests in progress StopTimeout to finish,
+// and shuts down. The node must keep running until Run returns.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.metrics.unregister(s.cfg.Registerer)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -181,7 +181,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.workers.Run(inner) })
 	group.Go(func() { s.watchHealth(inner) })
 	group.Go(func() { s.activity.Run(inner) })
-	group.Go(func() { s.alerts.Run(inner, s.cfg.alerts) })
+	group.Go(func() { s.alerts.Run(inner, s.cfg.alertInterval) })
 	group.Go(func() { s.watch.Run(inner) })
 	group.Go(func() { s.forward.Run(inner) })
 	group.Go(func() { s.guard.Run(inner) })
@@ -204,7 +204,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// stop ends everything that is being served, within StopTimeout.
+// stop ends all requests and streams within StopTimeout.
 func (s *Server) stop() error {
 	s.health.Shutdown()
 	s.enqueues.Drain()
@@ -232,7 +232,7 @@ func (s *Server) stop() error {
 	return errors.Join(err, s.http.Close(), s.peers.Close())
 }
 
-// watchHealth keeps the health service's answer: serving while a leader is known.
+// watchHealth updates the health service, which reports SERVING while a leader is known and the server is not retired.
 func (s *Server) watchHealth(ctx context.Context) {
 	const every = 250 * time.Millisecond
 	tick := time.NewTicker(every)
@@ -243,7 +243,7 @@ func (s *Server) watchHealth(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ready: // those who wait for that ask at once
+		case <-ready: // update immediately, because callers that wait for Ready check the health next
 			ready = nil
 		case <-tick.C:
 		}

@@ -15,10 +15,10 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// patience is how long a test waits for what must come, on however busy a machine.
-const patience = 60 * time.Second
+// testTimeout is how long a test waits for an expected event. It is generous, to tolerate a busy machine.
+const testTimeout = 60 * time.Second
 
-// member is a member with its API, as main would run it, and clients of it.
+// member is a node with its API server, wired as in production, and clients for it.
 type member struct {
 	t        testing.TB
 	node     *raftfsm.Node
@@ -30,7 +30,7 @@ type member struct {
 	batches  pb.BatchServiceClient
 	workers  pb.WorkerServiceClient
 	cluster  pb.ClusterServiceClient
-	stop     func() // orderly; may be called twice, and returns when the member has stopped
+	stop     func() // stops the member cleanly and waits; may be called more than once
 	life     context.Context
 }
 
@@ -49,16 +49,17 @@ func start(t testing.TB, options ...memberOption) *member {
 func startIn(t testing.TB, dir string, options ...memberOption) *member {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	life, end := context.WithTimeout(context.Background(), 4*patience)
+	life, end := context.WithTimeout(context.Background(), 4*testTimeout)
 	t.Cleanup(end)
 	m := &member{t: t, registry: prometheus.NewRegistry(), life: life}
 	nodeConfig := raftfsm.Config{
-		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: log, SessionTTL: 10 * time.Minute, MinFree: 1, // few workers of the tests beat
-		Raft: raftfsm.RaftConfig{ // who is alone can't lose the leadership, and soon has it
+		// Few test workers send heartbeats.
+		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: log, SessionTTL: 10 * time.Minute, MinFree: 1,
+		Raft: raftfsm.RaftConfig{ // short timeouts are safe with a single member, and speed up its election
 			HeartbeatTimeout: 100 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, LeaderLeaseTimeout: 50 * time.Millisecond,
 			HungDisk: time.Minute,
 		},
-		Checkpoints: raftfsm.CheckpointConfig{Interval: 50 * time.Millisecond}, // tests wait for some
+		Checkpoints: raftfsm.CheckpointConfig{Interval: 50 * time.Millisecond}, // some tests wait for a checkpoint
 	}
 	config := Config{
 		APIAddr: "127.0.0.1:0", HTTPAddr: "127.0.0.1:0", Version: "test", Logger: log, Registerer: m.registry, Gatherer: m.registry,
@@ -76,12 +77,12 @@ func startIn(t testing.TB, dir string, options ...memberOption) *member {
 	}
 	m.run()
 	m.connect()
-	if !nodeConfig.Bootstrap { // it follows another
+	if !nodeConfig.Bootstrap { // it joins another member
 		return m
 	}
 	select {
 	case <-m.node.Ready():
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the node isn't ready")
 	}
 	m.until("the dispatcher leads", func() bool { return m.server.workers.Stats().Leads })
@@ -122,28 +123,28 @@ func (m *member) connect() {
 	m.workers, m.cluster = pb.NewWorkerServiceClient(conn), pb.NewClusterServiceClient(conn)
 }
 
-// until waits for a condition.
+// until polls until ok returns true, and fails the test after testTimeout.
 func (m *member) until(what string, ok func() bool) {
 	m.t.Helper()
-	look, deadline := time.NewTicker(time.Millisecond), time.After(patience)
-	defer look.Stop()
+	poll, deadline := time.NewTicker(time.Millisecond), time.After(testTimeout)
+	defer poll.Stop()
 	for !ok() {
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-deadline:
-			m.t.Fatalf("waited in vain: %s", what)
+			m.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// ctx is for a call. All calls together have no more than 4 times the patience, so that no loop of them is without end.
+// ctx returns a context for one request. All requests together are limited to four times testTimeout, so that no loop runs forever.
 func (m *member) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(m.life, 2*patience)
+	ctx, cancel := context.WithTimeout(m.life, 2*testTimeout)
 	m.t.Cleanup(cancel)
 	return ctx
 }
 
-// enqueue accepts tasks and returns their IDs.
+// enqueue enqueues tasks and returns their IDs.
 func (m *member) enqueue(tasks ...*pb.NewTask) []string {
 	m.t.Helper()
 	out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: tasks})
@@ -169,7 +170,7 @@ func (m *member) get(id string) *pb.Task {
 	return out.GetTask()
 }
 
-// late is how many takers the sweep found overlooked.
+// late returns the number of late wake-ups that the dispatcher's sweep found.
 func (m *member) late() float64 { return m.metric("rowlock_dispatch_late_wakeups_total") }
 
 // metric returns the sum of a metric's series.

@@ -93,7 +93,7 @@ func (s *stepService) proposeOne(ctx context.Context, requestID string, c task.C
 	return res.Items[0], nil
 }
 
-// finishedTask reads a task that a command found not to be live.
+// finishedTask reads a task for which a command returned NotLive.
 func (s *stepService) finishedTask(ctx context.Context, id task.ID) (task.Task, error) {
 	t, _, err := node.ReadTask(ctx, s.node, id, false)
 	if err == nil && !t.State.Finished() {
@@ -179,16 +179,16 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 	if item.Code != task.OK {
 		return nil, &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
 	}
-	const most = 100
+	const limit = 100
 	out := &pb.RetryFromStepResponse{TaskId: item.ID.String(), RemovedTotal: uint32(len(removed))}
-	for i := range removed[:min(len(removed), most)] {
+	for i := range removed[:min(len(removed), limit)] {
 		e := message.ViewEntry(&removed[i])
 		out.Removed = append(out.Removed, &pb.JournalEntry{Kind: e.GetKind(), Name: e.GetName(), State: e.GetState()})
 	}
 	return out, nil
 }
 
-// repeatFrom enqueues a finished task again, and returns the entries that the new task lacks.
+// repeatFrom enqueues a finished task again, and returns the journal entries that the new task does not inherit.
 func (s *stepService) repeatFrom(ctx context.Context, id task.ID, req *pb.RetryFromStepRequest) (task.Item, []task.JournalEntry, error) {
 	t, err := s.finishedTask(ctx, id)
 	if err != nil {
@@ -201,8 +201,9 @@ func (s *stepService) repeatFrom(ctx context.Context, id task.ID, req *pb.RetryF
 	}
 	for i := range steps {
 		if e := &steps[i]; e.Omitted && e.Kind != task.EntryChild && e.State != task.EntryFailed {
-			return task.Item{}, nil, fault.New(codes.FailedPrecondition, "value_not_kept", "task %s is %s, and the history does not keep "+
-				"the value of %q (%d bytes): retry the task from that entry or from the beginning", id, t.State, e.Name, e.ValueLen)
+			return task.Item{}, nil, fault.New(codes.FailedPrecondition, "value_not_kept",
+				"task %s is %s, and the history does not keep the value of %q (%d bytes): retry the task from that entry or from the beginning",
+				id, t.State, e.Name, e.ValueLen)
 		}
 	}
 	again.Steps = steps

@@ -78,7 +78,7 @@ func TestHistoryShowsChildrenThatWereCancelledWithTheirParent(t *testing.T) {
 	m := start(t)
 	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
 	l := m.leaseNext(m.session("q"))
-	const children = 1001 // more than one page looks up
+	const children = 1001 // more than one page can look up
 	for _, part := range [][2]int{{0, 1000}, {1000, children}} {
 		var writes []*pb.JournalWrite
 		for i := part[0]; i < part[1]; i++ {
@@ -118,7 +118,7 @@ func TestListStepsReadsAFinishedTaskOnce(t *testing.T) {
 	})
 }
 
-// exportFamily returns a suspended parent and its two pending children, from a cluster of their own.
+// exportFamily returns a suspended parent and its two pending children, exported from a separate cluster.
 func exportFamily(t *testing.T) []*pb.Task {
 	from := start(t)
 	from.enqueue(&pb.NewTask{Queue: "q"})
@@ -132,7 +132,7 @@ func exportFamily(t *testing.T) []*pb.Task {
 	return list.GetTasks()
 }
 
-// TestImportOfChildrenInAnyOrder imports each task in a request of its own, into clusters in which some of the IDs are taken.
+// TestImportOfChildrenInAnyOrder imports each task in a separate request, into clusters in which some of the IDs are taken.
 func TestImportOfChildrenInAnyOrder(t *testing.T) {
 	family := exportFamily(t)
 	// Lower case imports the parent, the good child or the bad child. Upper case runs it. x enqueues an unrelated task.

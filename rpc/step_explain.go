@@ -9,16 +9,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// suspended says which journal entries a suspended task waits for.
+// suspended describes the journal entries that a suspended task waits for.
 func (v explainer) suspended(t *task.Task) *pb.Reason {
-	const most = 5
-	entries, total, first := v.Awaited(t.ID, most)
+	const limit = 5
+	entries, total, first := v.Awaited(t.ID, limit)
 	var texts []string
 	for i := range entries {
 		texts = append(texts, v.awaited(&entries[i]))
 	}
-	if total > most {
-		texts = append(texts, fmt.Sprintf("and %d more", total-most))
+	if total > limit {
+		texts = append(texts, fmt.Sprintf("and %d more", total-limit))
 	}
 	text := "is waiting for "
 	switch {
@@ -29,7 +29,7 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 	}
 	text += strings.Join(texts, ", ")
 	if t.Reason == task.ReasonWaitingForSignal { // the sender may have misspelled the name
-		for _, name := range v.UnexpectedSignals(t.ID, most) {
+		for _, name := range v.UnexpectedSignals(t.ID, limit) {
 			text += fmt.Sprintf("; it has received signal %q, which it is not waiting for", name)
 		}
 	}
@@ -56,14 +56,15 @@ func (v explainer) replayedFailures(t *task.Task) string {
 	if len(names) == 0 {
 		return ""
 	}
-	const most = 5
+	const limit = 5
 	var quoted []string
-	for _, name := range names[:min(len(names), most)] {
+	for _, name := range names[:min(len(names), limit)] {
 		quoted = append(quoted, fmt.Sprintf("%q", name))
 	}
-	if len(names) > most {
-		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-most))
+	if len(names) > limit {
+		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-limit))
 	}
-	return fmt.Sprintf("; a retry replays the failure of %s, because later steps were recorded: to run it again, use "+
-		"'rowlock task retry %s --from-step %s'", strings.Join(quoted, ", "), t.ID, quoted[0])
+	return fmt.Sprintf(
+		"; a retry replays the failure of %s, because later steps were recorded: to run it again, use 'rowlock task retry %s --from-step %s'",
+		strings.Join(quoted, ", "), t.ID, quoted[0])
 }

@@ -21,7 +21,7 @@ func (m *member) leaseNext(session uint64) *pb.LeasedTask {
 	return m.lease(&pb.LeaseRequest{SessionId: session, WaitSeconds: 30})[0]
 }
 
-// record makes writes under a lease, all of which must succeed.
+// record writes journal entries under a lease. All writes must succeed.
 func (m *member) record(l *pb.LeasedTask, writes ...*pb.JournalWrite) (entries []*pb.JournalEntry) {
 	m.t.Helper()
 	for _, w := range writes {
@@ -95,7 +95,7 @@ func TestApprovalOverHTTP(t *testing.T) {
 	}
 }
 
-func TestValuesOfOneMebibyteLeaveMemoryAndComeBack(t *testing.T) {
+func TestLargeValuesAreEvictedAndReloaded(t *testing.T) {
 	m := start(t, func(n *raftfsm.Config, _ *Config) { n.Checkpoints.PayloadBudget = 1 })
 	large := func(c byte) []byte { return bytes.Repeat([]byte{c}, 1<<20) }
 	id, session := m.enqueue(&pb.NewTask{Queue: "q", Payload: large('p')})[0], m.session("q")
@@ -150,14 +150,14 @@ func TestLargeValuesAndStepsWaitForTheUpgrade(t *testing.T) {
 		t.Errorf("large payload: %v", err)
 	}
 	batch := m.createBatch(&pb.CreateBatchRequest{}).GetId()
-	m.enqueue(&pb.NewTask{Queue: "q", BatchId: batch, AddedBy: &pb.BatchMember{TaskId: nobody, Token: 1}})
+	m.enqueue(&pb.NewTask{Queue: "q", BatchId: batch, AddedBy: &pb.BatchMember{TaskId: missingID, Token: 1}})
 	l := m.leaseNext(m.session("q"))
 	if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: large}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("large result: %v", err)
+		t.Errorf("large result: %v, want InvalidArgument", err)
 	}
 	write := &pb.JournalWrite{TaskId: l.GetId(), Token: l.GetToken(), Kind: pb.JournalEntry_step, Name: "a"}
 	if _, err := m.steps().WriteJournal(m.ctx(), &pb.WriteJournalRequest{Writes: []*pb.JournalWrite{write}}); status.Code(err) != codes.Unavailable {
-		t.Errorf("step: %v", err)
+		t.Errorf("step: %v, want Unavailable", err)
 	}
 }
 
@@ -224,7 +224,7 @@ func TestRetryOfAFinishedTaskFromAStep(t *testing.T) {
 	m.record(l, stepOf("charge", []byte("1")), stepOf("mail", []byte("2")))
 	m.completeWith(l, nil)
 	if _, err := m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "typo"}); status.Code(err) != codes.NotFound {
-		t.Errorf("unknown step: %v", err)
+		t.Errorf("unknown step: %v, want NotFound", err)
 	}
 	for range 2 {
 		if _, err := m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "mail", RequestId: "once"}); err != nil {
@@ -240,7 +240,7 @@ func TestRetryOfAFinishedTaskFromAStep(t *testing.T) {
 func TestStepsAndRoles(t *testing.T) {
 	group, root := startGuarded(t, 1)
 	m := group[0]
-	admin := bearing(m.ctx(), root)
+	admin := withToken(m.ctx(), root)
 	secret := map[string]string{}
 	for _, role := range []string{"worker", "viewer", "producer"} {
 		token, err := pb.NewAccessServiceClient(m.conn).CreateToken(admin, &pb.CreateTokenRequest{
@@ -262,7 +262,7 @@ func TestStepsAndRoles(t *testing.T) {
 		leases[queue] = out.GetTasks()[0]
 	}
 	own, foreign := leases["own"], leases["foreign"]
-	out, err := m.steps().WriteJournal(bearing(m.ctx(), secret["worker"]), &pb.WriteJournalRequest{Writes: []*pb.JournalWrite{
+	out, err := m.steps().WriteJournal(withToken(m.ctx(), secret["worker"]), &pb.WriteJournalRequest{Writes: []*pb.JournalWrite{
 		{TaskId: foreign.GetId(), Token: foreign.GetToken(), Kind: pb.JournalEntry_step, Name: "a"},
 		{TaskId: own.GetId(), Token: own.GetToken(), Kind: pb.JournalEntry_child, Name: "a", Child: &pb.NewTask{Queue: "foreign"}},
 		{TaskId: own.GetId(), Token: own.GetToken(), Kind: pb.JournalEntry_step},
@@ -277,11 +277,11 @@ func TestStepsAndRoles(t *testing.T) {
 		t.Errorf("writes of a worker: %s, %v", got, err)
 	}
 	read := &pb.ReadJournalRequest{TaskId: foreign.GetId(), Token: foreign.GetToken()}
-	if _, err := m.steps().ReadJournal(bearing(m.ctx(), secret["worker"]), read); status.Code(err) != codes.NotFound {
-		t.Errorf("foreign journal: %v", err)
+	if _, err := m.steps().ReadJournal(withToken(m.ctx(), secret["worker"]), read); status.Code(err) != codes.NotFound {
+		t.Errorf("foreign journal: %v, want NotFound", err)
 	}
 
-	viewer := bearing(m.ctx(), secret["viewer"])
+	viewer := withToken(m.ctx(), secret["viewer"])
 	steps, _ := m.steps().ListSteps(viewer, &pb.ListStepsRequest{TaskId: own.GetId()})
 	got, _ := m.tasks.GetTask(viewer, &pb.GetTaskRequest{Id: own.GetId()})
 	for _, j := range []*pb.Journal{steps.GetJournal(), got.GetTask().GetJournal()} {
@@ -293,7 +293,7 @@ func TestStepsAndRoles(t *testing.T) {
 		{TaskId: own.GetId(), Name: "s"}: codes.OK, {Queue: "own", UniqueKey: "k", Name: "s"}: codes.OK,
 		{TaskId: foreign.GetId(), Name: "s"}: codes.PermissionDenied, {Queue: "foreign", UniqueKey: "k", Name: "s"}: codes.PermissionDenied,
 	} {
-		if _, err := m.steps().SignalTask(bearing(m.ctx(), secret["producer"]), req); status.Code(err) != want {
+		if _, err := m.steps().SignalTask(withToken(m.ctx(), secret["producer"]), req); status.Code(err) != want {
 			t.Errorf("signal %v: %v, want %s", req, err, want)
 		}
 	}

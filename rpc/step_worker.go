@@ -80,12 +80,12 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 		}
 		group.writes, group.results = append(group.writes, writes[i]), append(group.results, out.Results[i])
 	}
-	room := message.MaxReply
-	if err := s.apply(ctx, steps, true, &room); err != nil {
+	budget := message.MaxReply
+	if err := s.apply(ctx, steps, true, &budget); err != nil {
 		return nil, err
 	}
 	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that are about to free memory.
-	err := s.apply(ctx, children, false, &room)
+	err := s.apply(ctx, children, false, &budget)
 	if errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace) {
 		for _, r := range children.results {
 			r.Error = fault.Part(err)
@@ -96,8 +96,8 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 	return out, nil
 }
 
-// apply proposes writes and sets their results. room is how many bytes of values the response may still take.
-func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, room *int) error {
+// apply proposes writes and sets their results. budget is the number of bytes of values that the response can still hold.
+func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, budget *int) error {
 	var commands []task.Command
 	for rest := g.writes; len(rest) > 0; {
 		n, size := 1, message.WriteSize(&rest[0])
@@ -122,7 +122,7 @@ func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, r
 			next++
 			refusal := writeRefusal(w, item)
 			if refusal == nil && w.Kind != task.NoEntry {
-				refusal = s.readValue(ctx, w.ID, res.Written[i:i+1], room)
+				refusal = s.readValue(ctx, w.ID, res.Written[i:i+1], budget)
 			}
 			if refusal != nil {
 				out.Error = fault.Part(refusal)
@@ -143,17 +143,17 @@ func writeRefusal(w *task.JournalWrite, item task.Item) error {
 	case task.NotLive, task.StaleToken, task.JournalFull:
 		return &fault.Task{ID: item.ID, Code: item.Code}
 	}
-	return item.Code // of the child's queue
+	return item.Code // an error about the child's queue
 }
 
-// readValue makes sure that the one entry of a result has its value, and that the response has room for it.
-func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.JournalEntry, room *int) error {
+// readValue loads the value of a single entry if it is on disk, and charges its size to the response's budget.
+func (s *stepService) readValue(ctx context.Context, id task.ID, entry []task.JournalEntry, budget *int) error {
 	e := &entry[0]
 	if !e.Omitted {
-		if int(e.ValueLen) > *room {
-			return fault.Unavailable("overloaded", "the response has no room for the value of %q: repeat this write", e.Name)
+		if int(e.ValueLen) > *budget {
+			return fault.Unavailable("overloaded", "the response is too large to include the value of %q: repeat this write", e.Name)
 		}
-		*room -= int(e.ValueLen)
+		*budget -= int(e.ValueLen)
 	}
 	if !e.OnDisk {
 		return nil

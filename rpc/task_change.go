@@ -13,12 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// change is a call that changes many tasks: what it asks for, and what became of each.
+// change holds the task IDs and results of a request that changes several tasks.
 type change struct {
 	ids     []task.ID
 	request string
 	results []*pb.TaskResult
-	gone    []int // the tasks that aren't live, by their place in ids
+	notLive []int // indexes in ids of the tasks that are not live
 }
 
 func newChange(ids []string, requestID string) (*change, error) {
@@ -39,7 +39,7 @@ func newChange(ids []string, requestID string) (*change, error) {
 	return c, nil
 }
 
-// parentsFirst puts the tasks in the order of their IDs, whatever that of the call: a task that is retried before those that it depends on doesn't wait
+// parentsFirst sorts the tasks by ID, which puts parents before their dependents. A task that was retried before its parents would not wait
 // for them.
 func (c *change) parentsFirst() {
 	order := make([]int, len(c.ids))
@@ -53,7 +53,7 @@ func (c *change) parentsFirst() {
 	}
 }
 
-// propose replicates the command that concerns all tasks of the call.
+// propose replicates one command for all tasks of the request, and records the result for each.
 func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) error {
 	res, err := node.Propose(ctx, n, node.Once(c.request, cmd), false)
 	if err != nil {
@@ -67,7 +67,7 @@ func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) e
 		case item.ID != c.ids[i]:
 			return fault.ErrMixedUp
 		case item.Code == task.NotLive:
-			c.gone = append(c.gone, i)
+			c.notLive = append(c.notLive, i)
 		case item.Code.Err() != nil:
 			c.refuse(i, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
 		}
@@ -75,8 +75,9 @@ func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) e
 	return nil
 }
 
-// auditLive returns the context for the first command of a request that handles finished tasks with a second one. If all tasks have
-// finished (in state only, unless that is None), the first command finds none of them, and the audit log must not show that as a failure.
+// auditLive returns the context for the first command of a request that handles finished tasks with a second command. If all tasks have
+// finished, the first command finds none of them, and the audit log must not record that as a failure. Unless only is None, a task counts
+// as finished only if it is in that state.
 func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) context.Context {
 	if !node.Audits(ctx) {
 		return ctx
@@ -97,14 +98,13 @@ func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) 
 
 func (c *change) refuse(i int, err error) { c.results[i].Error = fault.Part(err) }
 
-// lookUp reads the tasks that aren't live from the history and gives each to fn; those that aren't there either are
-// refused.
-func (c *change) lookUp(ctx context.Context, n node.Reader, fn func(i int, t *task.Task)) error {
-	if len(c.gone) == 0 {
+// readHistory calls fn for each task that was not live, after reading it from the history. A task that is not found gets an error.
+func (c *change) readHistory(ctx context.Context, n node.Reader, fn func(i int, t *task.Task)) error {
+	if len(c.notLive) == 0 {
 		return nil
 	}
 	return n.Read(ctx, false, func(v *raftfsm.View) error {
-		for _, i := range c.gone {
+		for _, i := range c.notLive {
 			t, ok, err := v.Task(c.ids[i])
 			if err != nil {
 				return err
@@ -119,9 +119,9 @@ func (c *change) lookUp(ctx context.Context, n node.Reader, fn func(i int, t *ta
 	})
 }
 
-// refuseFinished refuses the tasks that have finished, except those in a state that the call wants anyway.
+// refuseFinished sets an error for each finished task, unless it is already in the wanted state.
 func (c *change) refuseFinished(ctx context.Context, n node.Reader, wanted task.State) error {
-	return c.lookUp(ctx, n, func(i int, t *task.Task) {
+	return c.readHistory(ctx, n, func(i int, t *task.Task) {
 		if t.State != wanted {
 			c.refuse(i, &fault.Task{ID: t.ID, Code: task.WrongState, State: t.State})
 		}
@@ -181,7 +181,7 @@ func (s *taskService) ResetTasks(ctx context.Context, req *pb.ResetTasksRequest)
 	return &pb.ResetTasksResponse{Results: c.results}, nil
 }
 
-// featureLevel is the cluster's.
+// featureLevel returns the cluster's feature level.
 func featureLevel(n node.Inspector) (level uint32) {
 	n.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
 	return level
@@ -208,7 +208,7 @@ func (s *taskService) RescheduleTask(ctx context.Context, req *pb.RescheduleTask
 	if cmd.RunAt, err = message.Moment("", "run_at", req.GetRunAt()); err != nil {
 		return nil, err
 	}
-	// With nothing but a priority, the run time stays; with nothing at all, the task runs now.
+	// A request with only a priority keeps the run time. A request with no changes runs the task now.
 	cmd.KeepTime = req.Priority != nil && req.GetDelaySeconds() == 0 && req.GetRunAt() == nil
 	res, err := node.Propose(ctx, s.node, node.Once(c.request, cmd), false)
 	if err != nil {
@@ -217,11 +217,11 @@ func (s *taskService) RescheduleTask(ctx context.Context, req *pb.RescheduleTask
 	if len(res.Items) != 1 || res.Items[0].ID != cmd.ID {
 		return nil, fault.ErrMixedUp
 	}
-	return &pb.RescheduleTaskResponse{}, s.single(ctx, res.Items[0])
+	return &pb.RescheduleTaskResponse{}, s.itemError(ctx, res.Items[0])
 }
 
-// single is the outcome of a call for one task.
-func (s *taskService) single(ctx context.Context, item task.Item) error {
+// itemError returns the error, if any, for the result of a command on a single task.
+func (s *taskService) itemError(ctx context.Context, item task.Item) error {
 	switch item.Code {
 	case task.OK:
 		return nil
@@ -235,7 +235,7 @@ func (s *taskService) single(ctx context.Context, item task.Item) error {
 	return &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
 }
 
-// RetryTasks makes live tasks pending. A finished task can't change any more: a new one that names it takes its place.
+// RetryTasks makes live tasks pending. A finished task is immutable, so a new task that refers to it is enqueued instead.
 func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest) (*pb.RetryTasksResponse, error) {
 	c, err := newChange(req.GetIds(), req.GetRequestId())
 	if err != nil {
@@ -247,51 +247,51 @@ func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest)
 		return nil, err
 	}
 	var (
-		again  []task.NewTask
-		places []int
-		bytes  int
+		again   []task.NewTask
+		indexes []int
+		bytes   int
 	)
-	err = c.lookUp(ctx, s.node, func(i int, t *task.Task) {
-		if !t.State.Finished() { // it came back to life since the command
+	err = c.readHistory(ctx, s.node, func(i int, t *task.Task) {
+		if !t.State.Finished() { // it became live again after the command
 			return
 		}
 		if bytes += len(t.Payload); bytes > message.MaxMessage && len(again) > 0 {
 			c.refuse(i, fault.Invalid("the request would retry over %d bytes of finished tasks: retry fewer at once", message.MaxMessage))
 			return
 		}
-		again, places = append(again, message.RetryOf(t, s.now().UnixMicro())), append(places, i)
+		again, indexes = append(again, message.RetryOf(t, s.now().UnixMicro())), append(indexes, i)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.retryFinished(ctx, c, again, places); err != nil {
+	if err := s.retryFinished(ctx, c, again, indexes); err != nil {
 		return nil, err
 	}
 	return &pb.RetryTasksResponse{Results: results}, nil
 }
 
-// retryFinished enqueues the new tasks of a retry, in parts as Enqueue does.
-func (s *taskService) retryFinished(ctx context.Context, c *change, again []task.NewTask, places []int) error {
+// retryFinished enqueues the new tasks of a retry, split into parts as in Enqueue.
+func (s *taskService) retryFinished(ctx context.Context, c *change, again []task.NewTask, indexes []int) error {
 	call := enqueueCall{req: &pb.EnqueueRequest{RequestId: c.request}}
-	for part := 1; len(again) > 0; part++ { // 0 is the retry of the live ones
+	for part := 1; len(again) > 0; part++ { // part 0 retried the live tasks
 		n := message.NextPart(again)
 		res, err := node.Propose(ctx, s.node, call.command(part, again[:n]), false)
 		if err != nil {
 			return err
 		}
 		reply := newEnqueueReply(n)
-		if err := answer(s.node, again[:n], res, reply, nil); err != nil {
+		if err := fillResults(s.node, again[:n], res, reply, nil); err != nil {
 			return err
 		}
 		for k, r := range reply {
-			c.results[places[k]].NewId, c.results[places[k]].Error = r.GetTaskId(), r.GetError()
+			c.results[indexes[k]].NewId, c.results[indexes[k]].Error = r.GetTaskId(), r.GetError()
 		}
-		again, places = again[n:], places[n:]
+		again, indexes = again[n:], indexes[n:]
 	}
 	return nil
 }
 
-// DeleteTasks removes live tasks that aren't running, and finished ones from the history.
+// DeleteTasks removes live tasks that are not running, and removes finished tasks from the history.
 func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksRequest) (*pb.DeleteTasksResponse, error) {
 	c, err := newChange(req.GetIds(), req.GetRequestId())
 	if err != nil {
@@ -304,13 +304,13 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 	if err := c.propose(c.auditLive(ctx, s.node, only), s.node, &task.Delete{IDs: c.ids, Only: only}); err != nil {
 		return nil, err
 	}
-	if len(c.gone) == 0 {
+	if len(c.notLive) == 0 {
 		return &pb.DeleteTasksResponse{Results: c.results}, nil
 	}
 	var refs []task.FinishedRef
-	err = c.lookUp(ctx, s.node, func(i int, t *task.Task) {
+	err = c.readHistory(ctx, s.node, func(i int, t *task.Task) {
 		switch {
-		case !t.State.Finished(): // it came back to life since the command
+		case !t.State.Finished(): // it became live again after the command
 		case only != task.None && t.State != only:
 			c.refuse(i, &fault.Task{ID: t.ID, Code: task.WrongState, State: t.State})
 		default:
@@ -326,8 +326,8 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 	return &pb.DeleteTasksResponse{Results: c.results}, nil
 }
 
-// deleteFinished proposes to delete what was found in the history. When the call is a repeat there is nothing to be
-// found any more: then the answer that its first time got says what was deleted.
+// deleteFinished deletes tasks from the history. A retried request no longer finds the tasks, but still proposes the command, because the
+// recorded result says which were deleted.
 func (s *taskService) deleteFinished(ctx context.Context, c *change, refs []task.FinishedRef) error {
 	if len(refs) == 0 && c.request == "" {
 		return nil
@@ -343,7 +343,7 @@ func (s *taskService) deleteFinished(ctx context.Context, c *change, refs []task
 	for _, item := range res.Items {
 		outcome[item.ID] = item.Code
 	}
-	for _, i := range c.gone {
+	for _, i := range c.notLive {
 		code, ok := outcome[c.ids[i]]
 		switch {
 		case ok && code.Err() == nil:

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// oneOfEach makes a task in each state that matters and returns their IDs by name.
+// oneOfEach creates a task in each relevant state, and returns their IDs by name.
 func (m *member) oneOfEach() map[string]string {
 	m.t.Helper()
 	s := m.session("each")
@@ -43,8 +43,8 @@ func (m *member) oneOfEach() map[string]string {
 	return ids
 }
 
-// What every call for many does to tasks in every state.
-func TestChanges(t *testing.T) {
+// TestChangesInEveryState checks the effect of each multi-task method on tasks in every state.
+func TestChangesInEveryState(t *testing.T) {
 	type outcome map[string]codes.Code
 	ok, wrong, missing := codes.OK, codes.FailedPrecondition, codes.NotFound
 	for name, c := range map[string]struct {
@@ -110,14 +110,14 @@ func TestChanges(t *testing.T) {
 			for name, id := range ids {
 				list, names = append(list, id), append(names, name)
 			}
-			for round := range 2 { // the repeat gets the same answer
+			for round := range 2 { // the retry gets the same response
 				results, err := c.call(m, list, "request")
 				if err != nil {
 					t.Fatal(err)
 				}
 				for i, r := range results {
 					if got := codes.Code(r.GetError().GetCode()); got != c.want[names[i]] || r.GetId() != list[i] {
-						t.Errorf("round %d, %s: %v, not %v", round, names[i], r, c.want[names[i]])
+						t.Errorf("round %d, %s: %v, want %v", round, names[i], r, c.want[names[i]])
 					}
 				}
 			}
@@ -125,17 +125,17 @@ func TestChanges(t *testing.T) {
 				out, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[name]})
 				if want == pb.Task_unspecified {
 					if status.Code(err) != codes.NotFound {
-						t.Errorf("%s is still there: %v, %v", name, out, err)
+						t.Errorf("%s is still there: %v, %v, want NotFound", name, out, err)
 					}
 				} else if out.GetTask().GetState() != want {
-					t.Errorf("%s is %v, not %v", name, out.GetTask().GetState(), want)
+					t.Errorf("%s is %v, want %v", name, out.GetTask().GetState(), want)
 				}
 			}
 		})
 	}
 }
 
-// A finished task is retried as a new one that names it, once for each request.
+// A finished task is retried as a new task that refers to it, once per request ID.
 func TestRetryFinished(t *testing.T) {
 	m := start(t)
 	ids := m.oneOfEach()
@@ -143,7 +143,7 @@ func TestRetryFinished(t *testing.T) {
 	for range 2 {
 		out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{ids["completed"]}, RequestId: "again"})
 		if err != nil || out.GetResults()[0].GetNewId() == "" {
-			t.Fatalf("%v, %v", out, err)
+			t.Fatalf("got %v, error %v", out, err)
 		}
 		if id := out.GetResults()[0].GetNewId(); first == "" {
 			first = id
@@ -158,7 +158,7 @@ func TestRetryFinished(t *testing.T) {
 	}
 }
 
-// Tasks that are retried together wait for each other, in whichever order the call names them.
+// Tasks that are retried together keep their dependencies, in whatever order the request lists them.
 func TestRetryChildFirst(t *testing.T) {
 	m := start(t)
 	s := m.session("q")
@@ -176,14 +176,15 @@ func TestRetryChildFirst(t *testing.T) {
 	m.until("the child has died", func() bool { return m.get(child).GetState() == pb.Task_dead_letter })
 	retried, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{child, parent}})
 	if err != nil || retried.GetResults()[0].GetId() != child || retried.GetResults()[1].GetId() != parent {
-		t.Fatalf("%v, %v", retried, err)
+		t.Fatalf("got %v, error %v", retried, err)
 	}
 	if got := m.get(child); got.GetState() != pb.Task_blocked {
 		t.Errorf("the child is %v", got.GetState())
 	}
 }
 
-// A task that has ended can be retried, or corrected, within the window of its unique key, which is taken by nobody but itself. The window goes on.
+// A finished task can be retried or corrected while its own unique window still holds the key. The new task inherits the rest of the
+// window.
 func TestRetryWithinWindow(t *testing.T) {
 	m := start(t)
 	s := m.session("q")
@@ -205,7 +206,7 @@ func TestRetryWithinWindow(t *testing.T) {
 		}
 		results, err := again()
 		if err != nil || results[0].GetError().GetCode() != 0 || results[0].GetNewId() == "" {
-			t.Fatalf("%v, %v", results, err)
+			t.Fatalf("got %v, error %v", results, err)
 		}
 		last = results[0].GetNewId()
 	}
@@ -214,12 +215,13 @@ func TestRetryWithinWindow(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := m.enqueue(wanted)[0]; got != last {
-		t.Errorf("within the window the key is answered with %s, want %s", got, last)
+		t.Errorf("within the window the key is held by %s, want %s", got, last)
 	}
 }
 
-// A corrected task is a new one that names the old, which stays on record as it was; a repeated call makes no second one.
-func TestCorrect(t *testing.T) {
+// At this feature level, a correction creates a new task that refers to the old one, which keeps its payload. A retried request creates no
+// second task.
+func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
 	m := start(t, withSupportedLevel(task.LevelCorrected))
 	ids := m.oneOfEach()
 	kept := m.enqueue(&pb.NewTask{Queue: "each", UniqueKey: "k"})[0]
@@ -266,21 +268,21 @@ func TestCorrect(t *testing.T) {
 	}
 	for _, wrong := range []*pb.Correction{{Id: ids["dead"]}, {Id: ids["dead"], Priority: proto.Uint32(10)}, {Id: ids["dead"], Queue: "a b"}, {Queue: "q"}} {
 		if _, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{wrong}}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%v: %v", wrong, err)
+			t.Errorf("%v: %v, want InvalidArgument", wrong, err)
 		}
 	}
 }
 
-// A repeated call finds its new tasks, although others can be corrected by then than at first.
-func TestCorrectAgain(t *testing.T) {
+// A retried request returns the tasks that it created earlier, even if more of its tasks have become correctable since.
+func TestCorrectRetryKeepsEarlierResults(t *testing.T) {
 	atCorrectionLevels(t, func(t *testing.T, level memberOption) {
-		// Commands are sorted by ID, and the running task's lies between these two.
-		testCorrectAgain(t, level, "dead")
-		testCorrectAgain(t, level, "cancelled")
+		// Commands are sorted by ID, and the running task's ID lies between these two.
+		testCorrectRetryKeepsEarlierResults(t, level, "dead")
+		testCorrectRetryKeepsEarlierResults(t, level, "cancelled")
 	})
 }
 
-func testCorrectAgain(t *testing.T, level memberOption, other string) {
+func testCorrectRetryKeepsEarlierResults(t *testing.T, level memberOption, other string) {
 	m := start(t, level)
 	ids := m.oneOfEach()
 	call := func() []*pb.TaskResult {
@@ -306,7 +308,7 @@ func testCorrectAgain(t *testing.T, level memberOption, other string) {
 	}
 }
 
-// busyNode is a member on which something happens just before each time that a call proposes.
+// busyNode is a node that calls a function just before each proposal.
 type busyNode struct {
 	node.Node
 	meanwhile func()
@@ -317,10 +319,10 @@ func (n *busyNode) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, d
 	n.Node.SubmitSeen(timeline, cs, urgent, done)
 }
 
-// A task that a worker takes while it is being corrected runs as it was, and not once more.
-func TestCorrectWhatAWorkerTakes(t *testing.T) { atCorrectionLevels(t, testCorrectWhatAWorkerTakes) }
+// A task that is leased while it is being corrected runs once, unchanged.
+func TestCorrectRacesWithLease(t *testing.T) { atCorrectionLevels(t, testCorrectRacesWithLease) }
 
-func testCorrectWhatAWorkerTakes(t *testing.T, level memberOption) {
+func testCorrectRacesWithLease(t *testing.T, level memberOption) {
 	for _, ends := range []bool{false, true} {
 		m := start(t, level)
 		m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
@@ -351,10 +353,11 @@ func testCorrectWhatAWorkerTakes(t *testing.T, level memberOption) {
 	}
 }
 
-// TestCorrectInAGroup: what a workflow or a batch waits for is corrected where it is, and both go on with it.
-func TestCorrectInAGroup(t *testing.T) { atCorrectionLevels(t, testCorrectInAGroup) }
+// TestCorrectInWorkflowOrBatch checks that a task of a workflow or batch is corrected in place, and that the workflow or batch continues
+// with it.
+func TestCorrectInWorkflowOrBatch(t *testing.T) { atCorrectionLevels(t, testCorrectInWorkflowOrBatch) }
 
-func testCorrectInAGroup(t *testing.T, level memberOption) {
+func testCorrectInWorkflowOrBatch(t *testing.T, level memberOption) {
 	m := start(t, level)
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 	b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops", Kind: "report"}})
@@ -378,10 +381,10 @@ func testCorrectInAGroup(t *testing.T, level memberOption) {
 		{Id: row, Payload: []byte("good")}, {Id: ship, Payload: []byte("good"), Queue: "r", Priority: proto.Uint32(8), TimeoutSeconds: proto.Float64(7)},
 	}}
 	var leased []*pb.LeasedTask
-	for range 2 { // the second time they run
+	for range 2 { // at the retry, the tasks are running
 		out, err := m.tasks.CorrectTasks(m.ctx(), correct)
 		if err != nil || out.GetResults()[0].GetNewId() != row || out.GetResults()[1].GetNewId() != ship || out.GetResults()[0].GetError() != nil {
-			t.Fatalf("%v, %v", out, err)
+			t.Fatalf("got %v, error %v", out, err)
 		}
 		leased = append(leased, m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5})...)
 	}
@@ -409,7 +412,7 @@ func testCorrectInAGroup(t *testing.T, level memberOption) {
 	})
 }
 
-// A dead letter whose unique key another task has since isn't replaced by that one.
+// Correcting a dead letter fails, and leaves it unchanged, if another task has taken its unique key.
 func TestCorrectWithTakenKey(t *testing.T) { atCorrectionLevels(t, testCorrectWithTakenKey) }
 
 func testCorrectWithTakenKey(t *testing.T, level memberOption) {
@@ -424,7 +427,7 @@ func testCorrectWithTakenKey(t *testing.T, level memberOption) {
 	m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})
 	out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("x")}}})
 	if err != nil || codes.Code(out.GetResults()[0].GetError().GetCode()) != codes.AlreadyExists || out.GetResults()[0].GetNewId() != "" {
-		t.Errorf("%v, %v", out, err)
+		t.Errorf("got %v, error %v", out, err)
 	}
 	if got := m.get(dead); got.GetState() != pb.Task_dead_letter {
 		t.Errorf("the dead letter is %v", got.GetState())
@@ -449,7 +452,7 @@ func TestReschedule(t *testing.T) {
 		"no ID":        {&pb.RescheduleTaskRequest{}, codes.InvalidArgument},
 	} {
 		if _, err := m.tasks.RescheduleTask(m.ctx(), c.req); status.Code(err) != c.want {
-			t.Errorf("%s: %v, not %v", name, err, c.want)
+			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
 	if got := m.get(ids["pending"]); got.GetState() != pb.Task_scheduled || got.GetRunAt() == nil {

@@ -41,9 +41,9 @@ func (s *taskService) EditTasks(ctx context.Context, req *pb.EditTasksRequest) (
 
 // correction is the plan for one task of a request.
 type correction struct {
-	place   int // in the request
+	index   int // position in the request
 	command task.Command
-	queue   string // in which the task will run
+	queue   string // the queue in which the task will run
 	copied  int    // payload bytes of a command that enqueues a copy
 }
 
@@ -107,12 +107,12 @@ func (s *taskService) planCorrections(ctx context.Context, c *change, edits []ta
 				c.refuse(i, refusal)
 				continue
 			}
-			step.place = i
+			step.index = i
 			plan = append(plan, step)
 		}
 		return nil
 	})
-	slices.SortStableFunc(plan, func(a, b correction) int { return cmp.Compare(c.ids[a.place], c.ids[b.place]) })
+	slices.SortStableFunc(plan, func(a, b correction) int { return cmp.Compare(c.ids[a.index], c.ids[b.index]) })
 	return plan, level, err
 }
 
@@ -146,13 +146,14 @@ func (s *taskService) correctedCopy(t *task.Task, edit *task.Correct) task.NewTa
 	return n
 }
 
-// proposeCorrections replicates the plan. Each command is deduplicated by its place in the request, because a retry may plan differently.
+// proposeCorrections replicates the plan. Each command is deduplicated by its position in the request, because a retry may plan
+// differently.
 func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []correction, level uint32) error {
 	cs := make([]task.Command, len(plan))
 	for k, t := range plan {
-		cs[k] = node.Once(message.RequestPart(c.request, t.place+1), t.command)
+		cs[k] = node.Once(message.RequestPart(c.request, t.index+1), t.command)
 	}
-	if err := permit.From(ctx).Commands(ctx, cs...); err != nil { // all of them, before the first is proposed
+	if err := permit.From(ctx).Commands(ctx, cs...); err != nil { // authorize all commands before proposing any
 		return err
 	}
 	submit := node.SubmitGrouped
@@ -171,7 +172,8 @@ func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []
 	return nil
 }
 
-// submitUngrouped is for a cluster that is being upgraded. An audit record can only count one command there, so the first carries it.
+// submitUngrouped submits commands in a cluster below task.LevelAuditGroup. An audit record covers only one command there, so only the
+// first is audited.
 func submitUngrouped(ctx context.Context, n node.Writer, cs []task.Command) ([]task.Result, error) {
 	if len(cs) == 0 {
 		return nil, nil
@@ -187,20 +189,20 @@ func submitUngrouped(ctx context.Context, n node.Writer, cs []task.Command) ([]t
 // recordCorrection converts the result of one command into the task's part of the response.
 func (s *taskService) recordCorrection(c *change, t *correction, res task.Result) error {
 	reply := newEnqueueReply(1)
-	if err := answer(s.node, []task.NewTask{{Queue: t.queue}}, res, reply, nil); err != nil {
+	if err := fillResults(s.node, []task.NewTask{{Queue: t.queue}}, res, reply, nil); err != nil {
 		return err
 	}
 	switch item := res.Items[0]; {
 	case item.Code == task.OK:
-		c.results[t.place].NewId = item.ID.String()
+		c.results[t.index].NewId = item.ID.String()
 	case item.Code == task.NotLive:
-		c.gone = append(c.gone, t.place)
+		c.notLive = append(c.notLive, t.index)
 	case item.Code == task.WrongState:
-		c.refuse(t.place, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
-	case item.Code == task.UniqueTaken && item.ID == c.ids[t.place]:
-		c.refuse(t.place, fault.New(codes.AlreadyExists, "unique_taken", "the unique key is taken by another task in queue %q", t.queue))
+		c.refuse(t.index, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
+	case item.Code == task.UniqueTaken && item.ID == c.ids[t.index]:
+		c.refuse(t.index, fault.New(codes.AlreadyExists, "unique_taken", "the unique key is taken by another task in queue %q", t.queue))
 	default:
-		c.results[t.place].Error = reply[0].GetError()
+		c.results[t.index].Error = reply[0].GetError()
 	}
 	return nil
 }

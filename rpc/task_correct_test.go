@@ -106,7 +106,7 @@ func TestCorrectBelowLevel5RefusesToBreakRelationships(t *testing.T) {
 	}
 	_, err := m.tasks.EditTasks(m.ctx(), &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: ids[0], Queue: "q"}}})
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("EditTasks: %v", err)
+		t.Errorf("EditTasks: %v, want FailedPrecondition", err)
 	}
 }
 

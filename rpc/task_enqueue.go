@@ -16,13 +16,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxRounds is how often a command is proposed when what it follows from changes while it is on its way, as when parents finish.
+// maxRounds limits how often a command is proposed when the state that it was built from keeps changing, for example because parents
+// finish.
 const maxRounds = 4
 
-// Enqueue accepts tasks. The call is cut into parts, each of which fits into one entry of the log and is idempotent by
-// itself; the parts are proposed together.
+// Enqueue adds tasks. It splits the request into parts that each fit in one log entry and are individually idempotent, and proposes them
+// concurrently.
 func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error) {
-	if err := checkIdentity(req); err != nil {
+	if err := checkIdempotencyFields(req); err != nil {
 		return nil, err
 	}
 	tasks, err := s.limits.NewTasks(req.GetTasks())
@@ -32,7 +33,7 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	if err := message.SetAddedBy(tasks, req.GetTasks(), func() uint32 { return featureLevel(s.node) }); err != nil {
 		return nil, err
 	}
-	if err := s.checkMemory(ctx, req); err != nil {
+	if err := s.checkRetryAge(ctx, req); err != nil {
 		return nil, err
 	}
 	call := enqueueCall{req: req}
@@ -50,17 +51,17 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	reply := newEnqueueReply(len(tasks))
 	at := 0
 	for part, n := range sizes {
-		if err := s.settle(ctx, &call, part, tasks[at:at+n], results[part], reply[at:at+n]); err != nil {
+		if err := s.completePart(ctx, &call, part, tasks[at:at+n], results[part], reply[at:at+n]); err != nil {
 			return nil, node.OnceMore(err, req.GetRequestId() != "")
 		}
 		at += n
 	}
-	message.Reuse(tasks) // every part has been answered, so that no command has them any more
+	message.Reuse(tasks) // all parts have been applied, so no command refers to the tasks
 	return &pb.EnqueueResponse{Results: reply}, nil
 }
 
-// checkIdentity checks what makes a call idempotent. Without it, a call that is sent twice is executed twice.
-func checkIdentity(req *pb.EnqueueRequest) error {
+// checkIdempotencyFields validates the request ID or producer sequence. A request with neither is applied again if it is sent again.
+func checkIdempotencyFields(req *pb.EnqueueRequest) error {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return err
 	}
@@ -77,11 +78,11 @@ func checkIdentity(req *pb.EnqueueRequest) error {
 	return nil
 }
 
-// clockDoubt is how far the clock of who says when a call was first made may be from the cluster's.
-const clockDoubt = time.Minute
+// maxClockSkew is the allowed difference between the cluster's clock and the clock that set first_sent_at.
+const maxClockSkew = time.Minute
 
-// checkMemory refuses a call that is repeated so late that an earlier one may have been executed and forgotten.
-func (s *taskService) checkMemory(ctx context.Context, req *pb.EnqueueRequest) error {
+// checkRetryAge rejects a retry that is so late that the original request may have been applied and its request ID forgotten.
+func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest) error {
 	first, err := message.Moment("", "first_sent_at", req.GetFirstSentAt())
 	if err != nil || first == 0 {
 		return err
@@ -94,7 +95,7 @@ func (s *taskService) checkMemory(ctx context.Context, req *pb.EnqueueRequest) e
 		return err
 	}
 	return s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		if !v.HasResponse(request) && v.MayHaveForgotten(request.ID, first-clockDoubt.Microseconds()) {
+		if !v.HasResponse(request) && v.MayHaveForgotten(request.ID, first-maxClockSkew.Microseconds()) {
 			return fault.New(codes.FailedPrecondition, "request_forgotten", "the request was first sent at %s, "+
 				"too long ago to know whether it was applied: check whether its tasks exist, and if not, "+
 				"use a new request_id", req.GetFirstSentAt().AsTime().Format(time.RFC3339))
@@ -103,17 +104,17 @@ func (s *taskService) checkMemory(ctx context.Context, req *pb.EnqueueRequest) e
 	})
 }
 
-// enqueueCall makes the commands of one call.
+// enqueueCall builds the commands of one Enqueue request.
 type enqueueCall struct{ req *pb.EnqueueRequest }
 
-// command is one part of the call.
+// command returns the command for one part of the request.
 func (c *enqueueCall) command(part int, tasks []task.NewTask) task.Command {
 	return node.Once(message.RequestPart(c.req.GetRequestId(), part), &task.Enqueue{
 		Producer: c.req.GetProducerId(), Sequence: c.req.GetSequence(), AckedBelow: c.req.GetAckedBelow(), Part: uint32(part), Tasks: tasks,
 	})
 }
 
-// newEnqueueReply makes n results at once.
+// newEnqueueReply returns n empty results, allocated together.
 func newEnqueueReply(n int) []*pb.EnqueueResult {
 	slab := make([]pb.EnqueueResult, n)
 	reply := make([]*pb.EnqueueResult, n)
@@ -123,10 +124,10 @@ func newEnqueueReply(n int) []*pb.EnqueueResult {
 	return reply
 }
 
-// settle turns the result of a part into the answers to its tasks. The machine refuses a part as a whole, and remembers
-// nothing, if a task waits for a parent that has finished: then the part is proposed again with what the history says,
-// and without the tasks whose parents can't complete any more.
-func (s *taskService) settle(
+// completePart converts the result of a part to the results of its tasks. If a task depends on a parent that is no longer live, the state
+// machine rejects the whole part and records nothing. completePart then proposes the part again, with the parents' outcomes from the
+// history, and without the tasks whose dependencies can no longer be satisfied.
+func (s *taskService) completePart(
 	ctx context.Context, call *enqueueCall, part int, tasks []task.NewTask, res task.Result, reply []*pb.EnqueueResult,
 ) error {
 	var refusals map[int]error
@@ -135,25 +136,26 @@ func (s *taskService) settle(
 		if err != nil {
 			return err
 		}
-		// Even with no task left: if this call is a repeat, its answer is on record.
+		// Propose even if no task is left, because a retried request has a recorded result.
 		results, err := node.Submit(ctx, s.node, []task.Command{call.command(part, open)}, false)
 		if err != nil {
 			return err
 		}
 		res, refusals = results[0], refused
 	}
-	if refusals == nil && res.Code == task.OK && len(res.Items) != len(tasks) { // on record, of a part that was resolved
+	// This is a retry, and the original request left out some tasks. Resolve the parents again to find out which.
+	if refusals == nil && res.Code == task.OK && len(res.Items) != len(tasks) {
 		var err error
 		if _, refusals, err = s.resolve(ctx, tasks); err != nil {
 			return err
 		}
 	}
-	return answer(s.node, tasks, res, reply, refusals)
+	return fillResults(s.node, tasks, res, reply, refusals)
 }
 
-// answer fills in the answers to a part: those of the machine, and the refusals of tasks that weren't proposed. An
-// answer on record may be to the part as it was when it was first proposed, with all its tasks.
-func answer(n node.Inspector, tasks []task.NewTask, res task.Result, reply []*pb.EnqueueResult, refusals map[int]error) error {
+// fillResults sets the results of a part's tasks from the command's result, and from refusals for the tasks that were not proposed. A
+// recorded result may cover all tasks, if the original request proposed them all. In that case refusals is ignored.
+func fillResults(n node.Inspector, tasks []task.NewTask, res task.Result, reply []*pb.EnqueueResult, refusals map[int]error) error {
 	if err := res.Code.Err(); err != nil {
 		return err
 	}
@@ -176,8 +178,8 @@ func answer(n node.Inspector, tasks []task.NewTask, res task.Result, reply []*pb
 		case task.QueueFull:
 			r.TaskId, r.Error = "", full.refusal(tasks[i].Queue)
 		case task.Draining:
-			r.Error = fault.Part(fault.New(codes.FailedPrecondition, "draining", "queue %q is being drained: "+
-				"it accepts no new tasks until it is resumed", tasks[i].Queue))
+			r.Error = fault.Part(fault.New(codes.FailedPrecondition, "draining",
+				"queue %q is being drained: it accepts no new tasks until it is resumed", tasks[i].Queue))
 		}
 		next++
 	}
@@ -200,11 +202,11 @@ func setResult(r *pb.EnqueueResult, item *task.Item) {
 	}
 }
 
-// resolve looks in the history for the parents that aren't live. What became of them is carried; tasks with a
-// parent that is nowhere, or can't complete any more, are refused. It returns the tasks that are left.
+// resolve adds the outcomes of finished parents to the tasks. It returns the tasks that can be enqueued, and an error for each task with a
+// parent that does not exist or can no longer complete.
 func (s *taskService) resolve(ctx context.Context, tasks []task.NewTask) (open []task.NewTask, refusals map[int]error, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		k := newKinReader(v, maxCarried)
+		k := newParentResolver(v, maxParentResultBytes)
 		open, refusals = make([]task.NewTask, 0, len(tasks)), map[int]error{}
 		for i := range tasks {
 			refusal, err := k.resolve(&tasks[i])
@@ -222,44 +224,44 @@ func (s *taskService) resolve(ctx context.Context, tasks []task.NewTask) (open [
 	return open, refusals, err
 }
 
-// fullQueues words the refusals of a call's tasks, once for each queue.
+// fullQueues builds the queue_full statuses of a request, once per queue.
 type fullQueues struct {
-	node   node.Inspector
-	worded map[string]*pb.Status
+	node     node.Inspector
+	statuses map[string]*pb.Status
 }
 
-// refusal is the refusal of a task, with how full its queue is now.
+// refusal returns the queue_full status for a queue, including its current usage.
 func (f *fullQueues) refusal(name string) *pb.Status {
-	if s := f.worded[name]; s != nil {
+	if s := f.statuses[name]; s != nil {
 		return s
 	}
-	if f.worded == nil {
-		f.worded = map[string]*pb.Status{}
+	if f.statuses == nil {
+		f.statuses = map[string]*pb.Status{}
 	}
 	var q task.Queue
 	f.node.Machine(func(m *task.Machine) { q, _ = m.Queue(name) })
-	f.worded[name] = fault.Part(queueFull(&q))
-	return f.worded[name]
+	f.statuses[name] = fault.Part(queueFull(&q))
+	return f.statuses[name]
 }
 
 func queueFull(q *task.Queue) error {
 	var fill []string
-	if most := q.Settings.MaxTasks; most > 0 {
-		fill = append(fill, fmt.Sprintf("%d of at most %d tasks (max_tasks)", liveTasks(q), most))
+	if limit := q.Settings.MaxTasks; limit > 0 {
+		fill = append(fill, fmt.Sprintf("%d of at most %d tasks (max_tasks)", liveTasks(q), limit))
 	}
-	if most := q.Settings.MaxBytes; most > 0 {
-		fill = append(fill, fmt.Sprintf("%d of at most %d bytes of payloads (max_bytes)", q.Bytes, most))
+	if limit := q.Settings.MaxBytes; limit > 0 {
+		fill = append(fill, fmt.Sprintf("%d of at most %d bytes of payloads (max_bytes)", q.Bytes, limit))
 	}
-	lacks, most := "is full", q.Settings
-	if (most.MaxTasks == 0 || liveTasks(q) < most.MaxTasks) && (most.MaxBytes == 0 || q.Bytes < most.MaxBytes) {
-		lacks = "has too little free capacity" // although there is some
+	problem, limit := "is full", q.Settings
+	if (limit.MaxTasks == 0 || liveTasks(q) < limit.MaxTasks) && (limit.MaxBytes == 0 || q.Bytes < limit.MaxBytes) {
+		problem = "has too little free capacity" // the queue is not completely full
 	}
 	return fault.New(codes.ResourceExhausted, "queue_full",
 		"queue %q %s: it has %s; wait for tasks to finish, or raise the limit with 'rowlock queue set'",
-		q.Name, lacks, strings.Join(fill, " and "))
+		q.Name, problem, strings.Join(fill, " and "))
 }
 
-// liveTasks is how many tasks count for a queue's max_tasks.
+// liveTasks returns the number of tasks that count toward a queue's max_tasks.
 func liveTasks(q *task.Queue) uint64 {
 	return q.Live[task.Scheduled] + q.Live[task.Blocked] + q.Live[task.Pending] + q.Live[task.Running]
 }

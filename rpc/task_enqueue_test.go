@@ -26,7 +26,7 @@ func (m *member) producer() uint64 {
 	return out.GetProducerId()
 }
 
-// count returns how many live tasks a queue has had.
+// count returns the number of tasks that have been enqueued to a queue.
 func (m *member) count(queue string) uint64 {
 	m.t.Helper()
 	out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: queue})
@@ -36,8 +36,8 @@ func (m *member) count(queue string) uint64 {
 	return out.GetQueue().GetEnqueuedTotal()
 }
 
-// A call that is sent twice is executed once, also when it travels in several parts.
-func TestEnqueueOnce(t *testing.T) {
+// A request that is sent twice is applied once, even if it is split into several parts.
+func TestRetriedEnqueueIsAppliedOnce(t *testing.T) {
 	m := start(t)
 	producer := m.producer()
 	long := strings.Repeat("r", message.MaxRequestID)
@@ -97,20 +97,20 @@ func TestEnqueueIdentity(t *testing.T) {
 	}
 	_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 4})
 	if s := status.Convert(err); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "sequence_forgotten" {
-		t.Errorf("a sequence whose answer was dropped: %v", err)
+		t.Errorf("a sequence whose response was discarded: %v", err)
 	}
-	// A request ID that another call has used isn't mistaken for this one.
+	// A request ID that another method used is not mistaken for this request's.
 	if _, err := m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "q", RequestId: "shared"}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, RequestId: "shared"})
 	if status.Code(err) != codes.AlreadyExists {
-		t.Errorf("a request ID of another call: %v", err)
+		t.Errorf("a request ID of another call: %v, want AlreadyExists", err)
 	}
 }
 
-// TestFirstSentAt: a call that is repeated so late that it may have been forgotten isn't executed anew.
-func TestFirstSentAt(t *testing.T) {
+// TestLateRetryIsRejected checks that a retry is not applied if the original request may have been forgotten.
+func TestLateRetryIsRejected(t *testing.T) {
 	m := start(t)
 	again := func(request string, ago time.Duration) error {
 		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: some(1, "q"), RequestId: request, FirstSentAt: timestamppb.New(time.Now().Add(-ago))})
@@ -123,14 +123,14 @@ func TestFirstSentAt(t *testing.T) {
 		t.Errorf("one that may have been forgotten: %v", s)
 	}
 	if code := status.Code(again("", 0)); code != codes.InvalidArgument {
-		t.Errorf("without a name: %v", code)
+		t.Errorf("without a name: %v, want InvalidArgument", code)
 	}
 	if n := m.count("q"); n != 2 {
-		t.Errorf("%d tasks", n)
+		t.Errorf("%d tasks, want 2", n)
 	}
 }
 
-func TestUnique(t *testing.T) {
+func TestUniqueModes(t *testing.T) {
 	m := start(t)
 	first := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
 	try := func(mode pb.UniqueMode) *pb.EnqueueResult {
@@ -159,8 +159,8 @@ func TestUnique(t *testing.T) {
 	}
 }
 
-// Parents are live, completed long ago, cancelled or nowhere: each child gets the answer that fits.
-func TestParents(t *testing.T) {
+// Each child gets the result that matches its parent, which is live, completed, cancelled or missing.
+func TestEnqueueResolvesParents(t *testing.T) {
 	m := start(t)
 	s := m.session("parents")
 	ids := m.enqueue(some(4, "parents")...)
@@ -186,7 +186,7 @@ func TestParents(t *testing.T) {
 		r := out.GetResults()
 		for i, want := range []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.NotFound, codes.OK} {
 			if codes.Code(r[i].GetError().GetCode()) != want {
-				t.Errorf("child %d: %v, not %v", i, r[i].GetError(), want)
+				t.Errorf("child %d: %v, want %v", i, r[i].GetError(), want)
 			}
 		}
 		if before != nil && r[1].GetTaskId() != before[1].GetTaskId() {
@@ -196,15 +196,15 @@ func TestParents(t *testing.T) {
 	}
 	for i, want := range map[int]pb.Task_State{0: pb.Task_blocked, 1: pb.Task_pending, 2: pb.Task_blocked, 5: pb.Task_pending} {
 		if got := m.get(before[i].GetTaskId()); got.GetState() != want {
-			t.Errorf("child %d is %v, not %v", i, got.GetState(), want)
+			t.Errorf("child %d is %v, want %v", i, got.GetState(), want)
 		}
 	}
 	if n := m.count("q"); n != 4 {
-		t.Errorf("%d tasks, not 4", n)
+		t.Errorf("%d tasks, want 4", n)
 	}
 }
 
-func TestParts(t *testing.T) {
+func TestEnqueueIsSplitIntoParts(t *testing.T) {
 	sizes := func(tasks []task.NewTask) (list []int) {
 		for len(tasks) > 0 {
 			n := message.NextPart(tasks)
@@ -224,7 +224,7 @@ func TestParts(t *testing.T) {
 		"then large": {[]task.NewTask{{}, {}, large}, []int{2, 1}},
 	} {
 		if got := sizes(c.tasks); fmt.Sprint(got) != fmt.Sprint(c.want) {
-			t.Errorf("%s: %v, not %v", name, got, c.want)
+			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 	seen := map[string]bool{}
@@ -251,10 +251,10 @@ func TestDebounce(t *testing.T) {
 	bad("unique_window_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 1, UniqueWindowSeconds: 1})
 	bad("debounce_max_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 2, DebounceMaxSeconds: 1})
 	if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", DebounceMaxSeconds: 1}}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("debounce_max_seconds alone: %v", err)
+		t.Errorf("debounce_max_seconds alone: %v, want InvalidArgument", err)
 	}
 	call := func(payload string) (r *pb.EnqueueResult) {
-		m.until("the group may", func() bool {
+		m.until("the feature level allows debouncing", func() bool {
 			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
 				Queue: "q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 3600, DebounceMaxSeconds: 7200, Payload: []byte(payload),
 			}}})
@@ -273,6 +273,6 @@ func TestDebounce(t *testing.T) {
 		t.Errorf("%v, %v", first, second)
 	}
 	if got := m.get(first.GetTaskId()); string(got.GetPayload()) != "b" || got.GetState() != pb.Task_scheduled {
-		t.Errorf("%v", got)
+		t.Errorf("got %v", got)
 	}
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// maxPosition is up to where the place of a task in its queue is counted.
+// maxPosition limits how far a task's position in its queue is counted.
 const maxPosition = 100_000
 
-// workersBusy is the code of the reason that is left when there is no other.
+// workersBusy is the reason code for a pending task that nothing else holds back.
 const workersBusy = "workers_busy"
 
-// ExplainTask says why a task isn't running.
+// ExplainTask explains why a task is not running.
 func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskRequest) (*pb.ExplainTaskResponse, error) {
 	id, err := message.TaskID("id", req.GetId())
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 		}
 		out.Task = message.ViewTask(&t, true)
 		if !permit.From(ctx).Reads(t.Queue) {
-			found.Errors = nil // explanations quote the last one
+			found.Errors = nil // explanations would quote the last error
 		}
 		out.Reasons = explainer{v, s.node.Sessions().LastBeat}.explain(&found)
 		ahead = operationsAhead(v, &t)
@@ -60,14 +60,13 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 	return out, nil
 }
 
-// explainer finds out what holds a task back.
+// explainer determines why a task is not running.
 type explainer struct {
 	*raftfsm.View
 	lastBeat func(session uint64) time.Time
 }
 
-// explain returns what holds a task back, most important first. Every message goes on with "Task X …". There is always
-// one at least.
+// explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
 	reasons := v.explainState(t)
 	why, suspended := v.Suspended()
@@ -78,7 +77,8 @@ func (v explainer) explain(t *task.Task) []*pb.Reason {
 	if why.Why != "" {
 		text += " (" + why.Why + ")"
 	}
-	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool { return r.GetCode() == workersBusy }) // they have room, and get nothing
+	// Workers may be idle during a suspension.
+	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool { return r.GetCode() == workersBusy })
 	return append([]*pb.Reason{{Code: "cluster_suspended", Message: text + ": run 'rowlock cluster resume' to continue"}}, reasons...)
 }
 
@@ -96,7 +96,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.culprit(t)) + v.replayedFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.replayedFailures(t)}}
 	default:
 		return v.pending(t)
 	}
@@ -115,17 +115,17 @@ func explainScheduled(t *task.Task) *pb.Reason {
 	return r
 }
 
-// parents says which tasks a blocked one waits for, and how they are.
+// parents describes the tasks that a blocked task waits for, and their states.
 func (v explainer) parents(t *task.Task) string {
-	const most = 5
+	const limit = 5
 	if len(t.DependsOn) == 0 {
 		return "is waiting for other tasks"
 	}
 	var texts []string
-	for _, id := range t.DependsOn[:min(len(t.DependsOn), most)] {
+	for _, id := range t.DependsOn[:min(len(t.DependsOn), limit)] {
 		texts = append(texts, v.parent(t, id))
 	}
-	if n := len(t.DependsOn) - most; n > 0 {
+	if n := len(t.DependsOn) - limit; n > 0 {
 		texts = append(texts, fmt.Sprintf("and for %s more", countOf(n, "task")))
 	}
 	return "is waiting for " + strings.Join(texts, ", ")
@@ -151,8 +151,8 @@ func (v explainer) parent(t *task.Task, id task.ID) string {
 
 func (v explainer) running(t *task.Task) *pb.Reason {
 	r := &pb.Reason{Code: "running", Until: message.Timestamp(t.Deadline)}
-	r.Message = fmt.Sprintf("has been running on worker %s since %s, "+
-		"attempt %d of at most %d", t.Worker, clock(t.StartedAt), t.Attempt, t.MaxAttempts)
+	r.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
+		t.Worker, clock(t.StartedAt), t.Attempt, t.MaxAttempts)
 	if beat := v.lastBeat(t.Session); !beat.IsZero() {
 		r.Message += fmt.Sprintf("; the worker's last heartbeat was at %s", clock(beat.UnixMicro()))
 	}
@@ -170,8 +170,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 	if t.State == task.Cancelled {
 		text = "was cancelled at " + clock(t.FinishedAt)
 		if t.Reason == task.ReasonSuperseded {
-			text = fmt.Sprintf("was cancelled by a later tick of schedule %s under the "+
-				"overlap policy at %s", t.Schedule, clock(t.FinishedAt))
+			text = fmt.Sprintf("was cancelled by a later tick of schedule %s under the overlap policy at %s",
+				t.Schedule, clock(t.FinishedAt))
 		}
 		switch t.Reason {
 		case task.ReasonReplaced:
@@ -179,8 +179,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 		case task.ReasonParentCancelled:
 			text = fmt.Sprintf("was cancelled with or by its parent, task %s, at %s", t.SpawnedBy, clock(t.FinishedAt))
 		case task.ReasonNotNeeded:
-			text = fmt.Sprintf("was not needed, because the task whose failure it handles completed, "+
-				"and was cancelled at %s", clock(t.FinishedAt))
+			text = fmt.Sprintf("was not needed, because the task whose failure it handles completed, and was cancelled at %s",
+				clock(t.FinishedAt))
 		case task.ReasonDependency:
 			text = fmt.Sprintf("depends on a task that can no longer complete, and was cancelled at %s", clock(t.FinishedAt))
 		}
@@ -188,8 +188,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 	return &pb.Reason{Code: "finished", Message: text}
 }
 
-// culprit names the parent because of which a task died; empty: it isn't known.
-func (v explainer) culprit(t *task.Task) string {
+// failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that is unknown.
+func (v explainer) failedParent(t *task.Task) string {
 	if t.Reason != task.ReasonDependency {
 		return ""
 	}
@@ -213,7 +213,7 @@ func (v explainer) culprit(t *task.Task) string {
 	return ""
 }
 
-func explainDead(t *task.Task, culprit string) string {
+func explainDead(t *task.Task, failedParent string) string {
 	why := "ended without success"
 	switch t.Reason {
 	case task.ReasonFailed:
@@ -226,8 +226,8 @@ func explainDead(t *task.Task, culprit string) string {
 		why = fmt.Sprintf("was running when %s died", countOf(uint32(t.WorkerDeaths), "worker"))
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
-		if culprit != "" {
-			why = culprit
+		if failedParent != "" {
+			why = failedParent
 		}
 	}
 	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(t.FinishedAt))
@@ -249,9 +249,9 @@ func times(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// pending finds what keeps a task that is ready from being leased: its queue, limits, its workers, or the tasks before it.
+// pending explains why a pending task has not been leased: its queue's state or limits, its workers, or the tasks ahead of it.
 func (v explainer) pending(t *task.Task) []*pb.Reason {
-	held := v.held(t)
+	held := v.limitReasons(t)
 	fitting, none := v.workers(t)
 	if none != nil {
 		return append(held, none)
@@ -272,8 +272,8 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 	return append(out, &pb.Reason{Code: workersBusy, Message: busy})
 }
 
-// held says what holds a task back whichever workers there are.
-func (v explainer) held(t *task.Task) (out []*pb.Reason) {
+// limitReasons returns the reasons that do not depend on the available workers, such as a paused queue or a rate limit.
+func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	h := v.Hold(t.ID)
 	q, _ := v.Queue(t.Queue)
 	add := func(code string, until task.Time, format string, args ...any) {
@@ -283,45 +283,47 @@ func (v explainer) held(t *task.Task) (out []*pb.Reason) {
 		add("queue_paused", 0, "is waiting because queue %s is paused", t.Queue)
 	}
 	if h.Running > 0 {
-		add("queue_limit", 0, "is waiting because no more than %s of queue %s may run at a "+
-			"time (max_running)", countOf(q.Settings.MaxRunning, "task"), t.Queue)
+		add("queue_limit", 0, "is waiting because no more than %s of queue %s may run at a time (max_running)",
+			countOf(q.Settings.MaxRunning, "task"), t.Queue)
 	}
 	if h.RateUntil > 0 {
-		add("queue_rate", h.RateUntil, "is waiting because queue %s starts no more than %s (rate); "+
-			"the next may start at %s", t.Queue, rateText(q.Settings.Rate), clock(h.RateUntil))
+		add("queue_rate", h.RateUntil, "is waiting because queue %s starts no more than %s (rate); the next may start at %s",
+			t.Queue, rateText(q.Settings.Rate), clock(h.RateUntil))
 	}
 	if h.KeyRunning > 0 {
-		add("key_limit", 0, "is waiting because no more than %s with the fair key %q may run at a "+
-			"time (key_max_running)", countOf(q.Settings.KeyMaxRunning, "task"), t.FairKey)
+		add("key_limit", 0, "is waiting because no more than %s with the fair key %q may run at a time (key_max_running)",
+			countOf(q.Settings.KeyMaxRunning, "task"), t.FairKey)
 	}
 	if h.KeyRateUntil > 0 {
-		add("key_rate", h.KeyRateUntil, "is waiting because no more than %s with the fair key %q may start (key_rate); "+
-			"the next may start at %s", rateText(q.Settings.KeyRate), t.FairKey, clock(h.KeyRateUntil))
+		add("key_rate", h.KeyRateUntil,
+			"is waiting because no more than %s with the fair key %q may start (key_rate); the next may start at %s",
+			rateText(q.Settings.KeyRate), t.FairKey, clock(h.KeyRateUntil))
 	}
 	if h.Singleton != 0 {
 		v.singleton(t, h.Singleton, add)
 	}
 	if h.Earlier != 0 {
-		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q "+
-			"and is ahead of it", h.Earlier, t.SingletonKey)
+		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and is ahead of it",
+			h.Earlier, t.SingletonKey)
 	}
 	if h.ReservedUntil != 0 {
-		add("reserved", h.ReservedUntil, "is waiting for worker %s, "+
-			"which ran the last task with its sticky key, until %s", h.ReservedFor, clock(h.ReservedUntil))
+		add("reserved", h.ReservedUntil, "is waiting for worker %s, which ran the last task with its sticky key, until %s",
+			h.ReservedFor, clock(h.ReservedUntil))
 	}
 	return out
 }
 
-// singleton says what the task does that has a singleton key which another waits for.
+// singleton adds a reason that describes the task that holds t's singleton key.
 func (v explainer) singleton(t *task.Task, holder task.ID, add func(code string, until task.Time, format string, args ...any)) {
 	h, _, err := v.Task(holder)
 	switch {
 	case err == nil && h.State == task.Scheduled:
-		add("singleton", h.RunAt, "is waiting because task %s has the same ordered singleton key %q and has not finished: "+
-			"its next attempt is at %s", holder, t.SingletonKey, clock(h.RunAt))
+		add("singleton", h.RunAt,
+			"is waiting because task %s has the same ordered singleton key %q and has not finished: its next attempt is at %s",
+			holder, t.SingletonKey, clock(h.RunAt))
 	case err == nil && h.State == task.Pending:
-		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and has not finished: "+
-			"it is pending again", holder, t.SingletonKey)
+		add("singleton", 0, "is waiting because task %s has the same ordered singleton key %q and has not finished: it is pending again",
+			holder, t.SingletonKey)
 	default:
 		add("singleton", 0, "is waiting because task %s has the same singleton key %q and is running", holder, t.SingletonKey)
 	}
@@ -331,7 +333,7 @@ func rateText(r task.Rate) string {
 	return fmt.Sprintf("%s in %g s", countOf(r.Tasks, "task"), message.Seconds(r.Per))
 }
 
-// countOf writes a number of things: 1 task, 2 tasks.
+// countOf formats a count and its noun, such as "1 task" or "2 tasks".
 func countOf[N int | uint32 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -339,7 +341,8 @@ func countOf[N int | uint32 | uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// noneOf says that of so many none does something: "the one worker of queue q doesn't take" or "none of the 3 workers of queue q takes".
+// noneOf formats a statement that applies to none of n workers, such as "the only worker of queue q doesn't take" or "none of the 3 workers
+// of queue q takes".
 func noneOf(n int, of, does, doesnt string) string {
 	if n == 1 {
 		return fmt.Sprintf("the only worker %s %s", of, doesnt)
@@ -347,7 +350,7 @@ func noneOf(n int, of, does, doesnt string) string {
 	return fmt.Sprintf("none of the %d workers %s %s", n, of, does)
 }
 
-// workers counts the connected workers that could run a task, or says why none can.
+// workers counts the connected workers that could run a task. If there are none, it returns the reason.
 func (v explainer) workers(t *task.Task) (fitting int, none *pb.Reason) {
 	serving, kind := 0, 0
 	for _, s := range v.Sessions() {
@@ -367,8 +370,8 @@ func (v explainer) workers(t *task.Task) (fitting int, none *pb.Reason) {
 	case serving == 0:
 		return 0, &pb.Reason{Code: "no_worker", Message: fmt.Sprintf("is waiting because no worker that serves queue %s is connected", t.Queue)}
 	case kind == 0:
-		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf("is waiting because %s the kind %q; "+
-			"it is kept until one does",
+		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
+			"is waiting because %s the kind %q; it is kept until one does",
 			noneOf(serving, "of queue "+t.Queue, "takes", "doesn't take"), t.Kind)}
 	case fitting == 0:
 		var labels []string
@@ -376,24 +379,24 @@ func (v explainer) workers(t *task.Task) (fitting int, none *pb.Reason) {
 			labels = append(labels, l.Key+"="+l.Value)
 		}
 		slices.Sort(labels)
-		return 0, &pb.Reason{Code: "no_capable_worker", Message: fmt.Sprintf("is waiting because %s the labels that it requires (%s); "+
-			"it is kept until one does",
+		return 0, &pb.Reason{Code: "no_capable_worker", Message: fmt.Sprintf(
+			"is waiting because %s the labels that it requires (%s); it is kept until one does",
 			noneOf(kind, "of queue "+t.Queue+" for its kind", "has", "doesn't have"), strings.Join(labels, ", "))}
 	}
 	return fitting, nil
 }
 
-// turn says which tasks are before one, and until about when.
+// turn describes the tasks ahead of t, and estimates when t will start.
 func (v explainer) turn(t *task.Task, place task.Place) *pb.Reason {
 	ahead := uint64(place.Ahead)
 	text := fmt.Sprintf("is waiting for its turn: %s ahead of it in queue %s", countOf(ahead, "task"), t.Queue)
 	switch {
 	case place.Keys > 1:
-		if q, ok := v.Queue(t.Queue); ok { // each key is served once a round
+		if q, ok := v.Queue(t.Queue); ok { // assume that each key is served once per round
 			ahead = min((ahead+1)*uint64(place.Keys)-1, q.Live[task.Pending]-1)
 		}
-		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, "+
-			"and %d keys take turns in queue %s", countOf(place.Ahead, "task"), place.Keys, t.Queue)
+		text = fmt.Sprintf("is waiting for its turn: %s with its fair key ahead of it, and %d keys take turns in queue %s",
+			countOf(place.Ahead, "task"), place.Keys, t.Queue)
 	case place.Ahead == maxPosition:
 		text = fmt.Sprintf("is waiting for its turn: at least %d tasks are ahead of it in queue %s", ahead, t.Queue)
 	}
@@ -406,7 +409,7 @@ func (v explainer) turn(t *task.Task, place task.Place) *pb.Reason {
 	return r
 }
 
-// operationsAhead are the unfinished bulk operations that have yet to visit a task, as far as their filters select it.
+// operationsAhead returns the unfinished bulk operations that have yet to visit t. It does not evaluate their filters.
 func operationsAhead(v *raftfsm.View, t *task.Task) []task.Operation {
 	return slices.DeleteFunc(v.UnfinishedOperations(), func(op task.Operation) bool {
 		return op.Finished() || t.ID >= op.ID || uint64(t.ID) <= op.Cursor.A || !slices.Contains(op.States, t.State) ||
@@ -414,13 +417,13 @@ func operationsAhead(v *raftfsm.View, t *task.Task) []task.Operation {
 	})
 }
 
-// explainOperations says which of them are going to change the task. It isn't called under the member's lock: filters have
-// to be compiled.
+// explainOperations returns a reason for each operation whose filter matches t. It compiles filters, so it must not be called under the
+// state's lock.
 func explainOperations(ctx context.Context, ops []task.Operation, t *task.Task, now time.Time) (out []*pb.Reason) {
 	for i := range ops {
 		op := &ops[i]
 		f, err := filter.Stored(op.Filter)
-		if err != nil { // a later version's: the leader stops it
+		if err != nil { // a filter from a later version; the leader stops that operation
 			continue
 		}
 		if yes, err := f.Match(t, now.UnixMicro(), ctx.Err); err == nil && yes {

@@ -32,7 +32,7 @@ func TestExplain(t *testing.T) {
 			got = append(got, r.GetCode())
 		}
 		if strings.Join(got, " ") != strings.Join(codes, " ") {
-			t.Errorf("reasons %v, not %v", got, codes)
+			t.Errorf("reasons %v, want %v", got, codes)
 		}
 	}
 	each := m.oneOfEach()
@@ -59,7 +59,7 @@ func TestExplain(t *testing.T) {
 	check(lonely[0], "workers_busy")
 	check(lonely[2], "waits_for_turn", "workers_busy")
 	if r := explain(lonely[2]).GetReasons()[0]; r.GetPosition() != 2 {
-		t.Errorf("position %d, not 2", r.GetPosition())
+		t.Errorf("position %d, want 2", r.GetPosition())
 	}
 	if _, err := m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "lonely"}); err != nil {
 		t.Fatal(err)
@@ -83,11 +83,12 @@ func TestExplain(t *testing.T) {
 	}
 	_, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: task.ID(1 << 50).String()})
 	if status.Code(err) != codes.NotFound {
-		t.Errorf("a task that isn't there: %v", err)
+		t.Errorf("a task that isn't there: %v, want NotFound", err)
 	}
 }
 
-// TestExplainOrdered: who waits for the next attempt of another task of its singleton key is told so, and when that is.
+// TestExplainOrdered checks the explanation of a task that waits for the next attempt of another task with its ordered singleton key,
+// including the time of that attempt.
 func TestExplainOrdered(t *testing.T) {
 	m := start(t)
 	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
@@ -104,7 +105,7 @@ func TestExplainOrdered(t *testing.T) {
 		return out.GetReasons()[0]
 	}
 	if r := reason(ids[2]); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]+" has the same ordered singleton key \"s\" and is ahead of it") {
-		t.Errorf("behind an older task of another kind: %v", r)
+		t.Errorf("after an older task of another kind: %v", r)
 	}
 	w := m.work(hello("q"), 10)
 	w.until(func() bool { return len(w.tasks) == 1 })
@@ -112,7 +113,7 @@ func TestExplainOrdered(t *testing.T) {
 	m.until("the failure", func() bool { return reason(ids[0]).GetCode() == "retry_backoff" })
 	for _, id := range ids[1:] {
 		if r := reason(id); r.GetCode() != "singleton" || !strings.Contains(r.GetMessage(), ids[0]) || !r.GetUntil().AsTime().After(time.Now()) {
-			t.Errorf("behind a task that backs off: %v", r)
+			t.Errorf("after a task that backs off: %v", r)
 		}
 	}
 	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids[:1]}); err != nil {

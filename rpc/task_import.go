@@ -14,12 +14,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxImportRounds is how often a part of an import is proposed when the state that it was prepared with has changed meanwhile: by
-// imports of others, mostly.
+// maxImportRounds limits how often a part of an import is proposed when the state changes after it was prepared, usually because of
+// concurrent imports.
 const maxImportRounds = 32
 
-// ImportTasks puts tasks back. The call is cut into parts by ascending ID, so that a parent comes before its children, and each part
-// is idempotent by itself. They are proposed one after another: each is prepared with what the one before has done.
+// ImportTasks imports exported tasks. It sorts them by ID, so that parents precede their children, and splits them into individually
+// idempotent parts. The parts are proposed sequentially, because preparing each depends on the result of the previous one.
 func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksRequest) (*pb.ImportTasksResponse, error) {
 	call, err := s.newImport(req)
 	if err != nil {
@@ -35,25 +35,25 @@ func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksReques
 	return &pb.ImportTasksResponse{Results: call.results}, nil
 }
 
-// importCall is a checked ImportTasks call.
+// importCall is a validated ImportTasks request.
 type importCall struct {
-	request string
-	replace bool
-	dryRun  bool
-	tasks   []message.ImportItem
-	results []*pb.ImportResult
-	order   []int                 // places of the tasks that are proposed, by ID
-	times   map[task.ID]task.Time // when tasks of the import were enqueued; 0: unknown
-	named   map[task.ID]task.ID   // what the import calls parents that have other IDs here
-	full    fullQueues
-	now     task.Time
+	request     string
+	replace     bool
+	dryRun      bool
+	tasks       []message.ImportItem
+	results     []*pb.ImportResult
+	order       []int                 // indexes of the tasks to propose, sorted by ID
+	enqueuedAt  map[task.ID]task.Time // by original ID; 0 if unknown
+	originalIDs map[task.ID]task.ID   // maps a renumbered parent's local ID to its ID in the import
+	full        fullQueues
+	now         task.Time
 }
 
 func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error) {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	c := &importCall{request: req.GetRequestId(), dryRun: req.GetDryRun(), times: map[task.ID]task.Time{}, named: map[task.ID]task.ID{}, full: fullQueues{node: s.node}}
+	c := &importCall{request: req.GetRequestId(), dryRun: req.GetDryRun(), enqueuedAt: map[task.ID]task.Time{}, originalIDs: map[task.ID]task.ID{}, full: fullQueues{node: s.node}}
 	c.now = s.now().UnixMicro()
 	switch req.GetOnConflict() {
 	case pb.ImportTasksRequest_unspecified, pb.ImportTasksRequest_skip:
@@ -75,7 +75,7 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 		if err != nil {
 			return nil, err
 		}
-		if c.times[id], err = message.Moment(fmt.Sprintf("parents[%d].", i), "enqueued_at", p.GetEnqueuedAt()); err != nil {
+		if c.enqueuedAt[id], err = message.Moment(fmt.Sprintf("parents[%d].", i), "enqueued_at", p.GetEnqueuedAt()); err != nil {
 			return nil, err
 		}
 	}
@@ -85,7 +85,7 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 			return nil, message.InTask(err, i, len(in))
 		}
 		c.results[i] = &pb.ImportResult{Id: c.tasks[i].ID.String()}
-		c.times[c.tasks[i].ID] = c.tasks[i].EnqueuedAt
+		c.enqueuedAt[c.tasks[i].ID] = c.tasks[i].EnqueuedAt
 		if refusal := c.tasks[i].Refusal; refusal != nil {
 			c.results[i].Error = fault.Part(refusal)
 			continue
@@ -105,26 +105,26 @@ func (s *taskService) newImport(req *pb.ImportTasksRequest) (*importCall, error)
 	return c, nil
 }
 
-// NextPart returns how many of the tasks make the next part.
-func (c *importCall) nextPart(places []int) int {
+// nextPart returns how many of the tasks fit in the next part.
+func (c *importCall) nextPart(indexes []int) int {
 	size := 0
-	for i, p := range places {
+	for i, p := range indexes {
 		size += message.ImportSize(&c.tasks[p].ImportedTask)
 		if i > 0 && size > message.PartBytes {
 			return i
 		}
 	}
-	return len(places)
+	return len(indexes)
 }
 
-// importPart proposes a part until the state is the one that it was prepared with.
-func (s *taskService) importPart(ctx context.Context, c *importCall, part int, places []int) error {
-	cmd := &task.ImportTasks{Replace: c.replace, Tasks: make([]task.ImportedTask, len(places))}
+// importPart prepares and proposes a part, and repeats both if the state changed in between.
+func (s *taskService) importPart(ctx context.Context, c *importCall, part int, indexes []int) error {
+	cmd := &task.ImportTasks{Replace: c.replace, Tasks: make([]task.ImportedTask, len(indexes))}
 	for range maxImportRounds {
 		var dry []task.Item
 		var reserve *task.AdvanceCounters
 		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-			if err := c.prepare(v, cmd, places); err != nil {
+			if err := c.prepare(v, cmd, indexes); err != nil {
 				return err
 			}
 			if c.dryRun {
@@ -138,9 +138,9 @@ func (s *taskService) importPart(ctx context.Context, c *importCall, part int, p
 			return err
 		}
 		if c.dryRun {
-			return c.answer(places, cmd.Tasks, dry)
+			return c.fillResults(indexes, cmd.Tasks, dry)
 		}
-		if reserve != nil { // before somebody enqueues a task that gets one of the IDs
+		if reserve != nil { // reserve the IDs first, so that a concurrent enqueue cannot take them
 			if _, err := node.Submit(node.Noted(ctx), s.node, []task.Command{reserve}, false); err != nil {
 				return err
 			}
@@ -156,30 +156,30 @@ func (s *taskService) importPart(ctx context.Context, c *importCall, part int, p
 		if err := results[0].Code.Err(); err != nil {
 			return err
 		}
-		if err := c.answer(places, cmd.Tasks, results[0].Items); err != nil {
+		if err := c.fillResults(indexes, cmd.Tasks, results[0].Items); err != nil {
 			return err
 		}
-		return s.importOvertaken(ctx, c, part, places, cmd.Tasks, results[0].Items)
+		return s.retryCollisions(ctx, c, part, indexes, cmd.Tasks, results[0].Items)
 	}
 	return fault.Unavailable("resolve_again", "the import conflicted with concurrent imports %d times: try again", maxImportRounds)
 }
 
-// importOvertaken puts back the tasks of a part whose IDs another import has given to others, of a third cluster, since the part was
-// prepared.
-func (s *taskService) importOvertaken(ctx context.Context, c *importCall, part int, places []int, asked []task.ImportedTask, items []task.Item) error {
+// retryCollisions imports tasks again whose IDs were taken after the part was prepared, by a concurrent import of unrelated tasks from
+// another cluster.
+func (s *taskService) retryCollisions(ctx context.Context, c *importCall, part int, indexes []int, proposed []task.ImportedTask, items []task.Item) error {
 	suspect := func(i int) bool {
-		return items[i].Code == task.TaskExists && (asked[i].Found == task.None || asked[i].ID != items[i].ID)
+		return items[i].Code == task.TaskExists && (proposed[i].Found == task.None || proposed[i].ID != items[i].ID)
 	}
-	some := false
+	found := false
 	for i := range items {
-		some = some || suspect(i)
+		found = found || suspect(i)
 	}
-	if !some {
+	if !found {
 		return nil
 	}
 	var again []int
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		for i, p := range places {
+		for i, p := range indexes {
 			if !suspect(i) {
 				continue
 			}
@@ -187,7 +187,7 @@ func (s *taskService) importOvertaken(ctx context.Context, c *importCall, part i
 			if err != nil {
 				return err
 			}
-			if ok && !isSame(&asked[i], &there) {
+			if ok && !isSame(&proposed[i], &there) {
 				again = append(again, p)
 			}
 		}
@@ -196,34 +196,34 @@ func (s *taskService) importOvertaken(ctx context.Context, c *importCall, part i
 	if err != nil || len(again) == 0 {
 		return err
 	}
-	return s.importPart(ctx, c, part+task.MaxImportTasks, again) // a call has fewer parts than tasks
+	return s.importPart(ctx, c, part+task.MaxImportTasks, again) // an unused part number, because a request has no more parts than tasks
 }
 
-// prepare looks for the tasks of a part and their parents, in memory and in the history.
-func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, places []int) error {
+// prepare builds the command for a part. It looks up the tasks and their parents, both live and finished.
+func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []int) error {
 	cmd.Next, cmd.Imports = v.ImportMark()
-	for i, p := range places {
+	for i, p := range indexes {
 		t := &cmd.Tasks[i]
 		*t = c.tasks[p].ImportedTask
-		t.EnqueuedAt = notAhead(t.EnqueuedAt, v.Now())
+		t.EnqueuedAt = shiftToPast(t.EnqueuedAt, v.Now())
 		if _, err := assignID(v, t); err != nil {
 			return err
 		}
 	}
-	k := newKinReader(v, maxCarried)
-	for i, p := range places {
-		if err := c.prepareKin(k, &cmd.Tasks[i], &c.tasks[p]); err != nil {
+	k := newParentResolver(v, maxParentResultBytes)
+	for i, p := range indexes {
+		if err := c.prepareRelatives(k, &cmd.Tasks[i], &c.tasks[p]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// prepareKin has a task name its parents, and the task that it retries, by the IDs that they have here.
-func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *message.ImportItem) (err error) {
+// prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to their IDs in this cluster.
+func (c *importCall) prepareRelatives(k *parentResolver, t *task.ImportedTask, item *message.ImportItem) (err error) {
 	moved := t.ID != item.ID
 	if t.RetryOf != 0 {
-		if t.RetryOf, err = c.kin(k, t.RetryOf, moved); err != nil {
+		if t.RetryOf, err = c.localID(k, t.RetryOf, moved); err != nil {
 			return err
 		}
 	}
@@ -233,10 +233,10 @@ func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *messag
 	t.Edges = nil
 	for _, e := range item.Edges {
 		settled := slices.Contains(item.Settled, e.Parent)
-		if e.Parent, err = c.kin(k, e.Parent, moved); err != nil {
+		if e.Parent, err = c.localID(k, e.Parent, moved); err != nil {
 			return err
 		}
-		there, err := k.formerParent(&t.NewTask, e.Parent)
+		there, err := k.importedParent(&t.NewTask, e.Parent)
 		if err != nil {
 			return err
 		}
@@ -247,32 +247,33 @@ func (c *importCall) prepareKin(k *kinReader, t *task.ImportedTask, item *messag
 	return nil
 }
 
-// kin is the ID that a task has here, or would have, which another of the import names. One that isn't of the import is looked for by its
-// ID alone; not so for a task whose own ID another has: it is of another cluster, and so are its parents.
-func (c *importCall) kin(k *kinReader, id task.ID, moved bool) (task.ID, error) {
-	at, known := c.times[id]
+// localID returns the ID that a referenced task has, or would get, in this cluster. A task that the import does not describe normally keeps
+// its ID. If the referring task was moved to another ID, it comes from another cluster, and so do its relatives. A local task with the same
+// ID is then unrelated.
+func (c *importCall) localID(k *parentResolver, id task.ID, moved bool) (task.ID, error) {
+	at, known := c.enqueuedAt[id]
 	if !known && !moved {
 		return id, nil
 	}
-	t := task.ImportedTask{ID: id, EnqueuedAt: -1} // it was never enqueued
+	t := task.ImportedTask{ID: id, EnqueuedAt: -1} // matches no existing task
 	if known {
-		t.EnqueuedAt = notAhead(at, k.Now())
+		t.EnqueuedAt = shiftToPast(at, k.Now())
 	}
 	if ok, err := assignID(k.View, &t); err != nil || !ok {
 		return 0, err
 	}
 	if t.ID != id {
-		c.named[t.ID] = id
+		c.originalIDs[t.ID] = id
 	}
 	return t.ID, nil
 }
 
-// answer fills in what became of the tasks of a part.
-func (c *importCall) answer(places []int, asked []task.ImportedTask, items []task.Item) error {
-	if len(items) != len(places) {
+// fillResults sets the results of a part's tasks.
+func (c *importCall) fillResults(indexes []int, proposed []task.ImportedTask, items []task.Item) error {
+	if len(items) != len(indexes) {
 		return fault.ErrMixedUp
 	}
-	for i, p := range places {
+	for i, p := range indexes {
 		item, r, own := &items[i], c.results[p], c.tasks[p].ID
 		r.NewId, r.Error = "", nil
 		if item.ID != own {
@@ -293,7 +294,7 @@ func (c *importCall) answer(places []int, asked []task.ImportedTask, items []tas
 			r.HolderId = task.ID(item.Other).String()
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Holder: task.ID(item.Other), Key: c.tasks[p].UniqueKey})
 		case task.ParentMissing:
-			r.MissingParentIds = c.missingParents(&asked[i])
+			r.MissingParentIds = c.missingParents(&proposed[i])
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Missing: r.MissingParentIds})
 		default:
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, State: item.State})
@@ -302,11 +303,11 @@ func (c *importCall) answer(places []int, asked []task.ImportedTask, items []tas
 	return nil
 }
 
-// missingParents are the parents of a task that were found nowhere, as the import calls them.
+// missingParents returns the original IDs of the task's parents that were not found.
 func (c *importCall) missingParents(t *task.ImportedTask) (ids []string) {
 	for _, o := range t.Ended {
 		if o.State == task.None {
-			ids = append(ids, cmp.Or(c.named[o.ID], o.ID).String())
+			ids = append(ids, cmp.Or(c.originalIDs[o.ID], o.ID).String())
 		}
 	}
 	return ids

@@ -8,7 +8,7 @@ import (
 
 // prepareJournal translates the IDs of the task that spawned t, and of the children that may still report to t. A completed child keeps its
 // ID, because its encrypted result is bound to it.
-func (c *importCall) prepareJournal(k *kinReader, t *task.ImportedTask, moved bool) (err error) {
+func (c *importCall) prepareJournal(k *parentResolver, t *task.ImportedTask, moved bool) (err error) {
 	if t.SpawnedBy != 0 {
 		if t.SpawnedBy, err = c.spawner(k, t, moved); err != nil {
 			return err
@@ -20,10 +20,10 @@ func (c *importCall) prepareJournal(k *kinReader, t *task.ImportedTask, moved bo
 		if e.Child == 0 || e.State != task.EntryPending && e.State != task.EntryFailed {
 			continue
 		}
-		if _, known := c.times[e.Child]; !known { // it may be in another request
-			c.times[e.Child] = e.StartedAt
+		if _, known := c.enqueuedAt[e.Child]; !known { // it may be in another request
+			c.enqueuedAt[e.Child] = e.StartedAt
 		}
-		if e.Child, err = c.kin(k, e.Child, moved); err != nil {
+		if e.Child, err = c.localID(k, e.Child, moved); err != nil {
 			return err
 		}
 		if e.IsPendingChild() {
@@ -36,19 +36,19 @@ func (c *importCall) prepareJournal(k *kinReader, t *task.ImportedTask, moved bo
 }
 
 // spawner returns the ID of t's parent in this cluster. A parent that an earlier request has imported is recognized by its entry for t.
-func (c *importCall) spawner(k *kinReader, t *task.ImportedTask, moved bool) (task.ID, error) {
-	if _, known := c.times[t.SpawnedBy]; !known {
+func (c *importCall) spawner(k *parentResolver, t *task.ImportedTask, moved bool) (task.ID, error) {
+	if _, known := c.enqueuedAt[t.SpawnedBy]; !known {
 		for n := task.Places; n >= 0; n-- { // the original ID is last: it may belong to an unrelated task
 			if id := t.SpawnedBy.Place(n); k.HasChild(id, t.ID) {
 				return id, nil
 			}
 		}
 	}
-	return c.kin(k, t.SpawnedBy, moved)
+	return c.localID(k, t.SpawnedBy, moved)
 }
 
 // prepareChild records the outcome of a child that has finished before its parent arrives, and gives a missing child time to arrive.
-func (c *importCall) prepareChild(k *kinReader, parent task.ID, e *task.JournalEntry) error {
+func (c *importCall) prepareChild(k *parentResolver, parent task.ID, e *task.JournalEntry) error {
 	e.Deadline = 0
 	if k.LiveState(e.Child) != task.None {
 		return nil
@@ -59,8 +59,8 @@ func (c *importCall) prepareChild(k *kinReader, parent task.ID, e *task.JournalE
 	case !ok:
 		e.Deadline = max(c.now, k.Now()) + task.ChildImportWait
 	case child.IsChildOf(parent):
-		e.Follow(&child, k.room) // workers read an omitted result from the history
-		k.room -= len(e.Value)
+		e.Follow(&child, k.resultBudget) // workers read an omitted result from the history
+		k.resultBudget -= len(e.Value)
 	default:
 		e.Lose(child.FinishedAt)
 	}

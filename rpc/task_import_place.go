@@ -5,8 +5,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// assignID gives a task the ID under which it is, or is to be: its own, unless another task has that. Found is the state of what is there.
-// It is false if others have all that the task may have.
+// assignID sets the ID that an imported task has, or will get, in this cluster. That is its original ID, unless an unrelated task has it.
+// It sets t.Found to the state of the existing task with that ID, if any. It returns false if unrelated tasks have all the candidate IDs.
 func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 	own, free := t.ID, task.ID(0)
 	for n := 0; n <= task.Places; n++ {
@@ -33,7 +33,7 @@ func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 	return free != 0, nil
 }
 
-// taskAt returns the task that has an ID, without its payload if it is live.
+// taskAt returns the task with the given ID. A live task is returned without its payload.
 func taskAt(v *raftfsm.View, id task.ID) (task.Task, bool, error) {
 	if v.LiveState(id) != task.None {
 		t, ok := v.Machine.Task(id)
@@ -42,19 +42,20 @@ func taskAt(v *raftfsm.View, id task.ID) (task.Task, bool, error) {
 	return v.Task(id)
 }
 
-// clockStep is by how much a task's time is set back that is ahead of this cluster's clock, or a multiple of it. It is no round time:
-// tasks of two schedules are never so far apart.
+// clockStep is the unit by which an enqueue time in this cluster's future is moved back. It is deliberately not a round number, so that the
+// tasks of two schedules are not a multiple of it apart.
 const clockStep task.Duration = 61_803_399
 
-// isSame reports whether a task is the one that has its ID: it was enqueued at the same microsecond. One whose time isn't known is taken
-// for it.
+// isSame reports whether t is the same task as the existing one with its ID. It is if both were enqueued in the same microsecond, allowing
+// for shiftToPast, or if t's enqueue time is unknown.
 func isSame(t *task.ImportedTask, there *task.Task) bool {
 	ahead := t.EnqueuedAt - there.EnqueuedAt
 	return t.EnqueuedAt == 0 || ahead >= 0 && ahead%clockStep == 0
 }
 
-// notAhead is a time that isn't ahead of now, and by which isSame knows the task. The machine would take now for it.
-func notAhead(t, now task.Time) task.Time {
+// shiftToPast subtracts a multiple of clockStep from t so that it is not after now. The state machine would replace a future time with now,
+// and isSame could then no longer recognize the task.
+func shiftToPast(t, now task.Time) task.Time {
 	if t > now {
 		t -= (t - now + clockStep - 1) / clockStep * clockStep
 	}

@@ -37,7 +37,7 @@ func (m *member) delete(ids ...string) {
 	}
 }
 
-// reasons of results, in their order; "" for those that were put back.
+// importReasons returns the error reason of each result, or "" if its task was imported.
 func importReasons(results []*pb.ImportResult) (reasons []string) {
 	for _, r := range results {
 		reasons = append(reasons, r.GetError().GetReason())
@@ -45,7 +45,7 @@ func importReasons(results []*pb.ImportResult) (reasons []string) {
 	return reasons
 }
 
-// TestImportIsExact deletes tasks of all live states and puts back what was read of them: they are as they were.
+// TestImportIsExact exports, deletes and imports tasks in several live states, and checks that they are unchanged.
 func TestImportIsExact(t *testing.T) {
 	m := start(t)
 	rich := &pb.NewTask{
@@ -66,15 +66,15 @@ func TestImportIsExact(t *testing.T) {
 		tasks = append(tasks, before[id])
 	}
 	m.delete(ids...)
-	for range 2 { // the repeat gets the answer of the first time
+	for range 2 { // the retry gets the recorded response
 		for i, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, RequestId: "import"}) {
 			if r.GetError() != nil || r.GetId() != ids[i] || r.GetState() != tasks[i].GetState() {
-				t.Fatalf("%v", r)
+				t.Fatalf("got %v", r)
 			}
 		}
 	}
 	for id, want := range before {
-		want.Token, want.StartedAt = 0, nil // of the lease that it had
+		want.Token, want.StartedAt = 0, nil // these belonged to its former lease
 		if got := m.get(id); !proto.Equal(got, want) {
 			t.Errorf("put back:\n got %v\nwant %v", got, want)
 		}
@@ -84,7 +84,7 @@ func TestImportIsExact(t *testing.T) {
 	}
 }
 
-// TestImportStates puts back tasks that were in every state.
+// TestImportStates imports tasks that were exported in every state.
 func TestImportStates(t *testing.T) {
 	m := start(t)
 	one := func(n int, state pb.Task_State) *pb.Task {
@@ -104,7 +104,7 @@ func TestImportStates(t *testing.T) {
 		t.Fatalf("dry run: %q", dry)
 	}
 	if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: all[0].GetId()}); status.Code(err) != codes.NotFound {
-		t.Fatalf("a dry run changes something: %v", err)
+		t.Fatalf("a dry run changes something: %v, want NotFound", err)
 	}
 	if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all})); strings.Join(got, " ") != want {
 		t.Fatalf("%q", got)
@@ -131,7 +131,7 @@ func TestImportStates(t *testing.T) {
 	}
 }
 
-// TestImportConflicts replaces what may be replaced, and tells what is in the way of the rest.
+// TestImportConflicts checks which existing tasks an import replaces, and the errors for the others.
 func TestImportConflicts(t *testing.T) {
 	m := start(t)
 	ids := m.oneOfEach()
@@ -159,8 +159,8 @@ func TestImportConflicts(t *testing.T) {
 	}
 }
 
-// TestImportFamilies puts back a parent and its child, whatever their order.
-func TestImportFamilies(t *testing.T) {
+// TestImportParentAndChild imports a parent and its child, with the child listed first.
+func TestImportParentAndChild(t *testing.T) {
 	m := start(t)
 	parent := m.enqueue(&pb.NewTask{Queue: "q", Kind: "parent"})[0]
 	child := m.enqueue(&pb.NewTask{Queue: "q", Kind: "child", DependsOn: []string{parent}})[0]
@@ -182,8 +182,8 @@ func TestImportFamilies(t *testing.T) {
 	m.until("the child is pending", func() bool { return m.get(child).GetState() == pb.Task_pending })
 }
 
-// TestImportsTogether has several imports of the same tasks go on at the same time: each task comes back once.
-func TestImportsTogether(t *testing.T) {
+// TestConcurrentImportsImportEachTaskOnce runs several concurrent imports of the same tasks.
+func TestConcurrentImportsImportEachTaskOnce(t *testing.T) {
 	m := start(t)
 	const n, callers = 600, 3
 	var tasks []*pb.Task
@@ -216,8 +216,8 @@ func TestImportsTogether(t *testing.T) {
 	}
 }
 
-// TestBadImports refuses whole calls with one sentence that names the field.
-func TestBadImports(t *testing.T) {
+// TestInvalidImportsAreRejected checks that an invalid task fails the whole request, with one sentence that names the field.
+func TestInvalidImportsAreRejected(t *testing.T) {
 	m := start(t)
 	good := func(change func(*pb.Task)) []*pb.Task {
 		one := &pb.Task{Id: task.ID(7).String(), Queue: "q", State: pb.Task_pending}
@@ -254,9 +254,10 @@ func TestBadImports(t *testing.T) {
 	}
 }
 
-// TestImportOfAnotherCluster imports the tasks of one cluster into another that has given their IDs to tasks of its own: none is taken for
-// another, families stay together, and a repeat finds all of them, whatever has become of them or of those that have their IDs.
-func TestImportOfAnotherCluster(t *testing.T) {
+// TestImportFromAnotherCluster imports tasks into a cluster that has used their IDs for its own tasks. No task may be mistaken for another,
+// and dependencies must be preserved. A second import must recognize every task, whatever has happened to it or to the task that had its
+// ID.
+func TestImportFromAnotherCluster(t *testing.T) {
 	from, to := start(t), start(t)
 	later := func(kind string, more ...string) *pb.NewTask {
 		return &pb.NewTask{Queue: "q", Kind: kind, DelaySeconds: 3600, DependsOn: more}
@@ -309,7 +310,7 @@ func TestImportOfAnotherCluster(t *testing.T) {
 		t.Error("no task had to move")
 	}
 
-	// The child ends, and so does the task that had its ID: nothing is there twice.
+	// End the child and delete the task that had its ID. A second import must still create no duplicates.
 	if _, err := to.tasks.CancelTasks(to.ctx(), &pb.CancelTasksRequest{Ids: []string{moved[ids[0]], ids[0]}}); err != nil {
 		t.Fatal(err)
 	}
@@ -324,8 +325,9 @@ func TestImportOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestImportsOfClusters has the tasks of several clusters come in at the same time, with the same IDs, while others are enqueued: all are there.
-func TestImportsOfClusters(t *testing.T) {
+// TestConcurrentImportsFromSeveralClusters concurrently imports tasks with the same IDs from several clusters while others are enqueued,
+// and checks that none is lost.
+func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
 	t.Parallel()
 	m := start(t)
 	const n, clusters = 300, 4

@@ -17,34 +17,34 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// maxScan is how many tasks a page looks at; a page that finds little ends early, with a cursor. Of live tasks it looks at maxLooks, unless
-// they have to be held against an expression: it copies only those that it returns.
+// maxScan limits the tasks that one page examines. A page with few matches ends early and returns a cursor. For live tasks without a filter
+// expression, the limit is maxLiveScan, because only the returned tasks are copied.
 const (
-	maxScan  = 10_000
-	maxLooks = 131_072
-	// pageTime is how long a page goes on beyond maxScan: most expressions are evaluated for a hundred times as many tasks in it. One that
-	// takes long ends after slowPage, however few tasks it has looked at.
+	maxScan     = 10_000
+	maxLiveScan = 131_072
+	// pageTime is how long a filtered page may scan regardless of maxScan. Most filters evaluate a hundred times maxScan tasks in that
+	// time. A page with a slow filter ends after slowPage, even if it has not reached maxScan.
 	pageTime = 50 * time.Millisecond
 	slowPage = 4 * pageTime
 )
 
-// listing is a checked ListTasks call.
+// listing is a validated ListTasks request.
 type listing struct {
 	queue, kind, worker string
-	within              []string // the caller's queues; nil: all
+	within              []string // the queues that the caller may search; nil means all
 	states              []task.State
 	batch               task.ID
-	finished            bool // of finished states
-	newest              bool // those that finished last come first; of live ones, those that were enqueued last
+	finished            bool // whether states are finished states
+	newest              bool // most recently finished tasks first or, for live tasks, most recently enqueued
 	quiet               task.Duration
-	now                 task.Time // the wall clock: the state's time stands still while nothing happens
+	now                 task.Time // wall clock time, because state time does not advance in an idle cluster
 	limit               int
 	omit                bool
 	filter              *filter.Filter
 	at                  cursor
 }
 
-// ListTasks returns a page of tasks: live ones by ID, finished ones in the order in which they finished, queue by queue.
+// ListTasks returns a page of tasks. By default, live tasks are sorted by ID, and finished tasks by queue and then by finish time.
 func (s *taskService) ListTasks(ctx context.Context, req *pb.ListTasksRequest) (*pb.ListTasksResponse, error) {
 	out, err := s.listTasks(ctx, req)
 	if err == nil && !req.GetOmitPayload() {
@@ -75,7 +75,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 		if err := read(ctx, s.node, req.GetStale()); err != nil {
 			return nil, err
 		}
-		out.Tasks, out.NextCursor, out.Position, out.Visited = p.tasks, p.next, task.EndOf(p.from).String(), uint64(p.seen+p.passed)
+		out.Tasks, out.NextCursor, out.Position, out.Visited = p.tasks, p.next, task.EndOf(p.from).String(), uint64(p.seen+p.skipped)
 		return out, nil
 	}
 	err = s.node.Read(ctx, req.GetStale(), func(v *raftfsm.View) error {
@@ -162,30 +162,30 @@ func (l *listing) selectsQueue(name string) bool {
 	return (l.queue == "" || name == l.queue) && (l.within == nil || task.MatchAnyQueue(l.within, name))
 }
 
-// page is a page that is being filled.
+// page is a page of tasks that is being filled.
 type page struct {
 	listing
-	tasks  []*pb.Task
-	next   string
-	bytes  int
-	seen   int
-	passed int                               // finished tasks that were skipped without being decoded
-	from   uint64                            // the log index at which a filtered page began; its tasks may be newer
-	sieve  func(record, payload []byte) bool // rejects finished tasks before they are decoded; nil: none
-	until  time.Time                         // the deadline of a page that is read in pieces, or zero
+	tasks     []*pb.Task
+	next      string
+	bytes     int
+	seen      int
+	skipped   int                               // finished tasks that were skipped without being decoded
+	from      uint64                            // the log index at which a filtered page began; its tasks may be newer
+	prefilter func(record, payload []byte) bool // rejects finished tasks before they are decoded; may be nil
+	until     time.Time                         // the deadline of a page that is read in pieces, or zero
 
 	// The remaining fields are set for a search.
 	yield                        time.Time // when the page ends; replaces maxScan
-	preview                      int       // maximum bytes of each payload; 0: no limit
-	finishedSince, finishedUntil task.Time // the part of the history to read; 0: no bound
+	preview                      int       // maximum bytes of each payload; 0 means no limit
+	finishedSince, finishedUntil task.Time // the part of the history to read; 0 means unbounded
 }
 
-// late reports whether the call has no more time than its answer needs.
-func (p *page) late() bool { return !p.until.IsZero() && time.Now().After(p.until) }
+// pastDeadline reports whether the request must stop scanning in order to respond in time.
+func (p *page) pastDeadline() bool { return !p.until.IsZero() && time.Now().After(p.until) }
 
-// full reports whether nothing more should be added.
+// full reports whether the page has reached a limit on its tasks, size, scanned tasks or time.
 func (p *page) full() bool {
-	return len(p.tasks) >= p.limit || p.bytes > message.MaxReply || p.scannedEnough() || p.late()
+	return len(p.tasks) >= p.limit || p.bytes > message.MaxReply || p.scannedEnough() || p.pastDeadline()
 }
 
 func (p *page) scannedEnough() bool {
@@ -211,12 +211,12 @@ func (p *page) setNext(a, b uint64) {
 	p.next = c.String()
 }
 
-// liveStates are what a listing without states asks for.
+// liveStates are the default states of a list request.
 var liveStates = []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running, task.DeadLetter}
 
 func (p *page) readLive(v *raftfsm.View) error {
 	filter := task.ListFilter{
-		Queue: p.queue, Kind: p.kind, States: p.states, Worker: p.worker, After: task.ID(p.at.a), Limit: p.limit, Scan: maxLooks,
+		Queue: p.queue, Kind: p.kind, States: p.states, Worker: p.worker, After: task.ID(p.at.a), Limit: p.limit, Scan: maxLiveScan,
 		OmitPayload: p.omit, Batch: p.batch, Within: p.within,
 	}
 	if p.newest {
@@ -231,7 +231,7 @@ func (p *page) readLive(v *raftfsm.View) error {
 	tasks, next := v.List(filter)
 	seen := len(tasks)
 	if next != 0 && seen < p.limit {
-		seen = maxLooks
+		seen = maxLiveScan
 	}
 	defer func() { p.seen = seen }()
 	for i := range tasks {
@@ -254,7 +254,7 @@ func (p *page) readLive(v *raftfsm.View) error {
 	return nil
 }
 
-// before is the ID below which a page goes on that has the newest live tasks first.
+// before returns the exclusive upper bound on IDs for a newest-first page of live tasks.
 func (p *page) before() uint64 {
 	if p.at.a == 0 {
 		return math.MaxUint64
@@ -262,7 +262,7 @@ func (p *page) before() uint64 {
 	return p.at.a
 }
 
-// readFinished goes through the histories from the cursor's queue and sequence on.
+// readFinished reads the queues' histories, starting at the cursor's queue and sequence.
 func (p *page) readFinished(v *raftfsm.View) error {
 	for number := uint32(max(p.at.a, 1)); ; number++ {
 		q, ok := v.QueueByNumber(number)
@@ -293,7 +293,7 @@ func (p *page) readHistory(v *raftfsm.View, q *task.Queue, from uint64) error {
 		if err != nil {
 			return err
 		}
-		if len(tasks) == 0 { // so many were deleted and still are on disk, or there are none
+		if len(tasks) == 0 { // the range is empty, or has only deleted tasks that are still on disk
 			from += step
 			p.seen += step
 		}
@@ -317,8 +317,8 @@ func (p *page) matches(t *task.Task) bool {
 		(p.batch == 0 || t.Batch == p.batch)
 }
 
-// readWhere fills a page with the tasks that match a filter. Unlike the other pages it isn't of one moment: the filter is
-// evaluated while the member goes on.
+// readWhere fills a page with the tasks that match a filter. The page is not a snapshot, because the member continues to apply entries
+// while the filter is evaluated.
 func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	scan := raftfsm.Scan{
 		Queue: p.queue, Kind: p.kind, States: p.states, Payload: !p.omit, Within: p.within,
@@ -336,14 +336,14 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	within, cancel := context.WithDeadline(ctx, p.until)
 	defer cancel()
 	full, begin := false, time.Now()
-	goOn := func() bool {
+	keepScanning := func() bool {
 		if !p.yield.IsZero() {
 			return !full && !s.scan.End && (!s.began || !p.full())
 		}
 		took := time.Since(begin)
-		return !full && !s.scan.End && (!s.began || (s.visited < maxScan && took < slowPage || took < pageTime) && !p.late())
+		return !full && !s.scan.End && (!s.began || (s.visited < maxScan && took < slowPage || took < pageTime) && !p.pastDeadline())
 	}
-	for goOn() {
+	for keepScanning() {
 		err := s.chunk(ctx, within, p.limit-len(p.tasks), func(t *task.Task) bool {
 			if p.selects(t, s.scan.Now) {
 				p.add(t)
@@ -351,7 +351,8 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 			full = p.full()
 			return !full
 		})
-		if err != nil && (s.visited == 0 || ctx.Err() != nil || within.Err() == nil) { // else the next page goes on
+		// After a timeout with some progress, the next page continues the scan.
+		if err != nil && (s.visited == 0 || ctx.Err() != nil || within.Err() == nil) {
 			return err
 		}
 	}
@@ -361,7 +362,7 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	return nil
 }
 
-// selects is about what a scan doesn't.
+// selects applies the conditions that raftfsm.Scan does not support.
 func (p *page) selects(t *task.Task, now task.Time) bool {
 	if p.worker != "" && (t.Worker != p.worker || t.State != task.Running && !t.State.Finished()) {
 		return false

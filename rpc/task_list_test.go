@@ -13,7 +13,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// all goes through all pages.
+// all returns the task IDs on all pages of a list.
 func (m *member) all(req *pb.ListTasksRequest) (ids []string) {
 	m.t.Helper()
 	req = proto.Clone(req).(*pb.ListTasksRequest)
@@ -63,7 +63,7 @@ func TestListTasks(t *testing.T) {
 		"stale":     {&pb.ListTasksRequest{Queue: "other", Stale: true, Limit: 10}, other},
 	} {
 		if got := m.all(c.req); fmt.Sprint(got) != fmt.Sprint(c.want) {
-			t.Errorf("%s: %v, not %v", name, got, c.want)
+			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 	m.until("running for a while", func() bool {
@@ -71,7 +71,7 @@ func TestListTasks(t *testing.T) {
 	})
 }
 
-// Finished tasks are found whether they are in memory still or on disk, and are given with what they carry.
+// Finished tasks are listed with their payloads and results, whether they are still in memory or on disk.
 func TestListFinished(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -91,16 +91,16 @@ func TestListFinished(t *testing.T) {
 	}
 	req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Queue: "q", Limit: 30}
 	if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%d tasks, not %d", len(got), len(want))
+		t.Errorf("%d tasks, want %d", len(got), len(want))
 	}
 	out, err := m.tasks.ListTasks(m.ctx(), req)
 	if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 0" || string(out.GetTasks()[0].GetResult()) != "r" {
-		t.Errorf("%v, %v", out.GetTasks()[0], err)
+		t.Errorf("got %v, error %v", out.GetTasks()[0], err)
 	}
 }
 
-// Finished tasks are found behind many that were deleted a moment ago and still are on disk.
-func TestListBehindDeleted(t *testing.T) {
+// Finished tasks are found after a long run of deleted tasks that are still on disk.
+func TestListSkipsDeletedTasks(t *testing.T) {
 	m := start(t)
 	ids := m.enqueue(some(700, "q")...)
 	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}); err != nil {
@@ -114,23 +114,23 @@ func TestListBehindDeleted(t *testing.T) {
 	for _, where := range []string{"", `queue == "q"`} {
 		req.Where = where
 		if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(ids[600:]) {
-			t.Errorf("where %q: %d tasks, not 100", where, len(got))
+			t.Errorf("where %q: %d tasks, want 100", where, len(got))
 		}
 	}
 }
 
-// A page of large tasks stays within what clients take.
-func TestListLarge(t *testing.T) {
+// A page of large tasks stays within the size that clients accept.
+func TestListOfLargeTasksIsPaged(t *testing.T) {
 	m := start(t)
 	for range 20 {
 		m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 250<<10)})
 	}
 	if got := m.all(&pb.ListTasksRequest{Queue: "q", Limit: 1000}); len(got) != 20 {
-		t.Errorf("%d tasks", len(got))
+		t.Errorf("%d tasks, want 20", len(got))
 	}
 }
 
-func TestBadLists(t *testing.T) {
+func TestInvalidListsAreRejected(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(5, "q")...)
 	out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Limit: 2})
@@ -149,14 +149,13 @@ func TestBadLists(t *testing.T) {
 		"negative age":   {OlderThanSeconds: -5},
 	} {
 		if _, err := m.tasks.ListTasks(m.ctx(), req); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want InvalidArgument", name, err)
 		}
 	}
 }
 
-// TestWherePosition: a page of a filtered list has a position too, and nothing that happens behind it is missed by who watches
-// from there.
-func TestWherePosition(t *testing.T) {
+// TestFilteredListHasPosition checks that a filtered page has a position, and that a watch from it misses no later event.
+func TestFilteredListHasPosition(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(5, "q")...)
 	for _, states := range [][]pb.Task_State{nil, {pb.Task_completed}} {
@@ -181,8 +180,8 @@ func TestWherePosition(t *testing.T) {
 	}
 }
 
-// TestWhereOfBatch: a filter narrows a batch's list down, and doesn't leave the batch.
-func TestWhereOfBatch(t *testing.T) {
+// TestFilteredListOfBatch checks that a filter and a batch ID both restrict the list.
+func TestFilteredListOfBatch(t *testing.T) {
 	m := start(t)
 	b := m.createBatch(&pb.CreateBatchRequest{})
 	ids := m.enqueue(
@@ -191,11 +190,11 @@ func TestWhereOfBatch(t *testing.T) {
 	)
 	got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Where: "priority == 9"})
 	if fmt.Sprint(got) != fmt.Sprint(ids[1:2]) {
-		t.Errorf("the batch's tasks of priority 9 are %v, not %v", got, ids[1:2])
+		t.Errorf("the batch's tasks of priority 9 are %v, want %v", got, ids[1:2])
 	}
 }
 
-// TestListEndsInTime: a page that isn't full when its call's time is over says where to go on.
+// TestListEndsInTime checks that a page that runs out of time returns a cursor for the rest.
 func TestListEndsInTime(t *testing.T) {
 	m := start(t)
 	ids := m.enqueue(some(200, "q")...)
@@ -211,6 +210,6 @@ func TestListEndsInTime(t *testing.T) {
 		t.Fatalf("found %d tasks, looked at %d, next %q: want a part of them, and a cursor", len(p.tasks), p.seen, p.next)
 	}
 	if got := m.all(&pb.ListTasksRequest{Where: l.filter.String(), Cursor: p.next}); !slices.Equal(got, ids[len(p.tasks):]) {
-		t.Errorf("the cursor goes on to %d tasks, want the %d that are left", len(got), len(ids)-len(p.tasks))
+		t.Errorf("the cursor returns %d tasks, want the remaining %d", len(got), len(ids)-len(p.tasks))
 	}
 }

@@ -15,18 +15,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// place is where a finished task stands in the list of all, the newest first: by the time at which it finished, then by the number of
-// its queue, then by its sequence in the queue's history, which no two share.
-type place struct {
+// historyPosition is a finished task's sort key in the newest-first list of all queues: its finish time, then its queue's number, then its
+// sequence in that queue's history. It is unique.
+type historyPosition struct {
 	at       task.Time
 	queue    uint32
 	sequence uint64
 }
 
-func placeOf(t *task.Task) place { return place{t.FinishedAt, t.QueueNumber, t.HistorySequence} }
+func historyPositionOf(t *task.Task) historyPosition {
+	return historyPosition{t.FinishedAt, t.QueueNumber, t.HistorySequence}
+}
 
 // newer reports whether p comes before q in the list.
-func (p place) newer(q place) bool {
+func (p historyPosition) newer(q historyPosition) bool {
 	if p.at != q.at {
 		return p.at > q.at
 	}
@@ -36,69 +38,71 @@ func (p place) newer(q place) bool {
 	return p.sequence > q.sequence
 }
 
-// past is a queue's history on the way from the newest task to the oldest.
-type past struct {
-	queue  uint32
-	first  uint64 // of the sequences
-	before uint64 // what follows has smaller sequences
-	tasks  []task.Task
-	sifted uint64 // sequence above which the tasks that the sieve rejected have been counted
-	batch  int    // size of the last read
+// historyCursor iterates over one queue's history, from the newest task to the oldest.
+type historyCursor struct {
+	queue       uint32
+	first       uint64 // the oldest sequence in the history
+	before      uint64 // the next read returns smaller sequences
+	tasks       []task.Task
+	countedFrom uint64 // tasks that the prefilter rejected have been counted from this sequence upward
+	batch       int    // size of the last read
 }
 
 // nextBatch doubles the size of each read, because every read decodes a whole chunk of the history.
-func (h *past) nextBatch() int {
+func (h *historyCursor) nextBatch() int {
 	h.batch = min(max(2*h.batch, 64), 256)
 	return h.batch
 }
 
-// pasts is a heap of histories; the one with the newest task is on top.
-type pasts []*past
+// historyHeap is a heap of cursors, with the newest next task on top.
+type historyHeap []*historyCursor
 
-func (p pasts) Len() int           { return len(p) }
-func (p pasts) Less(i, j int) bool { return placeOf(&p[i].tasks[0]).newer(placeOf(&p[j].tasks[0])) }
-func (p pasts) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
-func (p *pasts) Push(x any)        { *p = append(*p, x.(*past)) }
-func (p *pasts) Pop() any {
+func (p historyHeap) Len() int { return len(p) }
+func (p historyHeap) Less(i, j int) bool {
+	return historyPositionOf(&p[i].tasks[0]).newer(historyPositionOf(&p[j].tasks[0]))
+}
+func (p historyHeap) Swap(i, j int) { p[i], p[j] = p[j], p[i] }
+func (p *historyHeap) Push(x any)   { *p = append(*p, x.(*historyCursor)) }
+func (p *historyHeap) Pop() any {
 	last := (*p)[len(*p)-1]
 	*p = (*p)[:len(*p)-1]
 	return last
 }
 
-// readNewest fills a page with finished tasks, the newest first, over all queues. It isn't of one moment: the member is held up only
-// while a piece of one history is read. What finishes meanwhile is newer than the page.
+// readNewest fills a page with the finished tasks of all queues, newest first. The page is not a snapshot, because the state is locked only
+// while a piece of one history is read. Tasks that finish meanwhile sort before the page, so they do not affect it.
 func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error {
 	after, err := p.after()
 	if err != nil {
 		return err
 	}
 	if after == nil && p.finishedUntil != 0 {
-		after = &place{at: p.finishedUntil}
+		after = &historyPosition{at: p.finishedUntil}
 	}
 	if judge := p.filter.At(p.now, ctx.Err); judge.Sifts() {
-		p.sieve = func(record, payload []byte) bool { return judge.MayEncoded("", "", record, payload) }
+		p.prefilter = func(record, payload []byte) bool { return judge.MayEncoded("", "", record, payload) }
 	}
 	begin := time.Now()
-	var all []*past
+	var all []*historyCursor
 	if err := n.Read(ctx, stale, func(v *raftfsm.View) error {
 		p.from, p.now = v.Index(), max(p.now, v.Now())
 		for _, q := range v.Queues("", math.MaxInt) {
 			if q.History.Next > q.History.First && p.selectsQueue(q.Name) {
-				all = append(all, &past{queue: q.Number, first: q.History.First, before: q.History.Next})
+				all = append(all, &historyCursor{queue: q.Number, first: q.History.First, before: q.History.Next})
 			}
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	var open pasts
+	var open historyHeap
 	for _, h := range all {
 		if after != nil {
-			if err := h.skip(ctx, n, *after); err != nil {
+			if err := h.seekAfter(ctx, n, *after); err != nil {
 				return err
 			}
 		}
-		if err := p.more(ctx, n, h, max(1, min(p.limit/len(all), 256))); err != nil {
+		if err := p.readMore(ctx, n, h, max(1, min(p.limit/len(all), 256))); err != nil {
 			return err
 		}
 		if len(h.tasks) > 0 {
@@ -121,25 +125,25 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		}
 		if p.matches(&t) {
 			yes, err := judge.Match(&t)
-			if err != nil && within.Err() != nil { // the next page begins with it
+			if err != nil && within.Err() != nil { // out of time; the next page starts with this task
 				if p.seen == 0 {
 					return err
 				}
-				p.endBehind(last)
+				p.endAfter(last)
 				return nil
 			}
 			if yes && err == nil {
 				p.add(&t)
 			}
 		}
-		if p.seen++; p.sieve != nil {
-			p.passed += int(h.sifted - t.HistorySequence - 1)
-			h.sifted = t.HistorySequence
+		if p.seen++; p.prefilter != nil {
+			p.skipped += int(h.countedFrom - t.HistorySequence - 1)
+			h.countedFrom = t.HistorySequence
 		}
-		at := placeOf(&t)
+		at := historyPositionOf(&t)
 		last = &at
 		if h.tasks = h.tasks[1:]; len(h.tasks) == 0 {
-			if err := p.more(ctx, n, h, h.nextBatch()); err != nil {
+			if err := p.readMore(ctx, n, h, h.nextBatch()); err != nil {
 				return err
 			}
 		}
@@ -149,21 +153,21 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 			heap.Fix(&open, 0)
 		}
 		if p.full() && len(open) > 0 {
-			p.endBehind(last)
+			p.endAfter(last)
 			return nil
 		}
 	}
 	return nil
 }
 
-// endBehind ends the page behind a place.
-func (p *page) endBehind(last *place) {
+// endAfter ends the page, with a cursor that continues after last.
+func (p *page) endAfter(last *historyPosition) {
 	p.at.name = strconv.FormatUint(last.sequence, 10)
 	p.setNext(uint64(last.at), uint64(last.queue))
 }
 
-// after is the last place of the page before; nil: this is the first page.
-func (p *page) after() (*place, error) {
+// after returns the last position of the previous page, or nil for the first page.
+func (p *page) after() (*historyPosition, error) {
 	if p.at.name == "" {
 		return nil, nil
 	}
@@ -171,26 +175,27 @@ func (p *page) after() (*place, error) {
 	if err != nil {
 		return nil, fault.Invalid("cursor is not the next_cursor of this list")
 	}
-	return &place{at: task.Time(p.at.a), queue: uint32(p.at.b), sequence: sequence}, nil
+	return &historyPosition{at: task.Time(p.at.a), queue: uint32(p.at.b), sequence: sequence}, nil
 }
 
-// maxPass is how many tasks of a history are passed over while the member is held up.
-const maxPass = 4096
+// maxSkip limits the tasks that skipUnmatched skips while it holds the state's lock.
+const maxSkip = 4096
 
-// more reads the next tasks of a history, some so many; none: there are no more. It passes over those before them that the page isn't about.
-func (p *page) more(ctx context.Context, n node.Reader, h *past, some int) error {
+// readMore reads up to count more tasks into h, after skipping tasks that cannot match. If h.tasks is still empty afterward, the history is
+// exhausted.
+func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, count int) error {
 	for len(h.tasks) == 0 && h.before > h.first {
 		err := n.Read(ctx, true, func(v *raftfsm.View) (err error) {
-			if wanted, err := p.pass(v, h); err != nil || !wanted {
+			if wanted, err := p.skipUnmatched(v, h); err != nil || !wanted {
 				return err
 			}
-			if h.sifted = h.before; p.sieve != nil {
-				h.tasks, err = v.SiftFinished(h.queue, h.before, some, p.sieve)
+			if h.countedFrom = h.before; p.prefilter != nil {
+				h.tasks, err = v.SiftFinished(h.queue, h.before, count, p.prefilter)
 			} else {
-				h.tasks, err = v.FinishedBefore(h.queue, h.before, some)
+				h.tasks, err = v.FinishedBefore(h.queue, h.before, count)
 			}
-			if len(h.tasks) == 0 { // so many were deleted and still are on disk, or there are none
-				h.before -= min(h.before-h.first, uint64(some))
+			if len(h.tasks) == 0 { // the range is empty, or has only deleted tasks that are still on disk
+				h.before -= min(h.before-h.first, uint64(count))
 			}
 			return err
 		})
@@ -204,8 +209,9 @@ func (p *page) more(ctx context.Context, n node.Reader, h *past, some int) error
 	return nil
 }
 
-// pass goes on to the next task that the page is about, as far as the history is on disk. It reports whether the next ones are to be read.
-func (p *page) pass(v *raftfsm.View, h *past) (wanted bool, err error) {
+// skipUnmatched advances h to the next task with a matching state and kind, in the part of the history that is on disk. It reports whether
+// the caller should read from the new position.
+func (p *page) skipUnmatched(v *raftfsm.View, h *historyCursor) (wanted bool, err error) {
 	if p.kind == "" && slices.Contains(p.states, task.Completed) && slices.Contains(p.states, task.Cancelled) {
 		return true, nil
 	}
@@ -220,27 +226,28 @@ func (p *page) pass(v *raftfsm.View, h *past) (wanted bool, err error) {
 		}
 		h.before = sequence
 		passed++
-		return passed < maxPass
+		return passed < maxSkip
 	})
-	if !wanted && passed < maxPass {
+	if !wanted && passed < maxSkip {
 		h.before = h.first
 	}
-	p.passed += passed
+	p.skipped += passed
 	return wanted, err
 }
 
-// skip goes to the first task behind a place. A history is in the order in which its tasks finished.
-func (h *past) skip(ctx context.Context, n node.Reader, after place) (err error) {
+// seekAfter moves h to the first task that sorts after the given position. It uses binary search, because a history is ordered by finish
+// time.
+func (h *historyCursor) seekAfter(ctx context.Context, n node.Reader, after historyPosition) (err error) {
 	length := int(h.before - h.first)
 	h.before = h.first + uint64(sort.Search(length, func(i int) bool {
 		var next []task.Task
-		for some := 1; err == nil && len(next) == 0 && i+some/8 < length; some *= 8 { // deleted ones are left out
+		for count := 1; err == nil && len(next) == 0 && i+count/8 < length; count *= 8 { // widen the read to get past deleted tasks
 			err = n.Read(ctx, true, func(v *raftfsm.View) (err error) {
-				next, err = v.FinishedFrom(h.queue, h.first+uint64(i), some)
+				next, err = v.FinishedFrom(h.queue, h.first+uint64(i), count)
 				return err
 			})
 		}
-		return err != nil || len(next) == 0 || !after.newer(placeOf(&next[0]))
+		return err != nil || len(next) == 0 || !after.newer(historyPositionOf(&next[0]))
 	}))
 	return err
 }

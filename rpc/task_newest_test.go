@@ -8,8 +8,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestListNewestFirst: finished tasks of several queues come in one order, the newest first, page by page, from memory and from disk, also
-// when the newest of a queue were deleted.
+// TestListNewestFirst checks that the finished tasks of several queues are paged in one order, newest first, from memory and disk, and
+// after some were deleted.
 func TestListNewestFirst(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -19,16 +19,16 @@ func TestListNewestFirst(t *testing.T) {
 	}
 	ids := slices.Clone(rare) // in the order in which they finish
 	cancelled := []pb.Task_State{pb.Task_cancelled}
-	behind := func() { // those before it are passed over
+	behind := func() { // the rare task is found after skipping all newer ones
 		out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{States: cancelled, NewestFirst: true, Kind: "rare"})
 		if err != nil || len(out.GetTasks()) != 1 || out.GetTasks()[0].GetId() != rare[0] || out.GetNextCursor() != "" || out.GetVisited() != uint64(len(ids)) {
-			t.Errorf("of one kind: %v, %v, want %s behind %d others", out, err, rare[0], len(ids)-1)
+			t.Errorf("of one kind: %v, %v, want %s after %d others", out, err, rare[0], len(ids)-1)
 		}
 	}
 	for round := range 40 {
 		queue := fmt.Sprintf("q%d", round%3)
 		batch := m.enqueue(some(1+round%4, queue)...)
-		for _, id := range batch { // one call each, so that each has a time of its own
+		for _, id := range batch { // separate requests, so that the finish times differ
 			if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}); err != nil {
 				t.Fatal(err)
 			}
@@ -47,20 +47,20 @@ func TestListNewestFirst(t *testing.T) {
 	slices.Reverse(ids)
 	for _, limit := range []uint32{1, 7, 1000} {
 		if got := m.all(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: limit}); !slices.Equal(got, ids) {
-			t.Errorf("in pages of %d: %v, not %v", limit, got, ids)
+			t.Errorf("in pages of %d: %v, want %v", limit, got, ids)
 		}
 	}
 	one := m.all(&pb.ListTasksRequest{States: cancelled, Queue: "q1"})
 	slices.Reverse(one)
 	if got := m.all(&pb.ListTasksRequest{States: cancelled, Queue: "q1", NewestFirst: true, Limit: 5}); !slices.Equal(got, one) || len(one) == 0 {
-		t.Errorf("of one queue: %v, not %v", got, one)
+		t.Errorf("of one queue: %v, want %v", got, one)
 	}
 	if got := m.all(&pb.ListTasksRequest{States: cancelled, NewestFirst: true, Limit: 5, Where: `queue == "q1"`}); !slices.Equal(got, one) {
-		t.Errorf("by a filter: %v, not %v", got, one)
+		t.Errorf("by a filter: %v, want %v", got, one)
 	}
 }
 
-// TestListLiveNewestFirst: live tasks come in the opposite order of their IDs, page by page, with a filter and without.
+// TestListLiveNewestFirst checks that live tasks are paged by descending ID, with and without a filter.
 func TestListLiveNewestFirst(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(30, "q1")...)
@@ -76,7 +76,7 @@ func TestListLiveNewestFirst(t *testing.T) {
 		for _, limit := range []uint32{1, 7, 1000} {
 			req.Limit = limit
 			if got := m.all(req); !slices.Equal(got, want) {
-				t.Errorf("%v: %v, not %v", req, got, want)
+				t.Errorf("%v: %v, want %v", req, got, want)
 			}
 		}
 	}

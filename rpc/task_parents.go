@@ -6,21 +6,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxCarried is how many bytes of the results of ended parents a command carries. Beyond it, a child that finds its parent ended
-// learns how it ended, not its result.
-const maxCarried = 64 << 10
+// maxParentResultBytes limits the results of finished parents that one command carries. Beyond it, a child receives its parent's state
+// without the result.
+const maxParentResultBytes = 64 << 10
 
-// kinReader finds out in the history how the parents of new tasks ended.
-type kinReader struct {
+// parentResolver looks up the outcomes of new tasks' parents in the history.
+type parentResolver struct {
 	*raftfsm.View
-	room int // for results
+	resultBudget int // bytes of results that the command can still carry
 }
 
-func newKinReader(v *raftfsm.View, room int) *kinReader { return &kinReader{v, room} }
+func newParentResolver(v *raftfsm.View, budget int) *parentResolver {
+	return &parentResolver{v, budget}
+}
 
-// resolve looks for the parents that aren't live, and notes what became of them. A task whose parent is nowhere, or can't
-// complete any more, is refused.
-func (k *kinReader) resolve(t *task.NewTask) (refusal, err error) {
+// resolve records in t the outcomes of its finished parents. It returns a refusal if a parent does not exist or can no longer complete.
+func (k *parentResolver) resolve(t *task.NewTask) (refusal, err error) {
 	t.ParentsDone, t.Ended = nil, nil
 	for i, id := range t.DependsOn {
 		if refusal, err := k.parent(t, id, task.OnSuccess, "depends_on[%d]: no task %s", i); refusal != nil || err != nil {
@@ -38,7 +39,7 @@ func (k *kinReader) resolve(t *task.NewTask) (refusal, err error) {
 	return nil, nil
 }
 
-func (k *kinReader) parent(t *task.NewTask, id task.ID, when task.EdgeWhen, missing string, i int) (refusal, err error) {
+func (k *parentResolver) parent(t *task.NewTask, id task.ID, when task.EdgeWhen, missing string, i int) (refusal, err error) {
 	parent, ok, err := k.Task(id)
 	switch {
 	case err != nil:
@@ -55,22 +56,23 @@ func (k *kinReader) parent(t *task.NewTask, id task.ID, when task.EdgeWhen, miss
 	return nil, nil
 }
 
-// completed carries a parent's result, where the cluster keeps it and there is room.
-func (k *kinReader) completed(t *task.NewTask, parent *task.Task) {
+// completed records a completed parent in t. It includes the result if the feature level supports that and the budget allows it.
+func (k *parentResolver) completed(t *task.NewTask, parent *task.Task) {
 	if k.FeatureLevel() < task.LevelFeatures || len(parent.Result) == 0 && parent.Ref == "" {
 		t.ParentsDone = append(t.ParentsDone, parent.ID)
 		return
 	}
 	o := task.ParentOutcome{ID: parent.ID, Ref: parent.Ref, State: parent.State, Result: parent.Result}
-	if len(o.Result) > k.room {
+	if len(o.Result) > k.resultBudget {
 		o.Result, o.Omitted = nil, true
 	}
-	k.room -= len(o.Result)
+	k.resultBudget -= len(o.Result)
 	t.Ended = append(t.Ended, o)
 }
 
-// formerParent notes how a parent has ended, or that it is nowhere.
-func (k *kinReader) formerParent(t *task.NewTask, id task.ID) (there bool, err error) {
+// importedParent looks up a parent of the imported task t, and reports whether it exists. If the parent has finished or is missing, its
+// outcome is added to t.Ended.
+func (k *parentResolver) importedParent(t *task.NewTask, id task.ID) (there bool, err error) {
 	parent, ok, err := k.Task(id)
 	switch {
 	case err != nil:
@@ -79,10 +81,10 @@ func (k *kinReader) formerParent(t *task.NewTask, id task.ID) (there bool, err e
 		t.Ended = append(t.Ended, task.ParentOutcome{ID: id})
 	case parent.State == task.Completed:
 		o := task.ParentOutcome{ID: id, Ref: parent.Ref, State: parent.State, Result: parent.Result}
-		if len(o.Result) > k.room {
+		if len(o.Result) > k.resultBudget {
 			o.Result, o.Omitted = nil, true
 		}
-		k.room -= len(o.Result)
+		k.resultBudget -= len(o.Result)
 		t.Ended = append(t.Ended, o)
 	case parent.State == task.Cancelled:
 		t.Ended = append(t.Ended, task.ParentOutcome{ID: id, Ref: parent.Ref, State: parent.State})

@@ -43,8 +43,8 @@ func errCorrectionLevel(what string, level uint32) error {
 func (s *taskService) cancelReplaced(ctx context.Context, c *change, plan []correction) error {
 	replaced := &task.Cancel{}
 	for _, t := range plan {
-		if c.results[t.place].GetError() == nil {
-			replaced.IDs = append(replaced.IDs, c.ids[t.place])
+		if c.results[t.index].GetError() == nil {
+			replaced.IDs = append(replaced.IDs, c.ids[t.index])
 		}
 	}
 	if len(replaced.IDs) == 0 {

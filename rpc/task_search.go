@@ -63,7 +63,7 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 	p := &page{listing: q.listing, until: searchUntil(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
 	p.finishedSince, p.finishedUntil = q.since, q.until
 	for phase := q.phase; phase < len(q.phases) && p.next == ""; phase++ {
-		p.states, p.seen, p.passed = q.phases[phase], 0, 0
+		p.states, p.seen, p.skipped = q.phases[phase], 0, 0
 		if phase > q.phase {
 			p.at = cursor{kind: listSearch + byte(phase), query: q.at.query}
 		}
@@ -79,7 +79,7 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 		if err != nil {
 			return nil, err
 		}
-		out.Visited += uint64(p.seen + p.passed)
+		out.Visited += uint64(p.seen + p.skipped)
 	}
 	out.Tasks, out.NextCursor = p.tasks, p.next
 	if !p.omit && p.preview == 0 {

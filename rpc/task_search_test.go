@@ -50,7 +50,7 @@ func order(queue string, n int) *pb.NewTask {
 func TestSearchTasks(t *testing.T) {
 	t.Parallel()
 	m := start(t)
-	dead := m.bury("mail", m.session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
+	dead := m.deadLetter("mail", m.session("mail"), "Traceback:\n  File \"a.py\"\nRefused: order 4711: mailbox full")[0]
 	large := order("a", 4711)
 	large.Payload = append(large.Payload, strings.Repeat(" ", 100_000)...)
 	ids := m.enqueue(order("a", 4711), order("b", 4711), order("a", 14711), large, order("b", 4711), order("b", 1))
@@ -98,7 +98,7 @@ func TestSearchTasks(t *testing.T) {
 	}
 }
 
-// A top-level search is sifted on encoded tasks, and one inside || is not. Both must find and count the same tasks.
+// A top-level search is prefiltered on encoded tasks, and a search inside || is not. Both must find and count the same tasks.
 func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -121,7 +121,7 @@ func TestSiftedSearchEqualsPlainSearch(t *testing.T) {
 		}
 		tasks = append(tasks, n)
 	}
-	dead := m.bury("d", m.session("d"), words...)
+	dead := m.deadLetter("d", m.session("d"), words...)
 	ids := m.enqueue(tasks...)
 	m.cancelAll(slices.Concat(ids[:1100], dead[:8])...)
 	m.delete(ids[100:700]...)
@@ -190,7 +190,7 @@ func TestSearchTasksYields(t *testing.T) {
 
 func TestCountByState(t *testing.T) {
 	m := start(t)
-	m.bury("q", m.session("q"), "a", "b")
+	m.deadLetter("q", m.session("q"), "a", "b")
 	for range 7 {
 		m.enqueue(&pb.NewTask{Queue: "q", DelaySeconds: 3600})
 	}

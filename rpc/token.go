@@ -27,10 +27,10 @@ import (
 // accessService implements rowlock.v1.AccessService.
 type accessService struct {
 	pb.UnimplementedAccessServiceServer
-	node  node.State
-	guard *access.Guard
-	now   func() time.Time
-	life  time.Duration // of sessions
+	node       node.State
+	guard      *access.Guard
+	now        func() time.Time
+	sessionTTL time.Duration // lifetime of a sign-in session
 
 	signingIn sync.Mutex // keeps concurrent sign-ins of one group from repeatedly conflicting on its record
 }
@@ -40,9 +40,10 @@ var tokenName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 const (
 	maxDescription = 256
 	maxCallRate    = 1_000_000
-	// rotationOverlap is how long old tokens go on where the caller doesn't say.
+	// rotationOverlap is how long old tokens stay valid after a rotation, by default.
 	rotationOverlap = 24 * time.Hour
-	// maxSecrets is how many tokens a name may have at a time: whoever rotates faster than their overlap ends has lost one.
+	// maxSecrets limits the valid tokens of one name. A client that reaches it rotates faster than the overlap expires, so it has probably
+	// lost a token.
 	maxSecrets = 10
 )
 
@@ -54,11 +55,11 @@ func (s *accessService) WhoAmI(ctx context.Context, _ *pb.WhoAmIRequest) (*pb.Wh
 func (s *accessService) SignIn(ctx context.Context, _ *pb.SignInRequest) (*pb.SignInResponse, error) {
 	s.signingIn.Lock()
 	defer s.signingIn.Unlock()
-	name, secret, ends, err := access.SignIn(ctx, s.node, s.now(), s.life)
+	name, secret, ends, err := access.SignIn(ctx, s.node, s.now(), s.sessionTTL)
 	if err != nil {
-		return nil, s.named(name, err)
+		return nil, s.notFoundError(name, err)
 	}
-	return &pb.SignInResponse{Name: name, Secret: secret, ExpiresAt: moment(ends)}, nil
+	return &pb.SignInResponse{Name: name, Secret: secret, ExpiresAt: optionalTimestamp(ends)}, nil
 }
 
 func (s *accessService) SignOut(ctx context.Context, _ *pb.SignOutRequest) (*pb.SignOutResponse, error) {
@@ -92,7 +93,7 @@ func (s *accessService) CreateToken(ctx context.Context, req *pb.CreateTokenRequ
 	if errors.Is(err, task.DocumentChanged) {
 		var existing access.Record
 		if err := access.View(ctx, s.node, r.Name, &existing); err != nil {
-			return nil, s.named(r.Name, err)
+			return nil, s.notFoundError(r.Name, err)
 		}
 		if existing.Satisfies(&r) {
 			return &pb.CreateTokenResponse{Token: viewToken(&existing)}, nil
@@ -137,7 +138,7 @@ func (s *accessService) checkOIDCGrant(r *access.Record) error {
 	return nil
 }
 
-// newSecret makes a token, or takes the hash of one that the caller has made.
+// newSecret generates a token, or accepts the hash of a token that the client generated.
 func (s *accessService) newSecret(req interface {
 	GetHash() string
 	GetId() string
@@ -163,12 +164,12 @@ func (s *accessService) newSecret(req interface {
 	return secret, "", nil
 }
 
-// maxLife is longer than any token lives that is meant to end.
-const maxLife = 100 * 365 * 24 * time.Hour
+// maxTTL is the longest lifetime of a token that expires.
+const maxTTL = 100 * 365 * 24 * time.Hour
 
 func lifetime(field string, seconds float64) (time.Duration, error) {
-	if math.IsNaN(seconds) || seconds < 0 || seconds > maxLife.Seconds() {
-		return 0, fault.Invalid("%s is %g, want 0 to %.0f", field, seconds, maxLife.Seconds())
+	if math.IsNaN(seconds) || seconds < 0 || seconds > maxTTL.Seconds() {
+		return 0, fault.Invalid("%s is %g, want 0 to %.0f", field, seconds, maxTTL.Seconds())
 	}
 	return time.Duration(math.Ceil(seconds * float64(time.Second))), nil // rounding down to 0 would mean unlimited
 }
@@ -213,7 +214,7 @@ func (s *accessService) RotateToken(ctx context.Context, req *pb.RotateTokenRequ
 	}
 	out := &pb.RotateTokenResponse{Secret: text}
 	err = access.Change(ctx, s.node, req.GetName(), func(r *access.Record) error {
-		if !r.Has(secret.Hash.String()) { // else it's the same call again
+		if !r.Has(secret.Hash.String()) { // otherwise the request is a retry
 			r.Rotate(secret, overlap, req.TtlSeconds == nil)
 		}
 		if r.Lasting() > maxSecrets {
@@ -223,7 +224,7 @@ func (s *accessService) RotateToken(ctx context.Context, req *pb.RotateTokenRequ
 		out.Token = viewToken(r)
 		return nil
 	})
-	return out, s.named(req.GetName(), err)
+	return out, s.notFoundError(req.GetName(), err)
 }
 
 func (s *accessService) SetGrants(ctx context.Context, req *pb.SetGrantsRequest) (*pb.SetGrantsResponse, error) {
@@ -237,24 +238,24 @@ func (s *accessService) SetGrants(ctx context.Context, req *pb.SetGrantsRequest)
 		out.Token = viewToken(r)
 		return nil
 	})
-	return out, s.named(req.GetName(), err)
+	return out, s.notFoundError(req.GetName(), err)
 }
 
 func (s *accessService) RevokeToken(ctx context.Context, req *pb.RevokeTokenRequest) (*pb.RevokeTokenResponse, error) {
 	out := &pb.RevokeTokenResponse{}
 	if req.GetId() != "" {
-		return out, s.named(req.GetName(), access.Change(ctx, s.node, req.GetName(), func(r *access.Record) error {
+		return out, s.notFoundError(req.GetName(), access.Change(ctx, s.node, req.GetName(), func(r *access.Record) error {
 			if !r.Drop(req.GetId()) {
 				return fault.NotFound("%s has no token %s", r.Name, message.Clip(req.GetId()))
 			}
 			return nil
 		}))
 	}
-	return out, s.named(req.GetName(), access.Remove(ctx, s.node, req.GetName()))
+	return out, s.notFoundError(req.GetName(), access.Remove(ctx, s.node, req.GetName()))
 }
 
-// named says which name it is that has no token.
-func (s *accessService) named(name string, err error) error {
+// notFoundError converts access.ErrNone to a NotFound error that includes the name.
+func (s *accessService) notFoundError(name string, err error) error {
 	if errors.Is(err, access.ErrNone) {
 		return fault.NotFound("there is no token named %q", message.Clip(name))
 	}
@@ -282,19 +283,19 @@ func viewGrants(grants []access.Grant) []*pb.Grant {
 }
 
 func viewToken(r *access.Record) *pb.Token {
-	t := &pb.Token{Name: r.Name, Description: r.Description, Grants: viewGrants(r.Grants), CreatedAt: moment(r.CreatedAt), CreatedBy: r.CreatedBy, MaxRate: r.Rate, Subject: r.Subject}
-	t.Group, t.ExpiresAt = r.Group, moment(r.ExpiresAt)
+	t := &pb.Token{Name: r.Name, Description: r.Description, Grants: viewGrants(r.Grants), CreatedAt: optionalTimestamp(r.CreatedAt), CreatedBy: r.CreatedBy, MaxRate: r.Rate, Subject: r.Subject}
+	t.Group, t.ExpiresAt = r.Group, optionalTimestamp(r.ExpiresAt)
 	for i := range r.Tokens {
 		s := &r.Tokens[i]
 		t.Secrets = append(t.Secrets, &pb.TokenSecret{
-			Id: s.ID, CreatedAt: moment(s.CreatedAt), ExpiresAt: moment(s.ExpiresAt), LastUsedAt: moment(s.LastUsedAt), Session: s.Session,
+			Id: s.ID, CreatedAt: optionalTimestamp(s.CreatedAt), ExpiresAt: optionalTimestamp(s.ExpiresAt), LastUsedAt: optionalTimestamp(s.LastUsedAt), Session: s.Session,
 			User: s.User,
 		})
 	}
 	return t
 }
 
-func moment(t time.Time) *timestamppb.Timestamp {
+func optionalTimestamp(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil
 	}

@@ -16,23 +16,23 @@ import (
 
 // TestTokensWithoutALeader checks that an isolated member stops serving task data but can still be diagnosed.
 func TestTokensWithoutALeader(t *testing.T) {
-	t.Parallel() // it waits for a leader that never comes
+	t.Parallel() // the test waits for a leader until a timeout
 	var clock atomic.Int64
 	clock.Store(time.Now().Unix())
 	group, root := startGuarded(t, 2, func(_ *raftfsm.Config, c *Config) { c.Now = func() time.Time { return time.Unix(clock.Load(), 0) } })
 	lead, m := group[0], group[1]
 	req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}}
-	made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(bearing(m.ctx(), root), req)
+	made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(withToken(m.ctx(), root), req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	token := made.GetSecret()
 	read := func(token string) codes.Code {
-		_, err := m.queues.ListQueues(bearing(m.ctx(), token), &pb.ListQueuesRequest{Stale: true})
+		_, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{Stale: true})
 		return status.Code(err)
 	}
 	m.until("the follower accepts the token", func() bool { return read(token) == codes.OK })
-	watch, err := pb.NewWatchServiceClient(m.conn).Watch(bearing(m.ctx(), token), &pb.WatchRequest{})
+	watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
 	if err == nil {
 		_, err = watch.Recv()
 	}
@@ -43,7 +43,7 @@ func TestTokensWithoutALeader(t *testing.T) {
 	m.until("there is no leader", func() bool { return !m.node.Serving() && m.node.OtherLeader() == "" })
 	clock.Add(9)
 	if code := read(token); code != codes.OK {
-		t.Errorf("after 9 s: %s", code)
+		t.Errorf("after 9 s: %s, want OK", code)
 	}
 	clock.Add(2)
 	if stored, bootstrap := read(token), read(root); stored != codes.Unavailable || bootstrap != codes.OK {
@@ -53,9 +53,9 @@ func TestTokensWithoutALeader(t *testing.T) {
 		_, err = watch.Recv()
 	}
 	if status.Code(err) != codes.Unavailable {
-		t.Errorf("the stream ended with %v", err)
+		t.Errorf("the stream ended with %v, want Unavailable", err)
 	}
-	if _, err := m.cluster.GetStatus(bearing(m.ctx(), token), &pb.GetStatusRequest{}); err != nil {
+	if _, err := m.cluster.GetStatus(withToken(m.ctx(), token), &pb.GetStatusRequest{}); err != nil {
 		t.Errorf("status: %v", err)
 	}
 	scrape, _ := http.NewRequestWithContext(m.ctx(), http.MethodGet, "http://"+m.server.HTTPAddr()+"/metrics", nil)

@@ -18,12 +18,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// bearing is ctx with a token.
-func bearing(ctx context.Context, token string) context.Context {
+// withToken adds a bearer token to ctx.
+func withToken(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
-// startGuarded runs a group that asks for tokens, and returns its admin's.
+// startGuarded starts a cluster that requires tokens, and returns its bootstrap token.
 func startGuarded(t *testing.T, size int, options ...memberOption) ([]*member, string) {
 	t.Helper()
 	root, _ := access.NewToken()
@@ -32,9 +32,9 @@ func startGuarded(t *testing.T, size int, options ...memberOption) ([]*member, s
 	})...), root
 }
 
-// TestRevocation shows that a token is good at every member as soon as it is there, and at none once it is revoked or has ended: open
-// streams end too.
-func TestRevocation(t *testing.T) {
+// TestRevocationEndsRequestsAndStreams checks that a new token is valid on every member immediately, and that revoking, rotating or
+// narrowing it takes effect on all members and ends its open streams.
+func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 	t.Parallel()
 	group, root := startGuarded(t, 2)
 	lead, follower := group[0], group[1]
@@ -42,38 +42,38 @@ func TestRevocation(t *testing.T) {
 	all := []*pb.Grant{{Role: "operator"}, {Role: "worker"}}
 	for name, end := range map[string]func() error{
 		"revoked": func() error {
-			_, err := tokens.RevokeToken(bearing(lead.ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
+			_, err := tokens.RevokeToken(withToken(lead.ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
 			return err
 		},
 		"rotated": func() error {
 			at := 0.0
-			_, err := tokens.RotateToken(bearing(lead.ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
+			_, err := tokens.RotateToken(withToken(lead.ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
 			return err
 		},
 		"narrowed": func() error {
-			_, err := tokens.SetGrants(bearing(lead.ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
+			_, err := tokens.SetGrants(withToken(lead.ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
 			return err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			made, err := tokens.CreateToken(bearing(lead.ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: all})
+			made, err := tokens.CreateToken(withToken(lead.ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: all})
 			if err != nil {
 				t.Fatal(err)
 			}
 			token := made.GetSecret()
 			var ends []func() error
 			for _, m := range group {
-				if _, err := m.queues.ListQueues(bearing(m.ctx(), token), &pb.ListQueuesRequest{}); err != nil {
+				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); err != nil {
 					t.Fatalf("a new token: %v", err)
 				}
-				watch, err := pb.NewWatchServiceClient(m.conn).Watch(bearing(m.ctx(), token), &pb.WatchRequest{})
+				watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
 				if err == nil {
 					_, err = watch.Recv()
 				}
 				if err != nil {
 					t.Fatal(err)
 				}
-				work, err := m.workers.Work(bearing(m.ctx(), token))
+				work, err := m.workers.Work(withToken(m.ctx(), token))
 				if err == nil {
 					err = work.Send(&pb.WorkRequest{Hello: hello("q")})
 				}
@@ -102,7 +102,7 @@ func TestRevocation(t *testing.T) {
 			}
 			for i, wait := range ends {
 				if err := wait(); status.Code(err) != codes.Unauthenticated {
-					t.Errorf("stream %d ended with %v", i, err)
+					t.Errorf("stream %d ended with %v, want Unauthenticated", i, err)
 				}
 			}
 			want := codes.Unauthenticated
@@ -110,16 +110,16 @@ func TestRevocation(t *testing.T) {
 				want = codes.OK
 			}
 			for _, m := range group {
-				if _, err := m.queues.ListQueues(bearing(m.ctx(), token), &pb.ListQueuesRequest{}); status.Code(err) != want {
-					t.Errorf("a call behind it: %v, want %s", err, want)
+				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); status.Code(err) != want {
+					t.Errorf("a later request: %v, want %s", err, want)
 				}
 			}
 		})
 	}
 }
 
-// TestMadeUpIdentity shows that nobody becomes a member by saying so.
-func TestMadeUpIdentity(t *testing.T) {
+// TestForgedIdentityIsRejected checks that a client cannot pose as a member by setting headers.
+func TestForgedIdentityIsRejected(t *testing.T) {
 	t.Parallel()
 	group, _ := startGuarded(t, 2)
 	for _, m := range group {
@@ -132,7 +132,7 @@ func TestMadeUpIdentity(t *testing.T) {
 		} {
 			ctx := metadata.AppendToOutgoingContext(m.ctx(), headers...)
 			if _, err := m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%v: %v", headers, err)
+				t.Errorf("%v: %v, want Unauthenticated", headers, err)
 			}
 		}
 	}
@@ -156,19 +156,19 @@ func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
 	}
 }
 
-// TestTokensEnd moves the clock beyond the end of a token.
-func TestTokensEnd(t *testing.T) {
+// TestTokensExpire advances the clock past a token's expiry.
+func TestTokensExpire(t *testing.T) {
 	var ahead atomic.Int64
 	group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) {
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	})
 	m := group[0]
 	tokens := pb.NewAccessServiceClient(m.conn)
-	made, err := tokens.CreateToken(bearing(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 3600})
+	made, err := tokens.CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 3600})
 	if err != nil {
 		t.Fatal(err)
 	}
-	watch, err := pb.NewWatchServiceClient(m.conn).Watch(bearing(m.ctx(), made.GetSecret()), &pb.WatchRequest{})
+	watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), made.GetSecret()), &pb.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,92 +180,95 @@ func TestTokensEnd(t *testing.T) {
 		_, err = watch.Recv()
 	}
 	if status.Code(err) != codes.Unauthenticated {
-		t.Errorf("its stream ended with %v", err)
+		t.Errorf("its stream ended with %v, want Unauthenticated", err)
 	}
-	if _, err := m.queues.ListQueues(bearing(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
-		t.Errorf("a call an hour later: %v", err)
+	if _, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
+		t.Errorf("a call an hour later: %v, want Unauthenticated", err)
 	}
-	// The name gets another, which lives as long.
-	next, err := tokens.RotateToken(bearing(m.ctx(), root), &pb.RotateTokenRequest{Name: "a"})
+	// Rotation creates a new token with the same lifetime.
+	next, err := tokens.RotateToken(withToken(m.ctx(), root), &pb.RotateTokenRequest{Name: "a"})
 	if err != nil || len(next.GetToken().GetSecrets()) != 1 {
-		t.Fatalf("%v, %v", next, err)
+		t.Fatalf("got %v, error %v", next, err)
 	}
 	if s := next.GetToken().GetSecrets()[0]; s.GetExpiresAt().AsTime().Sub(s.GetCreatedAt().AsTime()) != time.Hour {
 		t.Errorf("the new token is %v", s)
 	}
 }
 
-// TestCreateTokenAgain repeats calls whose answers were lost.
-func TestCreateTokenAgain(t *testing.T) {
+// TestTokenRequestsAreIdempotent retries create and rotate requests as if their responses had been lost.
+func TestTokenRequestsAreIdempotent(t *testing.T) {
 	m := start(t)
 	tokens := pb.NewAccessServiceClient(m.conn)
 	token, id := access.NewToken()
 	req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, Hash: access.HashOf(token).String(), Id: id}
 	for range 2 {
 		if made, err := tokens.CreateToken(m.ctx(), req); err != nil || made.GetSecret() != "" || len(made.GetToken().GetSecrets()) != 1 {
-			t.Errorf("%v, %v", made, err)
+			t.Errorf("got %v, error %v", made, err)
 		}
 	}
 	next, nextID := access.NewToken()
 	for range 2 {
 		made, err := tokens.RotateToken(m.ctx(), &pb.RotateTokenRequest{Name: "a", Hash: access.HashOf(next).String(), Id: nextID})
 		if err != nil || len(made.GetToken().GetSecrets()) != 2 {
-			t.Errorf("%v, %v", made, err)
+			t.Errorf("got %v, error %v", made, err)
 		}
 	}
 	if _, err := tokens.CreateToken(m.ctx(), &pb.CreateTokenRequest{Name: "a", Grants: req.GetGrants()}); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("another token with the same name: %v", err)
+		t.Errorf("another token with the same name: %v, want AlreadyExists", err)
 	}
 }
 
-// TestAnonymous turns tokens on in a cluster that runs.
-func TestAnonymous(t *testing.T) {
+// TestAnonymousCallersAreAdmitted checks the mode in which a running cluster enables tokens gradually.
+func TestAnonymousCallersAreAdmitted(t *testing.T) {
 	group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
 	m := group[0]
 	m.enqueue(&pb.NewTask{Queue: "q"})
 	if n := m.metric("rowlock_api_calls_without_token_total"); n != 1 {
 		t.Errorf("%g calls without a token were counted, want 1", n)
 	}
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(bearing(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
+	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for token, want := range map[string]codes.Code{made.GetSecret(): codes.PermissionDenied, "made up": codes.Unauthenticated} {
-		if _, err := m.queues.PauseQueue(bearing(m.ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
+		if _, err := m.queues.PauseQueue(withToken(m.ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
 			t.Errorf("a token that is shown counts: %v, want %s", err, want)
 		}
 	}
 }
 
-// TestRates shows that a token's rate is kept, and what workers owe the cluster isn't held up by it.
-func TestRates(t *testing.T) {
+// TestTokenRateLimit checks that a token's rate limit is enforced, except for worker methods.
+func TestTokenRateLimit(t *testing.T) {
 	group, root := startGuarded(t, 1)
 	m := group[0]
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(bearing(m.ctx(), root), &pb.CreateTokenRequest{
+	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{
 		Name: "a", Grants: []*pb.Grant{{Role: "reader"}, {Role: "worker"}}, MaxRate: 0.001,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
-		_, err := m.queues.ListQueues(bearing(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
+		_, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
 		if status.Code(err) != want {
 			t.Errorf("%v, want %s", err, want)
 		}
 		if want != codes.OK && len(status.Convert(err).Details()) < 2 {
-			t.Errorf("nobody learns when to come again: %v", status.Convert(err).Details())
+			t.Errorf("the error has no retry delay: %v", status.Convert(err).Details())
 		}
 	}
 	for range 3 {
-		if _, err := m.workers.OpenSession(bearing(m.ctx(), made.GetSecret()), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()}); err != nil {
+		if _, err := m.workers.OpenSession(withToken(m.ctx(), made.GetSecret()), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()}); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// TestConnections opens more than there may be: those that are there go on, and one that ends makes room.
-func TestConnections(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.room = standardRoom(); c.room.conns = 2 })
+// TestConnectionsAreLimited exceeds the connection limit. Existing connections keep working, and closing one frees a slot.
+func TestConnectionsAreLimited(t *testing.T) {
+	m := start(t, func(_ *raftfsm.Config, c *Config) {
+		c.concurrency = defaultConcurrencyLimits()
+		c.concurrency.conns = 2
+	})
 	m.enqueue(&pb.NewTask{Queue: "q"})
 	dial := func() net.Conn {
 		conn, err := net.Dial("tcp", m.server.APIAddr())
@@ -283,7 +286,7 @@ func TestConnections(t *testing.T) {
 	}
 	m.enqueue(&pb.NewTask{Queue: "q"})
 	second.Close()
-	m.until("there is room again", func() bool { return m.server.apiConns.open.Load() == 1 })
+	m.until("a connection slot is free", func() bool { return m.server.apiConns.open.Load() == 1 })
 	if n := m.metric("rowlock_api_connections_refused_total"); n != 1 {
 		t.Errorf("%g connections were refused, want 1", n)
 	}

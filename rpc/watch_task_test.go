@@ -14,7 +14,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// waitFor makes a call of WaitTask that waits, and returns where its answer comes.
+// waitFor starts a WaitTask request, waits until it blocks, and returns a channel for its response.
 func (m *member) waitFor(req *pb.WaitTaskRequest) <-chan *pb.WaitTaskResponse {
 	m.t.Helper()
 	out, before := make(chan *pb.WaitTaskResponse, 1), m.metric("rowlock_task_waiters")
@@ -53,7 +53,7 @@ func TestWaitTask(t *testing.T) {
 	if got := <-dead; !got.GetDone() || got.GetTask().GetState() != pb.Task_dead_letter || len(got.GetTask().GetPayload()) != 0 {
 		t.Errorf("dead: %v", got)
 	}
-	// What has ended is answered at once; what doesn't end, when the time is over.
+	// A request for a task that has ended returns immediately. Otherwise it returns after its timeout.
 	for _, id := range ids {
 		if got, err := watch.WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: id}); err != nil || !got.GetDone() {
 			t.Errorf("at once: %v, %v", got, err)
@@ -66,7 +66,7 @@ func TestWaitTask(t *testing.T) {
 	if got := m.json("GET", "/v1/tasks/"+ids[0]+":wait?wait_seconds=1", ""); got["done"] != true {
 		t.Errorf("over HTTP: %v", got)
 	}
-	// One that is deleted meanwhile is not there.
+	// A task that is deleted during the wait is reported as not found.
 	gone := make(chan error, 1)
 	ctx := m.ctx()
 	go func() {
@@ -78,19 +78,19 @@ func TestWaitTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-gone; status.Code(err) != codes.NotFound {
-		t.Errorf("deleted: %v", err)
+		t.Errorf("deleted: %v, want NotFound", err)
 	}
 	for _, req := range []*pb.WaitTaskRequest{
 		{Id: "x"}, {Id: ids[0], WaitSeconds: 61}, {Id: ids[0], WaitSeconds: -1}, {Id: ids[0], LeavesState: pb.Task_completed}, {Id: ids[0], LeavesState: 99},
 	} {
 		if _, err := watch.WaitTask(m.ctx(), req); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%v: %v", req, err)
+			t.Errorf("%v: %v, want InvalidArgument", req, err)
 		}
 	}
 }
 
-// TestWaitTaskAcrossLeaders: a call that waits at a leader which leads no longer ends, so that it is made again elsewhere; and
-// one at a follower waits at the leader.
+// TestWaitTaskAcrossLeaders checks that a request to a follower waits at the leader, and that waiting requests fail when the leader steps
+// down, so that clients retry elsewhere.
 func TestWaitTaskAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 3)
@@ -108,15 +108,15 @@ func TestWaitTaskAcrossLeaders(t *testing.T) {
 	if err := lead.node.Transfer(lead.ctx(), ""); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // long before the calls' own time is over, which would be no error
+	for range 2 { // well before their timeout, which would not be an error
 		if err := <-ended; status.Code(err) != codes.Unavailable {
-			t.Errorf("it ended with %v", err)
+			t.Errorf("it ended with %v, want Unavailable", err)
 		}
 	}
 }
 
-// BenchmarkWaitTask is how long a call of WaitTask takes to answer after the call that completed its task was answered, while
-// 1,000 such calls wait: its median and its 99th percentile.
+// BenchmarkWaitTask measures the median and 99th percentile of the delay between a Complete response and the WaitTask response for the same
+// task, with 1,000 requests waiting.
 func BenchmarkWaitTask(b *testing.B) {
 	const waiters = 1000
 	m := start(b, withTTL(10*time.Minute))

@@ -66,12 +66,12 @@ func (w *watcher) take(n int) (events []*pb.Event) {
 		w.at = msg.GetPosition()
 	}
 	if len(events) > n {
-		w.t.Fatalf("%d events, not %d: %v", len(events), n, events)
+		w.t.Fatalf("%d events, want %d: %v", len(events), n, events)
 	}
 	return events
 }
 
-// end returns how the stream ends.
+// end returns the status with which the stream ends.
 func (w *watcher) end() *status.Status {
 	for {
 		if _, err := w.stream.Recv(); err != nil {
@@ -80,7 +80,7 @@ func (w *watcher) end() *status.Status {
 	}
 }
 
-// watchRefused returns why a Watch isn't served.
+// watchRefused returns the status of a Watch request that must fail.
 func (m *member) watchRefused(req *pb.WatchRequest) *status.Status {
 	m.t.Helper()
 	stream, err := pb.NewWatchServiceClient(m.conn).Watch(m.ctx(), req)
@@ -93,7 +93,7 @@ func (m *member) watchRefused(req *pb.WatchRequest) *status.Status {
 	return status.Convert(err)
 }
 
-func (w *watcher) story(n int) (lines []string) {
+func (w *watcher) describeNext(n int) (lines []string) {
 	w.t.Helper()
 	for _, e := range w.take(n) {
 		line := fmt.Sprintf("%s %s: %s to %s", e.GetKind(), e.GetType(), e.GetFromState(), e.GetToState())
@@ -125,16 +125,16 @@ func TestWatch(t *testing.T) {
 		"a state: unspecified to pending", "b state: unspecified to pending", "a state: pending to running", "b state: pending to running",
 		"a state: running to completed", "b state: running to dead_letter (failed)",
 	}
-	if got := all.story(6); !slices.Equal(got, want) {
+	if got := all.describeNext(6); !slices.Equal(got, want) {
 		t.Errorf("all: %q", got)
 	}
-	if got := ends.story(2); !slices.Equal(got, want[4:]) {
+	if got := ends.describeNext(2); !slices.Equal(got, want[4:]) {
 		t.Errorf("ends: %q", got)
 	}
-	if got := one.story(3); !slices.Equal(got, []string{want[1], want[3], want[5]}) {
+	if got := one.describeNext(3); !slices.Equal(got, []string{want[1], want[3], want[5]}) {
 		t.Errorf("one: %q", got)
 	}
-	// A position is one event's, also within an entry; that of an answer is behind everything that it shows.
+	// Each event has its own position, even within one entry. A list's position is after all changes that the list shows.
 	again := m.watch(&pb.WatchRequest{After: "oldest"})
 	first := again.take(6)
 	if first[0].GetTaskId() != ids[0] || first[0].GetQueue() != "q" || first[2].GetAttempt() != 1 || first[5].GetRetryCount() != 1 {
@@ -142,7 +142,7 @@ func TestWatch(t *testing.T) {
 	}
 	for i, e := range first[:5] {
 		if got := m.watch(&pb.WatchRequest{After: e.GetPosition()}).take(5 - i)[0]; got.GetPosition() != first[i+1].GetPosition() {
-			t.Errorf("behind %s comes %s, not %s", e.GetPosition(), got.GetPosition(), first[i+1].GetPosition())
+			t.Errorf("after %s: got %s, want %s", e.GetPosition(), got.GetPosition(), first[i+1].GetPosition())
 		}
 	}
 	list, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{})
@@ -151,10 +151,10 @@ func TestWatch(t *testing.T) {
 	}
 	rest := m.watch(&pb.WatchRequest{After: list.GetPosition()})
 	m.enqueue(&pb.NewTask{Queue: "other", Kind: "c"})
-	if got := rest.story(1); got[0] != "c state: unspecified to pending" {
-		t.Errorf("behind the list comes %q", got)
+	if got := rest.describeNext(1); got[0] != "c state: unspecified to pending" {
+		t.Errorf("after the list's position: got %q", got)
 	}
-	if got := other.story(1); got[0] != "c state: unspecified to pending" {
+	if got := other.describeNext(1); got[0] != "c state: unspecified to pending" {
 		t.Errorf("other: %q", got)
 	}
 	if msg, err := other.stream.Recv(); err != nil || len(msg.GetEvents()) != 0 || msg.GetPosition() == "" {
@@ -169,7 +169,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-func TestWatchRefusals(t *testing.T) {
+func TestInvalidWatchesAreRejected(t *testing.T) {
 	m := start(t, func(n *raftfsm.Config, _ *Config) { n.Events = 4 })
 	for field, req := range map[string]*pb.WatchRequest{
 		"ids[0]": {Ids: []string{"x"}}, "queue": {Queue: "-"}, "kind": {Kind: strings.Repeat("k", 200)}, "heartbeat_seconds": {HeartbeatSeconds: 0.5},
@@ -189,10 +189,10 @@ func TestWatchRefusals(t *testing.T) {
 	}
 }
 
-// replacedNode is a member whose state is replaced by an installed snapshot.
+// replacedNode is a node whose state is replaced by an installed snapshot.
 type replacedNode struct {
 	node.Node
-	now   chan struct{} // closed when it is
+	now   chan struct{} // closed to replace the state
 	fresh *task.Machine
 }
 
@@ -205,8 +205,8 @@ func (n *replacedNode) Machine(fn func(*task.Machine)) {
 	}
 }
 
-// TestWatchEndsWithTheState: an installed snapshot ends the streams, so that nothing that was skipped is missed in silence.
-func TestWatchEndsWithTheState(t *testing.T) {
+// TestWatchEndsOnSnapshotInstall checks that installing a snapshot ends the streams, so that skipped events are not silently lost.
+func TestWatchEndsOnSnapshotInstall(t *testing.T) {
 	m := start(t)
 	n := &replacedNode{Node: m.node, now: make(chan struct{}), fresh: task.NewMachine()}
 	n.fresh.KeepEvents(16, 1000)
@@ -233,16 +233,16 @@ func TestWatchEndsWithTheState(t *testing.T) {
 		t.Errorf("it ended with %v", got)
 	}
 	if m.metric("rowlock_watch_cuts_total") != 1 {
-		t.Error("the cut isn't counted")
+		t.Error("the closed stream is not counted")
 	}
 }
 
-// TestWatchAcrossLeaders watches at one member after the other, going on from the last position each time that a stream ends,
-// while tasks come and go and the leadership moves: nothing is missed, nothing comes twice, and all members tell the same.
+// TestWatchAcrossLeaders watches each member in turn, resuming from the last position, while tasks are enqueued and leadership moves. No
+// event may be missed or repeated, and all members must report the same events.
 func TestWatchAcrossLeaders(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	var enqueued atomic.Int64
 	var wg sync.WaitGroup
@@ -263,7 +263,7 @@ func TestWatchAcrossLeaders(t *testing.T) {
 	}
 	var got []string
 	at := "0"
-	var last task.Position // of all that was written; known once the writers have stopped
+	var last task.Position // the position after all writes; set once the writers have stopped
 	for turn := 0; ; turn++ {
 		if turn == 4 {
 			close(stop)
@@ -304,14 +304,14 @@ func TestWatchAcrossLeaders(t *testing.T) {
 			break
 		}
 		if ctx.Err() != nil {
-			t.Fatal("waited in vain")
+			t.Fatal("timed out")
 		}
 	}
-	if int64(len(got)) < enqueued.Load() { // one whose answer was lost may be there too
+	if int64(len(got)) < enqueued.Load() { // an enqueue whose response was lost may add more
 		t.Errorf("%d events of at least %d tasks", len(got), enqueued.Load())
 	}
 	for _, m := range group {
-		m.until("it has executed all", func() bool { return m.node.Applied() >= last.Index })
+		m.until("it has applied all entries", func() bool { return m.node.Applied() >= last.Index })
 		var want []string
 		m.node.Machine(func(x *task.Machine) {
 			events, _, err := x.Events(&task.EventFilter{}, task.EndOf(x.EventsSince()), 1<<20, 1<<20)
@@ -322,13 +322,14 @@ func TestWatchAcrossLeaders(t *testing.T) {
 				want = append(want, e.Position.String()+" "+e.ID.String())
 			}
 		})
-		if skipped := len(got) - len(want); skipped < 0 || !slices.Equal(got[skipped:], want) { // it may have begun with a snapshot
-			t.Errorf("member %s tells %d events, and %d were seen", m.node.Status().NodeID, len(want), len(got))
+		// The member may have started from a snapshot.
+		if skipped := len(got) - len(want); skipped < 0 || !slices.Equal(got[skipped:], want) {
+			t.Errorf("member %s has %d events, but the watch received %d", m.node.Status().NodeID, len(want), len(got))
 		}
 	}
 }
 
-// TestEventsOverHTTP reads server-sent events, and goes on as a browser does.
+// TestEventsOverHTTP reads server-sent events, and resumes with Last-Event-ID as a browser does.
 func TestEventsOverHTTP(t *testing.T) {
 	m := start(t)
 	ids := m.enqueue(some(2, "q")...)
@@ -367,7 +368,7 @@ func TestEventsOverHTTP(t *testing.T) {
 		t.Errorf("event %s: %s", id, data)
 	}
 	if _, data := next(open("queue=q&after=0", id)); !strings.Contains(data, ids[1]) {
-		t.Errorf("behind %s: %s", id, data)
+		t.Errorf("after %s: %s", id, data)
 	}
 	for query, want := range map[string]string{"after=x": "not a position", "que=q": "unknown field"} {
 		if code, body := m.call("GET", "/v1/events?"+query, ""); code != http.StatusBadRequest || !strings.Contains(body, want) {

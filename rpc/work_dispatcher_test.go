@@ -13,7 +13,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A worker that doesn't read what it is sent gets no more, and goes on when it reads again.
+// A worker that stops reading is granted no more tasks until it reads again.
 func TestSlowWorker(t *testing.T) {
 	t.Parallel()
 	m := start(t)
@@ -34,12 +34,12 @@ func TestSlowWorker(t *testing.T) {
 	}
 	w.until(func() bool { return len(w.tasks) == tasks })
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 }
 
-// A member that no longer leads ends its streams and waiting calls; it takes them again when it leads.
-func TestLeadershipEnds(t *testing.T) {
+// A member that loses leadership ends its streams and waiting requests. It accepts new ones when it leads again.
+func TestLosingLeadershipEndsStreams(t *testing.T) {
 	t.Parallel()
 	m := start(t)
 	w := m.work(hello("q"), 5)
@@ -49,19 +49,19 @@ func TestLeadershipEnds(t *testing.T) {
 		_, err := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: s, WaitSeconds: 30})
 		waiting <- err
 	}()
-	takers := func() int {
+	requesters := func() int {
 		return m.server.workers.Stats().Takers
 	}
-	m.until("both wait", func() bool { return takers() == 2 })
+	m.until("both wait", func() bool { return requesters() == 2 })
 	m.server.workers.Dispatcher().Leadership(false)
 	if s := w.end(); s.Code() != codes.Unavailable || fault.Reason(s) != "not_leader" {
 		t.Errorf("the stream ended with %v", s)
 	}
 	if err := <-waiting; status.Code(err) != codes.Unavailable {
-		t.Errorf("the waiting call ended with %v", err)
+		t.Errorf("the waiting call ended with %v, want Unavailable", err)
 	}
 	if _, err := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: s}); status.Code(err) != codes.Unavailable {
-		t.Errorf("a call of a member that doesn't lead: %v", err)
+		t.Errorf("a call of a member that doesn't lead: %v, want Unavailable", err)
 	}
 	m.server.workers.Dispatcher().Leadership(true)
 	h := hello("q")
@@ -71,8 +71,8 @@ func TestLeadershipEnds(t *testing.T) {
 	again.until(func() bool { return len(again.tasks) == 1 })
 }
 
-// Producers and workers at the same time: every task is run once, and nobody is overlooked.
-func TestTraffic(t *testing.T) {
+// With concurrent producers and workers, every task is leased once and no wake-up is lost.
+func TestConcurrentTrafficLeasesEachTaskOnce(t *testing.T) {
 	t.Parallel()
 	m := start(t)
 	const producers, workers, each = 8, 6, 300
@@ -124,7 +124,7 @@ func TestTraffic(t *testing.T) {
 	}
 	group.Wait()
 	if len(seen) != producers*each {
-		t.Errorf("%d tasks were leased, not %d", len(seen), producers*each)
+		t.Errorf("%d tasks were leased, want %d", len(seen), producers*each)
 	}
 	for id, n := range seen {
 		if n != 1 {
@@ -132,18 +132,17 @@ func TestTraffic(t *testing.T) {
 		}
 	}
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 }
 
-// A worker that serves a pattern gets the tasks of queues that come later, is never overlooked, and has no more tasks of one queue than
-// it wants to.
-func TestPatternsOfQueues(t *testing.T) {
+// A worker that serves a pattern gets tasks from queues that are created later, misses no wake-up, and stays within its limit per queue.
+func TestWorkerServesQueuePatterns(t *testing.T) {
 	m := start(t)
 	h := hello("tenant-*")
 	h.Worker.Queues[0].MaxRunning = 1
 	w := m.work(h, 100)
-	call := m.session("*-9") // by unary calls
+	call := m.session("*-9") // uses unary requests
 	for _, queue := range []string{"tenant-1", "tenant-1", "other", "tenant-2"} {
 		m.enqueue(some(1, queue)...)
 	}
@@ -155,7 +154,7 @@ func TestPatternsOfQueues(t *testing.T) {
 	}
 	w.until(func() bool { return len(w.tasks) == 3 })
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 	waiting := make(chan *pb.LeaseResponse)
 	go func() {
@@ -176,7 +175,7 @@ func TestPatternsOfQueues(t *testing.T) {
 	}
 	for _, wrong := range []string{"", "tenant *", "-*", "a?*", "[a]*"} {
 		if _, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{Worker: hello(wrong).GetWorker()}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("a worker of %q: %v", wrong, err)
+			t.Errorf("a worker of %q: %v, want InvalidArgument", wrong, err)
 		}
 	}
 }

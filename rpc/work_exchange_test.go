@@ -100,7 +100,7 @@ func TestExchangeOutcomes(t *testing.T) {
 			reasons = append(reasons, r.GetStatus().GetReason())
 		}
 		if !slices.Equal(out.GetAcked(), leaseTokens(held[:4])) || !slices.Equal(reasons, []string{"invalid", "stale_token", "stale_token"}) {
-			t.Fatalf("%v", out)
+			t.Fatalf("got %v", out)
 		}
 	}
 	for i, want := range []pb.Task_State{
@@ -134,7 +134,7 @@ func TestExchangeDuringLongPoll(t *testing.T) {
 		m.exchange(&pb.ExchangeRequest{SessionId: s, Started: leaseTokens(held), MaxTasks: 1, WaitSeconds: 60})
 		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, nil), MaxTasks: 1, WaitSeconds: 60})
 		if len(out.GetAcked()) != 1 {
-			t.Fatalf("%v", out)
+			t.Fatalf("got %v", out)
 		}
 	}
 	m.enqueue(some(1, "q")...)
@@ -171,7 +171,7 @@ func TestExchangeCountsDeathsOfStartedTasks(t *testing.T) {
 	}
 	again := m.exchange(&pb.ExchangeRequest{SessionId: m.session("q"), MaxTasks: 2}).GetTasks()
 	if len(again) != 2 {
-		t.Fatalf("%v", again)
+		t.Fatalf("got %v", again)
 	}
 	for _, l := range again {
 		if started := l.GetId() == held[0].GetId(); !l.GetRedelivered() || (l.GetWorkerDeaths() == 1) != started {

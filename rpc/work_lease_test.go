@@ -13,7 +13,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// session opens a session for the unary calls.
+// session opens a session for unary requests.
 func (m *member) session(queues ...string) uint64 {
 	m.t.Helper()
 	out, err := m.workers.OpenSession(m.ctx(), &pb.OpenSessionRequest{Worker: hello(queues...).GetWorker()})
@@ -32,17 +32,17 @@ func (m *member) lease(req *pb.LeaseRequest) []*pb.LeasedTask {
 	return out.GetTasks()
 }
 
-// leaseLater makes a call of Lease that waits, and returns where its tasks come.
+// leaseLater starts a waiting Lease request, and returns a channel for its tasks.
 func (m *member) leaseLater(req *pb.LeaseRequest) <-chan []*pb.LeasedTask {
-	answer, ctx := make(chan []*pb.LeasedTask, 1), m.ctx()
+	response, ctx := make(chan []*pb.LeasedTask, 1), m.ctx()
 	go func() {
 		out, err := m.workers.Lease(ctx, req)
 		if err != nil {
 			m.t.Error(err)
 		}
-		answer <- out.GetTasks()
+		response <- out.GetTasks()
 	}()
-	return answer
+	return response
 }
 
 func TestUnaryLifecycle(t *testing.T) {
@@ -54,7 +54,7 @@ func TestUnaryLifecycle(t *testing.T) {
 		t.Fatalf("leased %v", got)
 	}
 	ctx := m.ctx()
-	for range 2 { // a repeat gets the recorded answer
+	for range 2 { // a retry gets the recorded response
 		if _, err := m.workers.Complete(ctx, &pb.CompleteRequest{TaskId: ids[0], Token: got[0].GetToken(), Result: []byte("r")}); err != nil {
 			t.Error(err)
 		}
@@ -71,11 +71,11 @@ func TestUnaryLifecycle(t *testing.T) {
 	}
 	_, err := m.workers.Complete(ctx, &pb.CompleteRequest{TaskId: ids[0], Token: got[0].GetToken() + 50})
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a stale token: %v", err)
+		t.Errorf("a stale token: %v, want FailedPrecondition", err)
 	}
 	for i, want := range []pb.Task_State{pb.Task_completed, pb.Task_scheduled, pb.Task_scheduled, pb.Task_pending} {
 		if got := m.get(ids[i]); got.GetState() != want {
-			t.Errorf("task %d is %v, not %v", i, got.GetState(), want)
+			t.Errorf("task %d is %v, want %v", i, got.GetState(), want)
 		}
 	}
 	if _, err := m.workers.CloseSession(ctx, &pb.CloseSessionRequest{SessionId: s}); err != nil {
@@ -83,12 +83,12 @@ func TestUnaryLifecycle(t *testing.T) {
 	}
 	_, err = m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: s})
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a lease of a closed session: %v", err)
+		t.Errorf("a lease of a closed session: %v, want FailedPrecondition", err)
 	}
 }
 
-// TestFailureOfALeaseThatIsOver: a failure under a lease that was taken back isn't taken for a repeat of the failure before.
-func TestFailureOfALeaseThatIsOver(t *testing.T) {
+// TestFailureOfRevokedLeaseIsRejected checks that a failure under a revoked lease is not mistaken for a duplicate of the previous failure.
+func TestFailureOfRevokedLeaseIsRejected(t *testing.T) {
 	m := start(t)
 	id := m.enqueue(some(1, "q")...)[0]
 	s := m.session("q")
@@ -108,10 +108,10 @@ func TestFailureOfALeaseThatIsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := fail(second); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a failure after the task was taken back: %v", err)
+		t.Errorf("a failure after the task was taken back: %v, want FailedPrecondition", err)
 	}
 	if n := len(m.get(id).GetErrors()); n != 1 {
-		t.Errorf("the task has %d errors, not 1", n)
+		t.Errorf("the task has %d errors, want 1", n)
 	}
 }
 
@@ -124,21 +124,21 @@ func TestLeaseWaits(t *testing.T) {
 	if got := m.lease(&pb.LeaseRequest{SessionId: s, WaitSeconds: 0.05}); len(got) != 0 {
 		t.Fatalf("leased %v of nothing", got)
 	}
-	answer := m.leaseLater(&pb.LeaseRequest{SessionId: s, WaitSeconds: 60, MaxTasks: 3})
+	response := m.leaseLater(&pb.LeaseRequest{SessionId: s, WaitSeconds: 60, MaxTasks: 3})
 	m.until("the call waits", func() bool {
 		return m.server.workers.Stats().Takers == 1
 	})
 	m.enqueue(some(2, "q")...)
-	if got := <-answer; len(got) != 2 {
-		t.Errorf("leased %d tasks, not 2", len(got))
+	if got := <-response; len(got) != 2 {
+		t.Errorf("leased %d tasks, want 2", len(got))
 	}
 	if n := m.server.workers.Stats().Takers; n != 0 {
-		t.Errorf("%d takers are left", n)
+		t.Errorf("%d requesters remain, want 0", n)
 	}
 }
 
-// A call of Lease that is repeated with its request ID gets the same tasks.
-func TestLeaseRepeated(t *testing.T) {
+// A Lease request that is retried with the same request ID gets the same tasks.
+func TestRetriedLeaseReturnsSameTasks(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(5, "q")...)
 	s := m.session("q")
@@ -147,16 +147,16 @@ func TestLeaseRepeated(t *testing.T) {
 	if len(first) != 2 || len(again) != 2 || first[0].GetToken() != again[0].GetToken() || first[1].GetId() != again[1].GetId() {
 		t.Errorf("first %v, again %v", first, again)
 	}
-	answer := m.leaseLater(&pb.LeaseRequest{SessionId: m.session("other"), WaitSeconds: 60, RequestId: "lease-2"})
+	response := m.leaseLater(&pb.LeaseRequest{SessionId: m.session("other"), WaitSeconds: 60, RequestId: "lease-2"})
 	m.until("the call waits", func() bool { return m.metric("rowlock_dispatch_short_leases_total") > 0 })
 	m.enqueue(some(1, "other")...)
-	if got := <-answer; len(got) != 1 {
+	if got := <-response; len(got) != 1 {
 		t.Errorf("leased %v", got)
 	}
 }
 
-// What would make the answer too large for a client is given back.
-func TestLeaseBounded(t *testing.T) {
+// Tasks that would make the response too large for a client are released.
+func TestLeaseResponseSizeIsLimited(t *testing.T) {
 	m := start(t)
 	for range 3 {
 		m.enqueue(
@@ -203,10 +203,10 @@ func TestHeartbeat(t *testing.T) {
 	m.until("the silent session expires", func() bool { return m.get(ids[0]).GetState() == pb.Task_pending })
 	_, err := m.workers.Heartbeat(m.ctx(), &pb.HeartbeatRequest{SessionId: s})
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("heartbeat of an expired session: %v", err)
+		t.Errorf("heartbeat of an expired session: %v, want FailedPrecondition", err)
 	}
 	if got := m.get(ids[0]); got.GetWorkerDeaths() != 1 {
-		t.Errorf("the started task has %d deaths", got.GetWorkerDeaths())
+		t.Errorf("the started task has %d deaths, want 1", got.GetWorkerDeaths())
 	}
 }
 
@@ -224,7 +224,7 @@ func TestListWorkers(t *testing.T) {
 	}
 	out, err := m.workers.ListWorkers(m.ctx(), &pb.ListWorkersRequest{})
 	if err != nil || len(out.GetWorkers()) != 1 {
-		t.Fatalf("%v, %v", out, err)
+		t.Fatalf("got %v, error %v", out, err)
 	}
 	w := out.GetWorkers()[0]
 	if !proto.Equal(w.GetInfo(), info) || w.GetHeartbeatAt() == nil || w.GetOpenedAt() == nil {
@@ -232,8 +232,8 @@ func TestListWorkers(t *testing.T) {
 	}
 }
 
-// Many workers share what there is: none is left without while another is full.
-func TestFairness(t *testing.T) {
+// Tasks are divided among the waiting workers, so that none stays idle while another gets most of them.
+func TestWorkersShareTasks(t *testing.T) {
 	m := start(t)
 	var ends []*workerEnd
 	for range 4 {
@@ -251,8 +251,8 @@ func TestFairness(t *testing.T) {
 	}
 }
 
-// Tasks of a kind go to workers that take it, in the entry that brings them or after it.
-func TestKinds(t *testing.T) {
+// Tasks go only to workers that accept their kind, whether they are leased in the entry that enqueues them or later.
+func TestTasksGoToWorkersOfTheirKind(t *testing.T) {
 	m := start(t)
 	h := hello("q")
 	h.Worker.Kinds = []string{"b"}
@@ -262,7 +262,7 @@ func TestKinds(t *testing.T) {
 	}
 	any.until(func() bool { return len(any.tasks) == 5 })
 	any.send(&pb.WorkRequest{Capacity: proto.Uint32(0)})
-	m.until("no room is left", func() bool {
+	m.until("no capacity is left", func() bool {
 		out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: m.enqueue(&pb.NewTask{Queue: "q", Kind: "a"})[0]})
 		return err == nil && out.GetTask().GetState() == pb.Task_pending
 	})
@@ -272,6 +272,6 @@ func TestKinds(t *testing.T) {
 		t.Errorf("leased %v", picky.tasks[0])
 	}
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 }

@@ -40,7 +40,7 @@ func TestExchangeStoresNoRequestIDs(t *testing.T) {
 		tasks = m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(tasks, nil), MaxTasks: 1, RequestId: fmt.Sprint(i)}).GetTasks()
 	}
 	if n := m.storedRequestIDs() - before; n != 0 {
-		t.Errorf("exchanges stored %d request IDs", n)
+		t.Errorf("exchanges stored %d request IDs, want 0", n)
 	}
 	if again := m.exchange(first).GetTasks(); !slices.Equal(leaseTokens(again), leaseTokens(lost)) {
 		t.Errorf("finished responses evicted one that is still leased: got %v, want %v", again, lost)
@@ -48,11 +48,11 @@ func TestExchangeStoresNoRequestIDs(t *testing.T) {
 	m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(append(tasks, lost...), nil)})
 	m.listLeases(s)
 	if n := m.server.workers.Stats().ReplayBytes; n != 0 {
-		t.Errorf("%d bytes are cached for a session without leases", n)
+		t.Errorf("%d bytes are cached for a session without leases, want 0", n)
 	}
 	m.lease(&pb.LeaseRequest{SessionId: s, RequestId: "lease"})
 	if n := m.storedRequestIDs() - before; n != 1 {
-		t.Errorf("Lease stored %d request IDs", n)
+		t.Errorf("Lease stored %d request IDs, want 1", n)
 	}
 }
 

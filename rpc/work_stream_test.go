@@ -21,7 +21,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// workerEnd is the worker's end of a Work stream, with what has arrived.
+// workerEnd is the worker's end of a Work stream. It accumulates the messages received.
 type workerEnd struct {
 	m        *member
 	stream   pb.WorkerService_WorkClient
@@ -31,7 +31,7 @@ type workerEnd struct {
 	acked    []uint64
 	refused  map[uint64]*pb.Status
 	revoked  map[uint64]string
-	stopping map[uint64]int // how often
+	stopping map[uint64]int // number of stop requests, by token
 	beats    []*pb.BeatAck
 	drained  bool
 }
@@ -47,7 +47,7 @@ func hello(queues ...string) *pb.Hello {
 // work opens a stream.
 func (m *member) work(h *pb.Hello, capacity uint32) *workerEnd {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
 	m.t.Cleanup(cancel)
 	stream, err := m.workers.Work(ctx)
 	if err != nil {
@@ -68,7 +68,7 @@ func (w *workerEnd) send(req *pb.WorkRequest) {
 	}
 }
 
-// receive takes one message in.
+// receive receives one message.
 func (w *workerEnd) receive() {
 	w.m.t.Helper()
 	if err := w.next(); err != nil {
@@ -176,17 +176,17 @@ func TestWorkStream(t *testing.T) {
 	m.until("progress is recorded", func() bool { return m.get(ids[2]).GetProgress().GetPercent() == 40 })
 	w.send(&pb.WorkRequest{Goodbye: true})
 	if s := w.end(); s != nil {
-		t.Errorf("goodbye was answered with %v", s)
+		t.Errorf("after goodbye the stream ended with %v, want nil", s)
 	}
 	if got := m.get(ids[2]); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 {
 		t.Errorf("after goodbye: %v", got)
 	}
 	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups", n)
+		t.Errorf("%v late wake-ups, want 0", n)
 	}
 }
 
-// An outcome whose acknowledgement was lost is acknowledged again; one under another token is refused.
+// A resent outcome is acknowledged again. An outcome with a different token is refused.
 func TestResentOutcome(t *testing.T) {
 	m := start(t)
 	w := m.work(hello("q"), 10)
@@ -200,7 +200,7 @@ func TestResentOutcome(t *testing.T) {
 		w.until(func() bool { return len(w.acked) == 3 })
 	}
 	if got := m.get(ids[1]); got.GetRetryCount() != 1 {
-		t.Errorf("a failure that was sent twice counts %d times", got.GetRetryCount())
+		t.Errorf("a failure that was sent twice counts %d times, want 1", got.GetRetryCount())
 	}
 	for name, o := range map[string]*pb.Outcome{
 		"another token":           {TaskId: ids[0], Token: w.tasks[0].GetToken() + 100, Result: &pb.Outcome_Completed{}},
@@ -216,7 +216,7 @@ func TestResentOutcome(t *testing.T) {
 	}
 }
 
-func TestBadOutcomes(t *testing.T) {
+func TestInvalidOutcomesAreRefused(t *testing.T) {
 	m := start(t)
 	w := m.work(hello("q"), 10)
 	ids := m.enqueue(some(1, "q")...)
@@ -276,8 +276,8 @@ func TestCapacity(t *testing.T) {
 	w.until(func() bool { return len(w.tasks) == 20 })
 }
 
-// A worker that comes back goes on with its session; the lists decide what it still has.
-func TestResume(t *testing.T) {
+// A worker that reconnects resumes its session, and its list determines which leases it keeps.
+func TestResumeReconcilesLeases(t *testing.T) {
 	m := start(t)
 	w := m.work(hello("q"), 3)
 	ids := m.enqueue(some(3, "q")...)
@@ -322,16 +322,16 @@ func TestNewerStreamWins(t *testing.T) {
 	h.SessionId = w.welcome.GetSessionId()
 	newer := m.work(h, 1)
 	if s := w.end(); s.Code() != codes.Aborted {
-		t.Errorf("the older stream ended with %v", s)
+		t.Errorf("the older stream ended with %v, want Aborted", s)
 	}
 	m.enqueue(some(1, "q")...)
 	newer.until(func() bool { return len(newer.tasks) == 1 })
 }
 
-// A lease that the worker doesn't list is released after a while, without burning an attempt.
+// A lease that the worker does not list is released after UnlistedFor, without counting an attempt.
 func TestUnlistedLease(t *testing.T) {
 	now := time.Now()
-	var later atomic.Int64 // how much the clock is ahead of it
+	var later atomic.Int64 // offset of the server's clock from now
 	m := start(t, func(_ *raftfsm.Config, c *Config) {
 		c.Now = func() time.Time { return now.Add(time.Duration(later.Load())) }
 	})
@@ -349,10 +349,10 @@ func TestUnlistedLease(t *testing.T) {
 		return w.beats[n]
 	}
 	if ack := beat(1, false); !ack.GetWantList() || ack.GetSequence() != 1 {
-		t.Fatalf("the digests differ and the answer is %v", ack)
+		t.Fatalf("with different digests: got %v, want a request for the list", ack)
 	}
 	if ack := beat(2, true); ack.GetWantList() {
-		t.Fatalf("the list was sent and the answer is %v", ack)
+		t.Fatalf("after sending the list: got %v, want no request for it", ack)
 	}
 	if got := m.get(ids[1]); got.GetState() != pb.Task_running {
 		t.Fatalf("released at once: %v", got)
@@ -379,7 +379,7 @@ func TestDigestsAgree(t *testing.T) {
 	w.send(&pb.WorkRequest{Beat: &pb.Beat{Sequence: 9, Digest: digestOf(w.tasks...)}})
 	w.until(func() bool { return len(w.beats) == 1 })
 	if ack := w.beats[0]; ack.GetWantList() || ack.GetSequence() != 9 {
-		t.Errorf("answer %v", ack)
+		t.Errorf("got %v, want sequence 9 and no request for the list", ack)
 	}
 }
 
@@ -403,8 +403,8 @@ func TestRevocations(t *testing.T) {
 	w.until(func() bool { return w.refused[w.tasks[0].GetToken()] != nil })
 }
 
-// A worker that is silent beyond its TTL loses its session; only what it had started counts as a death.
-func TestExpiry(t *testing.T) {
+// A worker that is silent for longer than its TTL loses its session. Only its started tasks count a worker death.
+func TestSilentSessionExpires(t *testing.T) {
 	t.Parallel()
 	m := start(t, withTTL(8*time.Second))
 	w := m.work(hello("q"), 2)
@@ -412,7 +412,7 @@ func TestExpiry(t *testing.T) {
 	w.until(func() bool { return len(w.tasks) == 2 })
 	w.send(&pb.WorkRequest{Started: []uint64{w.tasks[0].GetToken()}})
 	if s := w.end(); s.Code() != codes.FailedPrecondition {
-		t.Errorf("the stream of an expired session ended with %v", s)
+		t.Errorf("the stream of an expired session ended with %v, want FailedPrecondition", s)
 	}
 	if got := m.get(ids[0]); got.GetWorkerDeaths() != 1 || got.GetState() != pb.Task_pending {
 		t.Errorf("the started task: %v", got)
@@ -422,7 +422,7 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-func TestBadHello(t *testing.T) {
+func TestInvalidHelloIsRejected(t *testing.T) {
 	m := start(t)
 	for name, req := range map[string]*pb.WorkRequest{
 		"no hello":  {Capacity: proto.Uint32(1)},
@@ -439,25 +439,25 @@ func TestBadHello(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want InvalidArgument", name, err)
 		}
 	}
 }
 
-// A server that stops tells its workers, and what it had not sent is given back.
-func TestStopTellsWorkers(t *testing.T) {
+// A server that stops ends its workers' streams with Unavailable.
+func TestShutdownEndsWorkStreams(t *testing.T) {
 	m := start(t)
 	w := m.work(hello("q"), 5)
 	done := make(chan *status.Status, 1)
 	go func() { done <- w.end() }()
 	m.stop()
 	if s := <-done; s.Code() != codes.Unavailable {
-		t.Errorf("the stream ended with %v", s)
+		t.Errorf("the stream ended with %v, want Unavailable", s)
 	}
 }
 
-// TestOverlapCancel: the worker of a schedule's task is asked to stop, again with each beat and on a new stream, and keeps its lease. The
-// tick that waits makes its task when the worker has stopped, and not before.
+// TestOverlapCancel checks that the worker of a schedule's task is asked to stop, again with each heartbeat and on a new stream, and keeps
+// its lease meanwhile. The queued tick creates its task only after the worker has stopped.
 func TestOverlapCancel(t *testing.T) {
 	m := start(t)
 	c := m.cancelling()
@@ -498,12 +498,12 @@ func TestOverlapCancel(t *testing.T) {
 	}
 }
 
-// TestHeartbeatTellsWhatIsToStop: workers without a stream learn of it by their heartbeat.
-func TestHeartbeatTellsWhatIsToStop(t *testing.T) {
+// TestHeartbeatCarriesStopRequests checks that a worker without a stream receives stop requests in the heartbeat response.
+func TestHeartbeatCarriesStopRequests(t *testing.T) {
 	m := start(t)
 	c := m.cancelling()
 	s := m.session("q")
-	for range 2 { // the second tick waits for the first one's task
+	for range 2 { // the second tick waits for the first tick's task
 		if _, err := c.TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: "s"}); err != nil {
 			t.Fatal(err)
 		}
@@ -526,7 +526,7 @@ func TestHeartbeatTellsWhatIsToStop(t *testing.T) {
 	}
 }
 
-// cancelling puts schedule s, whose ticks ask the tasks in queue q before them to stop.
+// cancelling creates schedule s, which enqueues to queue q with the overlap policy cancel.
 func (m *member) cancelling() pb.ScheduleServiceClient {
 	m.t.Helper()
 	c := m.schedules()

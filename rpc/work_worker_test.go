@@ -21,8 +21,7 @@ func (m *member) drainWorker(worker string) *pb.Worker {
 	return out.GetWorker()
 }
 
-// A worker on a stream that is drained is told, gets no more, finishes what it has, and the mark is there for its next
-// stream and after a restart of the server.
+// A drained worker is notified on its stream, gets no more tasks and finishes its current ones. The mark also applies to its next stream.
 func TestDrainWorker(t *testing.T) {
 	m := start(t)
 	m.enqueue(some(4, "q")...)
@@ -46,18 +45,18 @@ func TestDrainWorker(t *testing.T) {
 	}
 	_, err := m.workers.GetWorker(m.ctx(), &pb.GetWorkerRequest{Worker: "w1"})
 	if status.Code(err) != codes.NotFound {
-		t.Errorf("a worker that has left: %v", err)
+		t.Errorf("a worker that has left: %v, want NotFound", err)
 	}
 }
 
-// The unary calls of a drained session say so; a call that waits is answered at once.
+// Unary requests of a drained session report the drain, and a waiting request returns immediately.
 func TestDrainUnary(t *testing.T) {
 	m := start(t)
 	s := m.session("q")
-	answer := make(chan error, 1)
+	response := make(chan error, 1)
 	go func() {
 		_, err := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: s, WaitSeconds: 30})
-		answer <- err
+		response <- err
 	}()
 	m.until("the call waits", func() bool {
 		return m.server.workers.Stats().Takers == 1
@@ -65,7 +64,7 @@ func TestDrainUnary(t *testing.T) {
 	m.drainWorker(strconv.FormatUint(s, 10))
 	m.enqueue(some(1, "q")...)
 	_, next := m.workers.Lease(m.ctx(), &pb.LeaseRequest{SessionId: s})
-	for _, err := range []error{<-answer, next} {
+	for _, err := range []error{<-response, next} {
 		if st := status.Convert(err); st.Code() != codes.FailedPrecondition || fault.Reason(st) != "session_draining" {
 			t.Errorf("a lease of a drained session: %v", err)
 		}
@@ -76,7 +75,7 @@ func TestDrainUnary(t *testing.T) {
 	}
 }
 
-// An evicted worker's tasks are pending at once, no attempt is burnt, and its late outcomes are refused.
+// An evicted worker's tasks become pending immediately without counting an attempt, and its late outcomes are refused.
 func TestEvictWorker(t *testing.T) {
 	m := start(t)
 	ids := m.enqueue(some(1, "q")...)
@@ -84,11 +83,11 @@ func TestEvictWorker(t *testing.T) {
 	old := m.lease(&pb.LeaseRequest{SessionId: s})
 	shown, err := m.workers.GetWorker(m.ctx(), &pb.GetWorkerRequest{Worker: "w1"})
 	if err != nil || len(shown.GetTasks()) != 1 || shown.GetTasks()[0].GetId() != ids[0] || shown.GetWorker().GetRunning() != 1 {
-		t.Fatalf("%v, %v", shown, err)
+		t.Fatalf("got %v, error %v", shown, err)
 	}
 	out, err := m.workers.EvictWorker(m.ctx(), &pb.EvictWorkerRequest{Worker: strconv.FormatUint(s, 10)})
 	if err != nil || out.GetWorker().GetRunning() != 1 {
-		t.Fatalf("%v, %v", out, err)
+		t.Fatalf("got %v, error %v", out, err)
 	}
 	if got := m.get(ids[0]); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 || got.GetWorkerDeaths() != 0 {
 		t.Errorf("the task of an evicted worker: %v", got)
@@ -96,18 +95,18 @@ func TestEvictWorker(t *testing.T) {
 	moved := m.lease(&pb.LeaseRequest{SessionId: m.session("q")})
 	_, err = m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: ids[0], Token: old[0].GetToken()})
 	if status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a late outcome: %v", err)
+		t.Errorf("a late outcome: %v, want FailedPrecondition", err)
 	}
 	if _, err = m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: ids[0], Token: moved[0].GetToken()}); err != nil {
 		t.Errorf("the outcome of the next worker: %v", err)
 	}
 	_, err = m.workers.EvictWorker(m.ctx(), &pb.EvictWorkerRequest{Worker: strconv.FormatUint(s, 10)})
 	if status.Code(err) != codes.NotFound {
-		t.Errorf("a second eviction: %v", err)
+		t.Errorf("a second eviction: %v, want NotFound", err)
 	}
 }
 
-// A name that several sessions have is refused with their IDs; an ID comes before a name.
+// A worker_id that several sessions share is rejected with their IDs. A session ID takes precedence over a worker_id.
 func TestWorkerNames(t *testing.T) {
 	m := start(t)
 	one, two := m.session("q"), m.session("q")
@@ -126,12 +125,12 @@ func TestWorkerNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := m.drainWorker(info.GetWorkerId()); got.GetSessionId() != one {
-		t.Errorf("drained session %d, not %d", got.GetSessionId(), one)
+		t.Errorf("drained session %d, want %d", got.GetSessionId(), one)
 	}
 }
 
-// A worker has something to come as long as a task could be its whose parent has just completed.
-func TestBacklogOfUnblocked(t *testing.T) {
+// A worker has a backlog while a task that it could run is about to be unblocked by a completed parent.
+func TestBacklogIncludesUnblockedTasks(t *testing.T) {
 	m := start(t)
 	s := m.session("q")
 	last := m.enqueue(&pb.NewTask{Queue: "q"})[0]
@@ -143,7 +142,7 @@ func TestBacklogOfUnblocked(t *testing.T) {
 		}
 		got, err := m.workers.GetWorker(m.ctx(), &pb.GetWorkerRequest{Worker: strconv.FormatUint(s, 10)})
 		if err != nil || !got.GetHasBacklog() {
-			t.Fatalf("behind task %s: %v, %v", last, got, err)
+			t.Fatalf("after task %s: %v, %v", last, got, err)
 		}
 		last = next
 	}

@@ -35,8 +35,9 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 	}
 	cmd := &task.EnqueueGraph{Name: req.GetName(), Tasks: tasks}
 	if n := len(task.AppendCommand(nil, cmd)); n > message.MaxGraphBytes {
-		return nil, fault.Invalid("tasks takes %d bytes with its labels and dependencies, but a graph may take at most %d: "+
-			"shrink or split it", n, message.MaxGraphBytes)
+		return nil, fault.Invalid(
+			"tasks takes %d bytes with its labels and dependencies, but a graph may take at most %d: shrink or split it",
+			n, message.MaxGraphBytes)
 	}
 	res, err := s.proposeGraph(ctx, req.GetRequestId(), cmd)
 	if err != nil {
@@ -72,7 +73,8 @@ func (s *workflowService) setAddedBy(tasks []task.NewTask, in []*pb.NewTask) err
 	return nil
 }
 
-// proposeGraph proposes a graph, again with what the history says while it depends on tasks that finish meanwhile.
+// proposeGraph proposes a graph. If an outside parent is no longer live, it adds the parent's outcome from the history and proposes the
+// graph again.
 func (s *workflowService) proposeGraph(ctx context.Context, requestID string, cmd *task.EnqueueGraph) (task.Result, error) {
 	for round := 1; ; round++ {
 		results, err := node.Submit(ctx, s.node, []task.Command{node.Once(requestID, cmd)}, false)
@@ -95,7 +97,7 @@ func (s *workflowService) proposeGraph(ctx context.Context, requestID string, cm
 
 func (s *workflowService) resolve(ctx context.Context, tasks []task.NewTask) error {
 	return s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		k := newKinReader(v, maxCarried)
+		k := newParentResolver(v, maxParentResultBytes)
 		for i := range tasks {
 			refusal, err := k.resolve(&tasks[i])
 			if err != nil {
@@ -109,7 +111,7 @@ func (s *workflowService) resolve(ctx context.Context, tasks []task.NewTask) err
 	})
 }
 
-// graphRefusal says which field of which task is in the way.
+// graphRefusal returns an error that names the task and field that caused a graph's rejection.
 func graphRefusal(tasks []task.NewTask, item *task.Item) error {
 	if item.Other == 0 || item.Other > uint64(len(tasks)) {
 		return item.Code

@@ -13,7 +13,7 @@ import (
 
 func (m *member) workflows() pb.WorkflowServiceClient { return pb.NewWorkflowServiceClient(m.conn) }
 
-// step is a task of a graph; a parent is a ref, or with ! one whose failure, with ? one whose end it waits for.
+// step returns a task of a graph. Each parent is a ref. The prefix ! waits for the parent to fail, and ? for any outcome.
 func step(ref string, parents ...string) *pb.NewTask {
 	t := &pb.NewTask{Queue: "g", Ref: ref}
 	for _, p := range parents {
@@ -38,8 +38,8 @@ func (m *member) graph(tasks ...*pb.NewTask) *pb.EnqueueGraphResponse {
 	return out
 }
 
-// Whatever is wrong with one task refuses the whole graph, with its ref, the field and what it may be.
-func TestBadGraphs(t *testing.T) {
+// One invalid task rejects the whole graph. The error names its ref, the field and the allowed values.
+func TestInvalidGraphsAreRejected(t *testing.T) {
 	m := start(t)
 	if _, err := m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "drained"}); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestBadGraphs(t *testing.T) {
 		"unknown parent": {codes.NotFound, `task "b": dependencies[0].task_id: no task 0000000000ZZZ`,
 			[]*pb.NewTask{step("a"), with(step("b"), func(t *pb.NewTask) { t.Dependencies = []*pb.Dependency{{TaskId: "0000000000ZZZ"}} })}},
 		"no batch": {codes.NotFound, `task "b": batch_id: no such batch`,
-			[]*pb.NewTask{step("a"), with(step("b", "a"), func(t *pb.NewTask) { t.BatchId = nobody })}},
+			[]*pb.NewTask{step("a"), with(step("b", "a"), func(t *pb.NewTask) { t.BatchId = missingID })}},
 		"draining": {codes.FailedPrecondition, `task "b": queue: the queue is being drained`,
 			[]*pb.NewTask{step("a"), with(step("b", "a"), func(t *pb.NewTask) { t.Queue = "drained" })}},
 		"key taken": {codes.AlreadyExists, `task "b": unique_key: the unique key is taken by task ` + taken,
@@ -110,7 +110,7 @@ func TestBadGraphs(t *testing.T) {
 	} {
 		_, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: x.tasks})
 		if status.Code(err) != x.code || !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%s is refused with %v, not %v %q", name, err, x.code, x.want)
+			t.Errorf("%s is refused with %v, want %v %q", name, err, x.code, x.want)
 		}
 	}
 	if n := m.count("g"); n != 1 {
@@ -122,8 +122,8 @@ func TestBadGraphs(t *testing.T) {
 	}
 }
 
-// Outside of a graph there are no refs.
-func TestBadDependencies(t *testing.T) {
+// Refs are not allowed outside a graph, and dependencies must be valid and distinct.
+func TestInvalidDependenciesAreRejected(t *testing.T) {
 	m := start(t)
 	for want, x := range map[string]*pb.NewTask{
 		"ref is only allowed in a graph":                   step("a"),
@@ -134,12 +134,12 @@ func TestBadDependencies(t *testing.T) {
 	} {
 		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{x}})
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v is refused with %v, not %q", x, err, want)
+			t.Errorf("%v is refused with %v, want %q", x, err, want)
 		}
 	}
 }
 
-// The order of a graph's tasks stays as it is, as far as parents come first.
+// A graph's tasks keep their order, except that parents come first.
 func TestGraphOrder(t *testing.T) {
 	m := start(t)
 	out := m.graph(step("d", "b", "c"), step("x"), step("b", "a"), step("c", "a"), step("a"))
@@ -156,8 +156,8 @@ func TestGraphOrder(t *testing.T) {
 	}
 }
 
-// run leases the tasks that are ready and ends them: with their ref as result, or as failed for good. It returns what was known
-// of their parents.
+// runGraph leases the pending tasks and completes each with a result that includes its ref. The task named in fail is failed permanently
+// instead. It returns the parent outcomes that each task received.
 func (m *member) runGraph(session uint64, fail ...string) map[string][]string {
 	m.t.Helper()
 	got := map[string][]string{}
@@ -199,7 +199,7 @@ func (m *member) workflow(id string) *pb.Workflow {
 	return out.GetWorkflow()
 }
 
-// Results flow through a diamond, and compensation runs on failure and only then.
+// Results flow through a diamond, and compensation runs only on failure.
 func TestGraphRuns(t *testing.T) {
 	m := start(t)
 	s := m.session("g")
@@ -246,7 +246,7 @@ func TestGraphRuns(t *testing.T) {
 	}
 }
 
-// A blocked task says which parents it waits for; a cancelled workflow ends; a repeated call is executed once.
+// A retried request is applied once, a blocked task's explanation names its parents, and a cancelled workflow ends.
 func TestWorkflowCancel(t *testing.T) {
 	m := start(t)
 	req := &pb.EnqueueGraphRequest{RequestId: "once", Tasks: []*pb.NewTask{step("a"), step("b"), step("c", "a", "!b")}}
@@ -290,8 +290,8 @@ func TestWorkflowCancel(t *testing.T) {
 	}
 }
 
-// A task that is enqueued when its parent has ended still gets the result.
-func TestEndedParent(t *testing.T) {
+// A task that is enqueued after its parent has finished still gets the parent's result.
+func TestChildGetsResultOfFinishedParent(t *testing.T) {
 	m := start(t)
 	s := m.session("g")
 	m.graph(step("a"))
@@ -306,7 +306,7 @@ func TestEndedParent(t *testing.T) {
 	}
 }
 
-// A follower takes a graph, leases its tasks and cancels it, for the leader.
+// A follower forwards the requests that enqueue, lease and cancel a graph.
 func TestGraphAtFollower(t *testing.T) {
 	t.Parallel()
 	group := startGroup(t, 2)
