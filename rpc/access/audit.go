@@ -21,14 +21,15 @@ import (
 )
 
 const (
-	// ReasonHeader has why a caller does what it does, as it wrote it.
+	// ReasonHeader carries the caller's free-text reason for a request, for the audit log.
 	ReasonHeader = "rowlock-reason-bin"
-	// FromHeader has the address that a forwarded call came from. Like IdentityHeader it is taken from members only.
+	// FromHeader carries the client address of a forwarded request. Like IdentityHeader, it is trusted only from members.
 	FromHeader = "rowlock-from"
 )
 
-// unrecorded are methods that operate or administer and change nothing, or are called all the time by programs of the cluster itself.
-var unrecorded = map[string]bool{
+// unauditedMethods are operator and admin methods that are not audited, because they change nothing or the cluster's own programs call them
+// routinely.
+var unauditedMethods = map[string]bool{
 	pb.ArchiveService_ReadLog_FullMethodName:         true,
 	pb.ArchiveService_NoteArchived_FullMethodName:    true,
 	pb.MaintenanceService_CheckMember_FullMethodName: true,
@@ -40,34 +41,34 @@ var unrecorded = map[string]bool{
 	pb.ClusterService_JoinCluster_FullMethodName:     true,
 }
 
-// cancels are recorded where somebody makes them who may change the tasks of others: programs cancel their own all the time.
-var cancels = map[string]bool{
+// cancelMethods are audited only for operators, who can cancel the tasks of others. Producers routinely cancel their own tasks.
+var cancelMethods = map[string]bool{
 	pb.TaskService_CancelTasks_FullMethodName:        true,
 	pb.WorkflowService_CancelWorkflow_FullMethodName: true,
 }
 
-// signs are recorded although they change nothing of others.
-var signs = map[string]bool{pb.AccessService_SignIn_FullMethodName: true, pb.AccessService_SignOut_FullMethodName: true}
+// signInMethods are audited although they affect only the caller.
+var signInMethods = map[string]bool{pb.AccessService_SignIn_FullMethodName: true, pb.AccessService_SignOut_FullMethodName: true}
 
-// auditOf begins the record of a call; nil: it isn't recorded.
+// auditOf returns the audit note for a request, or nil if the request is not audited.
 func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method string, m protoreflect.Message) *node.Audit {
 	r := rules[method]
-	changes := (r.action == Operate || r.action == Administer || signs[method]) && !unrecorded[method] && !strings.Contains(method, ".PeerService/")
-	if !changes && (!cancels[method] || !g.On() || !p.Somewhere(Operate)) {
+	changes := (r.action == Operate || r.action == Administer || signInMethods[method]) && !unauditedMethods[method] && !strings.Contains(method, ".PeerService/")
+	if !changes && (!cancelMethods[method] || !g.On() || !p.Somewhere(Operate)) {
 		return nil
 	}
-	if f := m.Descriptor().Fields().ByName("dry_run"); (f != nil && m.Get(f).Bool()) || !g.marked() {
+	if f := m.Descriptor().Fields().ByName("dry_run"); (f != nil && m.Get(f).Bool()) || !g.supportsAudit() {
 		return nil
 	}
-	note := task.AuditNote{Who: p.Name, From: g.caller(ctx, port), Action: words(method[strings.LastIndexByte(method, '/')+1:])}
+	note := task.AuditNote{Who: p.Name, From: g.callerAddress(ctx, port), Action: methodWords(method[strings.LastIndexByte(method, '/')+1:])}
 	note.Target = g.target(ctx, m)
-	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // what an operation does to each task
+	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // the action of a bulk operation
 		if v := f.Enum().Values().ByNumber(m.Get(f).Enum()); v != nil {
 			note.Action += " " + string(v.Name())
 		}
 	}
 	if note.Who == "" {
-		note.Who = certified(ctx)
+		note.Who = certificateName(ctx)
 	}
 	if reason := metadata.ValueFromIncomingContext(ctx, ReasonHeader); len(reason) > 0 {
 		note.Reason = reason[0]
@@ -75,16 +76,16 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	return &node.Audit{Note: note}
 }
 
-// marked reports whether all members know what belongs to access control in headers and in the log.
-func (g *Guard) marked() bool { return g.featureLevel() >= task.LevelAudit }
+// supportsAudit reports whether all members understand the audit commands and the access control headers.
+func (g *Guard) supportsAudit() bool { return g.featureLevel() >= task.LevelAudit }
 
 func (g *Guard) featureLevel() (level uint32) {
 	g.cfg.Node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
 	return level
 }
 
-// words makes words of a method's name: purge queue.
-func words(method string) string {
+// methodWords converts a method name to lowercase words, such as "purge queue" for PurgeQueue.
+func methodWords(method string) string {
 	var b strings.Builder
 	for i, r := range method {
 		if unicode.IsUpper(r) && i > 0 {
@@ -95,18 +96,18 @@ func words(method string) string {
 	return b.String()
 }
 
-// caller is the address that a call came from.
-func (g *Guard) caller(ctx context.Context, port Port) string {
+// callerAddress returns the host that a request came from.
+func (g *Guard) callerAddress(ctx context.Context, port Port) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok || p.Addr == nil {
 		return ""
 	}
 	if port == Members && len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) > 0 {
-		if from := metadata.ValueFromIncomingContext(ctx, FromHeader); len(from) == 1 && g.marked() {
+		if from := metadata.ValueFromIncomingContext(ctx, FromHeader); len(from) == 1 && g.supportsAudit() {
 			return from[0]
 		}
 	}
-	if p.Addr.Network() == "bufconn" { // the gateway's own connection: it adds who asked
+	if p.Addr.Network() == "bufconn" { // the gateway's connection; it appends the client's address to this header
 		if by := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(by) > 0 {
 			return strings.TrimSpace(by[0][strings.LastIndexByte(by[0], ',')+1:])
 		}
@@ -118,8 +119,8 @@ func (g *Guard) caller(ctx context.Context, port Port) string {
 	return host
 }
 
-// certified is the name in the caller's certificate.
-func certified(ctx context.Context) string {
+// certificateName returns the client name in the caller's certificate.
+func certificateName(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return ""
@@ -127,10 +128,11 @@ func certified(ctx context.Context) string {
 	return cert.ShownBy(p.AuthInfo).Client
 }
 
-// recordTimeout is how long a call waits for its record, where it isn't a part of what it did.
+// recordTimeout is how long a request waits for an audit record that is proposed separately.
 const recordTimeout = 5 * time.Second
 
-// record records an action that went past the log, behind its end. Its caller has what it wanted all the same if that fails.
+// record writes the audit record of a finished request, unless the request's own commands carried it. A failure is logged and does not
+// affect the response.
 func (g *Guard) record(ctx context.Context, a *node.Audit, failure error) {
 	if a == nil || a.Recorded() {
 		return
@@ -139,14 +141,15 @@ func (g *Guard) record(ctx context.Context, a *node.Audit, failure error) {
 	if failure != nil {
 		s := fault.Status(failure)
 		if s.Code() == codes.InvalidArgument || s.Code() == codes.NotFound || s.Code() == codes.PermissionDenied {
-			return // nothing was tried
+			return // the request was rejected before it attempted anything
 		}
 		a.Note.Outcome = s.Message()
 	}
-	ctx, cancel := context.WithTimeout(node.Noted(context.WithoutCancel(ctx)), recordTimeout) // the record has no record
+	// The proposal must not get an audit record of its own.
+	ctx, cancel := context.WithTimeout(node.Noted(context.WithoutCancel(ctx)), recordTimeout)
 	defer cancel()
 	if err := g.cfg.Record(ctx, a.Note); err != nil {
-		g.cfg.Logger.Error("an action was not "+
-			"recorded in the audit log", "who", a.Note.Who, "action", a.Note.Action, "target", a.Note.Target, "error", err)
+		g.cfg.Logger.Error("an action was not recorded in the audit log",
+			"who", a.Note.Who, "action", a.Note.Action, "target", a.Note.Target, "error", err)
 	}
 }

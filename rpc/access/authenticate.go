@@ -30,7 +30,7 @@ func (g *Guard) AuthenticateHTTP(r *http.Request) error {
 	if !g.On() {
 		return nil
 	}
-	_, err := g.identifyWith(metadata.NewIncomingContext(r.Context(), shown(r)), Clients, lastKnown)
+	_, err := g.identifyWith(metadata.NewIncomingContext(r.Context(), authorizationMetadata(r)), Clients, lastKnown)
 	g.DeniedHTTP(r, err)
 	return err
 }
@@ -52,12 +52,12 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 		return nil, err
 	}
 	if token != "" {
-		return g.holder(ctx, token, need)
+		return g.authenticateToken(ctx, token, need)
 	}
 	if port == Members && g.fromMember(ctx) {
 		return g.member, nil
 	}
-	if port == Clients && ownCertificate(ctx) {
+	if port == Clients && hasMemberCertificate(ctx) {
 		return g.member, nil
 	}
 	if g.cfg.Anonymous {
@@ -69,18 +69,18 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 	return nil, errNoToken
 }
 
-// Holder finds out who calls by a token that is in the request; empty: it may be in the headers, as for others.
+// Holder authenticates a token that was passed in the request message. If token is empty, it uses the request's headers instead.
 func (g *Guard) Holder(ctx context.Context, token string) (*Principal, error) {
 	switch {
 	case !g.On():
 		return g.open, nil
 	case token != "":
-		return g.holder(ctx, token, recent)
+		return g.authenticateToken(ctx, token, recent)
 	}
 	return g.identify(ctx, Clients)
 }
 
-// bearer returns the token that a call shows; empty: none.
+// bearer returns a request's bearer token, or "" if it has none.
 func bearer(ctx context.Context) (string, error) {
 	shown := metadata.ValueFromIncomingContext(ctx, "authorization")
 	switch {
@@ -96,27 +96,27 @@ func bearer(ctx context.Context) (string, error) {
 	return token, nil
 }
 
-// IdentityHeader says on a forwarded call that the member which forwards it knows the caller as another member. It is only taken from
-// members, and only when all of them know not to pass on a caller's own.
+// IdentityHeader is set on a forwarded request whose caller presented a member certificate. A client could forge it, so it is trusted only
+// on the member port, and only at a feature level at which every member removes it from client requests.
 const IdentityHeader = "rowlock-identity"
 
 const identityMember = "member"
 
-// Forwarding completes the metadata of a call that is passed on to the leader.
+// Forwarding sets the caller's address and identity in the metadata of a request that is forwarded to the leader.
 func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
 	out.Delete(IdentityHeader)
-	out.Set(FromHeader, g.caller(ctx, Clients))
-	if token, err := bearer(ctx); token == "" && err == nil && ownCertificate(ctx) {
+	out.Set(FromHeader, g.callerAddress(ctx, Clients))
+	if token, err := bearer(ctx); token == "" && err == nil && hasMemberCertificate(ctx) {
 		out.Set(IdentityHeader, identityMember)
 	}
 }
 
-// fromMember reports whether a call at the members' port is a member's own, or passed on for one.
+// fromMember reports whether a request on the member port originates from a member, directly or by forwarding.
 func (g *Guard) fromMember(ctx context.Context) bool {
 	if len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) == 0 {
 		return true
 	}
-	return forwardedForMember(ctx) && g.marked()
+	return forwardedForMember(ctx) && g.supportsAudit()
 }
 
 func forwardedForMember(ctx context.Context) bool {
@@ -124,8 +124,8 @@ func forwardedForMember(ctx context.Context) bool {
 	return len(identity) == 1 && identity[0] == identityMember
 }
 
-// ownCertificate reports whether the caller showed a member's certificate.
-func ownCertificate(ctx context.Context) bool {
+// hasMemberCertificate reports whether the caller presented a member certificate.
+func hasMemberCertificate(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && cert.ShownBy(p.AuthInfo).Member
 }

@@ -17,7 +17,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Unary wraps the handler of a method: it stands where the call is answered, not where it came in.
+// Unary wraps a handler with authentication, authorization and auditing. It runs on the member that handles the request, after any
+// forwarding.
 func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		p, err := g.admit(ctx, port, method)
@@ -33,7 +34,7 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 		if audit != nil {
 			ctx = node.BeginAudit(ctx, audit)
 		}
-		if err := p.pace(method); err != nil {
+		if err := p.checkRate(method); err != nil {
 			return nil, err
 		}
 		granted := g.permit(p, method)
@@ -49,7 +50,7 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 	}
 }
 
-// Stream wraps the handler of a stream. The stream ends when its caller's rights change.
+// Stream is like Unary for a stream handler. The stream ends when the caller's rights change.
 func (g *Guard) Stream(port Port, method string, handler grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, in grpc.ServerStream) error {
 		ctx := in.Context()
@@ -61,7 +62,7 @@ func (g *Guard) Stream(port Port, method string, handler grpc.StreamHandler) grp
 		defer end(nil)
 		defer g.streams.add(p, end)()
 		granted := g.permit(p, method)
-		stream := &guarded{ServerStream: in, ctx: confine(ctx, granted), permit: granted, guard: g, principal: p, method: method, port: port}
+		stream := &guardedStream{ServerStream: in, ctx: confine(ctx, granted), permit: granted, guard: g, principal: p, method: method, port: port}
 		err = handler(srv, stream)
 		g.record(ctx, stream.audit, err)
 		if cause, ok := errors.AsType[*fault.Error](context.Cause(ctx)); ok {
@@ -71,42 +72,42 @@ func (g *Guard) Stream(port Port, method string, handler grpc.StreamHandler) grp
 	}
 }
 
-// guarded is a stream whose responses pass its permit.
-type guarded struct {
+// guardedStream checks each response against the stream's permit.
+type guardedStream struct {
 	grpc.ServerStream
-	ctx       context.Context // the stream's own
+	ctx       context.Context // the stream's context, with its principal and permit
 	guard     *Guard
 	principal *Principal
 	permit    *permit.Permit
 	method    string
 	port      Port
-	audit     *node.Audit // of its first message; nil: it isn't recorded
-	begun     bool
+	audit     *node.Audit // built from the first message; nil if the stream is not audited
+	received  bool
 }
 
-func (s *guarded) Context() context.Context { return s.ctx }
+func (s *guardedStream) Context() context.Context { return s.ctx }
 
-func (s *guarded) SendMsg(m any) error {
+func (s *guardedStream) SendMsg(m any) error {
 	if err := s.permit.Release(m); err != nil {
 		return err
 	}
 	return s.ServerStream.SendMsg(m)
 }
 
-func (s *guarded) RecvMsg(m any) error {
-	if err := s.ServerStream.RecvMsg(m); err != nil || s.begun {
+func (s *guardedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil || s.received {
 		return err
 	}
 	message, ok := m.(proto.Message)
 	if !ok {
 		return denied("%s has a message of an unknown kind", s.method)
 	}
-	s.begun = true
+	s.received = true
 	s.audit = s.guard.auditOf(s.ctx, s.port, s.principal, s.method, message.ProtoReflect())
 	return nil
 }
 
-// admit finds out who calls, and whether the method is for it at all.
+// admit identifies the caller, and checks that it has a role that allows the method.
 func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal, error) {
 	if !g.On() {
 		return g.open, nil
@@ -116,14 +117,14 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 		return g.anonymous, nil
 	}
 	if r.scope == refused {
-		return nil, denied("nobody may call %s", method)
+		return nil, denied("%s has no access rule and cannot be called", method)
 	}
 	p, err := g.identify(ctx, port)
 	if err != nil {
 		return nil, err
 	}
-	if p == g.anonymous && method != pb.AccessService_WhoAmI_FullMethodName { // who asks that wants to know whether it needs one
-		g.unnamed.Add(1)
+	if p == g.anonymous && method != pb.AccessService_WhoAmI_FullMethodName { // clients call WhoAmI to find out whether they need a token
+		g.anonymousRequests.Add(1)
 	}
 	switch r.scope {
 	case everywhere:
@@ -142,8 +143,9 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 	return p, nil
 }
 
-// pace refuses a call that comes sooner than its caller's rate allows. What workers owe the cluster always has room.
-func (p *Principal) pace(method string) error {
+// checkRate rejects a request that exceeds the caller's rate limit. Worker methods are exempt, so that heartbeats and outcomes are never
+// delayed.
+func (p *Principal) checkRate(method string) error {
 	if p.rate == nil || rules[method].action == Work {
 		return nil
 	}
@@ -158,10 +160,10 @@ func (p *Principal) pace(method string) error {
 	return nil
 }
 
-// Forbidden is the refusal of an action on a queue.
+// Forbidden returns the error that denies an action on a queue.
 func (p *Principal) Forbidden(a Action, queue string) error { return forbidden(p, a, queue) }
 
-// forbidden says what a caller may not do, and what it may.
+// forbidden returns a denial that also lists the queues on which the caller has the action.
 func forbidden(p *Principal, a Action, queues string) error {
 	if !p.Somewhere(a) {
 		return denied("%s may not %s: its token has no role for that", p.Name, a.On(queues))
@@ -169,7 +171,7 @@ func forbidden(p *Principal, a Action, queues string) error {
 	return denied("%s may not %s: it may %s", p.Name, a.On(queues), a.On(strings.Join(p.allowed[a], ", ")))
 }
 
-// permit returns the permit that confines an admitted request, or nil if nothing that the method can reach is out of the caller's bounds.
+// permit returns the permit that confines an admitted request, or nil if the caller may access everything that the method can reach.
 func (g *Guard) permit(p *Principal, method string) *permit.Permit {
 	r := rules[method]
 	if r.scope != named && r.scope != listed && r.scope != served || p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read)) {

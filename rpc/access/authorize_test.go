@@ -42,7 +42,7 @@ func (n *countingNode) Read(ctx context.Context, stale bool, fn func(*raftfsm.Vi
 	return n.Node.Read(ctx, stale, fn)
 }
 
-// guard returns a guard for handlers of the test's own, and the context of a request by an operator of billing.*.
+// guard returns a guard for the test's own handlers, and the context of a request by an operator of billing.*.
 func (c *cluster) guard(n node.Node) (*access.Guard, context.Context) {
 	g := access.New(access.Config{
 		Node: n, Bootstrap: access.Bootstrap{Hashes: []access.Hash{access.HashOf(c.root)}}, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
@@ -155,7 +155,7 @@ func TestUnresolvableReferences(t *testing.T) {
 	}
 }
 
-// TestDeniedRequestChangesNothing uses a method that proposes a command for each item.
+// TestDeniedRequestChangesNothing uses a method that proposes a separate command for each item.
 func TestDeniedRequestChangesNothing(t *testing.T) {
 	c := start(t)
 	billing := c.grant("billing", "operator:billing.*")

@@ -53,7 +53,7 @@ func (g *Guard) Denials() prometheus.Collector { return g.denials.total }
 
 // Denied counts and logs the error of a request if it is a denial by this member. The leader records those of forwarded requests.
 func (g *Guard) Denied(ctx context.Context, port Port, method string, err error) {
-	g.recordDenial(method, err, func() string { return g.caller(ctx, port) })
+	g.recordDenial(method, err, func() string { return g.callerAddress(ctx, port) })
 }
 
 // DeniedHTTP is Denied for an HTTP request that does not reach the gRPC server.

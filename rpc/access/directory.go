@@ -30,26 +30,26 @@ type holderKey struct {
 // holder is one way to obtain the grants of a record: a token, a session, or an OIDC subject or group.
 type holder struct {
 	*Principal
-	record    string
-	oidc      oidcBinding
-	user      string // see Secret.User
-	parts     int    // see Secret.Parts
-	perSecond float64
-	ends      time.Time    // zero: never
-	used      atomic.Int64 // Unix time of the last use, to the minute
-	noted     int64        // Unix time of the last use that the record has
+	record      string
+	oidc        oidcBinding
+	user        string // see Secret.User
+	parts       int    // see Secret.Parts
+	perSecond   float64
+	expiresAt   time.Time    // zero means never
+	used        atomic.Int64 // Unix time of the last use, to the minute
+	recordedUse int64        // Unix time of the last use that is stored in the record
 }
 
 // oidcBinding is the OIDC subject or group of a record.
 type oidcBinding struct{ subject, group string }
 
-func (h *holder) valid(now time.Time) bool { return h.ends.IsZero() || now.Before(h.ends) }
+func (h *holder) valid(now time.Time) bool { return h.expiresAt.IsZero() || now.Before(h.expiresAt) }
 
 // bootstrap is the principal of the tokens in the server's own file.
-var bootstrap = whole("bootstrap")
+var bootstrap = adminPrincipal("bootstrap")
 
-// holder authenticates a token.
-func (g *Guard) holder(ctx context.Context, token string, need freshness) (*Principal, error) {
+// authenticateToken authenticates a token.
+func (g *Guard) authenticateToken(ctx context.Context, token string, need freshness) (*Principal, error) {
 	hash := HashOf(token)
 	if slices.Contains(g.cfg.Bootstrap.Hashes, hash) {
 		return bootstrap, nil
@@ -59,8 +59,8 @@ func (g *Guard) holder(ctx context.Context, token string, need freshness) (*Prin
 			return nil, err
 		}
 	}
-	if len(g.cfg.Issuers) > 0 && looksIssued(token) {
-		return g.issued(ctx, token)
+	if len(g.cfg.Issuers) > 0 && isJWT(token) {
+		return g.authenticateOIDC(ctx, token)
 	}
 	found, err := g.find(ctx, func(d *directory) []*holder { return d.token(hash) })
 	if err != nil {
@@ -72,7 +72,7 @@ func (g *Guard) holder(ctx context.Context, token string, need freshness) (*Prin
 	now := g.cfg.Now()
 	for _, h := range found {
 		if !h.valid(now) {
-			return nil, unauthenticated("token %s of %s expired at %s", h.TokenID, h.Name, h.ends.UTC().Format(time.RFC3339))
+			return nil, unauthenticated("token %s of %s expired at %s", h.TokenID, h.Name, h.expiresAt.UTC().Format(time.RFC3339))
 		}
 		if minute := now.Unix() / 60 * 60; h.used.Load() != minute {
 			h.used.Store(minute)
@@ -94,15 +94,15 @@ func (d *directory) token(hash Hash) []*holder {
 }
 
 // find looks up holders. After a miss, a follower catches up and tries again, because the record may have just been created.
-func (g *Guard) find(ctx context.Context, look func(*directory) []*holder) ([]*holder, error) {
-	found := look(g.current())
+func (g *Guard) find(ctx context.Context, lookup func(*directory) []*holder) ([]*holder, error) {
+	found := lookup(g.current())
 	if len(found) > 0 || g.cfg.Node.Serving() {
 		return found, nil
 	}
 	if err := g.synchronize(ctx); err != nil {
 		return nil, err
 	}
-	return look(g.current()), nil
+	return lookup(g.current()), nil
 }
 
 // maxRecords exceeds the number of documents that the state can hold.
@@ -112,7 +112,7 @@ const maxRecords = 1 << 20
 func (g *Guard) current() *directory {
 	revision := uint64(0)
 	g.cfg.Node.Machine(func(m *task.Machine) { revision = m.DocumentsRevision(task.SpaceToken) })
-	if known := g.known.Load(); known != nil && known.revision == revision {
+	if known := g.cached.Load(); known != nil && known.revision == revision {
 		return known
 	}
 	return g.rebuild()
@@ -121,7 +121,7 @@ func (g *Guard) current() *directory {
 func (g *Guard) rebuild() *directory {
 	g.rebuilding.Lock()
 	defer g.rebuilding.Unlock()
-	known := g.known.Load()
+	known := g.cached.Load()
 	next := &directory{
 		holders: map[holderKey]*holder{}, tokens: map[Hash][]*holder{}, subjects: map[string]*holder{}, groups: map[string][]*holder{},
 	}
@@ -140,7 +140,7 @@ func (g *Guard) rebuild() *directory {
 		}
 		next.add(&r, cmp.Or(known, next))
 	}
-	g.known.Store(next)
+	g.cached.Store(next)
 	return next
 }
 
@@ -174,7 +174,7 @@ func newHolder(r *Record, s Secret) *holder {
 	h := &holder{
 		Principal: newPrincipal(r.Name, s.ID, r.Grants), record: r.Name, oidc: oidcBinding{r.Subject, r.Group},
 		user: s.User, parts: s.Parts,
-		perSecond: r.Rate, ends: earlier(s.ExpiresAt, r.ExpiresAt), noted: s.LastUsedAt.Unix(),
+		perSecond: r.Rate, expiresAt: earlier(s.ExpiresAt, r.ExpiresAt), recordedUse: s.LastUsedAt.Unix(),
 	}
 	if r.Rate > 0 {
 		h.rate = rate.NewLimiter(rate.Limit(r.Rate), max(1, int(r.Rate)))
@@ -186,7 +186,7 @@ func newHolder(r *Record, s Secret) *holder {
 func combine(name string, holders []*holder) *Principal {
 	if len(holders) == 1 {
 		p := *holders[0].Principal
-		p.Name, p.of = name, holders
+		p.Name, p.holders = name, holders
 		return &p
 	}
 	var grants []Grant
@@ -198,9 +198,9 @@ func combine(name string, holders []*holder) *Principal {
 		}
 	}
 	p := newPrincipal(name, holders[0].TokenID, grants)
-	p.of, p.rate = holders, limiter
+	p.holders, p.rate = holders, limiter
 	return p
 }
 
-// errEnded closes the stream of a caller whose credentials have changed. The client reconnects and is authenticated again.
-var errEnded = unauthenticated("the token was revoked, has expired, or its grants have changed")
+// errCredentialsChanged closes the stream of a caller whose credentials have changed. The client reconnects and is authenticated again.
+var errCredentialsChanged = unauthenticated("the token was revoked, has expired, or its grants have changed")

@@ -1,12 +1,12 @@
 package access
 
-// MethodRule is a rule, for tests from outside.
+// MethodRule exposes a rule to external tests.
 type MethodRule struct {
 	Action Action
 	Scope  string
 }
 
-// Rules has all rules.
+// Rules returns the rule of every method.
 func Rules() map[string]MethodRule {
 	out := map[string]MethodRule{}
 	for name, r := range rules {

@@ -65,7 +65,7 @@ func kindOf(f protoreflect.FieldDescriptor) string {
 	return ""
 }
 
-// required are the fields that valid requests have, by name or by message and name. A value is the field's usual one.
+// required lists the fields that valid requests need, by field name or by message and field name, with a typical value for each.
 var required = map[string]string{
 	"queue": "", "queues": "", "id": "", "ids": "", "task_id": "", "session_id": "", "token": "", "name": "", "worker": "", "hello": "",
 	"tasks": "", "task": "", "spec": "", "selection": "", "corrections": "", "chunks": "", "from": "",

@@ -20,56 +20,57 @@ type Member interface {
 	node.Locator
 }
 
-// Config is what a Guard needs to know.
+// Config configures a Guard.
 type Config struct {
 	Node Member
-	// Bootstrap are the server's own tokens. Without any there is no access control: everybody may do everything.
+	// Bootstrap holds the server's bootstrap tokens. If there are none, access control is disabled and every request is allowed.
 	Bootstrap Bootstrap
-	// Anonymous lets callers without a token do everything, while a cluster that runs turns tokens on. A token that is shown counts.
+	// Anonymous gives full access to callers without a token, so that a running cluster can enable tokens gradually. A caller who presents
+	// a token is still limited to its grants.
 	Anonymous bool
-	// Issuers issue tokens of their own, for subjects that the state knows.
+	// Issuers are the OIDC issuers whose tokens are accepted, for subjects and groups that have a grant.
 	Issuers Issuers
-	// CatchUp returns when this member, which doesn't lead, has all that the leader had when it was called.
+	// CatchUp waits until this follower has applied all writes that were acknowledged before the call.
 	CatchUp func(ctx context.Context) error
-	// Record has the leader put a note into the audit.
+	// Record asks the leader to add a note to the audit log.
 	Record func(ctx context.Context, note task.AuditNote) error
 	Now    func() time.Time
 	Logger *slog.Logger
 }
 
-// Guard lets callers do what they may.
+// Guard authenticates and authorizes requests.
 type Guard struct {
 	cfg          Config
-	known        atomic.Pointer[directory]
-	rebuilding   sync.Mutex                // held while known is rebuilt
-	synchronized atomic.Pointer[time.Time] // when this member last had everything that the leader had
+	cached       atomic.Pointer[directory]
+	rebuilding   sync.Mutex                // held while cached is rebuilt
+	synchronized atomic.Pointer[time.Time] // when this member was last known to be up to date with the leader
 	streams      streams
 	denials      denials
-	// open is who everybody is where there is no access control, anonymous who shows no token; member is another member.
+	// open is the principal of all callers when access control is disabled. anonymous is a caller without a token, and member is another
+	// member.
 	open, anonymous, member *Principal
-	unnamed                 atomic.Uint64 // calls without a token
+	anonymousRequests       atomic.Uint64 // requests admitted without a token
 }
 
-// New makes a guard. Run must be called.
+// New returns a Guard. The caller must call Run.
 func New(cfg Config) *Guard {
-	return &Guard{cfg: cfg, denials: newDenials(), open: whole(""), anonymous: whole("anonymous"), member: whole("member")}
+	return &Guard{cfg: cfg, denials: newDenials(), open: adminPrincipal(""), anonymous: adminPrincipal("anonymous"), member: adminPrincipal("member")}
 }
 
-// On reports whether callers need a token, or will.
+// On reports whether access control is enabled. It is also true while Config.Anonymous still admits callers without a token.
 func (g *Guard) On() bool { return len(g.cfg.Bootstrap.Hashes) > 0 }
 
-// Unnamed is how many calls came without a token and were let in.
-func (g *Guard) Unnamed() uint64 { return g.unnamed.Load() }
+// Unnamed returns the number of requests that were admitted without a token.
+func (g *Guard) Unnamed() uint64 { return g.anonymousRequests.Load() }
 
 type principalKey struct{}
 
-// From returns who makes a call.
+// From returns the caller of a request.
 func From(ctx context.Context) *Principal {
 	p, _ := ctx.Value(principalKey{}).(*Principal)
 	return p
 }
 
-// errors that name their remedy.
 func unauthenticated(format string, args ...any) error {
 	return fault.New(codes.Unauthenticated, "unauthenticated", format, args...)
 }
@@ -78,11 +79,11 @@ func denied(format string, args ...any) error {
 	return fault.New(codes.PermissionDenied, "denied", format, args...)
 }
 
-// Port is where a call came in.
+// Port identifies the port on which a request arrived.
 type Port uint8
 
 // The ports.
 const (
 	Clients Port = iota // the API port, and the gateway of the HTTP port
-	Members             // the Raft port, which only members reach where there is TLS
+	Members             // the Raft port, which only members can connect to if TLS is enabled
 )

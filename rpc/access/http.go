@@ -8,12 +8,13 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Pass is the context of a call that is made for a request over HTTP: with its caller's token, and no other's.
+// Pass returns the context for a gRPC request on behalf of an HTTP request. Its only outgoing metadata is the HTTP caller's token.
 func Pass(r *http.Request) context.Context {
-	return metadata.NewOutgoingContext(r.Context(), shown(r))
+	return metadata.NewOutgoingContext(r.Context(), authorizationMetadata(r))
 }
 
-// Request refuses a request for a page of which the caller may not see all.
+// Request authorizes an HTTP request that is not limited to particular queues, such as one for metrics. The caller needs the action on all
+// queues.
 func (g *Guard) Request(r *http.Request, a Action) error {
 	if !g.On() {
 		return nil
@@ -22,9 +23,9 @@ func (g *Guard) Request(r *http.Request, a Action) error {
 	if r.URL.Path == "/metrics" { // the alerts for a missing leader depend on it
 		need = lastKnown
 	}
-	p, err := g.identifyWith(metadata.NewIncomingContext(r.Context(), shown(r)), Clients, need)
+	p, err := g.identifyWith(metadata.NewIncomingContext(r.Context(), authorizationMetadata(r)), Clients, need)
 	if p == g.anonymous {
-		g.unnamed.Add(1)
+		g.anonymousRequests.Add(1)
 	}
 	if err == nil && !p.Everywhere(a) {
 		err = forbidden(p, a, "all queues")
@@ -33,19 +34,19 @@ func (g *Guard) Request(r *http.Request, a Action) error {
 	return err
 }
 
-// Visit is a request that stays open. Its context ends when its caller may no longer have what it may now.
+// Visit is a long-lived HTTP request. Its context is cancelled when the caller's rights change.
 type Visit struct {
 	caller *Principal
-	ctx    context.Context // the request's
+	ctx    context.Context // derived from the request's context
 	close  func()
 }
 
-// Visit finds out who makes a request that stays open. Close must be called.
+// Visit authenticates a long-lived HTTP request. The caller must call Close on the result.
 func (g *Guard) Visit(r *http.Request) (*Visit, error) {
 	p := g.open
 	if g.On() {
 		var err error
-		if p, err = g.identify(metadata.NewIncomingContext(r.Context(), shown(r)), Clients); err != nil {
+		if p, err = g.identify(metadata.NewIncomingContext(r.Context(), authorizationMetadata(r)), Clients); err != nil {
 			g.DeniedHTTP(r, err)
 			return nil, err
 		}
@@ -55,13 +56,14 @@ func (g *Guard) Visit(r *http.Request) (*Visit, error) {
 	return &Visit{p, ctx, func() { done(); end(nil) }}, nil
 }
 
-// Context ends with the request, or with its caller's rights.
+// Context returns a context that is cancelled when the request ends or the caller's rights change.
 func (v *Visit) Context() context.Context { return v.ctx }
 
 // Close ends the visit.
 func (v *Visit) Close() { v.close() }
 
-// Sight is the same for callers whose calls get the same answers. Who is asked for itself, or may make only so many calls, has its own.
+// Sight returns a key that is equal for callers who get the same responses, so that they can share them. The key is specific to the caller
+// if own is set, or if the caller has a rate limit or can see only some queues.
 func (v *Visit) Sight(own bool) string {
 	sight := fmt.Sprintf("%q", v.caller.allowed)
 	if own || v.caller.rate != nil || v.caller.Somewhere(Observe) && !v.caller.Everywhere(Observe) { // batches are listed by their owner's name
@@ -70,6 +72,6 @@ func (v *Visit) Sight(own bool) string {
 	return sight
 }
 
-func shown(r *http.Request) metadata.MD {
+func authorizationMetadata(r *http.Request) metadata.MD {
 	return metadata.MD{"authorization": r.Header.Values("Authorization")}
 }

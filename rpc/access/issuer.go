@@ -27,18 +27,18 @@ import (
 type IssuerConfig struct {
 	URL      string // the iss claim of its tokens
 	Audience string // the required aud claim; ClientID is accepted too
-	CA       string // PEM file with the CA of the issuer's TLS certificate; empty: the system's CAs
+	CA       string // PEM file with the CA of the issuer's TLS certificate; empty for the system's CAs
 	// TokenFile contains a bearer token for reading the discovery document and keys, as Kubernetes requires. It is optional.
 	TokenFile string
 	// ClientID enables dashboard sign-in. ClientSecretFile is empty for a public client.
 	ClientID, ClientSecretFile string
 	// Scopes are requested at sign-in in addition to openid. They are separated by spaces.
 	Scopes string
-	// GroupsClaim is the claim that lists a user's groups. Default "groups".
+	// GroupsClaim is the claim that lists a user's groups. The default is "groups".
 	GroupsClaim string
-	// SessionLife is the lifetime of a sign-in session. Default 12 h.
+	// SessionLife is the lifetime of a sign-in session. The default is 12 h.
 	SessionLife time.Duration
-	// Patience is the timeout of a request to the issuer. Default 5 s.
+	// Patience is the timeout of a request to the issuer. The default is 5 s.
 	Patience time.Duration
 }
 
@@ -65,7 +65,7 @@ func (i *IssuerConfig) Check() error {
 type Issuer struct {
 	IssuerConfig
 
-	outage *outbound.Outage // nil: failures are not logged
+	outage *outbound.Outage // if nil, failures are not logged
 
 	known atomic.Pointer[discovery]
 
@@ -98,13 +98,13 @@ type identity struct {
 	groups        []string
 	hasGroups     bool // the groups are known, even if there are none
 	groupsOmitted bool // the token refers to another source for them (OpenID Connect Core, 5.6.2)
-	ends          time.Time
+	expiresAt     time.Time
 }
 
 const (
 	issuerTimeout = 5 * time.Second
-	// issuerPause is the delay before a failed discovery is retried.
-	issuerPause = 5 * time.Second
+	// discoveryRetryDelay is the delay before a failed discovery is retried.
+	discoveryRetryDelay = 5 * time.Second
 	// maxSeen bounds the cache of verified tokens.
 	maxSeen = 10_000
 	// issuerSkew is how far the issuer's clock may be behind.
@@ -113,8 +113,8 @@ const (
 	googleIssuer = "https://accounts.google.com"
 )
 
-// looksIssued reports whether a token has the three parts of a JWT.
-func looksIssued(token string) bool { return strings.Count(token, ".") == 2 }
+// isJWT reports whether a token has the three parts of a JWT.
+func isJWT(token string) bool { return strings.Count(token, ".") == 2 }
 
 // verify returns the identity in a token.
 func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (identity, error) {
@@ -122,7 +122,7 @@ func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (ident
 	i.mu.Lock()
 	who, ok := i.seen[hash]
 	i.mu.Unlock()
-	if ok && now.Before(who.ends) {
+	if ok && now.Before(who.expiresAt) {
 		return who, nil
 	}
 	checked, err := i.check(ctx, token)
@@ -133,7 +133,7 @@ func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (ident
 	if checked.Claims(&claims) != nil || checked.Subject == "" {
 		return identity{}, unauthenticated("invalid token from %s: it has no subject", i.URL)
 	}
-	who = identity{subject: checked.Subject, ends: checked.Expiry.Add(issuerSkew)}
+	who = identity{subject: checked.Subject, expiresAt: checked.Expiry.Add(issuerSkew)}
 	who.groups, who.hasGroups = groupsIn(claims, i.groupsClaim())
 	_, who.groupsOmitted = groupsIn(claims, "_claim_names."+i.groupsClaim())
 	i.remember(hash, who)
@@ -210,7 +210,7 @@ func (k *observedKeys) VerifySignature(ctx context.Context, token string) ([]byt
 	return payload, err
 }
 
-// unavailable tells a client to retry: its token may well be valid.
+// unavailable records an outage of the issuer, and returns a retryable error, because the client's token may be valid.
 func (i *Issuer) unavailable(err error) error {
 	if !errors.Is(err, context.Canceled) {
 		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err.Error()))
@@ -225,7 +225,7 @@ func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 	if known := i.known.Load(); known != nil {
 		return known, nil
 	}
-	if time.Since(i.failedAt) < issuerPause {
+	if time.Since(i.failedAt) < discoveryRetryDelay {
 		return nil, i.failure
 	}
 	ctx = i.client(context.WithoutCancel(ctx)) // other requests share the result

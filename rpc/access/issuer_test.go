@@ -24,8 +24,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestIssuer lets the holder of somebody else's token in, as Kubernetes issues them, and nobody who isn't meant.
-func TestIssuer(t *testing.T) {
+// TestIssuerTokensAreVerified checks that a valid token from an external issuer, such as Kubernetes, is accepted, and that tokens with the
+// wrong subject, audience, expiry or signature are rejected.
+func TestIssuerTokensAreVerified(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -36,14 +37,14 @@ func TestIssuer(t *testing.T) {
 			http.Error(w, "who are you?", http.StatusUnauthorized)
 			return
 		}
-		answer := any(map[string]any{
+		response := any(map[string]any{
 			"issuer": issuer.URL, "jwks_uri": issuer.URL + "/keys", "id_token_signing_alg_values_supported": []string{"ES256"},
 		})
 		if r.URL.Path == "/keys" {
-			answer = jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "1", Algorithm: "ES256", Use: "sig"}}}
+			response = jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "1", Algorithm: "ES256", Use: "sig"}}}
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(answer)
+		_ = json.NewEncoder(w).Encode(response)
 	}))
 	defer issuer.Close()
 	dir := t.TempDir()
@@ -100,9 +101,9 @@ func TestIssuer(t *testing.T) {
 			}
 		}
 	}
-	// Its rights are those of the name, and go with it.
+	// The token has the grants of its record, and loses them when the record is revoked.
 	if _, err := pb.NewQueueServiceClient(c.conn).GetQueue(c.as(good), &pb.GetQueueRequest{Name: "billing"}); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a foreign queue: %v", err)
+		t.Errorf("a foreign queue: %v, want PermissionDenied", err)
 	}
 	watch, err := pb.NewWatchServiceClient(c.conn).Watch(c.as(good), &pb.WatchRequest{Queue: "shop.a"})
 	if err != nil {
@@ -115,9 +116,9 @@ func TestIssuer(t *testing.T) {
 		_, err = watch.Recv()
 	}
 	if status.Code(err) != codes.Unauthenticated {
-		t.Errorf("its stream ended with %v", err)
+		t.Errorf("its stream ended with %v, want Unauthenticated", err)
 	}
 	if _, err := tokens.WhoAmI(c.as(good), &pb.WhoAmIRequest{}); status.Code(err) != codes.Unauthenticated {
-		t.Errorf("after that: %v", err)
+		t.Errorf("after that: %v, want Unauthenticated", err)
 	}
 }

@@ -11,22 +11,24 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// Issuers are all whose tokens are good here. A subject is one of the first, unless its record names the issuer: "ISSUER#SUBJECT".
+// Issuers are the OIDC issuers whose tokens are accepted. A record's subject belongs to the first issuer, unless it has the form
+// "ISSUER#SUBJECT".
 type Issuers []*Issuer
 
-// of returns who says that it has issued a token; nil: nobody who may.
-func (all Issuers) of(token string) (*Issuer, string) {
-	var says struct {
+// issuerOf returns the issuer that a JWT claims to be from, and its URL, without verifying the token. The issuer is nil if it is not
+// configured.
+func (all Issuers) issuerOf(token string) (*Issuer, string) {
+	var claims struct {
 		Issuer string `json:"iss"`
 	}
 	body, err := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
-	if err != nil || json.Unmarshal(body, &says) != nil {
+	if err != nil || json.Unmarshal(body, &claims) != nil {
 		return nil, ""
 	}
-	if says.Issuer == "accounts.google.com" { // Google documents both spellings
-		says.Issuer = googleIssuer
+	if claims.Issuer == "accounts.google.com" { // Google documents both spellings
+		claims.Issuer = googleIssuer
 	}
-	return all.named(says.Issuer), says.Issuer
+	return all.named(claims.Issuer), claims.Issuer
 }
 
 func (all Issuers) named(url string) *Issuer {
@@ -38,8 +40,8 @@ func (all Issuers) named(url string) *Issuer {
 	return nil
 }
 
-// subjects are the names under which a record may have an issuer's subject, as people write it first. A subject of the first one that looks
-// like another's has no short name.
+// subjects returns the names by which a record can refer to an issuer's subject, shortest first. Only subjects of the first issuer have a
+// short name, and not if it could be mistaken for the long name of another issuer's subject.
 func (all Issuers) subjects(i *Issuer, subject string) []string {
 	long := i.URL + "#" + subject
 	if i != all[0] || strings.HasPrefix(subject, "https://") {
@@ -48,7 +50,7 @@ func (all Issuers) subjects(i *Issuer, subject string) []string {
 	return []string{subject, long}
 }
 
-// SigningIn are the addresses of those by whom people can sign in to the dashboard.
+// SigningIn returns the URLs of the issuers that are configured for dashboard sign-in.
 func (all Issuers) SigningIn() []string {
 	urls := []string{}
 	for _, i := range all {
@@ -59,8 +61,8 @@ func (all Issuers) SigningIn() []string {
 	return urls
 }
 
-// Begin returns the address of an issuer for an attempt; url "": the first by whom people sign in. A silent one shows people nothing: it
-// succeeds if they are signed in there.
+// Begin returns the authorization URL for a sign-in attempt with the issuer at url, or with the first sign-in issuer if url is empty. A
+// silent attempt shows no prompt, and succeeds only if the user is already signed in at the issuer.
 func (all Issuers) Begin(ctx context.Context, url string, a Attempt, silent bool) (string, error) {
 	open := all.SigningIn()
 	if len(open) == 0 {
@@ -94,7 +96,7 @@ func (all Issuers) Exchange(ctx context.Context, a Attempt, code, state string) 
 	return Tokens{}, unauthenticated("this sign-in has expired or was not started in this browser: sign in again")
 }
 
-// Life is how long people who sign in stay signed in.
+// Life returns the lifetime of a sign-in session.
 func (all Issuers) Life() time.Duration {
 	if len(all) == 0 || all[0].SessionLife <= 0 {
 		return 12 * time.Hour

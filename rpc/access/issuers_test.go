@@ -10,7 +10,7 @@ import (
 func TestGoogleConventions(t *testing.T) {
 	google := &Issuer{IssuerConfig: IssuerConfig{URL: googleIssuer}}
 	token := "." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss": "accounts.google.com"}`)) + "."
-	if got, _ := (Issuers{google}).of(token); got != google {
+	if got, _ := (Issuers{google}).issuerOf(token); got != google {
 		t.Error("an iss claim without the scheme is not recognized")
 	}
 	for configured, want := range map[string]string{"": "openid email", "profile openid": "openid profile"} {

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// watchEvery is how soon the streams of a revoked token end.
-	watchEvery = 200 * time.Millisecond
-	// noteEvery is how often the state learns which tokens are in use, and noteAfter how old what it knows must be.
-	noteEvery = time.Minute
-	noteAfter = time.Hour
+	// revocationCheckInterval is how often the credentials of open streams are checked.
+	revocationCheckInterval = 200 * time.Millisecond
+	// lastUseInterval is how often the leader stores the times at which tokens were last used. A stored time is updated only if it is at
+	// least lastUseResolution older than the latest use.
+	lastUseInterval   = time.Minute
+	lastUseResolution = time.Hour
 )
 
-// streams are those that are open, with their callers.
+// streams tracks the open streams and their callers.
 type streams struct {
 	mu   sync.Mutex // guards open
 	next uint64
@@ -28,7 +29,7 @@ type stream struct {
 	end    context.CancelCauseFunc
 }
 
-// add notes a stream until the function that it returns is called.
+// add registers a stream until the returned function is called.
 func (s *streams) add(p *Principal, end context.CancelCauseFunc) (done func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +57,7 @@ func (s *streams) endAll(check func(*Principal) error) {
 	}
 }
 
-// Run ends the streams of tokens that are revoked or have ended, and has the state note which tokens are in use, until ctx ends.
+// Run ends the streams of revoked and expired tokens, and periodically stores when tokens were last used, until ctx is done.
 func (g *Guard) Run(ctx context.Context) {
 	if !g.On() {
 		return
@@ -64,7 +65,7 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.keepSynchronized(ctx) })
-	watch, note := time.NewTicker(watchEvery), time.NewTicker(noteEvery)
+	watch, note := time.NewTicker(revocationCheckInterval), time.NewTicker(lastUseInterval)
 	defer watch.Stop()
 	defer note.Stop()
 	for {
@@ -75,7 +76,7 @@ func (g *Guard) Run(ctx context.Context) {
 			g.endStreams()
 		case <-note.C:
 			if g.cfg.Node.Serving() {
-				g.noteUse(ctx)
+				g.recordLastUse(ctx)
 			}
 		}
 	}
@@ -84,7 +85,7 @@ func (g *Guard) Run(ctx context.Context) {
 func (g *Guard) endStreams() {
 	var valid map[*Principal]bool
 	g.streams.endAll(func(p *Principal) error {
-		if p.TokenID == "" && len(p.of) == 0 { // it does not depend on a record
+		if p.TokenID == "" && len(p.holders) == 0 { // it does not depend on a record
 			return nil
 		}
 		now := g.cfg.Now()
@@ -94,10 +95,10 @@ func (g *Guard) endStreams() {
 				valid[h.Principal] = h.valid(now)
 			}
 		}
-		revoked := len(p.of) == 0 && !valid[p] || slices.ContainsFunc(p.of, func(h *holder) bool { return !valid[h.Principal] })
+		revoked := len(p.holders) == 0 && !valid[p] || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid[h.Principal] })
 		switch {
-		case revoked || !p.ends.IsZero() && !now.Before(p.ends):
-			return errEnded
+		case revoked || !p.expiresAt.IsZero() && !now.Before(p.expiresAt):
+			return errCredentialsChanged
 		case g.stale():
 			return errStale
 		}
@@ -105,11 +106,11 @@ func (g *Guard) endStreams() {
 	})
 }
 
-// noteUse writes when tokens were last used, to the hour.
-func (g *Guard) noteUse(ctx context.Context) {
+// recordLastUse stores the time of each token's last use, to within an hour.
+func (g *Guard) recordLastUse(ctx context.Context) {
 	seen := map[string]map[string]int64{} // by record and token
 	for _, h := range g.current().holders {
-		if used := h.used.Load(); used > 0 && used-h.noted >= int64(noteAfter/time.Second) {
+		if used := h.used.Load(); used > 0 && used-h.recordedUse >= int64(lastUseResolution/time.Second) {
 			if seen[h.record] == nil {
 				seen[h.record] = map[string]int64{}
 			}

@@ -10,17 +10,17 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// follow opens a stream of live answers, and returns its events.
+// follow opens a live stream and returns a scanner of its lines.
 func (c *cluster) follow(token, body string) *bufio.Scanner {
 	c.t.Helper()
 	req := must[*http.Request](c.t)(http.NewRequestWithContext(c.as(""), http.MethodPost, "http://"+c.api.HTTPAddr()+"/v1/live", strings.NewReader(body)))
 	req.Header.Set("Authorization", "Bearer "+token)
-	answer := must[*http.Response](c.t)(http.DefaultClient.Do(req))
-	c.t.Cleanup(func() { answer.Body.Close() })
-	if answer.StatusCode != http.StatusOK {
-		c.t.Fatal(answer.Status)
+	response := must[*http.Response](c.t)(http.DefaultClient.Do(req))
+	c.t.Cleanup(func() { response.Body.Close() })
+	if response.StatusCode != http.StatusOK {
+		c.t.Fatal(response.Status)
 	}
-	return bufio.NewScanner(answer.Body)
+	return bufio.NewScanner(response.Body)
 }
 
 // await returns the next line that contains a text.
@@ -35,8 +35,9 @@ func await(t *testing.T, lines *bufio.Scanner, text string) string {
 	return ""
 }
 
-// TestLiveAnswers: who follows a call hears what the call would answer to it, whoever else follows the same, and only while its token is good.
-func TestLiveAnswers(t *testing.T) {
+// TestLiveStreamsAreAuthorizedPerCaller checks that each follower of a call gets the response for its own token, even if others follow the
+// same call, and only while that token is valid.
+func TestLiveStreamsAreAuthorizedPerCaller(t *testing.T) {
 	c := start(t)
 	c.do(c.root, "Enqueue", `{"tasks":[{"queue":"mine", "delay_seconds":3600}]}`)
 	c.do(c.root, "Enqueue", `{"tasks":[{"queue":"foreign", "delay_seconds":3600}]}`)
@@ -48,7 +49,7 @@ func TestLiveAnswers(t *testing.T) {
 	}
 	for name, lines := range seen {
 		told := map[string]string{}
-		for len(told) < 3 { // one may be told again before another is told at all
+		for len(told) < 3 { // one call may be updated twice before another has its first response
 			line := await(t, lines, `{"call":`)
 			told[line[:len(`data: {"call":0`)]] = line
 		}

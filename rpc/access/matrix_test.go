@@ -24,10 +24,10 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// patience is how long a test waits for what must come, on however busy a machine.
-const patience = 60 * time.Second
+// testTimeout is how long a test waits for an expected event. It is generous, to tolerate a busy machine.
+const testTimeout = 60 * time.Second
 
-// cluster is a member that asks for tokens.
+// cluster is a single member that requires tokens.
 type cluster struct {
 	t    *testing.T
 	node *raftfsm.Node
@@ -74,11 +74,11 @@ func start(t *testing.T, options ...func(*rpc.Config)) *cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.conn.Close() })
-	look, deadline := time.NewTicker(time.Millisecond), time.After(patience)
-	defer look.Stop()
+	poll, deadline := time.NewTicker(time.Millisecond), time.After(testTimeout)
+	defer poll.Stop()
 	for st := c.node.Status(); !c.node.Serving() || st.FeatureLevel != st.SupportedLevel; st = c.node.Status() {
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-deadline:
 			t.Fatal("the cluster isn't ready")
 		}
@@ -86,9 +86,9 @@ func start(t *testing.T, options ...func(*rpc.Config)) *cluster {
 	return c
 }
 
-// as is the context of a call with a token; empty: none.
+// as returns a request context with the given token, or without one if token is empty.
 func (c *cluster) as(token string) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	c.t.Cleanup(cancel)
 	if token == "" {
 		return ctx
@@ -96,19 +96,19 @@ func (c *cluster) as(token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
-// token makes one, with a role on some queues.
+// token creates a token with a role on the given queues.
 func (c *cluster) token(name string, role access.Role, queues ...string) string {
 	c.t.Helper()
-	answer, err := pb.NewAccessServiceClient(c.conn).CreateToken(c.as(c.root), &pb.CreateTokenRequest{
+	response, err := pb.NewAccessServiceClient(c.conn).CreateToken(c.as(c.root), &pb.CreateTokenRequest{
 		Name: name, Grants: []*pb.Grant{{Role: string(role), Queues: queues}},
 	})
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.GetSecret()
+	return response.GetSecret()
 }
 
-// must fails the test for an error.
+// must returns a function that fails the test if its error argument is not nil.
 func must[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
@@ -119,7 +119,7 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-// call makes any call, and returns its first answer's error.
+// call sends a request to any method, and returns the error of its first response.
 func (c *cluster) call(ctx context.Context, method string, m protoreflect.MethodDescriptor, req proto.Message) error {
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())
 	if err != nil {
@@ -133,14 +133,14 @@ func (c *cluster) call(ctx context.Context, method string, m protoreflect.Method
 	if err != nil {
 		return err
 	}
-	_ = stream.SendMsg(req) // what is wrong comes with the answer
+	_ = stream.SendMsg(req) // RecvMsg returns the error
 	if !m.IsStreamingClient() {
 		_ = stream.CloseSend()
 	}
 	return stream.RecvMsg(reply)
 }
 
-// methods calls fn for each method that clients reach.
+// methods calls fn for each method that clients can call.
 func methods(fn func(name string, m protoreflect.MethodDescriptor)) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
@@ -165,8 +165,8 @@ func empty(m protoreflect.MethodDescriptor) proto.Message {
 	return kind.New().Interface()
 }
 
-// TestEveryCall checks which roles each method admits. TestNonInterference covers queues.
-func TestEveryCall(t *testing.T) {
+// TestEveryMethodChecksRoles checks which roles each method admits. TestNonInterference covers queues.
+func TestEveryMethodChecksRoles(t *testing.T) {
 	c := start(t)
 	whole, part := map[access.Role]string{}, map[access.Role]string{}
 	for _, role := range access.Roles {
@@ -184,7 +184,7 @@ func TestEveryCall(t *testing.T) {
 	methods(func(name string, m protoreflect.MethodDescriptor) {
 		rule, ok := rules[name]
 		if !ok {
-			t.Errorf("%s has no rule: nobody may call it. Add one to rules.go", name)
+			t.Errorf("%s has no rule and cannot be called: add one to rules.go", name)
 			return
 		}
 		expect := func(who, token string, req proto.Message, want codes.Code) {
@@ -209,8 +209,8 @@ func TestEveryCall(t *testing.T) {
 	t.Logf("%d calls", calls)
 }
 
-// TestEveryRoute shows that whoever has no token gets in by no route of HTTP, probes aside.
-func TestEveryRoute(t *testing.T) {
+// TestEveryRouteRequiresAToken checks that all HTTP routes except the probes reject a request without a token.
+func TestEveryRouteRequiresAToken(t *testing.T) {
 	c := start(t, func(config *rpc.Config) { config.Pprof = true })
 	get := func(method, path, token string) int {
 		t.Helper()
@@ -221,22 +221,22 @@ func TestEveryRoute(t *testing.T) {
 		if token != "" {
 			req.Header.Set("Authorization", "bearer "+token)
 		}
-		answer, err := http.DefaultClient.Do(req)
+		response, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer.Body.Close()
-		return answer.StatusCode
+		response.Body.Close()
+		return response.StatusCode
 	}
-	answer, err := http.Get("http://" + c.api.HTTPAddr() + "/openapi.json")
+	response, err := http.Get("http://" + c.api.HTTPAddr() + "/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
+	defer response.Body.Close()
 	var api struct {
 		Paths map[string]map[string]any `json:"paths"`
 	}
-	if err := json.NewDecoder(answer.Body).Decode(&api); err != nil || len(api.Paths) < 50 {
+	if err := json.NewDecoder(response.Body).Decode(&api); err != nil || len(api.Paths) < 50 {
 		t.Fatalf("%d paths, %v", len(api.Paths), err)
 	}
 	for path, ways := range api.Paths {
@@ -253,7 +253,7 @@ func TestEveryRoute(t *testing.T) {
 		}
 	}
 	if code := get("POST", "/v1/live", ""); code != 401 {
-		t.Errorf("POST /v1/live: %d", code)
+		t.Errorf("POST /v1/live: %d, want 401", code)
 	}
 	reader := c.token("ada", access.Reader)
 	for path, want := range map[string]int{"/v1/queues": 200, "/v1/tokens": 403, "/debug/pprof/": 403} {
@@ -262,6 +262,6 @@ func TestEveryRoute(t *testing.T) {
 		}
 	}
 	if code := get("GET", "/debug/pprof/", c.root); code != 200 {
-		t.Errorf("GET /debug/pprof/ by an admin: %d", code)
+		t.Errorf("GET /debug/pprof/ by an admin: %d, want 200", code)
 	}
 }

@@ -40,8 +40,8 @@ func reveals(text, marker string) bool {
 	return strings.Contains(text, marker)
 }
 
-// ignoredIfForeign are the fields in which another team's ID matches nothing or is rejected for its item only. In any other field it
-// fails the request.
+// ignoredIfForeign lists the fields in which another team's ID matches nothing, or fails only its own item. In any other field it fails the
+// request.
 var ignoredIfForeign = []protoreflect.FullName{
 	"rowlock.v1.ListTasksRequest.batch_id", "rowlock.v1.HeldLease.task_id", "rowlock.v1.LeaseProgress.task_id",
 	"rowlock.v1.Outcome.task_id", "rowlock.v1.OutputChunk.task_id", "rowlock.v1.BatchMember.task_id", "rowlock.v1.ReadJournalRequest.task_id",
@@ -185,7 +185,7 @@ func (x *interference) check(request, token string, code codes.Code, text string
 	}
 }
 
-// otherEndpoints covers those that are outside the public API's descriptors.
+// otherEndpoints covers the endpoints that are not in the public API's descriptors.
 func (x *interference) otherEndpoints() {
 	for _, request := range []string{
 		"GET /metrics ", "GET /debug/pprof/heap ", "GET /healthz ", "GET /readyz ", "GET /v1/events?after=oldest ",

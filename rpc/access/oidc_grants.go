@@ -15,10 +15,10 @@ const oidcPrefix = "oidc:"
 // accessTokenHeader carries the issuer's access token along with the ID token of a sign-in, so that the leader can query UserInfo.
 const accessTokenHeader = "rowlock-oidc-access-token"
 
-// issued authenticates a token from an OIDC issuer.
-func (g *Guard) issued(ctx context.Context, token string) (*Principal, error) {
+// authenticateOIDC authenticates a token from an OIDC issuer.
+func (g *Guard) authenticateOIDC(ctx context.Context, token string) (*Principal, error) {
 	now := g.cfg.Now()
-	issuer, url := g.cfg.Issuers.of(token)
+	issuer, url := g.cfg.Issuers.issuerOf(token)
 	if issuer == nil {
 		return nil, unauthenticated("the token's issuer %.200q is not configured with --oidc-issuer", url)
 	}
@@ -48,7 +48,7 @@ func (g *Guard) issued(ctx context.Context, token string) (*Principal, error) {
 		name = oidcPrefix + g.cfg.Issuers.subjects(issuer, who.subject)[0]
 	}
 	p := combine(name, found)
-	p.ends = who.ends
+	p.expiresAt = who.expiresAt
 	return p, nil
 }
 
@@ -68,7 +68,7 @@ func (d *directory) match(all Issuers, issuer *Issuer, who identity, now time.Ti
 	return slices.DeleteFunc(found, func(h *holder) bool { return !h.valid(now) })
 }
 
-// noGrant tells a user what an admin has to run.
+// noGrant returns the error for a user without a grant. It includes the command that an admin must run.
 func noGrant(all Issuers, issuer *Issuer, who identity) error {
 	const maxListed = 10
 	hint := ""

@@ -33,7 +33,7 @@ type oidcCluster struct {
 }
 
 func issuerOf(p *oidctest.Provider) *access.Issuer {
-	return &access.Issuer{IssuerConfig: access.IssuerConfig{URL: p.URL, Audience: "rowlock", CA: p.CA, Patience: patience}}
+	return &access.Issuer{IssuerConfig: access.IssuerConfig{URL: p.URL, Audience: "rowlock", CA: p.CA, Patience: testTimeout}}
 }
 
 func startOIDC(t *testing.T, issuers ...*access.Issuer) *oidcCluster {
@@ -111,7 +111,7 @@ func TestGroupGrants(t *testing.T) {
 
 	session := c.signIn(memberOf(first, "2", "billing", "mail"))
 	if _, err := c.tokens.SignIn(c.as(session), &pb.SignInRequest{}); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a session extended itself: %v", err)
+		t.Errorf("a session extended itself: %v, want FailedPrecondition", err)
 	}
 	must[*pb.SignOutResponse](t)(c.tokens.SignOut(c.as(session), &pb.SignOutRequest{}))
 	c.expect(session, "Unauthenticated")
@@ -159,7 +159,7 @@ func TestSessionsEndWithTheirGrants(t *testing.T) {
 				_, err = watch.Recv()
 			}
 			if status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%s: the stream ended with %v", req.GetName(), err)
+				t.Errorf("%s: the stream ended with %v, want Unauthenticated", req.GetName(), err)
 			}
 		}
 	}

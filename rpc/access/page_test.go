@@ -10,12 +10,12 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the table of docs/security.md anew")
+var update = flag.Bool("update", false, "regenerate the table in docs/security.md")
 
-// generated is where the table of the page begins: what is above is written by people.
+// generated marks the start of the generated table. The text above it is written by hand.
 const generated = "<!-- Below, everything is generated from rpc/access/rules.go: make generate. -->\n"
 
-// TestSecurityPage: docs/security.md says what each method takes. -update writes it.
+// TestSecurityPage checks that docs/security.md lists the access that each method requires. With -update, it rewrites the table.
 func TestSecurityPage(t *testing.T) {
 	page := filepath.Join("..", "..", "docs", "security.md")
 	text, err := os.ReadFile(page)
@@ -36,7 +36,7 @@ func TestSecurityPage(t *testing.T) {
 	}
 }
 
-// table has a row for the methods of a service that take the same.
+// table returns the Markdown table. Methods of a service that have the same rule share a row.
 func table() string {
 	methods := map[string][]string{}
 	for full, r := range rules {
@@ -53,12 +53,12 @@ func table() string {
 	return "\n| Service | Methods | Roles | Granted on |\n|---|---|---|---|\n" + strings.Join(rows, "")
 }
 
-// who are the roles that a rule lets in.
+// who returns the roles that a rule admits.
 func (r rule) who() string {
 	switch {
-	case r.scope == anybody:
+	case r.scope == public:
 		return "none needed"
-	case r.scope == carried, r.scope == served:
+	case r.scope == tokenInRequest, r.scope == served:
 		return "any"
 	case r.scope == membership && r.action == Observe:
 		return "any; members"
@@ -75,10 +75,10 @@ func (r rule) who() string {
 	return strings.Join(roles, ", ")
 }
 
-// where are the queues on which the caller needs the role.
+// where describes the queues on which the caller needs the role.
 func (r rule) where() string {
 	return map[scope]string{
 		named: "the affected queues", served: "the worker's queues", listed: "any queue; results are limited to the caller's queues",
-		somewhere: "any queue", everywhere: "all queues", membership: "the cluster", carried: "the affected queues; the token is in the request",
+		somewhere: "any queue", everywhere: "all queues", membership: "the cluster", tokenInRequest: "the affected queues; the token is in the request",
 	}[r.scope]
 }

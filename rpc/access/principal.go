@@ -6,13 +6,13 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Principal is a caller, as far as access is concerned.
+// Principal is an authenticated caller and its rights.
 type Principal struct {
-	Name    string // as people know it
-	TokenID string // empty: it showed none
-	Grants  []Grant
-	rate    *rate.Limiter         // of calls at this member; nil: any
-	of      []*holder             // the sources of its grants, if it has an OIDC token or a session that uses group grants
-	ends    time.Time             // expiry of its OIDC token; zero if it has none
-	allowed [actionCount][]string // patterns of queues
+	Name      string // the name in messages and audit records
+	TokenID   string // empty unless the caller presented an access token or session
+	Grants    []Grant
+	rate      *rate.Limiter         // limits its requests to this member; nil means no limit
+	holders   []*holder             // the sources of its grants, if it has an OIDC token or a session that uses group grants
+	expiresAt time.Time             // expiry of its OIDC token; zero if it has none
+	allowed   [actionCount][]string // queue patterns, by action
 }

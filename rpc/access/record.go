@@ -12,41 +12,41 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Record is what the state has of a name: its grants and its tokens. It is a document of task.SpaceToken, as JSON.
+// Record holds the grants and tokens of one name. It is stored as a JSON document in task.SpaceToken.
 type Record struct {
 	Name        string    `json:"name"`
 	Description string    `json:"description,omitempty"`
 	Grants      []Grant   `json:"grants"`
-	Rate        float64   `json:"rate,omitempty"` // calls per second at each member; 0: any number
+	Rate        float64   `json:"rate,omitempty"` // requests per second at each member; 0 means no limit
 	Tokens      []Secret  `json:"tokens"`
-	Subject     string    `json:"subject,omitempty"` // whose tokens of the issuer are good as well
+	Subject     string    `json:"subject,omitempty"` // OIDC subject that has the grants
 	CreatedAt   time.Time `json:"created_at"`
 	CreatedBy   string    `json:"created_by,omitempty"`
 
 	// These fields require task.LevelOIDCGrants.
 	Group     string    `json:"group,omitempty"`     // OIDC group whose members have the grants
-	ExpiresAt time.Time `json:"expires_at,omitzero"` // expiry of the whole record; zero: never
+	ExpiresAt time.Time `json:"expires_at,omitzero"` // expiry of the whole record; zero means never
 
-	revision uint64 // that it was read at
+	revision uint64 // the document's revision when it was read
 }
 
-// Secret is one of a name's tokens. There are two while one replaces the other.
+// Secret describes one token of a record. A record has several during a rotation.
 type Secret struct {
 	ID         string    `json:"id"`
 	Hash       Hash      `json:"hash"`
 	CreatedAt  time.Time `json:"created_at"`
-	ExpiresAt  time.Time `json:"expires_at,omitzero"`   // zero: it doesn't end by itself
-	LastUsedAt time.Time `json:"last_used_at,omitzero"` // to the hour
+	ExpiresAt  time.Time `json:"expires_at,omitzero"`   // zero means never
+	LastUsedAt time.Time `json:"last_used_at,omitzero"` // accurate to an hour
 
-	Life time.Duration `json:"life,omitempty"` // that it was given; 0: without end
+	Life time.Duration `json:"life,omitempty"` // the requested lifetime; 0 means unlimited
 
-	Session bool `json:"session,omitempty"` // its holder has signed in; see SignIn
+	Session bool `json:"session,omitempty"` // created by SignIn
 	// User and Parts are set on a session that uses group grants: the caller's name, and the number of records that contain the session.
 	User  string `json:"user,omitempty"`
 	Parts int    `json:"parts,omitempty"`
 }
 
-// MarshalText and UnmarshalText write a hash as its hexadecimal digits.
+// MarshalText encodes a hash in the format of String.
 func (h Hash) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 
 // UnmarshalText is the reverse of MarshalText.
@@ -56,7 +56,7 @@ func (h *Hash) UnmarshalText(text []byte) error {
 	return err
 }
 
-// Live has a token end after a while; 0: never.
+// Live sets the token's lifetime and expiry. A lifetime of 0 means that it never expires.
 func (s *Secret) Live(life time.Duration) {
 	s.Life, s.ExpiresAt = life, time.Time{}
 	if life > 0 {
@@ -64,10 +64,12 @@ func (s *Secret) Live(life time.Duration) {
 	}
 }
 
-// ended reports whether a token has ended.
-func (s *Secret) ended(now time.Time) bool { return !s.ExpiresAt.IsZero() && !now.Before(s.ExpiresAt) }
+// expired reports whether the token has expired.
+func (s *Secret) expired(now time.Time) bool {
+	return !s.ExpiresAt.IsZero() && !now.Before(s.ExpiresAt)
+}
 
-// Parse reads a record.
+// Parse decodes a record from its document.
 func Parse(d task.Document) (Record, error) {
 	r := Record{}
 	err := json.Unmarshal(d.Body, &r)
@@ -75,32 +77,32 @@ func Parse(d task.Document) (Record, error) {
 	return r, err
 }
 
-// Body writes a record.
+// Body encodes the record as a document body.
 func (r *Record) Body() ([]byte, error) { return json.Marshal(r) }
 
-// Prune removes tokens that have ended.
+// Prune removes expired tokens.
 func (r *Record) Prune(now time.Time) {
-	r.Tokens = slices.DeleteFunc(r.Tokens, func(s Secret) bool { return s.ended(now) })
+	r.Tokens = slices.DeleteFunc(r.Tokens, func(s Secret) bool { return s.expired(now) })
 }
 
-// Has reports whether one of the tokens has a hash.
+// Has reports whether the record has a token with the given hash.
 func (r *Record) Has(hash string) bool {
 	return slices.ContainsFunc(r.Tokens, func(s Secret) bool { return s.Hash.String() == hash })
 }
 
-// Drop removes a token, and reports whether there was one.
+// Drop removes the token with the given ID, and reports whether it existed.
 func (r *Record) Drop(id string) bool {
 	before := len(r.Tokens)
 	r.Tokens = slices.DeleteFunc(r.Tokens, func(s Secret) bool { return s.ID == id })
 	return len(r.Tokens) < before
 }
 
-// Rotate adds a token. The existing tokens and sessions expire after the overlap at the latest, and expired ones are removed. With alike,
-// the new token gets the lifetime of the previous one.
-func (r *Record) Rotate(next Secret, overlap time.Duration, alike bool) {
+// Rotate adds a token. The existing tokens and sessions expire after the overlap at the latest, and expired ones are removed. If
+// keepLifetime is set, the new token gets the lifetime of the previous one.
+func (r *Record) Rotate(next Secret, overlap time.Duration, keepLifetime bool) {
 	for i := range r.Tokens {
 		s := &r.Tokens[i]
-		if alike && !s.Session {
+		if keepLifetime && !s.Session {
 			next.Live(s.Life)
 		}
 		s.ExpiresAt = earlier(s.ExpiresAt, next.CreatedAt.Add(overlap))
@@ -138,10 +140,10 @@ func equalGrants(a, b []Grant) bool {
 	return slices.EqualFunc(a, b, func(a, b Grant) bool { return a.Role == b.Role && slices.Equal(a.Queues, b.Queues) })
 }
 
-// ErrNone says that there is no record of a name.
+// ErrNone means that no record has the given name.
 var ErrNone = errors.New("no token with that name")
 
-// Change changes a name's record as it is now, and repeats that if another change came between.
+// Change reads a record, applies change to it and writes it back. It starts over if the record was modified concurrently.
 func Change(ctx context.Context, n node.Writer, name string, change func(*Record) error) error {
 	for {
 		var r Record
@@ -158,7 +160,7 @@ func Change(ctx context.Context, n node.Writer, name string, change func(*Record
 	}
 }
 
-// View reads a name's record.
+// View reads the record with the given name.
 func View(ctx context.Context, n node.Reader, name string, r *Record) error {
 	var d task.Document
 	var ok bool
@@ -197,7 +199,7 @@ func Put(ctx context.Context, n node.Writer, r *Record, revision uint64) error {
 	}
 }
 
-// Remove removes a name's record, and so ends its tokens.
+// Remove deletes a record, which revokes its tokens.
 func Remove(ctx context.Context, n node.Writer, name string) error {
 	var r Record
 	if err := View(ctx, n, name, &r); err != nil {

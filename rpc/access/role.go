@@ -10,22 +10,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Action is what a method does, as far as access is concerned.
+// Action is a category of access that a method requires.
 type Action uint8
 
 // The actions.
 const (
 	Read       Action = iota // see the contents of tasks: payloads, results, output and error messages
-	Produce                  // enqueue, and cancel what was enqueued
+	Produce                  // enqueue and cancel tasks
 	Work                     // lease tasks and report their outcomes
-	Operate                  // change tasks, queues and schedules of others
-	Administer               // members, backups, restores, access
-	Observe                  // see tasks without their contents, queues, schedules and workers
+	Operate                  // change any task, queue or schedule
+	Administer               // manage members, backups, restores and access
+	Observe                  // see queues, schedules, workers, and tasks without their contents
 
 	actionCount
 )
 
-// On says what is done to a queue, or to several.
+// On describes the action on the given queues, for error messages.
 func (a Action) On(queues string) string {
 	if a == Administer {
 		return "administer the cluster"
@@ -33,7 +33,7 @@ func (a Action) On(queues string) string {
 	return [...]string{"read task contents in ", "enqueue to ", "run tasks of ", "change ", Observe: "read "}[a] + queues
 }
 
-// Role is a set of actions that go together.
+// Role is a named set of actions.
 type Role string
 
 // The roles.
@@ -46,29 +46,29 @@ const (
 	Admin    Role = "admin"
 )
 
-// Roles are all roles, the weakest first.
+// Roles lists all roles, from least to most privileged.
 var Roles = []Role{Viewer, Reader, Producer, Worker, Operator, Admin}
 
-// actions are those of each role.
+// actions lists the actions of each role.
 var actions = map[Role][]Action{
 	Viewer:   {Observe},
 	Reader:   {Observe, Read},
-	Producer: {Observe, Read, Produce}, // who enqueues also waits for results
+	Producer: {Observe, Read, Produce}, // producers also wait for results
 	Worker:   {Work},
 	Operator: {Observe, Read, Produce, Operate},
 	Admin:    {Observe, Read, Produce, Work, Operate, Administer},
 }
 
-// Everything is the pattern of all queues.
+// Everything is the pattern that matches all queues.
 const Everything = "*"
 
-// MaxPatterns is how many patterns a grant may have, and MaxGrants how many grants a name.
+// MaxPatterns limits the patterns of a grant, and MaxGrants limits the grants of a record.
 const (
 	MaxPatterns = 100
 	MaxGrants   = 20
 )
 
-// Grant allows a role on the queues that one of the patterns matches.
+// Grant gives a role on the queues that match any of its patterns.
 type Grant struct {
 	Role   Role     `json:"role"`
 	Queues []string `json:"queues"`
@@ -76,7 +76,7 @@ type Grant struct {
 
 func (g Grant) String() string { return string(g.Role) + ":" + strings.Join(g.Queues, ",") }
 
-// CheckGrants completes grants as they were typed, or says what is wrong with them.
+// CheckGrants validates grants from user input, and returns them in normalized form.
 func CheckGrants(grants []Grant) ([]Grant, error) {
 	if len(grants) == 0 {
 		return nil, fmt.Errorf("a role is required: want one of %s", join(Roles))
@@ -102,12 +102,12 @@ func CheckGrants(grants []Grant) ([]Grant, error) {
 			queues = []string{Everything}
 		}
 		if len(queues) > MaxPatterns {
-			return nil, fmt.Errorf("role %s has %d queue patterns (limit %d): "+
-				"use a pattern that covers several", role, len(queues), MaxPatterns)
+			return nil, fmt.Errorf("role %s has %d queue patterns (limit %d): use a pattern that covers several",
+				role, len(queues), MaxPatterns)
 		}
 		if role == Admin && !slices.Contains(queues, Everything) {
-			return nil, fmt.Errorf("the admin role applies to the whole cluster, not %s: "+
-				"use operator for specific queues", strings.Join(queues, ", "))
+			return nil, fmt.Errorf("the admin role applies to the whole cluster, not %s: use operator for specific queues",
+				strings.Join(queues, ", "))
 		}
 		slices.Sort(queues)
 		out = append(out, Grant{role, slices.Compact(queues)})
@@ -123,7 +123,7 @@ func join[T ~string](list []T) string {
 	return strings.Join(text, ", ")
 }
 
-// newPrincipal makes one with grants, which CheckGrants has seen.
+// newPrincipal returns a principal with the given grants, which must have passed CheckGrants.
 func newPrincipal(name, tokenID string, grants []Grant) *Principal {
 	p := &Principal{Name: name, TokenID: tokenID, Grants: grants}
 	for _, g := range grants {
@@ -139,20 +139,21 @@ func newPrincipal(name, tokenID string, grants []Grant) *Principal {
 	return p
 }
 
-// whole is a principal that may do everything.
-func whole(name string) *Principal {
+// adminPrincipal returns a principal with full access.
+func adminPrincipal(name string) *Principal {
 	return newPrincipal(name, "", []Grant{{Admin, []string{Everything}}})
 }
 
-// Somewhere reports whether the principal may do it on any queue at all.
+// Somewhere reports whether p has the action on at least one queue.
 func (p *Principal) Somewhere(a Action) bool { return len(p.allowed[a]) > 0 }
 
-// Everywhere reports whether it may do it on all queues.
+// Everywhere reports whether p has the action on all queues.
 func (p *Principal) Everywhere(a Action) bool {
 	return len(p.allowed[a]) == 1 && p.allowed[a][0] == Everything
 }
 
-// On reports whether it may do it on a queue, or on all queues of a pattern: a '*' of the pattern is matched by a '*' only.
+// On reports whether p has the action on a queue, or on every queue that a pattern matches. A '*' in queue is matched only by a '*' in a
+// grant.
 func (p *Principal) On(a Action, queue string) bool {
 	return slices.ContainsFunc(p.allowed[a], func(pattern string) bool { return task.MatchQueue(pattern, queue) })
 }

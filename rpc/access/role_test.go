@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestGrantsAddUp shows that no grant hides another, in whatever order they come.
+// TestGrantsAddUp checks that no grant hides another, in any order.
 func TestGrantsAddUp(t *testing.T) {
 	grants := []Grant{{Reader, []string{"*"}}, {Producer, []string{"billing.*"}}, {Producer, []string{"billing.eu.*", "mail"}}, {Worker, []string{"billing.eu.pdf"}}}
 	for range grants {
@@ -28,7 +28,7 @@ func TestGrantsAddUp(t *testing.T) {
 			{Produce, "billing", false},
 			{Produce, "Billing.eu", false},
 			{Produce, "billing.*", true},   // a pattern that a grant covers
-			{Produce, "billing*", false},   // and one that it doesn't
+			{Produce, "billing*", false},   // a pattern that no grant covers
 			{Produce, "*", false},          //
 			{Work, "billing.eu.*", false},  //
 			{Work, "billing.eu.pdf", true}, //
@@ -44,7 +44,7 @@ func TestGrantsAddUp(t *testing.T) {
 		}
 	}
 	if p := newPrincipal("nobody", "", nil); p.Somewhere(Read) || p.Everywhere(Read) || p.On(Read, "a") || p.On(Read, "") {
-		t.Error("who has no grant may do something")
+		t.Error("a principal without grants has access")
 	}
 }
 
@@ -112,8 +112,8 @@ func TestReadBootstrap(t *testing.T) {
 	}
 }
 
-// TestRotate shows when the old tokens of a name end, and how long the new one lives.
-func TestRotate(t *testing.T) {
+// TestRotateSetsExpiry checks when a record's old tokens expire, and the lifetime of the new token.
+func TestRotateSetsExpiry(t *testing.T) {
 	at := func(day int) time.Time { return time.Date(2030, 1, day, 0, 0, 0, 0, time.UTC) }
 	secret := func(id string, day int, life time.Duration) Secret {
 		s := Secret{ID: id, Hash: HashOf(id), CreatedAt: at(day)}
@@ -123,7 +123,7 @@ func TestRotate(t *testing.T) {
 	const days = 24 * time.Hour
 	r := Record{Tokens: []Secret{secret("a", 1, 10*days)}}
 	r.Rotate(secret("b", 3, 0), 2*days, true)
-	r.Rotate(secret("c", 4, 0), 5*days, true) // a ends at its own time all the same
+	r.Rotate(secret("c", 4, 0), 5*days, true) // token a keeps its earlier expiry
 	ends := map[string]time.Time{"a": at(5), "b": at(9), "c": at(14)}
 	for _, s := range r.Tokens {
 		if !s.ExpiresAt.Equal(ends[s.ID]) {
@@ -133,7 +133,7 @@ func TestRotate(t *testing.T) {
 	r.Rotate(secret("d", 4, 0), 0, false)
 	r.Prune(at(4))
 	if len(r.Tokens) != 1 || r.Tokens[0].ID != "d" || !r.Tokens[0].ExpiresAt.IsZero() {
-		t.Errorf("behind a rotation without overlap there are %+v", r.Tokens)
+		t.Errorf("after a rotation without overlap: got %+v, want only token d", r.Tokens)
 	}
 	if !r.Drop("d") || r.Drop("d") || len(r.Tokens) != 0 {
 		t.Error("a token wasn't dropped once")

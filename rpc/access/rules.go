@@ -9,31 +9,31 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// scope says on which queues a caller must be allowed the action.
+// scope specifies the queues on which a caller must have a method's action.
 type scope uint8
 
 const (
-	refused    scope = iota // the zero value: nobody may, as nobody has thought about it
-	named                   // on those of the resources that the handler reads or changes; see package permit
-	served                  // as named, and the worker role on those queues is enough
-	listed                  // on any; the answer has only what is on queues that the caller may read
-	somewhere               // on any: the call names none, and tells nothing of any
-	everywhere              // on all of the cluster
-	membership              // as everywhere, or a member of the cluster
-	carried                 // the handler asks for a token, which is in the request: see Guard.Holder
-	anybody                 // no token is needed
+	refused        scope = iota // the zero value, so that a method without a rule is denied
+	named                       // the queues of the resources that the handler reads or changes; see package permit
+	served                      // like named, but the worker role on those queues is also sufficient
+	listed                      // any queue; the response is restricted to the caller's queues
+	somewhere                   // any queue; the request and response involve no particular queue
+	everywhere                  // all queues
+	membership                  // any authenticated caller, or for Administer an admin or a member
+	tokenInRequest              // the handler authenticates a token in the request message; see Guard.Holder
+	public                      // no token is required
 )
 
-// rule is what a method takes.
+// rule is the access that a method requires.
 type rule struct {
 	action Action
 	scope  scope
 }
 
-// open reports whether a call is let in without a token in its headers.
-func (r rule) open() bool { return r.scope == anybody || r.scope == carried }
+// open reports whether a request is admitted without a token in its headers.
+func (r rule) open() bool { return r.scope == public || r.scope == tokenInRequest }
 
-// rules are those of every method that callers reach.
+// rules has the rule of every method that can be called.
 var rules = map[string]rule{
 	pb.TaskService_OpenProducer_FullMethodName:   {Produce, somewhere},
 	pb.TaskService_Enqueue_FullMethodName:        {Produce, named},
@@ -49,7 +49,7 @@ var rules = map[string]rule{
 	pb.TaskService_MoveTasks_FullMethodName:      {Operate, named},
 	pb.TaskService_DeleteTasks_FullMethodName:    {Operate, named},
 	pb.TaskService_ResetTasks_FullMethodName:     {Operate, named},
-	pb.TaskService_ImportTasks_FullMethodName:    {Operate, everywhere}, // it brings IDs, workflows and tokens of its own
+	pb.TaskService_ImportTasks_FullMethodName:    {Operate, everywhere}, // an import chooses its own IDs, workflows and fencing tokens
 
 	pb.WorkflowService_EnqueueGraph_FullMethodName:   {Produce, named},
 	pb.WorkflowService_GetWorkflow_FullMethodName:    {Observe, named},
@@ -137,20 +137,20 @@ var rules = map[string]rule{
 	pb.AccessService_RevokeToken_FullMethodName: {Administer, everywhere},
 	pb.AccessService_ListAudit_FullMethodName:   {Administer, everywhere},
 
-	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere}, // it has servers call an address
+	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere}, // an alert makes the leader send requests to a URL
 	pb.AlertService_ListAlerts_FullMethodName:  {Administer, everywhere},
 	pb.AlertService_DeleteAlert_FullMethodName: {Administer, everywhere},
 	pb.AlertService_TestAlert_FullMethodName:   {Administer, everywhere},
 
-	pb.BackupService_SaveBackup_FullMethodName:        {Administer, everywhere}, // all payloads
+	pb.BackupService_SaveBackup_FullMethodName:        {Administer, everywhere}, // a backup contains all payloads
 	pb.ArchiveService_ReadLog_FullMethodName:          {Administer, everywhere},
 	pb.ArchiveService_NoteArchived_FullMethodName:     {Administer, everywhere},
 	pb.RestoreService_RestoreCluster_FullMethodName:   {Administer, everywhere},
 	pb.MaintenanceService_VacuumMember_FullMethodName: {Administer, everywhere},
 	pb.MaintenanceService_CheckMember_FullMethodName:  {Administer, everywhere},
-	pb.MaintenanceService_GetSecurity_FullMethodName:  {Administer, everywhere}, // where to begin an attack
+	pb.MaintenanceService_GetSecurity_FullMethodName:  {Administer, everywhere}, // the response reveals weak settings
 
-	// What members ask each other, at the port that is theirs.
+	// Requests between members, on the Raft port.
 	pb.PeerService_Describe_FullMethodName:     {Administer, membership},
 	pb.PeerService_SendImage_FullMethodName:    {Administer, membership},
 	pb.PeerService_SetStandby_FullMethodName:   {Administer, membership},
@@ -162,15 +162,15 @@ var rules = map[string]rule{
 	pb.PeerService_ReadActivity_FullMethodName: {Administer, membership},
 
 	// KEDA sends no headers.
-	externalscaler.ExternalScaler_IsActive_FullMethodName:       {Observe, carried},
-	externalscaler.ExternalScaler_StreamIsActive_FullMethodName: {Observe, carried},
-	externalscaler.ExternalScaler_GetMetricSpec_FullMethodName:  {Observe, carried},
-	externalscaler.ExternalScaler_GetMetrics_FullMethodName:     {Observe, carried},
+	externalscaler.ExternalScaler_IsActive_FullMethodName:       {Observe, tokenInRequest},
+	externalscaler.ExternalScaler_StreamIsActive_FullMethodName: {Observe, tokenInRequest},
+	externalscaler.ExternalScaler_GetMetricSpec_FullMethodName:  {Observe, tokenInRequest},
+	externalscaler.ExternalScaler_GetMetrics_FullMethodName:     {Observe, tokenInRequest},
 
-	// What a load balancer and a tool ask before they have a token. They tell nothing but that there is a server, and of which version's API.
-	healthpb.Health_Check_FullMethodName:                                         {Observe, anybody},
-	healthpb.Health_Watch_FullMethodName:                                         {Observe, anybody},
-	healthpb.Health_List_FullMethodName:                                          {Observe, anybody},
-	grpc_reflection_v1.ServerReflection_ServerReflectionInfo_FullMethodName:      {Observe, anybody},
-	grpc_reflection_v1alpha.ServerReflection_ServerReflectionInfo_FullMethodName: {Observe, anybody},
+	// Load balancers and tools call these methods without a token. They reveal only that the server exists, and its API version.
+	healthpb.Health_Check_FullMethodName:                                         {Observe, public},
+	healthpb.Health_Watch_FullMethodName:                                         {Observe, public},
+	healthpb.Health_List_FullMethodName:                                          {Observe, public},
+	grpc_reflection_v1.ServerReflection_ServerReflectionInfo_FullMethodName:      {Observe, public},
+	grpc_reflection_v1alpha.ServerReflection_ServerReflectionInfo_FullMethodName: {Observe, public},
 }

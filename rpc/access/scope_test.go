@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// TestLists pages through every list, one item at a time, past the other team's items.
-func TestLists(t *testing.T) {
+// TestListsOmitForeignItems pages through every list, one item at a time, past the other team's items.
+func TestListsOmitForeignItems(t *testing.T) {
 	c := start(t)
 	billing := c.grant("billing", "operator:*.billing", "worker:*.billing")
 	for _, prefix := range []string{"a.", "b."} {
@@ -76,7 +76,7 @@ func TestListWithManyKinds(t *testing.T) {
 	}
 }
 
-func TestViewer(t *testing.T) {
+func TestViewerCannotSeeContents(t *testing.T) {
 	c := start(t)
 	mail := c.plant(c.root, "mail.out", metadataMarker, contentMarker)
 	c.plant(c.root, "billing.in", "own", "readable")

@@ -22,29 +22,29 @@ const maxSessions = 20
 // SignIn creates a session for a caller who presents an OIDC token.
 func SignIn(ctx context.Context, n node.Writer, now time.Time, life time.Duration) (name, token string, ends time.Time, err error) {
 	p := From(ctx)
-	if len(p.of) == 0 || p.TokenID != "" {
+	if len(p.holders) == 0 || p.TokenID != "" {
 		return "", "", ends, fault.New(codes.FailedPrecondition, "not_issued", "sign-in requires a token from an --oidc-issuer")
 	}
 	text, id := NewToken()
 	s := Secret{ID: id, Hash: HashOf(text), CreatedAt: now.UTC().Truncate(time.Second), Session: true}
 	s.Live(life)
-	for _, h := range p.of {
-		s.ExpiresAt = earlier(s.ExpiresAt, h.ends)
+	for _, h := range p.holders {
+		s.ExpiresAt = earlier(s.ExpiresAt, h.expiresAt)
 		if h.oidc.group != "" {
-			s.User, s.Parts = p.Name, len(p.of)
+			s.User, s.Parts = p.Name, len(p.holders)
 		}
 	}
-	for _, h := range p.of {
+	for _, h := range p.holders {
 		err = Change(ctx, n, h.record, func(r *Record) error {
 			if h.oidc != (oidcBinding{r.Subject, r.Group}) {
-				return errEnded
+				return errCredentialsChanged
 			}
 			r.Prune(now)
 			r.addSession(s)
 			return nil
 		})
 		if errors.Is(err, ErrNone) {
-			err = errEnded
+			err = errCredentialsChanged
 		}
 		if err != nil {
 			return p.Name, "", ends, err
@@ -67,10 +67,10 @@ func SignOut(ctx context.Context, n node.Writer) error {
 		r.Drop(p.TokenID)
 		return nil
 	}
-	if len(p.of) == 0 {
+	if len(p.holders) == 0 {
 		return Change(ctx, n, p.Name, drop)
 	}
-	for _, h := range p.of {
+	for _, h := range p.holders {
 		if err := Change(ctx, n, h.record, drop); err != nil && !errors.Is(err, ErrNone) {
 			return err
 		}

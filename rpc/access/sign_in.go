@@ -19,16 +19,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// People sign in by the authorization code flow with PKCE (RFC 7636). What the steps have in common is derived from one random text, which the
-// browser keeps in a cookie meanwhile: any member can take the last step.
+// Users sign in through the authorization code flow with PKCE (RFC 7636). The state, nonce and verifier are all derived from one random
+// secret, which the browser keeps in a cookie. Any member can therefore complete a sign-in that another began.
 
-// Attempt is somebody's way to the issuer and back.
+// Attempt is a sign-in in progress.
 type Attempt struct {
-	Secret  string // of the browser alone
-	Address string // of the dashboard's page, to which the issuer sends people back
+	Secret  string // stored only in the browser
+	Address string // the dashboard URL that the issuer redirects back to
 }
 
-// NewAttempt begins one.
+// NewAttempt starts a sign-in that returns to the given dashboard address.
 func NewAttempt(address string) (Attempt, error) {
 	at, err := url.Parse(address)
 	if err != nil || (at.Scheme != "http" && at.Scheme != "https") || at.Host == "" || at.RawQuery != "" || at.Fragment != "" || at.User != nil {
@@ -38,19 +38,19 @@ func NewAttempt(address string) (Attempt, error) {
 	return Attempt{secret, address}, nil
 }
 
-// derived is a text that only who knows the secret can tell.
+// derived returns a value for the given purpose that can be computed only from the secret.
 func (a Attempt) derived(what string) string {
 	sum := sha256.Sum256([]byte(what + " " + a.Secret))
-	return tokenText.EncodeToString(sum[:])
+	return tokenEncoding.EncodeToString(sum[:])
 }
 
-// SignsIn reports whether people can sign in by the issuer.
+// SignsIn reports whether the issuer is configured for dashboard sign-in.
 func (i *Issuer) SignsIn() bool { return i != nil && i.ClientID != "" }
 
-// errNoSignIn refuses to begin what can't end.
+// errNoSignIn rejects a sign-in when no issuer is configured for it.
 var errNoSignIn = fault.New(codes.FailedPrecondition, "no_sign_in", "sign-in requires --oidc-issuer and --oidc-client-id")
 
-// state is what the issuer sends back, by which the attempt is known as one with it.
+// state returns the OAuth state parameter, which binds the redirect to this attempt and issuer.
 func (a Attempt) state(i *Issuer) string { return a.derived("state " + i.URL) }
 
 func (i *Issuer) begin(ctx context.Context, a Attempt, silent bool) (string, error) {
@@ -80,7 +80,7 @@ func (i *Issuer) finish(ctx context.Context, a Attempt, code string) (Tokens, er
 	}
 	ctx, cancel := context.WithTimeout(i.client(ctx), i.timeout())
 	defer cancel()
-	answer, err := client.Exchange(ctx, code, oauth2.VerifierOption(a.derived("verifier")))
+	response, err := client.Exchange(ctx, code, oauth2.VerifierOption(a.derived("verifier")))
 	var refusal *oauth2.RetrieveError
 	switch {
 	case errors.As(err, &refusal) && refusal.Response != nil && refusal.Response.StatusCode < 500:
@@ -88,7 +88,7 @@ func (i *Issuer) finish(ctx context.Context, a Attempt, code string) (Tokens, er
 	case err != nil:
 		return Tokens{}, i.unavailable(err)
 	}
-	token, _ := answer.Extra("id_token").(string)
+	token, _ := response.Extra("id_token").(string)
 	checked, err := i.check(ctx, token)
 	if err != nil {
 		return Tokens{}, err
@@ -96,7 +96,7 @@ func (i *Issuer) finish(ctx context.Context, a Attempt, code string) (Tokens, er
 	if !slices.Contains(checked.Audience, i.ClientID) || subtle.ConstantTimeCompare([]byte(checked.Nonce), []byte(a.derived("nonce"))) != 1 {
 		return Tokens{}, unauthenticated("%s returned a token for a different sign-in: sign in again", i.URL)
 	}
-	return Tokens{ID: token, Access: answer.AccessToken}, nil
+	return Tokens{ID: token, Access: response.AccessToken}, nil
 }
 
 // scopes returns the scopes to request. Google requires openid to come first, followed by email or profile.
@@ -113,7 +113,7 @@ func (i *Issuer) scopes() []string {
 	return scopes
 }
 
-// oauth is this cluster as the issuer's client.
+// oauth returns the cluster's OAuth client configuration for this issuer.
 func (i *Issuer) oauth(ctx context.Context, a Attempt) (*oauth2.Config, error) {
 	if !i.SignsIn() {
 		return nil, errNoSignIn

@@ -18,7 +18,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// visitor is somebody's browser at the dashboard's page.
+// visitor simulates a browser on the dashboard.
 type visitor struct {
 	c        *cluster
 	provider *oidctest.Provider
@@ -33,7 +33,7 @@ func (c *cluster) visitor(p *oidctest.Provider) *visitor {
 	return &visitor{c: c, provider: p, client: &http.Client{Jar: jar}, page: "http://" + c.api.HTTPAddr() + "/"}
 }
 
-// call makes a call of the page, and returns its status and a text of its answer.
+// call sends a request from the dashboard. It returns the status, and the given field of the response or its error message.
 func (v *visitor) call(method, path, body, field string) (int, string) {
 	v.c.t.Helper()
 	req := must[*http.Request](v.c.t)(http.NewRequestWithContext(v.c.as(""), method, v.page+path, strings.NewReader(body)))
@@ -41,30 +41,30 @@ func (v *visitor) call(method, path, body, field string) (int, string) {
 	for name, value := range v.headers {
 		req.Header.Set(name, value)
 	}
-	answer := must[*http.Response](v.c.t)(v.client.Do(req))
-	defer answer.Body.Close()
-	text := must[[]byte](v.c.t)(io.ReadAll(answer.Body))
+	response := must[*http.Response](v.c.t)(v.client.Do(req))
+	defer response.Body.Close()
+	text := must[[]byte](v.c.t)(io.ReadAll(response.Body))
 	var told map[string]any
 	if err := json.Unmarshal(text, &told); err != nil {
 		v.c.t.Fatalf("%s %s: %v: %s", method, path, err, text)
 	}
-	if answer.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK {
 		field = "message"
 	}
 	said, _ := told[field].(string)
-	return answer.StatusCode, said
+	return response.StatusCode, said
 }
 
-// begin goes to the provider, and returns what it sends the browser back with.
+// begin starts a sign-in at the provider, and returns the query of its redirect.
 func (v *visitor) begin() url.Values {
 	v.c.t.Helper()
 	code, address := v.call("POST", "v1/sign-in", `{"address": "`+v.page+`", "issuer": "`+v.provider.URL+`"}`, "address")
 	if code != http.StatusOK {
 		v.c.t.Fatal(address)
 	}
-	answer := must[*http.Response](v.c.t)(v.provider.Client().Get(address))
-	answer.Body.Close()
-	back := must[*url.URL](v.c.t)(answer.Location())
+	response := must[*http.Response](v.c.t)(v.provider.Client().Get(address))
+	response.Body.Close()
+	back := must[*url.URL](v.c.t)(response.Location())
 	if !strings.HasPrefix(back.String(), v.page+"?") {
 		v.c.t.Fatalf("sent back to %s", back)
 	}
@@ -85,7 +85,7 @@ func (v *visitor) whoami() string {
 	return ""
 }
 
-// TestSignIn goes the whole way with a provider: to it, back, to a session, and out.
+// TestSignIn runs the whole flow: the redirect to the provider and back, the session, and signing out.
 func TestSignIn(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("hush\n"), 0o600); err != nil {
@@ -94,7 +94,7 @@ func TestSignIn(t *testing.T) {
 	provider := oidctest.Start(t, "dashboard", "hush")
 	c := start(t, func(config *rpc.Config) {
 		config.Issuers = access.Issuers{{IssuerConfig: access.IssuerConfig{
-			URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard", ClientSecretFile: secret, SessionLife: time.Hour, Patience: patience,
+			URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard", ClientSecretFile: secret, SessionLife: time.Hour, Patience: testTimeout,
 		}}}
 	})
 	tokens := pb.NewAccessServiceClient(c.conn)
@@ -109,14 +109,14 @@ func TestSignIn(t *testing.T) {
 	if code, text := c.visitor(provider).finish(ada.begin()); code != http.StatusUnauthorized || !strings.Contains(text, "this browser") {
 		t.Errorf("another browser's sign-in: %d %s", code, text)
 	}
-	for _, skew := range []time.Duration{90 * time.Second, -90 * time.Second, 0} { // its tokens live for a minute
+	for _, skew := range []time.Duration{90 * time.Second, -90 * time.Second, 0} { // the provider's tokens are valid for a minute
 		provider.Skew(skew)
 		back := ada.begin()
 		if code, name := ada.finish(back); code != http.StatusOK || name != "ada" {
 			t.Fatalf("with a clock that goes %s before: %d %s", skew, code, name)
 		}
 		if code, text := ada.finish(back); code != http.StatusUnauthorized {
-			t.Errorf("the same answer again: %d %s", code, text)
+			t.Errorf("reusing the code: %d %s", code, text)
 		}
 	}
 	if name := ada.whoami(); name != "ada" {
@@ -157,8 +157,8 @@ func TestSignIn(t *testing.T) {
 	}
 }
 
-// TestProviderAway: a server starts without its issuer, says so to who wants to sign in, and takes it when it is back.
-func TestProviderAway(t *testing.T) {
+// TestSignInWhileProviderIsDown checks that a server starts while its issuer is down, and reports the outage to users who try to sign in.
+func TestSignInWhileProviderIsDown(t *testing.T) {
 	provider := oidctest.Start(t, "dashboard", "")
 	provider.GoAway(true)
 	c := start(t, func(config *rpc.Config) {
@@ -178,8 +178,9 @@ func TestProviderAway(t *testing.T) {
 	}
 }
 
-// TestIssuers: each of two issuers speaks for its own subjects only, though both call theirs the same, and signs people in.
-func TestIssuers(t *testing.T) {
+// TestIssuersHaveSeparateSubjects checks that two issuers can use the same subject name without affecting each other, and that users can
+// sign in through the second.
+func TestIssuersHaveSeparateSubjects(t *testing.T) {
 	pods, people, stranger := oidctest.Start(t, "cluster", ""), oidctest.Start(t, "dashboard", ""), oidctest.Start(t, "", "")
 	c := start(t, func(config *rpc.Config) {
 		config.Issuers = access.Issuers{
@@ -215,6 +216,6 @@ func TestIssuers(t *testing.T) {
 		t.Errorf("signed in: %d %s", code, name)
 	}
 	if code, text := ada.call("POST", "v1/sign-in", `{"address": "`+ada.page+`", "issuer": "`+pods.URL+`"}`, "address"); code != http.StatusBadRequest || !strings.Contains(text, people.URL) {
-		t.Errorf("by who signs nobody in: %d %s", code, text)
+		t.Errorf("with an issuer that has no sign-in: %d %s", code, text)
 	}
 }

@@ -13,17 +13,18 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// A token is rowlock_ID_SECRET: words by which scanners of source code find it, an ID that isn't secret, and 256 random bits.
+// A token has the form rowlock_ID_SECRET. The prefix lets secret scanners recognize it, the ID is public, and the secret has 256 random
+// bits.
 const (
 	tokenPrefix = "rowlock_"
 	idBytes     = 6
 	secretBytes = 32
 )
 
-// tokenText writes random bytes so that a double click marks all of them.
-var tokenText = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+// tokenEncoding uses only letters and digits, so that a double click selects a whole token.
+var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// Hash is what a cluster knows of a token. A token has too many random bits for anybody to find it from that.
+// Hash is the SHA-256 of a token. The cluster stores only the hash. A token has too many random bits to be recovered from it.
 type Hash [sha256.Size]byte
 
 func (h Hash) String() string { return hashPrefix + hex.EncodeToString(h[:]) }
@@ -31,7 +32,7 @@ func (h Hash) String() string { return hashPrefix + hex.EncodeToString(h[:]) }
 // HashOf returns the hash of a token.
 func HashOf(token string) Hash { return sha256.Sum256([]byte(token)) }
 
-// ParseHash reads what String wrote.
+// ParseHash parses the format of Hash.String.
 func ParseHash(text string) (Hash, error) {
 	digits, ok := strings.CutPrefix(strings.ToLower(text), hashPrefix)
 	sum, err := hex.DecodeString(digits)
@@ -41,33 +42,33 @@ func ParseHash(text string) (Hash, error) {
 	return Hash(sum), nil
 }
 
-// NewToken makes a token, and its ID, which isn't secret.
+// NewToken generates a token, and returns it with its public ID.
 func NewToken() (token, id string) {
 	random := make([]byte, idBytes+secretBytes)
-	_, _ = rand.Read(random) // it never fails
-	id = tokenText.EncodeToString(random[:idBytes])
-	return tokenPrefix + id + "_" + tokenText.EncodeToString(random[idBytes:]), id
+	_, _ = rand.Read(random) // never fails
+	id = tokenEncoding.EncodeToString(random[:idBytes])
+	return tokenPrefix + id + "_" + tokenEncoding.EncodeToString(random[idBytes:]), id
 }
 
-// IsID reports whether it may be a token's ID.
+// IsID reports whether id is a well-formed token ID.
 func IsID(id string) bool {
-	raw, err := tokenText.DecodeString(id)
+	raw, err := tokenEncoding.DecodeString(id)
 	return err == nil && len(raw) == idBytes
 }
 
 const (
 	hashPrefix = "sha256:"
-	// leastToken is how long a token of a file must be: as much as somebody makes who makes it at random.
-	leastToken = 32
+	// minTokenLength is the minimum length of a bootstrap token. It rejects tokens that are too short to have been generated randomly.
+	minTokenLength = 32
 )
 
-// Bootstrap are the tokens in a server's own file, which may do everything.
+// Bootstrap holds the tokens from a server's bootstrap token file. They have full access.
 type Bootstrap struct {
 	Hashes []Hash
-	Token  string // the first that the file has itself; empty: it has hashes only
+	Token  string // the first plain token in the file, or empty if it has only hashes
 }
 
-// ReadBootstrap reads a file with a token or its hash on each line: two while one replaces the other.
+// ReadBootstrap reads a file with one token or token hash per line. Several lines allow a token to be rotated.
 func ReadBootstrap(file string) (b Bootstrap, err error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
@@ -90,8 +91,8 @@ func ReadBootstrap(file string) (b Bootstrap, err error) {
 			b.Hashes = append(b.Hashes, hash)
 			continue
 		}
-		if len(line) < leastToken || strings.ContainsAny(line, " \t") {
-			return b, fmt.Errorf("%s: line %d: a token needs at least %d characters and no spaces: use 'rowlock token new'", file, i+1, leastToken)
+		if len(line) < minTokenLength || strings.ContainsAny(line, " \t") {
+			return b, fmt.Errorf("%s: line %d: a token needs at least %d characters and no spaces: use 'rowlock token new'", file, i+1, minTokenLength)
 		}
 		b.Hashes = append(b.Hashes, HashOf(line))
 		if b.Token == "" {

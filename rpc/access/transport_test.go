@@ -24,7 +24,7 @@ import (
 // linger is how long an endless stream is read after its first message. A slow machine can only make the test miss later messages.
 const linger = 10 * time.Millisecond
 
-// transport sends any request of one method and returns all that came back.
+// transport sends any request of one method, and returns the status code and all response text.
 type transport struct {
 	name string
 	send func(token string, req proto.Message) (codes.Code, string)

@@ -24,12 +24,12 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Provider is one at a port of this machine, with TLS.
+// Provider is an OpenID Connect provider that serves TLS on a local port.
 type Provider struct {
 	URL string
-	CA  string // PEM file of its certificate
+	CA  string // path of a PEM file with its certificate
 
-	// ClientID and ClientSecret are those of the only client that it knows.
+	// ClientID and ClientSecret are the credentials of its only client.
 	ClientID, ClientSecret string
 	// KeysURL overrides the jwks_uri of the discovery document. Set it before the first request.
 	KeysURL string
@@ -38,14 +38,14 @@ type Provider struct {
 	key    *ecdsa.PrivateKey
 	server *httptest.Server
 
-	mu      sync.Mutex // guards what follows
-	subject string     // who is signed in; empty: nobody
+	mu      sync.Mutex // guards the fields below
+	subject string     // the signed-in user, or empty
 	skew    time.Duration
 	away    bool
-	codes   map[string]url.Values // by code: the request that it answers
+	codes   map[string]url.Values // authorization requests, by the code issued for them
 }
 
-// Start starts a provider that ends with the test.
+// Start starts a provider, which stops when the test ends.
 func Start(t testing.TB, clientID, clientSecret string) *Provider {
 	t.Helper()
 	p := &Provider{ClientID: clientID, ClientSecret: clientSecret, t: t, codes: map[string]url.Values{}}
@@ -81,21 +81,21 @@ func Start(t testing.TB, clientID, clientSecret string) *Provider {
 	return p
 }
 
-// SignIn says who is signed in at the provider; empty: nobody.
+// SignIn sets the user who is signed in at the provider. An empty subject signs the user out.
 func (p *Provider) SignIn(subject string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.subject = subject
 }
 
-// Skew has the provider's clock go before.
+// Skew advances the provider's clock by the given duration, for tokens that it issues at sign-in.
 func (p *Provider) Skew(by time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.skew = by
 }
 
-// GoAway has the provider answer nothing, or answer again.
+// GoAway sets whether the provider aborts all requests, to simulate an outage.
 func (p *Provider) GoAway(away bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,37 +108,37 @@ func (p *Provider) isAway() bool {
 	return p.away
 }
 
-// Client trusts the provider, and follows no redirects.
+// Client returns an HTTP client that trusts the provider and does not follow redirects.
 func (p *Provider) Client() *http.Client {
 	client := p.server.Client()
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return client
 }
 
-// authorize sends the browser back with a code.
+// authorize redirects the browser back with an authorization code.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	asked := r.URL.Query()
-	back, err := url.Parse(asked.Get("redirect_uri"))
-	if err != nil || asked.Get("client_id") != p.ClientID || asked.Get("response_type") != "code" || asked.Get("code_challenge_method") != "S256" {
-		http.Error(w, "not what this provider takes: "+r.URL.RawQuery, http.StatusBadRequest)
+	request := r.URL.Query()
+	back, err := url.Parse(request.Get("redirect_uri"))
+	if err != nil || request.Get("client_id") != p.ClientID || request.Get("response_type") != "code" || request.Get("code_challenge_method") != "S256" {
+		http.Error(w, "unsupported authorization request: "+r.URL.RawQuery, http.StatusBadRequest)
 		return
 	}
-	answer := url.Values{"state": {asked.Get("state")}}
+	response := url.Values{"state": {request.Get("state")}}
 	if p.subject == "" {
-		answer.Set("error", "login_required")
+		response.Set("error", "login_required")
 	} else {
 		code := rand.Text()
-		asked.Set("sub", p.subject)
-		p.codes[code] = asked
-		answer.Set("code", code)
+		request.Set("sub", p.subject)
+		p.codes[code] = request
+		response.Set("code", code)
 	}
-	back.RawQuery = answer.Encode()
+	back.RawQuery = response.Encode()
 	http.Redirect(w, r, back.String(), http.StatusFound)
 }
 
-// token gives an ID token for a code, once.
+// token exchanges an authorization code for an ID token. Each code works once.
 func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -146,24 +146,24 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	if !basic {
 		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 	}
-	asked := p.codes[r.PostFormValue("code")]
+	request := p.codes[r.PostFormValue("code")]
 	delete(p.codes, r.PostFormValue("code"))
 	sum := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
 	switch {
 	case id != p.ClientID || secret != p.ClientSecret:
 		reply(w, http.StatusUnauthorized, map[string]string{"error": "invalid_client"})
 		return
-	case asked == nil || asked.Get("redirect_uri") != r.PostFormValue("redirect_uri") || asked.Get("code_challenge") != base64.RawURLEncoding.EncodeToString(sum[:]):
+	case request == nil || request.Get("redirect_uri") != r.PostFormValue("redirect_uri") || request.Get("code_challenge") != base64.RawURLEncoding.EncodeToString(sum[:]):
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
 		return
 	}
 	reply(w, http.StatusOK, map[string]any{
 		"access_token": "none", "token_type": "Bearer",
-		"id_token": p.issue(asked.Get("sub"), p.ClientID, map[string]any{"nonce": asked.Get("nonce")}, p.skew),
+		"id_token": p.issue(request.Get("sub"), p.ClientID, map[string]any{"nonce": request.Get("nonce")}, p.skew),
 	})
 }
 
-// Issue returns a token for a subject, as Kubernetes gives it to a pod.
+// Issue returns a token for a subject, like the service account token of a Kubernetes pod.
 func (p *Provider) Issue(subject, audience string) string {
 	return p.issue(subject, audience, map[string]any{}, 0)
 }
@@ -193,5 +193,5 @@ func (p *Provider) issue(subject, audience string, claims map[string]any, skew t
 func reply(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // the client may have gone
+	_ = json.NewEncoder(w).Encode(v) // the client may have disconnected
 }
