@@ -30,7 +30,7 @@ type cluster struct {
 }
 
 type member struct {
-	*Recorder // nil while it is down
+	*Recorder // nil while the member is down
 	cluster   *cluster
 	id, path  string
 	machine   *task.Machine

@@ -31,7 +31,7 @@ var (
 // file stores the history. Appends are not fsynced: a power failure loses the newest steps, like any other gap.
 type file struct {
 	path string
-	size int64 // 0: the file is missing, damaged or incomplete, and the next save rewrites it
+	size int64 // 0 if the file is missing, damaged or incomplete; the next save then rewrites it
 }
 
 // load passes each intact step to take, even if it returns an error.

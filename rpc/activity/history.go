@@ -10,7 +10,7 @@ import (
 
 // Times in this package are seconds of state time, which is the leader's wall clock.
 const (
-	second    = 1_000_000 // in task.Time
+	second    = 1_000_000 // one second in task.Time units
 	minute    = 60
 	hour      = 60 * minute
 	day       = 24 * hour

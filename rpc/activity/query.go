@@ -21,11 +21,11 @@ var groupedLengths = [...]int64{shortStep, 30, minute, 5 * minute, 15 * minute, 
 
 // query turns stored steps into a response.
 type query struct {
-	queues  []string // names or patterns; nil: all
-	kind    *string  // nil: all
+	queues  []string // names or patterns; nil means all
+	kind    *string  // nil means all
 	groupBy string
 	limit   int
-	length  int64 // of a step in the response
+	length  int64 // length of a step in the response
 
 	groups map[series]*group
 }
@@ -87,7 +87,7 @@ func (q *query) chooseGroups(steps []*step, out *pb.GetActivityResponse) {
 	}
 }
 
-// run takes steps of one tier, the oldest first.
+// run builds the response from steps of one tier, which must be sorted oldest first.
 func (q *query) run(steps []*step) *pb.GetActivityResponse {
 	out := &pb.GetActivityResponse{}
 	if q.groupBy != "" && len(steps) > 0 {
@@ -195,7 +195,7 @@ func (s *sum) view() *pb.ActivityTotal {
 	}
 }
 
-// percentile is in seconds.
+// percentile returns a percentile of d, in seconds.
 func percentile(d *task.Durations, percent uint64) float64 {
 	return float64(d.Percentile(percent)) / second
 }

@@ -57,8 +57,8 @@ func TestGroupedStepsAreLengthened(t *testing.T) {
 		a.GetStepSeconds(), len(a.GetAt()), len(a.GetGroups()[0].GetEnded()), a.GetObservedSeconds()[0], a.GetPending()[0])
 }
 
-// TestScope checks that a team gets the figures that it would get on a cluster of its own.
-func TestScope(t *testing.T) {
+// TestScopeExcludesOtherTeams checks that a team gets the same figures as it would on a dedicated cluster.
+func TestScopeExcludesOtherTeams(t *testing.T) {
 	shared, dedicated := newCluster(t, 1), newCluster(t, 1)
 	for i := range 30 {
 		shared.work("billing", "secret", 3, 0, task.OutcomeFailPermanent)
@@ -79,8 +79,8 @@ func TestScope(t *testing.T) {
 	}
 }
 
-// TestOverflow checks that too many series keep the totals and the failing kind, and that affected figures are marked.
-func TestOverflow(t *testing.T) {
+// TestTooManySeriesKeepTotals checks that folding keeps the totals and the failing kind, and that the affected figures are marked.
+func TestTooManySeriesKeepTotals(t *testing.T) {
 	c := newCluster(t, 1)
 	m := c.members[0]
 	c.work("failing", "rare", 1, 0, task.OutcomeFailPermanent)

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// contactTimeout is how long a follower that has not heard from the leader still assumes that nothing happens.
+	// contactTimeout is how long a follower without contact with the leader still treats the absence of entries as an idle cluster.
 	contactTimeout = 5 * time.Second
 	// queuesAtOnce is how many queues are sampled under one read lock.
 	queuesAtOnce = 500
-	// maxDraftRows bounds a step in progress. It is more than fit into a stored step.
+	// maxDraftRows limits the rows of a step in progress. It exceeds the number that fits in a stored step.
 	maxDraftRows = 8192
 
 	// A step's backlog is sampled when the step begins, and again when it has ended. These are the grades of the two samples.
@@ -42,7 +42,7 @@ type Member interface {
 // Config configures a Recorder. Peers and Path are optional.
 type Config struct {
 	Member Member
-	// Peers reaches the members from which gaps are filled.
+	// Peers connects to the other members, from which gaps are filled.
 	Peers Peers
 	// Path is the history file.
 	Path   string
@@ -56,12 +56,12 @@ type Recorder struct {
 	config  Config
 	history *history
 
-	file       file // used by Run only, like saveFailed
+	file       file // used only by Run, as is saveFailed
 	saveFailed bool
 
-	mu     sync.Mutex       // guards the rest, and serializes TakeTally
+	mu     sync.Mutex       // guards the fields below, and serializes calls to TakeTally
 	drafts map[int64]*draft // by start
-	tally  task.Tally       // the previous one, without its counts
+	tally  task.Tally       // the previous tally, without its counts
 }
 
 // draft is a 10-second step to which this member is still adding.
@@ -72,7 +72,7 @@ type draft struct {
 	changed   bool
 }
 
-// Open loads the history file. It cannot fail: whatever is unreadable is logged and becomes a gap.
+// Open returns a Recorder and loads its history file. Unreadable parts of the file are logged and become gaps.
 func Open(c Config) *Recorder {
 	r := &Recorder{config: c, history: newHistory(), file: file{path: c.Path}, drafts: map[int64]*draft{}}
 	if c.Path == "" {
@@ -133,7 +133,7 @@ func (r *Recorder) save(now int64) {
 	r.saveFailed = err != nil
 }
 
-// upToDate reports whether the member can tell that nothing happens from the absence of new entries.
+// upToDate reports whether the absence of new entries means that the cluster is idle, rather than that this member is behind.
 func (r *Recorder) upToDate() bool {
 	s := r.config.Member.Status()
 	return s.Serving || s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout

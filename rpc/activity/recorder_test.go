@@ -52,8 +52,8 @@ func TestSteps(t *testing.T) {
 	wantText(t, "60 [5] [0] [2] [5]", a.GetStepSeconds(), a.GetEnqueued(), a.GetPending(), a.GetDeadLetter(), a.GetEnded())
 }
 
-// TestInterrupted checks that time without a leader or a running process is omitted instead of reported as zero.
-func TestInterrupted(t *testing.T) {
+// TestUnobservedTimeIsOmitted checks that time without a leader or a running process is omitted instead of reported as zero.
+func TestUnobservedTimeIsOmitted(t *testing.T) {
 	c := newCluster(t, 1)
 	m := c.members[0]
 	c.pass(15 * time.Second)
@@ -160,8 +160,8 @@ func TestMembersConverge(t *testing.T) {
 	}
 }
 
-// TestSevenDays checks retention, and that a new member receives a history that takes several responses.
-func TestSevenDays(t *testing.T) {
+// TestHistoryIsRetainedForSevenDays checks retention, and that a new member receives a history that takes several responses.
+func TestHistoryIsRetainedForSevenDays(t *testing.T) {
 	c := newCluster(t, 2)
 	m, joiner := c.members[0], c.members[1]
 	joiner.crash()

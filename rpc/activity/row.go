@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// series names a row. With other set, it stands for the queue's kinds that have no row of their own; if queue is empty as well, for the
-// queues that have no rows.
+// series identifies a row. If other is set, the row sums the queue's kinds that have no row of their own. If queue is also empty, it sums
+// the queues that have no rows.
 type series struct {
 	queue, kind string
 	other       bool
@@ -28,7 +28,7 @@ func (s series) compare(o series) int {
 	return strings.Compare(s.kind, o.kind)
 }
 
-// counts are the events of a series. Started and ended are the sizes of its histograms.
+// counts holds the event counts of a series. started and ended are the totals of its two histograms.
 type counts struct{ enqueued, completed, deadLettered, failed, started, ended uint64 }
 
 func (c *counts) add(o *counts) {

@@ -30,7 +30,7 @@ func (i interval) end() int64 { return i.start + i.length }
 type header struct {
 	interval
 	observed uint64 // seconds
-	samples  uint64 // the sum of the sample grades of its 10-second steps; 0: the backlog is unknown
+	samples  uint64 // the sum of the sample grades of its 10-second steps; 0 if the backlog is unknown
 	index    uint64 // the last log entry that it includes
 }
 

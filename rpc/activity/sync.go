@@ -54,7 +54,7 @@ func (r *Recorder) pullAll(ctx context.Context) {
 	}
 }
 
-// pull takes the steps of which a member has a more complete version.
+// pull copies the steps of which a member has a more complete version.
 func (r *Recorder) pull(ctx context.Context, address string) error {
 	for {
 		now, req := r.record(), &pb.ReadActivityRequest{}
