@@ -24,35 +24,35 @@ type Member interface {
 }
 
 const (
-	// MaxAlerts is how many alerts there may be, and maxCauses for how many things one fires.
+	// MaxAlerts limits the number of alerts, and maxCauses limits the causes of one alert.
 	MaxAlerts = 100
 	maxCauses = 50
-	// LookEvery is how often the leader looks.
+	// LookEvery is how often the leader evaluates alerts.
 	LookEvery = 10 * time.Second
-	// calm is how long a cause must be gone until it is over: one that comes and goes is one.
-	calm = 2 * time.Minute
-	// pauseMost is the longest pause between two tries to send a message.
-	pauseMost = 5 * time.Minute
-	// atATime is how many webhooks are called at a time.
-	atATime = 8
+	// resolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
+	resolveDelay = 2 * time.Minute
+	// maxRetryDelay is the longest delay between two attempts to send a notification.
+	maxRetryDelay = 5 * time.Minute
+	// maxConcurrentWebhooks limits the webhook requests in flight.
+	maxConcurrentWebhooks = 8
 )
 
-// Keeper watches the queues while its member leads, and sends messages.
+// Keeper evaluates alerts and sends their notifications while its member is the leader.
 type Keeper struct {
 	node   Member
 	now    func() time.Time
 	logger *slog.Logger
 	client *http.Client
 
-	turn    sync.Mutex // of one look at a time, which has the samples
+	lookMu  sync.Mutex // serializes Look, and guards samples
 	samples samples
 
-	mu    sync.Mutex // guards the rest, which is forgotten with the leadership
+	mu    sync.Mutex // guards the fields below, which are reset when leadership is lost
 	seen  map[string]map[Cause]time.Time
-	tried map[string]time.Time // by a message's ID
+	tried map[string]time.Time // time of the last attempt, by notification ID
 }
 
-// New makes a Keeper.
+// New returns a Keeper.
 func New(n Member, now func() time.Time, logger *slog.Logger) *Keeper {
 	k := &Keeper{node: n, now: now, logger: logger, client: newClient()}
 	k.forget()
@@ -65,7 +65,7 @@ func (k *Keeper) forget() {
 	k.seen, k.tried = map[string]map[Cause]time.Time{}, map[string]time.Time{}
 }
 
-// Run looks every so often until ctx ends.
+// Run calls Look at the given interval until ctx is done.
 func (k *Keeper) Run(ctx context.Context, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -79,10 +79,10 @@ func (k *Keeper) Run(ctx context.Context, every time.Duration) {
 	}
 }
 
-// Look takes a look at all queues, where there are alerts, and sends what is to be sent.
+// Look samples the queues if any alert exists. On the leader, it then evaluates the alerts and sends the notifications that are due.
 func (k *Keeper) Look(ctx context.Context) {
-	k.turn.Lock()
-	defer k.turn.Unlock()
+	k.lookMu.Lock()
+	defer k.lookMu.Unlock()
 	var documents []task.Document
 	k.node.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
 	if len(documents) == 0 {
@@ -95,13 +95,13 @@ func (k *Keeper) Look(ctx context.Context) {
 		k.node.Machine(func(m *task.Machine) { queues, from = m.MeterQueues(queues, from, step) })
 	}
 	now := k.now()
-	k.samples.note(now, queues)
+	k.samples.record(now, queues)
 	if !k.node.Serving() {
 		k.forget()
 		return
 	}
 	var group errgroup.Group
-	group.SetLimit(atATime)
+	group.SetLimit(maxConcurrentWebhooks)
 	for i := range documents {
 		r, err := Parse(&documents[i])
 		if err != nil {
@@ -109,28 +109,28 @@ func (k *Keeper) Look(ctx context.Context) {
 			continue
 		}
 		group.Go(func() error {
-			if err := k.tend(ctx, &r, queues, now); err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
+			if err := k.process(ctx, &r, queues, now); err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
 				k.logger.Warn("an alert is delayed", "alert", r.Name, "error", err)
 			}
 			return nil
 		})
 	}
-	_ = group.Wait() // they have told of their errors
+	_ = group.Wait() // errors have been logged
 }
 
-// tend brings an alert up to date, and sends a message if one is due.
-func (k *Keeper) tend(ctx context.Context, r *Record, queues []task.QueueMeter, now time.Time) error {
+// process updates an alert's causes, and sends a notification if one is due.
+func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMeter, now time.Time) error {
 	changed := k.update(r, queues, now)
 	if r.Due == "" && !changed {
 		return nil
 	}
-	if r.Due != "" && !k.isTime(r, now) {
+	if r.Due != "" && !k.claimAttempt(r, now) {
 		return nil
 	}
 	if r.Due != "" {
 		r.Tries++
 	}
-	// Only who leads can write this, and so only one member sends.
+	// Commit before sending. Only the current leader can commit, so only one member sends.
 	if err := k.put(ctx, r); err != nil || r.Due == "" {
 		return err
 	}
@@ -150,11 +150,11 @@ func (k *Keeper) tend(ctx context.Context, r *Record, queues []task.QueueMeter, 
 	return k.put(ctx, r)
 }
 
-// isTime reports whether a message may be tried now: each pause is twice as long as the one before.
-func (k *Keeper) isTime(r *Record, now time.Time) bool {
+// claimAttempt reports whether a notification may be sent now, and if so records the attempt. The delay doubles after each attempt.
+func (k *Keeper) claimAttempt(r *Record, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	pause := min(LookEvery<<min(r.Tries, 10), pauseMost)
+	pause := min(LookEvery<<min(r.Tries, 10), maxRetryDelay)
 	if last, ok := k.tried[r.Due]; ok && now.Sub(last) < pause {
 		return false
 	}
@@ -162,8 +162,8 @@ func (k *Keeper) isTime(r *Record, now time.Time) bool {
 	return true
 }
 
-// update sets what an alert fires for, and makes a message due when that is more than before, or nothing any more. It reports whether the
-// record is another one now.
+// update updates an alert's causes. It schedules a notification if a cause was added or the last one was resolved. It reports whether the
+// record changed.
 func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -174,13 +174,13 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 	}
 	found := k.causes(r, queues, now)
 	before := len(r.Causes)
-	short := k.samples.short(now)
+	short := k.samples.incomplete(now)
 	r.Causes = slices.DeleteFunc(r.Causes, func(c Cause) bool {
 		key := Cause{Queue: c.Queue, Condition: c.Condition}
 		if _, ok := seen[key]; !ok || c.Condition == FailureRate && short || slices.ContainsFunc(found, func(f Cause) bool { return f.is(&c) }) {
 			seen[key] = now
 		}
-		if now.Sub(seen[key]) < calm {
+		if now.Sub(seen[key]) < resolveDelay {
 			return false
 		}
 		delete(seen, key)
@@ -199,11 +199,11 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 	return len(r.Causes) > left || left < before
 }
 
-// causes are the conditions that hold now, by the queues' names.
+// causes returns the conditions that hold now, sorted by queue name.
 func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
 	for i := range queues {
 		q := &queues[i]
-		if !r.serves(q.Name) {
+		if !r.covers(q.Name) {
 			continue
 		}
 		add := func(condition string, value float64) {
@@ -225,7 +225,7 @@ func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (fou
 	return found
 }
 
-// put writes a record that has been read, or written, here.
+// put writes a record unless it has changed since it was read or last written, and updates its revision.
 func (k *Keeper) put(ctx context.Context, r *Record) error {
 	c, err := r.Put(r.revision)
 	if err != nil {
@@ -242,7 +242,7 @@ func (k *Keeper) put(ctx context.Context, r *Record) error {
 	return nil
 }
 
-// Test sends a message that says that it is a test.
+// Test sends a test notification.
 func (k *Keeper) Test(ctx context.Context, r *Record) error {
 	r.Due = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
 	return r.send(ctx, k.client, r.message(test, k.node.Status().ClusterID, k.now()))

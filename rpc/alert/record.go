@@ -11,49 +11,49 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The formats of messages.
+// The formats of notifications.
 const (
 	FormatJSON  = "json"
 	FormatSlack = "slack"
 )
 
-// Record is what the state has of an alert: a document of task.SpaceAlert, as JSON.
+// Record is an alert. It is stored as a JSON document in task.SpaceAlert.
 type Record struct {
 	Name string `json:"-"`
 	Conditions
 	Format    string    `json:"format"`
-	URL       string    `json:"url"` // a secret
+	URL       string    `json:"url"` // confidential; see Webhook
 	ChangedAt time.Time `json:"changed_at"`
 
-	Causes  []Cause   `json:"causes,omitempty"` // what it fires for
-	Due     string    `json:"due,omitempty"`    // ID of the message that is to be sent, or may have been; "": none is
-	Tries   int       `json:"tries,omitempty"`  // to send it
+	Causes  []Cause   `json:"causes,omitempty"` // why the alert is firing
+	Due     string    `json:"due,omitempty"`    // ID of the notification that is not yet known to be delivered, or empty
+	Tries   int       `json:"tries,omitempty"`  // attempts to send that notification
 	SentAt  time.Time `json:"sent_at,omitzero"`
-	Problem string    `json:"problem,omitempty"` // why the last try failed
+	Problem string    `json:"problem,omitempty"` // why the last attempt failed
 
 	revision uint64
 }
 
-// Conditions are when an alert fires, for each queue of its own.
+// Conditions are the thresholds of an alert. Each queue is compared with them separately.
 type Conditions struct {
-	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty: all
-	FailureRate *float64 `json:"failure_rate,omitempty"` // more than this share of the attempts failed
-	Age         *float64 `json:"age_seconds,omitempty"`  // the oldest pending task is older
-	DeadLetters *uint64  `json:"dead_letters,omitempty"` // there are more
+	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
+	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
+	Age         *float64 `json:"age_seconds,omitempty"`  // fires if the oldest pending task is older
+	DeadLetters *uint64  `json:"dead_letters,omitempty"` // fires if there are more dead letters
 }
 
-// What a Cause is about.
+// The values of Cause.Condition.
 const (
 	FailureRate = "failure_rate"
 	Age         = "age_seconds"
 	DeadLetters = "dead_letters"
 )
 
-// Cause is what an alert fires for.
+// Cause is a queue and condition for which an alert fires.
 type Cause struct {
 	Queue     string    `json:"queue"`
 	Condition string    `json:"condition"`
-	Value     float64   `json:"value"` // when it began
+	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
 }
 
@@ -61,7 +61,7 @@ func (c *Cause) is(other *Cause) bool {
 	return c.Queue == other.Queue && c.Condition == other.Condition
 }
 
-// String says it to people.
+// String describes the cause for a notification.
 func (c *Cause) String() string {
 	switch c.Condition {
 	case FailureRate:
@@ -72,7 +72,7 @@ func (c *Cause) String() string {
 	return fmt.Sprintf("%s: %.0f dead letters", c.Queue, c.Value)
 }
 
-// Parse reads a record.
+// Parse decodes a record from its document.
 func Parse(d *task.Document) (Record, error) {
 	r := Record{}
 	err := json.Unmarshal(d.Body, &r)
@@ -80,13 +80,13 @@ func Parse(d *task.Document) (Record, error) {
 	return r, err
 }
 
-// Put is the command that writes a record, if what is there has the revision still.
+// Put returns a command that writes the record if the stored document still has the given revision.
 func (r *Record) Put(revision uint64) (*task.PutDocument, error) {
 	body, err := json.Marshal(r)
 	return &task.PutDocument{Space: task.SpaceAlert, Name: r.Name, Body: body, If: revision}, err
 }
 
-// Webhook is what of the URL may be shown: its path has the secret, as a rule.
+// Webhook returns the URL without its path, which usually contains a secret.
 func (r *Record) Webhook() string {
 	u, err := url.Parse(r.URL)
 	if err != nil {
@@ -95,15 +95,16 @@ func (r *Record) Webhook() string {
 	return u.Scheme + "://" + u.Host + "/…"
 }
 
-// serves reports whether the alert is about a queue.
-func (c *Conditions) serves(queue string) bool {
+// covers reports whether the alert applies to a queue.
+func (c *Conditions) covers(queue string) bool {
 	return len(c.Queues) == 0 || slices.ContainsFunc(c.Queues, func(name string) bool { return task.MatchQueue(name, queue) })
 }
 
-// Revision is the one that the record was read at.
+// Revision returns the document revision at which the record was read.
 func (r *Record) Revision() uint64 { return r.revision }
 
-// GoOn has an alert that takes the place of another keep its webhook, if it has none, and what it fires for, if it asks for the same.
+// GoOn copies state from the alert that r replaces. If r has no URL, it gets the old one. If the conditions, URL and format are unchanged,
+// r also keeps the old causes and delivery state.
 func (r *Record) GoOn(old *Record) {
 	if r.URL == "" {
 		r.URL = old.URL

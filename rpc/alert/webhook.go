@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// sendTime is how long a webhook may take to answer.
-	sendTime = 10 * time.Second
-	maxURL   = 2048
+	// sendTimeout is how long a webhook has to respond.
+	sendTimeout = 10 * time.Second
+	maxURL      = 2048
 )
 
-// CheckURL says what is wrong with a webhook's URL. It doesn't repeat it.
+// CheckURL validates a webhook URL. The error does not quote the URL, which may contain a secret.
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
 	switch {
@@ -34,9 +34,9 @@ func CheckURL(text string) error {
 	return nil
 }
 
-// message is what a webhook gets.
+// message is the JSON body of a notification.
 type message struct {
-	ID        string    `json:"id"` // the same when it is sent again
+	ID        string    `json:"id"` // unchanged when the notification is resent
 	Alert     string    `json:"alert"`
 	Status    string    `json:"status"` // firing, resolved or test
 	ClusterID string    `json:"cluster_id"`
@@ -45,7 +45,7 @@ type message struct {
 	Text      string    `json:"text"`
 }
 
-// The statuses of messages.
+// The statuses of a notification.
 const (
 	firing   = "firing"
 	resolved = "resolved"
@@ -72,8 +72,8 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 	return m
 }
 
-// newClient makes the client that calls webhooks. Whoever sets one is an admin, but must not get more out of a server than that it sends
-// messages: it follows no redirect, and shows nobody what is answered.
+// newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
+// the server's network. The client therefore follows no redirects, and response bodies are never shown.
 func newClient() *http.Client {
 	check := func(to netip.Addr) error {
 		if !mayCall(to) {
@@ -82,20 +82,21 @@ func newClient() *http.Client {
 		return nil
 	}
 	return &http.Client{
-		Timeout:       sendTime,
+		Timeout:       sendTimeout,
 		Transport:     outbound.NewTransport(outbound.Config{CheckAddress: check}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
-// mayCall refuses link-local addresses, where clouds tell machines their credentials, and the other places that they have for it.
+// mayCall reports whether a webhook may use an address. It rejects non-unicast addresses, and the link-local and other ranges in which
+// cloud metadata services provide credentials.
 func mayCall(to netip.Addr) bool {
 	to = to.Unmap()
 	return !to.IsLinkLocalUnicast() && !to.IsMulticast() && !to.IsUnspecified() &&
 		!netip.MustParsePrefix("fd00:ec2::/32").Contains(to) && !netip.MustParsePrefix("100.100.100.0/24").Contains(to)
 }
 
-// send delivers a message. Errors don't have the URL.
+// send delivers a notification. Its errors do not include the URL.
 func (r *Record) send(ctx context.Context, c *http.Client, m *message) error {
 	var body any = m
 	if r.Format == FormatSlack {
@@ -111,7 +112,7 @@ func (r *Record) send(ctx context.Context, c *http.Client, m *message) error {
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("User-Agent", "rowlock")
-	answer, err := c.Do(request)
+	response, err := c.Do(request)
 	if err != nil {
 		var failed *url.Error
 		if errors.As(err, &failed) {
@@ -119,13 +120,13 @@ func (r *Record) send(ctx context.Context, c *http.Client, m *message) error {
 		}
 		return err
 	}
-	defer answer.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10))
+	defer response.Body.Close()
+	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10))
 	switch {
-	case answer.StatusCode/100 == 3:
-		return fmt.Errorf("the webhook returned %d: redirects are not followed, so use the final URL", answer.StatusCode)
-	case answer.StatusCode/100 != 2:
-		return fmt.Errorf("the webhook returned %d", answer.StatusCode)
+	case response.StatusCode/100 == 3:
+		return fmt.Errorf("the webhook returned %d: redirects are not followed, so use the final URL", response.StatusCode)
+	case response.StatusCode/100 != 2:
+		return fmt.Errorf("the webhook returned %d", response.StatusCode)
 	}
 	return nil
 }

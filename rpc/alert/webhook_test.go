@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// TestMayCall looks at addresses only; nothing is called.
+// TestMayCall only classifies addresses. It sends no request.
 func TestMayCall(t *testing.T) {
 	for address, want := range map[string]bool{
 		"127.0.0.1": true, "10.1.2.3": true, "192.0.2.1": true, "::1": true, "2001:db8::1": true,
@@ -37,8 +37,8 @@ func TestCheckURL(t *testing.T) {
 	}
 }
 
-// TestSend: a webhook gets what its format says. What isn't taken is an error that doesn't have the secret, and no redirect is followed.
-func TestSend(t *testing.T) {
+// TestSendFormatsAndErrors checks the body of each format, that errors omit the URL's secret, and that redirects are not followed.
+func TestSendFormatsAndErrors(t *testing.T) {
 	var paths []string
 	var body map[string]any
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -55,7 +55,7 @@ func TestSend(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	held, err := net.Dial("tcp", server.Listener.Addr().String()) // nobody listens at the port that it has, or gets it meanwhile
+	held, err := net.Dial("tcp", server.Listener.Addr().String()) // its local port has no listener, and stays reserved
 	if err != nil {
 		t.Fatal(err)
 	}

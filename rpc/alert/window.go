@@ -7,25 +7,26 @@ import (
 )
 
 const (
-	// window is over which time a failure rate is taken, by samples of every windowStep.
+	// window is the period over which a failure rate is measured. A sample is taken every windowStep.
 	window, windowStep = 10 * time.Minute, time.Minute
-	// leastAttempts is how many there must be for a rate.
-	leastAttempts = 10
+	// minAttempts is the minimum number of attempts for which a failure rate is computed.
+	minAttempts = 10
 )
 
-// attempts are those of a queue since it began.
+// attempts holds a queue's cumulative attempt counts.
 type attempts struct{ completed, failed uint64 }
 
-// samples are the attempts of all queues at some moments, the oldest first. Every member has them, so that the next leader can go on.
+// samples holds periodic snapshots of all queues' attempt counts, oldest first. Every member keeps them, so that a new leader can compute
+// rates immediately.
 type samples []sample
 
 type sample struct {
-	at time.Time
-	of map[uint32]attempts
+	at      time.Time
+	byQueue map[uint32]attempts
 }
 
-// note takes a sample if it is time for one, and forgets what is too old.
-func (s *samples) note(now time.Time, queues []task.QueueMeter) {
+// record takes a sample if one is due, and drops samples that are older than the window needs.
+func (s *samples) record(now time.Time, queues []task.QueueMeter) {
 	if n := len(*s); n > 0 && now.Sub((*s)[n-1].at) < windowStep && !now.Before((*s)[n-1].at) {
 		return
 	}
@@ -39,23 +40,24 @@ func (s *samples) note(now time.Time, queues []task.QueueMeter) {
 	}
 }
 
-// failureRate is the share of a queue's attempts that failed lately; false: there were too few, or it isn't known.
+// failureRate returns the share of a queue's attempts in the window that failed. It returns false if there were too few attempts or the
+// rate is unknown.
 func (s samples) failureRate(q *task.QueueMeter) (float64, bool) {
 	if len(s) == 0 {
 		return 0, false
 	}
-	before := s[0].of[q.Number] // 0 of a queue that is new
+	before := s[0].byQueue[q.Number] // zero for a new queue
 	if q.Completed < before.completed || q.Failures < before.failed {
 		return 0, false
 	}
 	completed, failed := q.Completed-before.completed, q.Failures-before.failed
-	if completed+failed < leastAttempts {
+	if completed+failed < minAttempts {
 		return 0, false
 	}
 	return float64(failed) / float64(completed+failed), true
 }
 
-// short reports whether the samples don't reach back as far as a rate is taken: a queue that isn't known to fail may still do so.
-func (s samples) short(now time.Time) bool {
+// incomplete reports whether the samples cover less than the window. A queue may then be failing even though its rate does not show it.
+func (s samples) incomplete(now time.Time) bool {
 	return len(s) == 0 || now.Sub(s[0].at) < window-windowStep
 }
