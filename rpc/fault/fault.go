@@ -12,21 +12,21 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// errorDomain is the domain of the ErrorInfo that every refusal carries.
+// errorDomain is the domain in the ErrorInfo of every error.
 const errorDomain = "rowlock"
 
-// ReasonRestored says that the call was of a state that a restore has replaced.
+// ReasonRestored means that a restore replaced the state that the request was based on.
 const ReasonRestored = "restored"
 
-// Error is a refusal that the API itself finds a reason for.
+// Error is an error that originates in the API layer.
 type Error struct {
 	code   codes.Code
-	Reason string // for programs
+	Reason string // machine-readable
 	text   string
-	after  time.Duration // when the caller may try again; 0: it isn't said
+	after  time.Duration // suggested retry delay; 0 means none
 }
 
-// Again says when a refused call may be made again. Clients do so by themselves.
+// Again returns a copy of err with a retry delay, after which clients retry automatically. It returns err unchanged if it is not an Error.
 func Again(err error, after time.Duration) error {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -39,12 +39,12 @@ func Again(err error, after time.Duration) error {
 
 func (f *Error) Error() string { return f.text }
 
-// New makes an Error. The reason is for programs, the text for people.
+// New returns an Error with a machine-readable reason and a formatted message.
 func New(code codes.Code, reason, format string, args ...any) error {
 	return &Error{code: code, Reason: reason, text: fmt.Sprintf(format, args...)}
 }
 
-// Invalid refuses bad input: one sentence that names the field and says what it may be.
+// Invalid returns an error for invalid input. The message should be one sentence that names the field and its allowed values.
 func Invalid(format string, args ...any) error {
 	return New(codes.InvalidArgument, "invalid", format, args...)
 }
@@ -57,44 +57,44 @@ func OverLimit(field string, size int, unit string, limit int, remedy string) er
 // SplitRequest is the remedy for a limit on one request.
 const SplitRequest = "split the request"
 
-// NotFound refuses a call for something that isn't there.
+// NotFound returns an error for a resource that does not exist.
 func NotFound(format string, args ...any) error {
 	return New(codes.NotFound, "not_found", format, args...)
 }
 
-// Unavailable asks the caller to come again, perhaps elsewhere.
+// Unavailable returns an error that tells the caller to retry, possibly on another member.
 func Unavailable(reason, format string, args ...any) error {
 	return New(codes.Unavailable, reason, format, args...)
 }
 
-// Refusals that more than one place has.
+// Errors that are returned in several places.
 var (
 	ErrStopping = Unavailable("stopping", "this member is stopping")
 	ErrMixedUp  = New(codes.AlreadyExists, "request_id_used", "request_id or sequence was already used for a different request")
 )
 
 const (
-	// ReasonWaiters tells programs that a long call was refused.
+	// ReasonWaiters is the reason for rejecting a long request because too many are in progress.
 	ReasonWaiters = "too_many_waiters"
-	// RetryWaiting is when it may be tried again.
+	// RetryWaiting is the retry delay for such a request.
 	RetryWaiting = time.Second
 )
 
 var (
-	// ErrWaiters refuses a call of WaitTask. It goes without RetryInfo: clients would repeat the call for as long as they retry,
-	// and learn late that the task has ended. Without it they ask for the task instead.
+	// ErrWaiters rejects a WaitTask request. It has no RetryInfo, because clients would keep retrying and learn late that the task has
+	// finished. Without RetryInfo, they poll the task instead.
 	ErrWaiters = New(codes.ResourceExhausted, ReasonWaiters,
 		"too many waiting requests (limit 10,000 per member and per connection): use Watch, or poll the task once a second")
-	// ErrLong refuses another long call. It goes with RetryInfo.
+	// ErrLong rejects any other long request. It has RetryInfo.
 	ErrLong = Again(New(codes.ResourceExhausted, ReasonWaiters,
 		"too many waiting requests (limit 10,000 per member and per connection): retry later or use another member"), RetryWaiting)
 )
 
-// Task is a refusal by the machine that concerns a task.
+// Task is a state machine error about a task.
 type Task struct {
 	ID    task.ID
 	Code  task.Code
-	State task.State // of the task; None where it isn't known
+	State task.State // the task's state, or None if unknown
 }
 
 func (e *Task) Error() string {
@@ -117,7 +117,7 @@ func (e *Task) Error() string {
 
 func (e *Task) Unwrap() error { return e.Code }
 
-// Batch is a refusal by the machine that concerns a batch; of a task's batch_id without the ID.
+// Batch is a state machine error about a batch. If ID is 0, it refers to the batch_id field of a task.
 type Batch struct {
 	ID   task.ID
 	Code task.Code
@@ -139,12 +139,12 @@ func (e *Batch) Error() string {
 
 func (e *Batch) Unwrap() error { return e.Code }
 
-// Schedule is a refusal by the machine that concerns a schedule.
+// Schedule is a state machine error about a schedule.
 type Schedule struct {
 	Name string
 	Code task.Code
-	ID   task.ID // the task that is in the way; 0: none
-	// Group says that it is a workflow or batch.
+	ID   task.ID // the conflicting task, or 0
+	// Group is set if ID identifies a workflow or batch instead of a task.
 	Group task.GroupKind
 }
 
@@ -166,7 +166,7 @@ func (e *Schedule) Error() string {
 
 func (e *Schedule) Unwrap() error { return e.Code }
 
-// Operation refuses to abort what has ended.
+// Operation is the error for aborting an operation that has already ended.
 type Operation struct{ Op *pb.Operation }
 
 func (e *Operation) Error() string {
@@ -175,10 +175,10 @@ func (e *Operation) Error() string {
 
 func (e *Operation) Unwrap() error { return task.WrongState }
 
-// InGraph is a refusal of a graph because of one of its tasks.
+// InGraph rejects a task graph because of one of its tasks.
 type InGraph struct {
 	Ref   string
-	Field string // "": the error names it
+	Field string // empty if Err already names the field
 	Err   error
 }
 
@@ -191,20 +191,20 @@ func (e *InGraph) Error() string {
 
 func (e *InGraph) Unwrap() error { return e.Err }
 
-// ErrWasFinished refuses a task that had finished.
+// ErrWasFinished rejects the import of a finished task.
 var ErrWasFinished = errors.New("importing it would run it again: set rerun to allow that")
 
-// Import says why a task wasn't put back, and what would help.
+// Import explains why a task was not imported.
 type Import struct {
 	ID      task.ID
-	Code    error // ErrWasFinished, or the machine's
+	Code    error // ErrWasFinished or a task.Code
 	State   task.State
 	Holder  task.ID
 	Key     string
-	Missing []string // parents
+	Missing []string // IDs of the missing parents
 }
 
-// Error says what is in the way, and what would help.
+// Error describes the conflict and its remedy.
 func (e *Import) Error() string {
 	if errors.Is(e.Code, ErrWasFinished) {
 		return fmt.Sprintf("task %s was %s: %s", e.ID, e.State, e.Code)

@@ -5,15 +5,17 @@ import (
 	"strings"
 )
 
-// strangers are in what gRPC says of a server that isn't the API: one without HTTP/2, with and without TLS, and the port for HTTP.
-var strangers = []string{
+// wrongPortMessages are parts of the errors that gRPC returns for a server that is not the API: a server without HTTP/2, with or without
+// TLS, or Rowlock's HTTP port.
+var wrongPortMessages = []string{
 	"error reading server preface",
 	"missing selected ALPN property",
 	"tls: no application protocol",
 	"404 (Not Found); transport: received unexpected content-type",
 }
 
-// WrongPort reports whether a call got no answer because something else than the API listens there. A server that hangs may look the same.
+// WrongPort reports whether a gRPC error message suggests that the address does not serve the API. An unresponsive server can cause the
+// same errors.
 func WrongPort(message string) bool {
-	return slices.ContainsFunc(strangers, func(s string) bool { return strings.Contains(message, s) })
+	return slices.ContainsFunc(wrongPortMessages, func(s string) bool { return strings.Contains(message, s) })
 }

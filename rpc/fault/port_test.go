@@ -15,9 +15,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestWrongPort calls servers that aren't the API, and a proxy before one.
+// TestWrongPort calls servers that are not the API, and a proxy whose upstream server is down.
 func TestWrongPort(t *testing.T) {
-	secure := credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) // whose certificate it is doesn't matter here
+	secure := credentials.NewTLS(&tls.Config{InsecureSkipVerify: true}) // the certificate is irrelevant here
 	for _, test := range []struct {
 		name   string
 		client credentials.TransportCredentials

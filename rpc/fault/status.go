@@ -19,13 +19,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file is the only one that knows how an error becomes a gRPC status. Handlers return plain errors.
+// Handlers return plain errors. Only this file converts them to gRPC statuses.
 
-// LeaderHeader is the metadata key under which a call that only the leader can answer tells its API address, if that is known: a header
-// where the leader was asked for the answer, a trailer where it couldn't be. That error's ErrorInfo has it too, as "leader".
+// LeaderHeader is the metadata key for the leader's API address, if it is known. It is sent as a header when a request was forwarded, and
+// as a trailer when a request failed with not_leader. That error's ErrorInfo also has the address, as "leader".
 const LeaderHeader = "rowlock-leader"
 
-// How long a caller should wait before it tries again.
+// Retry delays for errors from lower layers.
 const (
 	retryOverloaded = 50 * time.Millisecond
 	retryNoSpace    = 5 * time.Second
@@ -38,13 +38,13 @@ const (
 	adviceNoSpace    = " (limit --min-free): free disk space or shorten retention; see 'rowlock doctor'"
 )
 
-// codeReason is a status' code, and its reason for programs.
+// codeReason is a status code and its machine-readable reason.
 type codeReason struct {
 	code   codes.Code
 	reason string
 }
 
-// codeStatus says what each refusal of the machine is to a caller.
+// codeStatus maps each state machine error to its status code and reason.
 var codeStatus = map[task.Code]codeReason{
 	task.UniqueTaken:       {codes.AlreadyExists, "unique_taken"},
 	task.NotLive:           {codes.NotFound, "not_found"},
@@ -89,9 +89,9 @@ var codeStatus = map[task.Code]codeReason{
 	task.ScheduleEnded:     {codes.FailedPrecondition, "schedule_ended"},
 }
 
-// Status maps any error to what callers see. It is nil for nil.
+// Status converts an error to the status that callers receive. It returns nil for nil.
 func Status(err error) *status.Status {
-	if err == nil { // before the targets of errors.As, which are allocated
+	if err == nil { // return early, because the targets of errors.As are allocated
 		return nil
 	}
 	var (
@@ -108,7 +108,7 @@ func Status(err error) *status.Status {
 	)
 	switch {
 	case errors.As(err, &member):
-		return memberStatus(member)
+		return graphStatus(member)
 	case errors.As(err, &own):
 		s := withInfo(own.code, own.Reason, own.text, nil)
 		if own.after > 0 {
@@ -158,7 +158,7 @@ func Status(err error) *status.Status {
 		return withInfo(codes.AlreadyExists, "member_exists", err.Error(), nil)
 	case errors.Is(err, raftfsm.ErrTooOld), errors.Is(err, task.ErrNewerLevel):
 		return withInfo(codes.FailedPrecondition, "too_old", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrLevel): // soon it may be possible: the caller tries again
+	case errors.Is(err, raftfsm.ErrLevel): // retryable, because the feature level may rise soon
 		return withInfo(codes.Unavailable, "feature_level", err.Error(), nil)
 	case errors.Is(err, raftfsm.ErrBadBackup):
 		return withInfo(codes.InvalidArgument, "bad_backup", err.Error(), nil)
@@ -173,7 +173,7 @@ func Status(err error) *status.Status {
 	case errors.Is(err, context.Canceled):
 		return withInfo(codes.Canceled, "cancelled", "the client cancelled the request before it completed", nil)
 	}
-	if s, ok := status.FromError(err); ok { // of the gRPC library: a broken stream, say
+	if s, ok := status.FromError(err); ok { // an error from gRPC itself, such as a broken stream
 		return s
 	}
 	return withInfo(codes.Internal, "internal", "internal error: "+err.Error(), nil)
@@ -191,7 +191,7 @@ func taskStatus(e *Task) *status.Status {
 	return withInfo(c.code, c.reason, e.Error(), meta)
 }
 
-// scheduleStatus is what callers see of it.
+// scheduleStatus converts a schedule error to a status.
 func scheduleStatus(e *Schedule) *status.Status {
 	c := codeStatus[e.Code]
 	meta := map[string]string{"schedule": e.Name}
@@ -201,18 +201,18 @@ func scheduleStatus(e *Schedule) *status.Status {
 	return withInfo(c.code, c.reason, e.Error(), meta)
 }
 
-// status is that of a task that wasn't put back.
+// status returns the status code and reason of an import error.
 func (e *Import) status() codeReason {
 	if errors.Is(e.Code, ErrWasFinished) {
 		return codeReason{codes.FailedPrecondition, "finished"}
 	}
 	var code task.Code
-	_ = errors.As(e.Code, &code) // it is one of the machine's
+	_ = errors.As(e.Code, &code) // any other error is a task.Code
 	return codeStatus[code]
 }
 
-// memberStatus is that of what is wrong, with the name of the graph's task.
-func memberStatus(e *InGraph) *status.Status {
+// graphStatus returns the status of the wrapped error, with the ref of the graph's task added.
+func graphStatus(e *InGraph) *status.Status {
 	s := Status(e.Err)
 	meta := map[string]string{"ref": e.Ref}
 	for _, d := range s.Details() {
@@ -239,13 +239,13 @@ func withRetry(s *status.Status, after time.Duration) *status.Status {
 
 func withDetail(s *status.Status, d protoadapt.MessageV1) *status.Status {
 	detailed, err := s.WithDetails(d)
-	if err != nil { // the detail can't be encoded; it is worth less than the status
+	if err != nil { // return the status without a detail that cannot be encoded
 		return s
 	}
 	return detailed
 }
 
-// Part is the status of one part of a call; nil: it went well.
+// Part returns the status of one item of a request, or nil if err is nil.
 func Part(err error) *pb.Status {
 	s := Status(err)
 	if s == nil {
@@ -254,7 +254,7 @@ func Part(err error) *pb.Status {
 	return &pb.Status{Code: int32(s.Code()), Message: s.Message(), Reason: Reason(s)}
 }
 
-// Reason returns the reason that the status' ErrorInfo gives.
+// Reason returns the reason in the status's ErrorInfo, or "" if it has none.
 func Reason(s *status.Status) string {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -264,7 +264,7 @@ func Reason(s *status.Status) string {
 	return ""
 }
 
-// hintedError is a NotLeaderError with the leader's API address: what the error itself has is the Raft address.
+// hintedError adds the leader's API address to a NotLeaderError, which has only the Raft address.
 type hintedError struct {
 	error
 	api string
@@ -288,7 +288,7 @@ func leaderOf(err error) string {
 	return ""
 }
 
-// LeaderTrailer returns the metadata that tells where the leader is; nil where the error isn't about that or nobody knows.
+// LeaderTrailer returns metadata with the leader's API address, or nil if err does not have that address.
 func LeaderTrailer(err error) metadata.MD {
 	if api := leaderOf(err); api != "" {
 		return metadata.Pairs(LeaderHeader, api)
@@ -296,7 +296,7 @@ func LeaderTrailer(err error) metadata.MD {
 	return nil
 }
 
-// OfService reports whether a call that ended so counts as an error of the service, not of its caller.
+// OfService reports whether a status code indicates a failure of the service rather than a mistake by the caller.
 func OfService(c codes.Code) bool {
 	switch c {
 	case codes.Unknown, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Unimplemented, codes.Internal,
@@ -306,16 +306,16 @@ func OfService(c codes.Code) bool {
 	return false
 }
 
-// Log logs what the operator should know of: a fault of this program.
+// Log logs a failed request if its status indicates an internal error.
 func Log(log *slog.Logger, method string, err error, s *status.Status) {
 	if s.Code() == codes.Internal || s.Code() == codes.Unknown || s.Code() == codes.DataLoss {
 		log.Error("request failed", "method", method, "error", err)
 	}
 }
 
-// CodeName is the name of a code as the gRPC documentation writes it.
+// CodeName returns the name of a code as the gRPC documentation spells it, such as NOT_FOUND.
 func CodeName(c codes.Code) string {
-	if c == codes.Canceled { // spelled so in Go only
+	if c == codes.Canceled { // only Go uses this spelling
 		return "CANCELLED"
 	}
 	var b strings.Builder

@@ -53,8 +53,8 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// Every refusal of the machine has a status of its own.
-func TestEveryCode(t *testing.T) {
+// Every state machine error must map to a status and reason.
+func TestEveryCodeHasAStatus(t *testing.T) {
 	for c := task.UniqueTaken; c <= task.Invalid; c++ {
 		if s := Status(c); s.Code() == codes.OK || s.Code() == codes.Internal || Reason(s) == "" {
 			t.Errorf("%v: %v", c, s)
@@ -86,11 +86,11 @@ func TestStatusDetails(t *testing.T) {
 		t.Errorf("the leader is elsewhere: %v", leader)
 	}
 	if LeaderTrailer(&raftfsm.NotLeaderError{Leader: "n2:7301"}) != nil {
-		t.Error("the leader's Raft address was told")
+		t.Error("the trailer has the leader's Raft address")
 	}
 }
 
-// TestReasonsAreDocumented: docs/api/errors.md has every reason for which the machine refuses something, with its status.
+// TestReasonsAreDocumented checks that docs/api/errors.md lists the reason of every state machine error under its status.
 func TestReasonsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../docs/api/errors.md")
 	if err != nil {
