@@ -24,21 +24,21 @@ type Member interface {
 	members.Dialer
 }
 
-// Announce tells the cluster, until it knows, that this member is there and at which address: it becomes a standby if it
-// isn't a member. It asks the members that the node knows and those at API addresses.
+// Announce registers this member and its address with the cluster, and retries until it succeeds or ctx is done. A new member joins as a
+// standby. Announce contacts the members that the node knows, and then the API addresses in join.
 func Announce(ctx context.Context, n Member, security *cert.Security, join []string, log *slog.Logger) {
-	tick := time.NewTicker(formEvery)
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	p := members.NewPeers(n, members.LongLane)
 	defer func() { _ = p.Close() }()
-	word := time.Now()
+	lastWarning := time.Now()
 	for {
 		err := announce(ctx, n, p, security, join)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if time.Since(word) > formWord {
-			word = time.Now()
+		if time.Since(lastWarning) > warnInterval {
+			lastWarning = time.Now()
 			log.Warn("the cluster has not registered this member yet", "error", err)
 		}
 		select {
@@ -51,14 +51,14 @@ func Announce(ctx context.Context, n Member, security *cert.Security, join []str
 
 func announce(ctx context.Context, n Member, p *members.Peers, security *cert.Security, join []string) error {
 	st := n.Status()
-	if n.Serving() { // it is a member, but perhaps at another address than before
+	if n.Serving() { // the leader is already a member, but its address may have changed
 		return n.Join(ctx, st.ServerID, st.Address, st.SupportedLevel)
 	}
 	req := &pb.JoinClusterRequest{
 		Member: &pb.Member{Id: st.NodeID, ServerId: st.ServerID, Address: st.Address}, ClusterId: st.ClusterID, FeatureLevel: st.SupportedLevel,
 	}
 	ask := func(c grpc.ClientConnInterface) error {
-		ctx, cancel := context.WithTimeout(ctx, 2*seekTimeout)
+		ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
 		defer cancel()
 		_, err := pb.NewClusterServiceClient(c).JoinCluster(ctx, req)
 		return err
@@ -82,7 +82,7 @@ func announce(ctx context.Context, n Member, p *members.Peers, security *cert.Se
 			return nil
 		}
 	}
-	found, _ := seek(ctx, security, join)
+	found, _ := probe(ctx, security, join)
 	for _, s := range found {
 		if s.status.GetClusterId() != st.ClusterID || s.status.GetSelf().GetServerId() == st.ServerID || !s.status.GetFounded() {
 			continue

@@ -23,61 +23,62 @@ import (
 )
 
 const (
-	// formEvery is how often a server without a cluster looks for one.
-	formEvery = 500 * time.Millisecond
-	// formWord is how often it says what it waits for.
-	formWord = 10 * time.Second
+	// probeInterval is how often a server without a cluster probes its join addresses.
+	probeInterval = 500 * time.Millisecond
+	// warnInterval is how often it logs why it is still waiting.
+	warnInterval = 10 * time.Second
 )
 
-// Former finds the cluster of a server without state, or founds one with others in the same position. Meanwhile it answers
-// at the server's ports, so that they find each other.
+// Former finds the cluster for a server without state, or bootstraps one with other such servers. Meanwhile it serves the API and HTTP
+// ports, so that the servers can discover each other.
 //
-// A cluster is founded by the server with the lowest node ID among exactly Expect servers without state, once all of them
-// have promised, durably, to belong to its cluster and no other. Two clusters can't form from servers of which one is
-// common to both, whatever each sees of the others.
+// Servers with different views of each other must not bootstrap two clusters that share a server. The server with the lowest node ID among
+// exactly Expect servers without state therefore bootstraps the cluster, and only after each of them has durably promised to belong to that
+// cluster and no other.
 type Former struct {
-	// Join are API addresses, host[:port], of some or all servers; Expect is how many found a cluster, 0: none is founded.
+	// Join lists the API addresses, as host[:port], of some or all servers. Expect is the number of servers that bootstrap a cluster. If it
+	// is 0, this server only joins an existing cluster.
 	Join   []string
 	Expect int
-	// Late servers are none of the founders, who don't wait for them.
+	// Late means that this server takes no part in bootstrapping, and the others do not count it toward Expect.
 	Late bool
-	// APIAddr and HTTPAddr are where to answer.
+	// APIAddr and HTTPAddr are the addresses to listen on.
 	APIAddr, HTTPAddr string
-	// Version is what GetStatus tells.
+	// Version is the version that GetStatus reports.
 	Version string
 	Logger  *slog.Logger
-	// Security is how the servers know each other: only a member's certificate founds a cluster. Nil: nothing is encrypted.
+	// Security authenticates the servers to each other, so that bootstrapping requires a member certificate. If it is nil, TLS is disabled.
 	Security *cert.Security
-	// Refuse is why this server founds no cluster; it joins one all the same. Nil: it may.
+	// Refuse, if not nil, is the error that Form returns instead of bootstrapping a cluster. The server can still join one.
 	Refuse error
 }
 
-// Form returns the cluster that was found or agreed on, or ctx's error.
+// Form waits until it has found a cluster or agreed on a new one, or until ctx is done.
 func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Founding, error) {
 	alone := f.Expect == 1 && len(f.Join) == 0 && !f.Late
 	if alone && f.Refuse != nil {
 		return raftfsm.Founding{}, f.Refuse
 	}
 	if alone {
-		id, err := ownOrNew(self.ClusterID)
+		id, err := clusterIDOrNew(self.ClusterID)
 		return raftfsm.Founding{ClusterID: id, Bootstrap: true}, err
 	}
-	w := &waiting{self: self, security: f.Security, version: f.Version, clusterID: self.ClusterID, role: "forming"}
+	w := &pendingServer{self: self, security: f.Security, version: f.Version, clusterID: self.ClusterID, role: "forming"}
 	if f.Late {
 		w.role = joining
 	}
-	api, stop, err := f.answer(w)
+	api, stop, err := f.serve(w)
 	if err != nil {
 		return raftfsm.Founding{}, err
 	}
 	defer stop()
 	f.Logger.Info("looking for a cluster", "join", f.Join, "expect", f.Expect, "api", api)
-	tick := time.NewTicker(formEvery)
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
-	word := time.Now()
+	lastWarning := time.Now()
 	for {
-		found, problems := seek(ctx, f.Security, f.Join)
-		founding, state, err := f.look(ctx, w, found)
+		found, problems := probe(ctx, f.Security, f.Join)
+		founding, state, err := f.decide(ctx, w, found)
 		switch {
 		case err != nil || founding != nil:
 			if err != nil {
@@ -85,9 +86,9 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 			}
 			return *founding, nil
 		}
-		w.wait(state)
-		if time.Since(word) > formWord {
-			word = time.Now()
+		w.setWaitReason(state)
+		if time.Since(lastWarning) > warnInterval {
+			lastWarning = time.Now()
 			f.Logger.Warn("no cluster found yet", "because", state, "not_reached", problems)
 		}
 		select {
@@ -98,12 +99,13 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 	}
 }
 
-// look decides what to do about the servers that answered; or says what it waits for.
-func (f *Former) look(ctx context.Context, w *waiting, found []sighted) (*raftfsm.Founding, string, error) {
+// decide returns the cluster to join or bootstrap, given the servers that responded. If there is none yet, it returns the reason for
+// waiting.
+func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResult) (*raftfsm.Founding, string, error) {
 	own := w.promised()
-	clusters := map[string]string{} // that have begun, and a member of each
+	clusters := map[string]string{} // address of a member, by ID of an existing cluster
 	level := uint32(0)              // the highest feature level of a cluster
-	var peers []sighted             // without state, this server aside
+	var peers []probeResult         // the other servers without state
 	for _, s := range found {
 		id := s.status.GetSelf().GetServerId()
 		switch {
@@ -112,7 +114,7 @@ func (f *Former) look(ctx context.Context, w *waiting, found []sighted) (*raftfs
 			clusters[s.status.GetClusterId()] = s.addr
 			level = max(level, s.status.GetFeatureLevel())
 		case s.status.GetRole() == joining:
-		case !slices.ContainsFunc(peers, func(o sighted) bool { return o.status.GetSelf().GetServerId() == id }):
+		case !slices.ContainsFunc(peers, func(o probeResult) bool { return o.status.GetSelf().GetServerId() == id }):
 			peers = append(peers, s)
 		}
 	}
@@ -126,8 +128,8 @@ func (f *Former) look(ctx context.Context, w *waiting, found []sighted) (*raftfs
 					"but the server at %s belongs to cluster %s: if nothing was stored here, remove the data directory", own, at, id)
 			}
 			if level > w.self.SupportedLevel {
-				return nil, "", fmt.Errorf("%w: the server at %s is at feature level %d, but this version supports up to %d: "+
-					"upgrade this server",
+				return nil, "", fmt.Errorf(
+					"%w: the server at %s is at feature level %d, but this version supports up to %d: upgrade this server",
 					raftfsm.ErrTooOld, at, level, w.self.SupportedLevel)
 			}
 			return &raftfsm.Founding{ClusterID: id}, "", nil
@@ -142,8 +144,8 @@ func (f *Former) look(ctx context.Context, w *waiting, found []sighted) (*raftfs
 	if f.Refuse != nil {
 		return nil, "", f.Refuse
 	}
-	if f.Expect == 1 { // the others wait for its cluster
-		return f.found(ctx, w, nil)
+	if f.Expect == 1 { // the other servers join this one's cluster later
+		return f.bootstrap(ctx, w, nil)
 	}
 	names := map[string]bool{w.self.NodeID: true}
 	for _, p := range peers {
@@ -152,16 +154,17 @@ func (f *Former) look(ctx context.Context, w *waiting, found []sighted) (*raftfs
 			return nil, "", fmt.Errorf("two servers are named %q: give each its own --node-id", name)
 		}
 		names[name] = true
-		if name < w.self.NodeID { // it founds the cluster
+		if name < w.self.NodeID { // the lowest node ID bootstraps the cluster
 			return nil, fmt.Sprintf("waiting for %s to bootstrap the cluster", name), nil
 		}
 	}
-	return f.found(ctx, w, peers)
+	return f.bootstrap(ctx, w, peers)
 }
 
-// found founds a cluster if all peers agree.
-func (f *Former) found(ctx context.Context, w *waiting, peers []sighted) (*raftfsm.Founding, string, error) {
-	own, err := ownOrNew(w.promised())
+// bootstrap asks all peers to promise to join this server's cluster. It returns the cluster if they do, and otherwise the reason for
+// waiting.
+func (f *Former) bootstrap(ctx context.Context, w *pendingServer, peers []probeResult) (*raftfsm.Founding, string, error) {
+	own, err := clusterIDOrNew(w.promised())
 	if err != nil {
 		return nil, "", err
 	}
@@ -171,29 +174,29 @@ func (f *Former) found(ctx context.Context, w *waiting, peers []sighted) (*raftf
 	self := w.member()
 	founding := &raftfsm.Founding{ClusterID: own, Bootstrap: true}
 	for _, p := range peers {
-		var answer *pb.FormClusterResponse
+		var response *pb.FormClusterResponse
 		err := callAt(ctx, f.Security, p.addr, func(c *grpc.ClientConn) (err error) {
-			ctx, cancel := context.WithTimeout(ctx, seekTimeout)
+			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			answer, err = pb.NewPeerServiceClient(c).FormCluster(ctx, &pb.FormClusterRequest{ClusterId: own, Founder: self})
+			response, err = pb.NewPeerServiceClient(c).FormCluster(ctx, &pb.FormClusterRequest{ClusterId: own, Founder: self})
 			return err
 		})
 		if err != nil {
 			return nil, fmt.Sprintf("%s refused to form a cluster: %s", p.status.GetNodeId(), fault.Status(err).Message()), nil
 		}
-		if answer.GetSelf().GetServerId() != p.status.GetSelf().GetServerId() {
+		if response.GetSelf().GetServerId() != p.status.GetSelf().GetServerId() {
 			return nil, fmt.Sprintf("a server other than %s responded", p.status.GetNodeId()), nil
 		}
 		founding.Founders = append(founding.Founders, raftfsm.Founder{
-			ServerID: answer.GetSelf().GetServerId(), Address: answer.GetSelf().GetAddress(),
+			ServerID: response.GetSelf().GetServerId(), Address: response.GetSelf().GetAddress(),
 		})
 	}
 	f.Logger.Info("forming a cluster", "cluster_id", own, "servers", len(peers)+1)
 	return founding, "", nil
 }
 
-// answer serves both ports until stop is called.
-func (f *Former) answer(w *waiting) (at string, stop func(), err error) {
+// serve serves the API and HTTP ports until stop is called.
+func (f *Former) serve(w *pendingServer) (at string, stop func(), err error) {
 	api, err := net.Listen("tcp", f.APIAddr)
 	if err != nil {
 		return "", nil, fmt.Errorf("api: listen for gRPC: %w", err)
@@ -202,68 +205,68 @@ func (f *Former) answer(w *waiting) (at string, stop func(), err error) {
 	if err != nil {
 		return "", nil, errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), api.Close())
 	}
-	g := grpc.NewServer(grpc.Creds(f.Security.Credentials()), grpc.MaxRecvMsgSize(64<<10), grpc.UnaryInterceptor(elsewhere), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+	g := grpc.NewServer(grpc.Creds(f.Security.Credentials()), grpc.MaxRecvMsgSize(64<<10), grpc.UnaryInterceptor(rejectUnimplemented), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
 		return fault.Status(errForming).Err()
 	}))
 	pb.RegisterClusterServiceServer(g, w)
 	pb.RegisterPeerServiceServer(g, w)
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { say(w, http.StatusOK, "ok") })
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		say(w, http.StatusServiceUnavailable, "this server waits for its cluster")
+		writeText(w, http.StatusServiceUnavailable, "this server waits for its cluster")
 	})
 	h := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(f.Logger.Handler(), slog.LevelDebug)}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = g.Serve(api) })                       // ends by stop
-	serving.Go(func() { _ = h.Serve(f.Security.Listen(probes)) }) // ends by stop
+	serving.Go(func() { _ = g.Serve(api) })                       // returns when stop is called
+	serving.Go(func() { _ = h.Serve(f.Security.Listen(probes)) }) // returns when stop is called
 	return api.Addr().String(), func() {
-		within := time.AfterFunc(seekTimeout, g.Stop)
+		within := time.AfterFunc(probeTimeout, g.Stop)
 		g.GracefulStop()
 		within.Stop()
-		_ = h.Close() // its listener is closed, which is all that matters
+		_ = h.Close() // the listener is closed even after an error
 		serving.Wait()
 	}, nil
 }
 
-// ownOrNew is the cluster that a server is promised to, or a new one.
-func ownOrNew(clusterID string) (string, error) {
+// clusterIDOrNew returns clusterID, or a new cluster ID if it is empty.
+func clusterIDOrNew(clusterID string) (string, error) {
 	if clusterID != "" {
 		return clusterID, nil
 	}
 	return identity.NewClusterID()
 }
 
-// joining is the role of a server that waits for a cluster of others.
+// joining is the role that a Late server reports.
 const joining = "joining"
 
-// waiting answers for a server that has no cluster yet.
-type waiting struct {
+// pendingServer implements the API of a server that has no cluster yet.
+type pendingServer struct {
 	pb.UnimplementedClusterServiceServer
 	pb.UnimplementedPeerServiceServer
 	self     raftfsm.Forming
 	version  string
 	security *cert.Security
 
-	mu        sync.Mutex // guards the rest
-	clusterID string
-	role      string // what it tells of itself
-	because   string // it still waits
+	mu         sync.Mutex // guards the fields below
+	clusterID  string
+	role       string // reported by GetStatus
+	waitReason string // why the server is still waiting
 }
 
-func (w *waiting) wait(because string) {
+func (w *pendingServer) setWaitReason(because string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.because = because
+	w.waitReason = because
 }
 
-func (w *waiting) promised() string {
+func (w *pendingServer) promised() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.clusterID
 }
 
-// promise is durable when it returns.
-func (w *waiting) promise(clusterID string) error {
+// promise durably commits this server to a cluster.
+func (w *pendingServer) promise(clusterID string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := w.self.Promise(clusterID); err != nil {
@@ -273,22 +276,22 @@ func (w *waiting) promise(clusterID string) error {
 	return nil
 }
 
-func (w *waiting) member() *pb.Member {
+func (w *pendingServer) member() *pb.Member {
 	return &pb.Member{Id: w.self.NodeID, ServerId: w.self.Self.ServerID, Address: w.self.Self.Address}
 }
 
-// GetStatus tells that this server waits.
-func (w *waiting) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
+// GetStatus reports that this server is waiting for a cluster, and why.
+func (w *pendingServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	w.mu.Lock()
-	because := w.because
+	because := w.waitReason
 	w.mu.Unlock()
 	return &pb.GetStatusResponse{
 		Degraded: because, ClusterId: w.promised(), NodeId: w.self.NodeID, Role: w.role, Version: w.version, SupportedLevel: w.self.SupportedLevel, Self: w.member(),
 	}, nil
 }
 
-// FormCluster promises this server to a cluster.
-func (w *waiting) FormCluster(ctx context.Context, req *pb.FormClusterRequest) (*pb.FormClusterResponse, error) {
+// FormCluster commits this server to a cluster, unless it is already committed to another.
+func (w *pendingServer) FormCluster(ctx context.Context, req *pb.FormClusterRequest) (*pb.FormClusterResponse, error) {
 	if err := w.security.FromMember(ctx); err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
@@ -303,12 +306,12 @@ func (w *waiting) FormCluster(ctx context.Context, req *pb.FormClusterRequest) (
 	return &pb.FormClusterResponse{Self: w.member()}, nil
 }
 
-// errForming sends callers to another member. A server without a cluster is often one that came back without its disk, at an address that
-// clients know.
+// errForming makes clients try another member. A server without a cluster has often lost its disk and restarted at an address that clients
+// still use.
 var errForming = fault.Unavailable("forming", "this server waits for its cluster")
 
-// elsewhere answers so to the methods that waiting lacks.
-func elsewhere(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+// rejectUnimplemented returns errForming for the methods that pendingServer does not implement.
+func rejectUnimplemented(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	reply, err := handler(ctx, req)
 	if status.Code(err) == codes.Unimplemented {
 		err = fault.Status(errForming).Err()
@@ -316,8 +319,8 @@ func elsewhere(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler gr
 	return reply, err
 }
 
-func say(w http.ResponseWriter, code int, text string) {
+func writeText(w http.ResponseWriter, code int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)
-	_, _ = fmt.Fprintln(w, text) // if it can't the caller has gone
+	_, _ = fmt.Fprintln(w, text) // fails only if the client has disconnected
 }

@@ -22,11 +22,11 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// soon is how long a test waits for what must come, on however busy a machine.
-const soon = 60 * time.Second
+// testTimeout is how long a test waits for an expected event. It is generous, to tolerate a busy machine.
+const testTimeout = 60 * time.Second
 
-// seeker is a server without state.
-type seeker struct {
+// testServer is a server without state.
+type testServer struct {
 	Former
 	self raftfsm.Forming
 
@@ -34,9 +34,9 @@ type seeker struct {
 	promise string
 }
 
-func newSeeker(t *testing.T, name string, expect int) *seeker {
+func newTestServer(t *testing.T, name string, expect int) *testServer {
 	t.Helper()
-	s := &seeker{Former: Former{Expect: expect, Logger: slog.New(slog.DiscardHandler)}}
+	s := &testServer{Former: Former{Expect: expect, Logger: slog.New(slog.DiscardHandler)}}
 	s.APIAddr, s.HTTPAddr = freeAddr(t), freeAddr(t)
 	s.self = raftfsm.Forming{
 		NodeID: name, Self: raftfsm.Founder{ServerID: name + "~1", Address: name + ":7301"},
@@ -53,14 +53,14 @@ func newSeeker(t *testing.T, name string, expect int) *seeker {
 	return s
 }
 
-func (s *seeker) promised() string {
+func (s *testServer) promised() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.promise
 }
 
-// freeAddr is an address that nobody listens at, and that nobody gets until the test ends: its port is none that the system gives
-// out by itself, and a UDP socket reserves it among tests.
+// freeAddr returns an address without a listener, which stays reserved until the test ends. The port is outside the ephemeral range, and a
+// UDP socket on it keeps other tests from choosing it.
 func freeAddr(t *testing.T) string {
 	t.Helper()
 	for range 1000 {
@@ -79,16 +79,16 @@ func freeAddr(t *testing.T) string {
 	return ""
 }
 
-// TestOneFounds: of servers that see each other exactly one founds the group, with all of them.
-func TestOneFounds(t *testing.T) {
-	var all []*seeker
+// TestExactlyOneServerBootstraps checks that exactly one of three servers bootstraps the cluster, with all three as members.
+func TestExactlyOneServerBootstraps(t *testing.T) {
+	var all []*testServer
 	var join []string
 	for i := range 3 {
-		s := newSeeker(t, fmt.Sprintf("n%d", 3-i), 3)
+		s := newTestServer(t, fmt.Sprintf("n%d", 3-i), 3)
 		all = append(all, s)
 		join = append(join, s.APIAddr)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	founded := make(chan raftfsm.Founding, len(all))
 	var wg sync.WaitGroup
@@ -98,12 +98,12 @@ func TestOneFounds(t *testing.T) {
 			f, err := s.Form(ctx, s.self)
 			if err == nil && f.Bootstrap {
 				if s.self.NodeID != "n1" {
-					t.Errorf("%s founds the group", s.self.NodeID)
+					t.Errorf("%s bootstrapped the cluster, want n1", s.self.NodeID)
 				}
 				founded <- f
 				return
 			}
-			if !errors.Is(err, context.Canceled) { // the others wait until the founder's group has begun
+			if !errors.Is(err, context.Canceled) { // the others wait for the new cluster to start
 				t.Errorf("%s: %+v %v", s.self.NodeID, f, err)
 			}
 		})
@@ -111,7 +111,7 @@ func TestOneFounds(t *testing.T) {
 	select {
 	case f := <-founded:
 		if len(f.Founders) != 2 || f.ClusterID == "" {
-			t.Errorf("founded %+v", f)
+			t.Errorf("got %+v, want a cluster ID and 2 other servers", f)
 		}
 		for _, s := range all {
 			if got := s.promised(); got != f.ClusterID {
@@ -119,23 +119,23 @@ func TestOneFounds(t *testing.T) {
 			}
 		}
 	case <-ctx.Done():
-		t.Error("nobody founds the group")
+		t.Error("no server bootstrapped the cluster")
 	}
 	cancel()
 	wg.Wait()
 }
 
-// TestPromisedOtherwise: no group is founded with a server that has promised itself to another, nor with fewer than
-// expected.
-func TestPromisedOtherwise(t *testing.T) {
-	a, b := newSeeker(t, "n1", 2), newSeeker(t, "n2", 2)
+// TestNoBootstrapWithServerOfOtherCluster checks that a server that has promised to join another cluster is not used, and that the
+// remaining server does not bootstrap alone.
+func TestNoBootstrapWithServerOfOtherCluster(t *testing.T) {
+	a, b := newTestServer(t, "n1", 2), newTestServer(t, "n2", 2)
 	a.Join = []string{a.APIAddr, b.APIAddr}
-	b.Join = []string{b.APIAddr} // it doesn't see the other, so it doesn't act by itself
+	b.Join = []string{b.APIAddr} // b does not see a, so it does not bootstrap
 	b.promise, b.self.ClusterID = "another", "another"
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, s := range []*seeker{a, b} {
+	for _, s := range []*testServer{a, b} {
 		wg.Go(func() {
 			if f, err := s.Form(ctx, s.self); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s: %+v %v", s.self.NodeID, f, err)
@@ -148,12 +148,12 @@ func TestPromisedOtherwise(t *testing.T) {
 	}
 }
 
-// TestTwoOfOneName don't found a group.
-func TestTwoOfOneName(t *testing.T) {
-	a, b := newSeeker(t, "n1", 2), newSeeker(t, "n1", 2)
+// TestDuplicateNodeIDsAreRejected checks that two servers with the same node ID do not bootstrap a cluster.
+func TestDuplicateNodeIDsAreRejected(t *testing.T) {
+	a, b := newTestServer(t, "n1", 2), newTestServer(t, "n1", 2)
 	b.self.Self.ServerID = "n1~2"
 	a.Join = []string{a.APIAddr, b.APIAddr}
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() { _, _ = b.Form(ctx, b.self) })
@@ -161,15 +161,15 @@ func TestTwoOfOneName(t *testing.T) {
 	cancel()
 	wg.Wait()
 	if err == nil || !strings.Contains(err.Error(), `two servers are named "n1"`) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v", err)
 	}
 }
 
-// TestFormingSendsElsewhere: whoever calls a server that waits for its group is told to come again or to ask another, whatever the method:
-// any other answer would be final.
-func TestFormingSendsElsewhere(t *testing.T) {
-	s := newSeeker(t, "n1", 3)
-	_, stop, err := s.answer(&waiting{self: s.self})
+// TestFormingServerIsUnavailable checks that a server without a cluster returns Unavailable for every kind of method. Clients would treat
+// any other error as final.
+func TestFormingServerIsUnavailable(t *testing.T) {
+	s := newTestServer(t, "n1", 3)
+	_, stop, err := s.serve(&pendingServer{self: s.self})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,11 +194,11 @@ func TestFormingSendsElsewhere(t *testing.T) {
 	}
 	for name, call := range calls {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), soon)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			err := callAt(ctx, nil, s.APIAddr, func(c *grpc.ClientConn) error { return call(ctx, c) })
 			if got := status.Convert(err); got.Code() != codes.Unavailable || fault.Reason(got) != "forming" {
-				t.Errorf("%v", err)
+				t.Errorf("got %v", err)
 			}
 		})
 	}

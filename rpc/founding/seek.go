@@ -18,23 +18,24 @@ import (
 )
 
 const (
-	// defaultAPIPort is that of an address without one.
+	// defaultAPIPort is used for a join address without a port.
 	defaultAPIPort = "7300"
-	// seekTimeout bounds what one server may take to answer.
-	seekTimeout = 2 * time.Second
-	// maxSought is how many addresses are asked at most.
-	maxSought = 64
+	// probeTimeout is how long a server has to respond.
+	probeTimeout = 2 * time.Second
+	// maxProbeTargets limits the addresses that are probed.
+	maxProbeTargets = 64
 )
 
-// sighted is a server that answered, at an address.
-type sighted struct {
+// probeResult is the status of a server that responded to a probe.
+type probeResult struct {
 	addr   string
 	status *pb.GetStatusResponse
 }
 
-// seek asks the servers at API addresses, host[:port], how they are. A name stands for all addresses that it has now.
-func seek(ctx context.Context, security *cert.Security, addrs []string) (found []sighted, problems []string) {
-	ctx, cancel := context.WithTimeout(ctx, seekTimeout)
+// probe requests the status of the servers at the given API addresses, each host[:port]. It probes every IP address that a host name
+// currently resolves to.
+func probe(ctx context.Context, security *cert.Security, addrs []string) (found []probeResult, problems []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var (
 		mu sync.Mutex
@@ -58,16 +59,16 @@ func seek(ctx context.Context, security *cert.Security, addrs []string) (found [
 				problems = append(problems, addr+": "+problem)
 				return
 			}
-			found = append(found, sighted{addr, st})
+			found = append(found, probeResult{addr, st})
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(found, func(a, b sighted) int { return strings.Compare(a.addr, b.addr) })
+	slices.SortFunc(found, func(a, b probeResult) int { return strings.Compare(a.addr, b.addr) })
 	slices.Sort(problems)
 	return found, problems
 }
 
-// resolve returns host:port with an IP address for each that the names have.
+// resolve returns an ip:port target for each IP address of each host, and the lookup errors.
 func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 	for _, addr := range addrs {
 		host, port, err := net.SplitHostPort(addr)
@@ -80,7 +81,7 @@ func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 			continue
 		}
 		for _, ip := range ips {
-			if t := net.JoinHostPort(ip, port); !slices.Contains(targets, t) && len(targets) < maxSought {
+			if t := net.JoinHostPort(ip, port); !slices.Contains(targets, t) && len(targets) < maxProbeTargets {
 				targets = append(targets, t)
 			}
 		}
@@ -88,7 +89,8 @@ func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 	return targets, problems
 }
 
-// callAt makes calls on a connection of their own.
+// callAt calls fn with a temporary connection to addr. While the server is unavailable, it tries each of the member's transport credentials
+// in turn.
 func callAt(ctx context.Context, security *cert.Security, addr string, fn func(*grpc.ClientConn) error) error {
 	err := ctx.Err()
 	for _, credentials := range security.Peer() {
@@ -102,7 +104,7 @@ func callAt(ctx context.Context, security *cert.Security, addr string, fn func(*
 			return err
 		}
 		err = fn(c)
-		_ = c.Close() // the call is over
+		_ = c.Close() // the request has finished
 		if status.Code(err) != codes.Unavailable {
 			return err
 		}
