@@ -45,8 +45,9 @@ func TestOpenAPI3File(t *testing.T) {
 	}
 }
 
-// TestOpenAPI3Agrees: all that version 2 names is there, every reference leads somewhere, and each part of a path is a parameter.
-func TestOpenAPI3Agrees(t *testing.T) {
+// TestOpenAPI3MatchesSwagger checks that the OpenAPI 3 description has every operation of version 2, that every reference resolves, and
+// that path parameters are declared.
+func TestOpenAPI3MatchesSwagger(t *testing.T) {
 	var old struct {
 		Paths       map[string]map[string]struct{ Parameters []any }
 		Definitions map[string]any

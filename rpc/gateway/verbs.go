@@ -13,7 +13,7 @@ var verbs = sync.OnceValue(func() map[string]bool {
 		Paths map[string]map[string]json.RawMessage `json:"paths"`
 	}
 	if err := json.Unmarshal(OpenAPI, &api); err != nil {
-		panic(err) // it is part of the program
+		panic(err) // the description is embedded, so this is a build error
 	}
 	found := map[string]bool{}
 	for path, methods := range api.Paths {
@@ -33,7 +33,7 @@ var verbs = sync.OnceValue(func() map[string]bool {
 
 const prefix = "/v1/"
 
-// Slashes takes a slash for the colon before a verb, as in POST /v1/tasks/ID/complete: that is what people guess.
+// Slashes accepts a slash instead of the colon before a verb, as in POST /v1/tasks/ID/complete, because users often guess that form.
 func Slashes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, found := strings.CutPrefix(r.URL.Path, prefix)

@@ -53,7 +53,7 @@ func convert(swagger []byte) (api object, err error) {
 	return api, err
 }
 
-// errorSchema is the body of every answer that isn't 2xx. The generator doesn't know it.
+// errorSchema describes the body of every response whose status is not 2xx. The generator does not know this type.
 var errorSchema = object{
 	"type": "object", "required": []any{"code", "status", "message"},
 	"properties": object{

@@ -38,7 +38,7 @@ func requireResponseFields(schemas object) {
 	}
 }
 
-// collect adds a message of the API and all that it contains to a set.
+// collect adds an API message, and all message types that it contains, to a set.
 func collect(set map[protoreflect.MessageDescriptor]bool, m protoreflect.MessageDescriptor) {
 	if m == nil || set[m] || m.ParentFile().Package() != "rowlock.v1" {
 		return

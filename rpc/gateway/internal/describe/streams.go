@@ -1,6 +1,6 @@
 package describe
 
-// signIn adds the paths by which browsers sign in: they set cookies, so no method of gRPC is behind them alone.
+// signIn adds the browser sign-in paths. They set cookies, so they do not map directly to gRPC methods.
 func signIn(paths object) {
 	texts := func(names ...string) object {
 		properties := object{}
@@ -9,11 +9,11 @@ func signIn(paths object) {
 		}
 		return object{"type": "object", "properties": properties}
 	}
-	call := func(id, summary string, request, answer object) object {
+	call := func(id, summary string, request, response object) object {
 		out := object{
 			"operationId": id, "summary": summary, "tags": []any{"AccessService"},
 			"responses": object{
-				"200":     object{"description": "A successful response.", "content": content(answer)},
+				"200":     object{"description": "A successful response.", "content": content(response)},
 				"default": object{"description": "An error.", "content": content(object{"$ref": "#/components/schemas/Error"})},
 			},
 		}
@@ -40,7 +40,7 @@ func signIn(paths object) {
 	}
 }
 
-// streams adds the paths that answer with server-sent events, which only version 3 can describe.
+// streams adds the paths that respond with server-sent events, which only OpenAPI 3 can describe.
 func streams(paths object) {
 	described := func(id, summary, tag string) object {
 		return object{
