@@ -121,7 +121,7 @@ func (c *conn) send(frames []byte) bool {
 	return err == nil
 }
 
-// extend gives the client time for its next request, unless the connection is ending.
+// extend extends the deadline for the client's next request. It returns false if the connection is ending.
 func (c *conn) extend() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
