@@ -23,7 +23,7 @@ const drainTimeout = time.Second
 
 // body replaces the body of a request to the gateway, whose decoder is given nothing else.
 type body struct {
-	// ReadCloser is what the gateway reads directly. That is only ever a form, which gets the size limit of a query.
+	// The gateway reads ReadCloser directly only to parse a form, so it has the size limit of a query.
 	io.ReadCloser
 	source  intake.Body
 	request *http.Request

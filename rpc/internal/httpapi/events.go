@@ -18,14 +18,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// sseJSON writes events on one line each.
+// sseJSON encodes an event on a single line.
 var sseJSON = protojson.MarshalOptions{UseProtoNames: true}
 
-// sseRetry is what a browser waits before it comes back.
+// sseRetry is how long a browser waits before it reconnects.
 const sseRetry = time.Second
 
-// serveEvents is GET /v1/events: Watch as server-sent events. The query has the fields of WatchRequest. An event's id is its
-// position, so that a browser that comes back says by Last-Event-ID where to go on.
+// serveEvents handles GET /v1/events, which serves Watch as server-sent events. The query has the fields of WatchRequest. An event's id is
+// its position, so a browser that reconnects resumes from its Last-Event-ID.
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	req := &pb.WatchRequest{}
 	if err := (queryParser{}).Parse(req, r.URL.Query(), &utilities.DoubleArray{}); err != nil {
@@ -51,7 +51,7 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	for m := first; ; {
-		if out.send(m) != nil { // the browser has gone
+		if out.send(m) != nil { // the client has disconnected
 			return
 		}
 		if m, err = stream.Recv(); err != nil {
@@ -61,7 +61,7 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// sseWriter writes to a connection that stays open.
+// sseWriter writes server-sent events.
 type sseWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -71,14 +71,14 @@ func (o *sseWriter) begin() error {
 	h := o.w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // for nginx, which would keep events back
+	h.Set("X-Accel-Buffering", "no") // stops nginx from buffering events
 	if err := o.control.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	return o.write(fmt.Sprintf("retry: %d\n\n", sseRetry.Milliseconds()))
 }
 
-// send writes the events, and behind them the position: an id without data is kept by the browser, and shown to nobody.
+// send writes the events, followed by the stream's position as an id without data. The browser remembers that id but dispatches no event.
 func (o *sseWriter) send(m *pb.WatchResponse) error {
 	text := ""
 	for _, e := range m.GetEvents() {
@@ -91,11 +91,11 @@ func (o *sseWriter) send(m *pb.WatchResponse) error {
 	return o.write(text + fmt.Sprintf("id: %s\n\n", m.GetPosition()))
 }
 
-// fail tells why the stream ends.
+// fail sends an error event with the reason that the stream ends.
 func (o *sseWriter) fail(s *status.Status) {
 	body, err := json.Marshal(ErrorBody{Code: int(s.Code()), Status: fault.CodeName(s.Code()), Message: s.Message(), Reason: fault.Reason(s)})
 	if err == nil {
-		_ = o.write(fmt.Sprintf("event: error\ndata: %s\n\n", body)) // it may have gone
+		_ = o.write(fmt.Sprintf("event: error\ndata: %s\n\n", body)) // the client may have disconnected
 	}
 }
 

@@ -24,18 +24,18 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// parseQueries installs the parser of query parameters. The gateway library has one for the whole process, so that a
-// second server must not write it while the first reads it.
-var parseQueries = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(queryParser{})) })
+// installQueryParser installs the query parameter parser. It does so only once, because the gateway library keeps the parser in a global
+// variable, which a second server must not write while the first reads it.
+var installQueryParser = sync.OnceFunc(func() { runtime.NewServeMux(runtime.SetQueryParameterParser(queryParser{})) })
 
-// newGateway makes the handler of /v1/. It calls the gRPC server within the process, so that a call over HTTP passes the
-// same interceptors and limits.
+// newGateway returns the handler for /v1/. It calls the gRPC server in process, so that HTTP requests pass the same interceptors and
+// limits.
 func (s *Server) newGateway() (http.Handler, error) {
 	conn, err := members.NewLanes(s.cfg.LongPerConn, s.cfg.LongRequests, func() (*grpc.ClientConn, error) {
 		return grpc.NewClient("passthrough:///rowlock",
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }),
 			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithChainUnaryInterceptor(nameText, s.cfg.Direct),
+			grpc.WithChainUnaryInterceptor(reportInvalidUTF8, s.cfg.Direct),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage), grpc.MaxCallSendMsgSize(4*message.MaxMessage)),
 		)
 	})
@@ -43,7 +43,7 @@ func (s *Server) newGateway() (http.Handler, error) {
 		return nil, fmt.Errorf("api: gateway: %w", err)
 	}
 	s.gateway = conn
-	parseQueries()
+	installQueryParser()
 	marshaler := newMarshaler()
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
@@ -76,8 +76,9 @@ func (s *Server) newGateway() (http.Handler, error) {
 	return s.withDirectRoutes(mux, marshaler), nil
 }
 
-// nameText says which text of a path or a query it is that keeps a call from being encoded.
-func nameText(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// reportInvalidUTF8 is a client interceptor. If a request cannot be encoded because a path or query parameter is not valid UTF-8, it
+// returns an error that names the field.
+func reportInvalidUTF8(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, request, reply, cc, opts...)
 	if m, ok := request.(proto.Message); ok && status.Code(err) == codes.Internal {
 		if field := fields.OddText(m); field != "" {
@@ -87,7 +88,7 @@ func nameText(ctx context.Context, method string, request, reply any, cc *grpc.C
 	return err
 }
 
-// dropEmptyObject keeps the body {} from being read as a form, which is what curl calls it: calls that take no body take that.
+// dropEmptyObject marks the body {} as JSON. curl labels it as a form by default, which methods without a body would try to parse.
 func dropEmptyObject(r *http.Request) {
 	if r.ContentLength < 2 || r.ContentLength > 8 {
 		return

@@ -40,8 +40,8 @@ func ParseHosts(entries []string) (Hosts, error) {
 
 func hostname(u *url.URL) string { return strings.ToLower(strings.TrimSuffix(u.Hostname(), ".")) }
 
-// allowsHost reports whether a Host header is one that no foreign page can have caused by DNS rebinding. Ports are ignored, because
-// tunnels and proxies change them.
+// allowsHost reports whether a Host header is safe from DNS rebinding by a foreign page. Ports are ignored, because tunnels and proxies
+// change them.
 func (h Hosts) allowsHost(host string, own []string) bool {
 	name := hostname(&url.URL{Host: host})
 	if _, err := netip.ParseAddr(name); err == nil || name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {

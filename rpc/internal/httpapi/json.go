@@ -31,44 +31,45 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ErrorBody is the body of every answer that isn't 2xx.
+// ErrorBody is the body of every response whose status is not 2xx.
 type ErrorBody struct {
-	Code    int               `json:"code"`   // of gRPC
-	Status  string            `json:"status"` // its name
+	Code    int               `json:"code"`   // the gRPC status code
+	Status  string            `json:"status"` // the name of the code
 	Message string            `json:"message"`
-	Reason  string            `json:"reason,omitempty"`  // why, for programs
-	Details map[string]string `json:"details,omitempty"` // task_id, leader and so on
+	Reason  string            `json:"reason,omitempty"`  // machine-readable
+	Details map[string]string `json:"details,omitempty"` // such as task_id or leader
 }
 
-// newMarshaler reads and writes JSON with the protos' own field names. Unknown fields are refused.
+// newMarshaler returns a JSON marshaler that uses the proto field names and rejects unknown fields.
 func newMarshaler() runtime.Marshaler {
 	return &marshaler{runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}}, rand.Text()}
 }
 
-// marshaler writes as the gateway's does, with payloads and results that are JSON as such, and reads what people write.
+// marshaler extends the gateway's marshaler. It embeds JSON payloads and results unchanged in responses, and decodes requests leniently
+// with package fields.
 type marshaler struct {
 	runtime.JSONPb
 	mark string // see verbatim
 }
 
-// Marshal writes an answer, which is the marshaler's own.
-func (m *marshaler) Marshal(answer any) ([]byte, error) {
-	switch r := answer.(type) {
+// Marshal encodes a response. It may modify the response.
+func (m *marshaler) Marshal(response any) ([]byte, error) {
+	switch r := response.(type) {
 	case *pb.ExchangeResponse:
 		return m.marshalExchange(r)
 	case *pb.EnqueueResponse:
 		return m.marshalEnqueue(r)
 	}
 	v := verbatim{mark: m.mark}
-	v.fill(answer)
-	text, err := m.JSONPb.Marshal(answer)
+	v.fill(response)
+	text, err := m.JSONPb.Marshal(response)
 	if err != nil {
 		return nil, err
 	}
-	return v.put(text), nil
+	return v.substitute(text), nil
 }
 
-// NewDecoder returns one that reads a body as a whole: what follows its value is refused. An empty body is io.EOF.
+// NewDecoder returns a decoder that reads a whole request body and rejects data after the JSON value. For an empty body, it returns io.EOF.
 func (m *marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	return runtime.DecoderFunc(func(v any) error {
 		b, bounded := r.(*body)
@@ -80,14 +81,15 @@ func (m *marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	})
 }
 
-// plain takes from protobuf's errors the prefix and the no-break spaces that keep programs from relying on them.
-func plain(err error) string {
+// protoErrorText returns the text of a protobuf error without its prefix, and without the no-break spaces that the library inserts to make
+// the text unstable.
+func protoErrorText(err error) string {
 	text := strings.ReplaceAll(err.Error(), "\u00a0", " ")
 	return strings.TrimPrefix(text, "proto: ")
 }
 
-// inPath says in the user's words what the gateway says of a part of the path that is no number.
-func inPath(text string) string {
+// pathErrorText rewords the gateway's error for a path parameter that is not a number. Other messages are returned unchanged.
+func pathErrorText(text string) string {
 	rest, mismatch := strings.CutPrefix(text, "type mismatch, parameter: ")
 	field, _, _ := strings.Cut(rest, ", error: ")
 	if !mismatch {
@@ -96,7 +98,7 @@ func inPath(text string) string {
 	return field + " in the path is not a number or is out of range"
 }
 
-// gatewayError answers a call that failed.
+// gatewayError writes the response for a failed request.
 func gatewayError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	if b, ok := r.Body.(*body); ok {
 		err = b.failure(w, err)
@@ -105,7 +107,7 @@ func gatewayError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w
 	if !fromGRPC {
 		s = fault.Status(err)
 	}
-	out := ErrorBody{Code: int(s.Code()), Status: fault.CodeName(s.Code()), Message: inPath(s.Message())}
+	out := ErrorBody{Code: int(s.Code()), Status: fault.CodeName(s.Code()), Message: pathErrorText(s.Message())}
 	for _, d := range s.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -116,20 +118,20 @@ func gatewayError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w
 	}
 	code := runtime.HTTPStatusFromCode(s.Code())
 	switch {
-	case out.Reason == fault.ReasonWaiters: // the connection makes room for another caller
+	case out.Reason == fault.ReasonWaiters: // free the connection for another client
 		w.Header().Set("Connection", "close")
 		w.Header().Set("Retry-After", strconv.Itoa(int(fault.RetryWaiting.Seconds())))
 	case errors.Is(err, intake.ErrSlow): // the connection's read deadline has passed
 		w.Header().Set("Connection", "close")
 	case out.Reason == "too_large" && !fromGRPC:
 		code = http.StatusRequestEntityTooLarge
-	case out.Reason == "" && s.Code() == codes.InvalidArgument: // of a body, a path or a query that can't be read
+	case out.Reason == "" && s.Code() == codes.InvalidArgument: // the body, path or query could not be parsed
 		out.Reason = "invalid"
 	}
 	writeError(w, code, out)
 }
 
-// routingError answers a request that fits no path or method.
+// routingError writes the response for a request that matches no route.
 func routingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
 	out := noSuchPath(r)
 	switch code {
@@ -151,10 +153,10 @@ func noSuchPath(r *http.Request) ErrorBody {
 	}
 }
 
-// queryParser is the gateway's parser of query parameters, except that it refuses names which it doesn't know.
+// queryParser extends the gateway's query parser to reject unknown parameters.
 type queryParser struct{ runtime.DefaultQueryParser }
 
-// Parse sets the fields of the message that the query names.
+// Parse sets the fields of target from the query parameters.
 func (p queryParser) Parse(target proto.Message, values url.Values, filter *utilities.DoubleArray) error {
 	read := make(url.Values, len(values))
 	for key, texts := range values {
@@ -171,12 +173,12 @@ func (p queryParser) Parse(target proto.Message, values url.Values, filter *util
 		}
 	}
 	if err := p.DefaultQueryParser.Parse(target, read, filter); err != nil {
-		return errors.New(plain(err))
+		return errors.New(protoErrorText(err))
 	}
 	return nil
 }
 
-// queryField finds the field that a path of names leads to; nil: there is none.
+// queryField returns the field at a dot-separated path, or nil if there is none.
 func queryField(of protoreflect.MessageDescriptor, path string) (field protoreflect.FieldDescriptor) {
 	for name := range strings.SplitSeq(path, ".") {
 		if of == nil {
@@ -193,7 +195,7 @@ func queryField(of protoreflect.MessageDescriptor, path string) (field protorefl
 	return field
 }
 
-// incomingHeader lets the headers through that the API uses; the others stay outside.
+// incomingHeader maps the HTTP headers that the API uses to gRPC metadata keys, and drops the rest.
 func incomingHeader(key string) (string, bool) {
 	switch textproto.CanonicalMIMEHeaderKey(key) {
 	case "Traceparent", "Tracestate":
@@ -204,5 +206,5 @@ func incomingHeader(key string) (string, bool) {
 	return "", false
 }
 
-// errorLog takes what net/http has to say about broken connections.
+// errorLog returns a logger for net/http's connection errors, which logs at debug level.
 func errorLog(l *slog.Logger) *log.Logger { return slog.NewLogLogger(l.Handler(), slog.LevelDebug) }

@@ -35,7 +35,7 @@ func decode(t *testing.T, body string, into proto.Message) {
 	}
 }
 
-// TestPayloadKeepsItsBytes is about every message that has a payload in JSON.
+// TestPayloadKeepsItsBytes covers every message that has a JSON payload.
 func TestPayloadKeepsItsBytes(t *testing.T) {
 	for _, payload := range []string{`9007199254740993`, `{"b": 1.50, "a": "<\u00e9>"}`, `null`, `[1e400, -0, {"a":1,"a":2}]`, `""`} {
 		var enqueue pb.EnqueueRequest
@@ -59,8 +59,8 @@ func TestPayloadKeepsItsBytes(t *testing.T) {
 	}
 }
 
-// TestBodiesAsWritten has bodies that say the same as a clean one.
-func TestBodiesAsWritten(t *testing.T) {
+// TestEquivalentBodiesDecodeAlike checks that variations in spelling decode to the same request as the canonical body.
+func TestEquivalentBodiesDecodeAlike(t *testing.T) {
 	want := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
 		Queue: "q", Priority: proto.Uint32(7), TimeoutSeconds: 90, UniqueKey: "k", UniqueMode: pb.UniqueMode_return,
 		RunAt: &timestamppb.Timestamp{Seconds: 1896076800},
@@ -79,8 +79,8 @@ func TestBodiesAsWritten(t *testing.T) {
 	}
 }
 
-// TestReadsWhatProtobufWrites fills all requests at random, and reads them in each form that protobuf's JSON has.
-func TestReadsWhatProtobufWrites(t *testing.T) {
+// TestDecodesAllProtoJSONForms fills requests with random values, and decodes each JSON form that protojson can produce.
+func TestDecodesAllProtoJSONForms(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))
 	for range 20 {
 		for _, m := range []proto.Message{
@@ -102,7 +102,7 @@ func TestReadsWhatProtobufWrites(t *testing.T) {
 	}
 }
 
-// fill sets some fields of a message, messages in it to a depth.
+// fill sets random fields of a message, including nested messages up to the given depth.
 func fill(random *rand.Rand, m protoreflect.Message, depth int) {
 	for i := range m.Descriptor().Fields().Len() {
 		field := m.Descriptor().Fields().Get(i)

@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	// MaxLiveCalls is how many requests one live stream may follow.
+	// MaxLiveCalls limits the requests that one live stream follows.
 	MaxLiveCalls = 50
-	// MaxLiveStreams is how many live streams a member serves.
+	// MaxLiveStreams limits the live streams of a member.
 	MaxLiveStreams = 1000
-	// maxLiveBody has room for a filter of the maximum length in every call.
+	// maxLiveBody is large enough for a filter of the maximum length in every call.
 	maxLiveBody = 256 << 10
-	// liveHeartbeat is how often an idle stream says that it is there, so that a browser notices when it isn't.
+	// liveHeartbeat is how often an idle stream sends a comment, so that a browser can detect a dead connection.
 	liveHeartbeat = 5 * time.Second
-	// liveGather is how long a stream waits for further answers of the same second before it writes.
-	liveGather = 20 * time.Millisecond
+	// liveBatchDelay is how long a stream waits for further updates, so that it can send them in one write.
+	liveBatchDelay = 20 * time.Millisecond
 )
 
 // liveRequest is the body of POST /v1/live.
@@ -60,11 +60,11 @@ func (l *liveCalls) UnmarshalJSON(list []byte) error {
 	})
 }
 
-// countPath is the one call that is a POST and changes nothing.
+// countPath is the only POST route that a live stream can follow, because it changes nothing.
 const countPath = "operations:count"
 
-// waits are the calls that answer only when something has happened.
-var waits = regexp.MustCompile(`^/v1/tasks/[^/]+[:/]wait$`)
+// blockingPath matches the routes that block until a task changes.
+var blockingPath = regexp.MustCompile(`^/v1/tasks/[^/]+[:/]wait$`)
 
 func (r *liveRequest) read() ([]live.Call, error) {
 	if len(r.Calls) == 0 {
@@ -77,7 +77,7 @@ func (r *liveRequest) read() ([]live.Call, error) {
 		switch {
 		case err != nil || len(path) > MaxHeader || path == "" || strings.Contains(path, "//") || address.Fragment != "":
 			return nil, fault.Invalid("calls[%d]: invalid path %q: use the part after /v1/, such as queues?limit=10", i, message.Clip(c.Path))
-		case waits.MatchString(address.Path):
+		case blockingPath.MatchString(address.Path):
 			return nil, fault.Invalid("calls[%d]: %s is a blocking request: follow the task instead", i, message.Clip(c.Path))
 		case (address.Path == "/v1/"+countPath) != (len(c.Body) > 0):
 			return nil, fault.Invalid("calls[%d]: %s: a body is required for %s and not allowed otherwise", i, message.Clip(c.Path), countPath)
@@ -87,7 +87,8 @@ func (r *liveRequest) read() ([]live.Call, error) {
 	return calls, nil
 }
 
-// serveLive is POST /v1/live: the answers of calls, now and whenever they change, as server-sent events.
+// serveLive handles POST /v1/live. It sends the responses to the given requests as server-sent events, first immediately and then whenever
+// they change.
 func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	visit, err := s.cfg.Guard.Visit(r)
 	if err != nil {
@@ -120,7 +121,7 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	if out.begin() != nil {
 		return
 	}
-	caller := &live.Caller{Shown: shownBy(r)}
+	caller := &live.Caller{Shown: credentialsOf(r)}
 	for i := range calls {
 		calls[i].Sight = visit.Sight(strings.HasPrefix(calls[i].Path, "whoami"))
 	}
@@ -129,8 +130,8 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	ctx, end := s.cfg.Within(visit.Context())
 	defer end()
 	out.follow(ctx, follower, func(a live.Answer, number int) live.Answer {
-		if a.Status == http.StatusForbidden && a.To != caller { // it names who isn't allowed
-			return s.askAPI(ctx, calls[number], caller)
+		if a.Status == http.StatusForbidden && a.To != caller { // the denial names another caller, so request this caller's own
+			return s.callAPI(ctx, calls[number], caller)
 		}
 		return a
 	})
@@ -139,7 +140,7 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// follow writes answers until the context ends or the reader has gone.
+// follow writes responses until ctx is done or the client disconnects. It passes each response through own before writing it.
 func (o *sseWriter) follow(ctx context.Context, f *live.Follower, own func(live.Answer, int) live.Answer) {
 	idle := time.NewTicker(liveHeartbeat)
 	defer idle.Stop()
@@ -154,8 +155,8 @@ func (o *sseWriter) follow(ctx context.Context, f *live.Follower, own func(live.
 			continue
 		case <-f.News():
 		}
-		select { // what else is new comes within the same moment
-		case <-time.After(liveGather):
+		select { // other responses are refreshed at the same time, so wait for them
+		case <-time.After(liveBatchDelay):
 		case <-ctx.Done():
 			return
 		}
@@ -170,14 +171,14 @@ func (o *sseWriter) follow(ctx context.Context, f *live.Follower, own func(live.
 	}
 }
 
-// askAPI makes a call as if it had come over HTTP.
-func (s *Server) askAPI(ctx context.Context, c live.Call, caller *live.Caller) live.Answer {
+// callAPI serves a call through the gateway, as if it had arrived over HTTP.
+func (s *Server) callAPI(ctx context.Context, c live.Call, caller *live.Caller) live.Answer {
 	method := http.MethodGet
 	if c.Body != "" {
 		method = http.MethodPost
 	}
 	r, err := http.NewRequestWithContext(ctx, method, "/v1/"+c.Path, strings.NewReader(c.Body))
-	if err != nil { // read has parsed it
+	if err != nil { // unreachable, because liveRequest.read has parsed the path
 		return live.Answer{Status: http.StatusBadRequest, Body: []byte("null")}
 	}
 	r.Header = caller.Shown.Clone()
@@ -186,12 +187,12 @@ func (s *Server) askAPI(ctx context.Context, c live.Call, caller *live.Caller) l
 	return live.Answer{Status: w.status, Body: oneLine(w.body.Bytes())}
 }
 
-// shownBy are the headers by which the API knows a caller.
-func shownBy(r *http.Request) http.Header {
+// credentialsOf returns the headers that authenticate a request.
+func credentialsOf(r *http.Request) http.Header {
 	return http.Header{"Authorization": r.Header.Values("Authorization")}
 }
 
-// oneLine takes out line breaks, which stand between values only: a payload is kept as it was written.
+// oneLine replaces line breaks with spaces. They can occur in a payload that is embedded verbatim, but only between JSON tokens.
 func oneLine(text []byte) []byte {
 	for i, c := range text {
 		if c == '\n' || c == '\r' {
@@ -201,7 +202,7 @@ func oneLine(text []byte) []byte {
 	return bytes.TrimSpace(text)
 }
 
-// memoryWriter keeps an answer.
+// memoryWriter is an http.ResponseWriter that buffers the response.
 type memoryWriter struct {
 	header http.Header
 	status int

@@ -88,7 +88,7 @@ type Server struct {
 // New returns a server. Close must be called.
 func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg}
-	s.live = live.New(s.askAPI)
+	s.live = live.New(s.callAPI)
 	var err error
 	if s.http, err = s.newHTTP(); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -157,9 +157,9 @@ func (s *Server) newHTTP() (*http.Server, error) {
 		writeError(w, http.StatusNotFound, noSuchPath(r))
 	})
 	return &http.Server{
-		Handler:           s.parting(s.identified(s.checkHosts(s.fromBrowsers(mux)))),
+		Handler:           s.closeWhenRetired(s.requireCertificate(s.checkHosts(s.fromBrowsers(mux)))),
 		ReadHeaderTimeout: 10 * time.Second,
-		ReadTimeout:       90 * time.Second, // it also ends a call that waits, for up to a minute
+		ReadTimeout:       90 * time.Second, // also ends long polls, so it must exceed their limit of one minute
 		WriteTimeout:      2 * time.Minute,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    MaxHeader,
@@ -167,8 +167,8 @@ func (s *Server) newHTTP() (*http.Server, error) {
 	}, nil
 }
 
-// ready is the readiness probe: a leader is known, and this member follows it and doesn't lag. A lack of room is no reason to send
-// callers elsewhere: whoever leads answers, and outcomes go on.
+// ready serves the readiness probe. A member is ready if it knows a leader and is not lagging behind it. A lack of disk space or memory
+// does not make it unready, because requests go to the leader anyway and outcomes are still accepted.
 func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	st := s.cfg.Node.Status()
 	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
@@ -193,7 +193,7 @@ func writeText(w http.ResponseWriter, code int, text string) {
 	write(w, []byte(text+"\n"))
 }
 
-// write sends a body; if it can't the caller has gone, and nobody is there to tell.
+// write sends a response body. It ignores errors, which mean that the client has disconnected.
 func write(w http.ResponseWriter, body []byte) { _, _ = w.Write(body) }
 
 func writeError(w http.ResponseWriter, code int, e ErrorBody) {
@@ -206,7 +206,7 @@ func writeError(w http.ResponseWriter, code int, e ErrorBody) {
 	write(w, append(body, '\n'))
 }
 
-// guarded keeps a page that isn't the API's for those who may do something on all queues.
+// guarded restricts a route without a gRPC method to callers who have the action on all queues.
 func (s *Server) guarded(a access.Action, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.cfg.Guard.Request(r, a); err != nil {
@@ -217,8 +217,9 @@ func (s *Server) guarded(a access.Action, next http.Handler) http.Handler {
 	})
 }
 
-// parting ends each connection with its answer when this member is about to stop: a client that kept it would send the next call into its end.
-func (s *Server) parting(next http.Handler) http.Handler {
+// closeWhenRetired closes each connection after its response once the member is about to stop. A client that kept the connection open could
+// have its next request cut off by the shutdown.
+func (s *Server) closeWhenRetired(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if s.cfg.Retired() {
 			w.Header().Set("Connection", "close")
@@ -227,8 +228,8 @@ func (s *Server) parting(next http.Handler) http.Handler {
 	})
 }
 
-// identified refuses clients that show no certificate where they must, probes aside: those have none.
-func (s *Server) identified(next http.Handler) http.Handler {
+// requireCertificate rejects clients without a certificate if the server requires one. Probes are exempt, because they cannot present one.
+func (s *Server) requireCertificate(next http.Handler) http.Handler {
 	if s.cfg.Security == nil || !s.cfg.Security.Clients {
 		return next
 	}

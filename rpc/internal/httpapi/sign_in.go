@@ -17,14 +17,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// attemptLife is how long somebody may take to sign in at the issuer.
-const attemptLife = 15 * time.Minute
+// signInTimeout is how long a user has to sign in at the issuer.
+const signInTimeout = 15 * time.Minute
 
-// serveSignIn adds the ways by which people sign in to the dashboard, and out.
+// serveSignIn registers the routes for signing in to and out of the dashboard.
 func (s *Server) serveSignIn(mux *http.ServeMux) {
 	mux.HandleFunc("GET /v1/sign-in", func(w http.ResponseWriter, _ *http.Request) {
 		out := struct {
-			Issuer  string   `json:"issuer"` // the first; empty: there is none
+			Issuer  string   `json:"issuer"` // the first of Issuers, or empty
 			Issuers []string `json:"issuers"`
 		}{Issuers: []string{}}
 		if s.cfg.Guard.On() {
@@ -35,17 +35,17 @@ func (s *Server) serveSignIn(mux *http.ServeMux) {
 		}
 		writeJSON(w, out)
 	})
-	mux.HandleFunc("POST /v1/sign-in", s.answers(s.beginSignIn))
-	mux.HandleFunc("POST /v1/session", s.answers(s.openSession))
-	mux.HandleFunc("DELETE /v1/session", s.answers(s.closeSession))
+	mux.HandleFunc("POST /v1/sign-in", s.signInHandler(s.beginSignIn))
+	mux.HandleFunc("POST /v1/session", s.signInHandler(s.openSession))
+	mux.HandleFunc("DELETE /v1/session", s.signInHandler(s.closeSession))
 }
 
 // signInRequest is the body of POST /v1/sign-in and POST /v1/session.
 type signInRequest struct {
-	Address string `json:"address"` // of the dashboard's page, with which the issuer sends people back
-	Issuer  string `json:"issuer"`  // to begin: one of those by whom people sign in; empty: the first
-	Silent  bool   `json:"silent"`  // to begin: show people nothing
-	Code    string `json:"code"`    // to finish: what the issuer's address had
+	Address string `json:"address"` // the dashboard URL that the issuer redirects back to
+	Issuer  string `json:"issuer"`  // for /v1/sign-in; the default is the first issuer
+	Silent  bool   `json:"silent"`  // for /v1/sign-in; show no prompt
+	Code    string `json:"code"`    // for /v1/session; from the issuer's redirect, like State
 	State   string `json:"state"`
 }
 
@@ -58,7 +58,7 @@ func (s *Server) beginSignIn(w http.ResponseWriter, r *http.Request, req signInR
 	if err != nil {
 		return nil, err
 	}
-	s.setCookie(w, "sign-in", attempt.Secret, req.Address, attemptLife)
+	s.setCookie(w, "sign-in", attempt.Secret, req.Address, signInTimeout)
 	return map[string]string{"address": address}, nil
 }
 
@@ -68,14 +68,14 @@ func (s *Server) openSession(w http.ResponseWriter, r *http.Request, req signInR
 		return nil, err
 	}
 	attempt.Secret = ""
-	if c, err := r.Cookie(s.cookie("sign-in")); err == nil {
+	if c, err := r.Cookie(s.cookieName("sign-in")); err == nil {
 		attempt.Secret = c.Value
 	}
 	issued, err := s.cfg.Issuers.Exchange(r.Context(), attempt, req.Code, req.State)
 	if err != nil {
 		return nil, err
 	}
-	// The leader makes the session: it judges the issuer's token as any other.
+	// The leader creates the session. It authenticates the issuer's token as it would for any request.
 	ctx := issued.Context(r.Context())
 	session, err := pb.NewAccessServiceClient(s.gateway).SignIn(ctx, &pb.SignInRequest{})
 	if err != nil {
@@ -94,16 +94,17 @@ func (s *Server) closeSession(w http.ResponseWriter, r *http.Request, req signIn
 	return map[string]string{}, err
 }
 
-// cookie is the name of one of this cluster's: browsers tell hosts apart, but not their ports.
-func (s *Server) cookie(what string) string {
+// cookieName returns a cookie name that is specific to this cluster, because browsers share cookies between the ports of a host.
+func (s *Server) cookieName(what string) string {
 	sum := sha256.Sum256([]byte(s.cfg.Node.Status().ClusterID))
 	return "rowlock-" + what + "-" + hex.EncodeToString(sum[:4])
 }
 
-// setCookie sets a cookie for the dashboard's page alone: no script reads it, and no other site's request carries it. Without a life it ends.
+// setCookie sets a cookie that is scoped to the dashboard's path, hidden from scripts, and not sent with cross-site requests. An empty
+// value or a lifetime under a second deletes the cookie.
 func (s *Server) setCookie(w http.ResponseWriter, what, value, address string, life time.Duration) {
 	at, err := url.Parse(address)
-	if err != nil { // NewAttempt has parsed it
+	if err != nil { // an invalid address has no cookie to set
 		return
 	}
 	below := at.EscapedPath()
@@ -115,23 +116,24 @@ func (s *Server) setCookie(w http.ResponseWriter, what, value, address string, l
 		seconds = -1
 	}
 	http.SetCookie(w, &http.Cookie{
-		Name: s.cookie(what), Value: value, Path: below, MaxAge: seconds, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: at.Scheme == "https",
+		Name: s.cookieName(what), Value: value, Path: below, MaxAge: seconds, HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: at.Scheme == "https",
 	})
 }
 
-// fromBrowsers refuses what a page of another site has a browser do, and takes a session's cookie for the token that it is.
+// fromBrowsers rejects cross-origin requests from browsers, and converts a session cookie to an Authorization header.
 func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		shown := r.Header.Get("Authorization") != ""
 		byCookie := false
 		if !shown && r.Header.Get("Cookie") != "" {
-			if c, err := r.Cookie(s.cookie("session")); err == nil && c.Value != "" {
+			if c, err := r.Cookie(s.cookieName("session")); err == nil && c.Value != "" {
 				r.Header.Set("Authorization", "Bearer "+c.Value)
 				byCookie = true
 			}
 		}
-		// A browser that doesn't say where a request is from gives its page's host, which proxies often replace: that counts for sessions alone.
+		// Without Sec-Fetch-Site, the check compares Origin with Host, which proxies often rewrite. That fallback is therefore applied only
+		// to requests with a session cookie.
 		if !shown && (byCookie || r.Header.Get("Sec-Fetch-Site") != "") {
 			if err := protection.Check(r); err != nil {
 				s.deny(w, r, fault.New(codes.PermissionDenied, "cross_origin",
@@ -143,8 +145,8 @@ func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 	})
 }
 
-// answers reads a request and writes what a function returns.
-func (s *Server) answers(do func(http.ResponseWriter, *http.Request, signInRequest) (any, error)) http.HandlerFunc {
+// signInHandler returns a handler that decodes a signInRequest, calls do, and writes its result as JSON.
+func (s *Server) signInHandler(do func(http.ResponseWriter, *http.Request, signInRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req signInRequest
 		err := s.readJSON(w, r, MaxHeader, false, &req)
@@ -161,7 +163,7 @@ func (s *Server) answers(do func(http.ResponseWriter, *http.Request, signInReque
 
 func writeJSON(w http.ResponseWriter, v any) {
 	body, err := json.Marshal(v)
-	if err != nil { // they are texts
+	if err != nil { // unreachable, because the values contain only strings
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -11,41 +11,41 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// verbatim puts payloads and results that are JSON into an answer as they were sent. A protobuf value would lose digits of long numbers and
-// the order of keys, so that each has a mark in its place until the answer is text.
+// verbatim embeds JSON payloads and results in a response exactly as they were sent. A protobuf Value would lose the key order and the
+// precision of long numbers. Each value is therefore replaced by a placeholder, which is substituted after the response has been encoded.
 type verbatim struct {
-	mark   string // a secret of the process, so that no other text has it
+	mark   string // the prefix of placeholders; random and secret, so that no other text contains it
 	values [][]byte
 }
 
-// fill marks the places in an answer.
-func (v *verbatim) fill(answer any) {
-	switch a := answer.(type) {
+// fill sets the JSON payload and result fields of a response to placeholders.
+func (v *verbatim) fill(response any) {
+	switch a := response.(type) {
 	case *pb.LeaseResponse:
 		for _, t := range a.GetTasks() {
-			t.PayloadJson = v.place(t.GetPayload())
+			t.PayloadJson = v.placeholder(t.GetPayload())
 			for _, p := range t.GetRelated().GetParents() {
-				p.ResultJson = v.place(p.GetResult())
+				p.ResultJson = v.placeholder(p.GetResult())
 			}
 		}
 	case *pb.GetTaskResponse:
-		a.PayloadJson, a.ResultJson = v.place(a.GetTask().GetPayload()), v.place(a.GetTask().GetResult())
+		a.PayloadJson, a.ResultJson = v.placeholder(a.GetTask().GetPayload()), v.placeholder(a.GetTask().GetResult())
 	case *pb.WaitTaskResponse:
-		a.PayloadJson, a.ResultJson = v.place(a.GetTask().GetPayload()), v.place(a.GetTask().GetResult())
+		a.PayloadJson, a.ResultJson = v.placeholder(a.GetTask().GetPayload()), v.placeholder(a.GetTask().GetResult())
 	}
 }
 
-// place returns what stands for a value until put; nil: it isn't shown as JSON.
-func (v *verbatim) place(data []byte) *structpb.Value {
-	if !json.Valid(data) || !utf8.Valid(data) || !isModest(data) {
+// placeholder returns the placeholder for a value, or nil if the value cannot be embedded as JSON.
+func (v *verbatim) placeholder(data []byte) *structpb.Value {
+	if !json.Valid(data) || !utf8.Valid(data) || !isPortable(data) {
 		return nil
 	}
 	v.values = append(v.values, data)
 	return structpb.NewStringValue(v.mark + strconv.Itoa(len(v.values)-1))
 }
 
-// put returns the text with the values in their places.
-func (v *verbatim) put(text []byte) []byte {
+// substitute replaces the placeholders in text with their values.
+func (v *verbatim) substitute(text []byte) []byte {
 	if len(v.values) == 0 {
 		return text
 	}
@@ -60,23 +60,23 @@ func (v *verbatim) put(text []byte) []byte {
 		if !found {
 			return out
 		}
-		number, behind, _ := bytes.Cut(rest, []byte(`"`))
+		number, after, _ := bytes.Cut(rest, []byte(`"`))
 		i, err := strconv.Atoi(string(number))
 		if err != nil || i >= len(v.values) {
 			panic("a response contains an unknown placeholder: " + string(number))
 		}
-		out, text = append(out, v.values[i]...), behind
+		out, text = append(out, v.values[i]...), after
 	}
 }
 
 const (
-	modestDepth  = 100
-	modestDigits = 1000
+	maxPortableDepth  = 100
+	maxPortableDigits = 1000
 )
 
-// isModest reports whether all programs can read a JSON value. Some refuse deep nesting or endless numbers, and would so refuse the whole
-// answer: a single task would keep a worker from all others.
-func isModest(value []byte) bool {
+// isPortable reports whether all JSON parsers can read a value. Some reject deep nesting or very long numbers, and would then reject the
+// whole response. One task could thus prevent a worker from receiving any others.
+func isPortable(value []byte) bool {
 	depth, digits := 0, 0
 	for i := 0; i < len(value); i++ {
 		switch c := value[i]; c {
@@ -97,7 +97,7 @@ func isModest(value []byte) bool {
 		default:
 			digits++
 		}
-		if depth > modestDepth || digits > modestDigits {
+		if depth > maxPortableDepth || digits > maxPortableDigits {
 			return false
 		}
 	}

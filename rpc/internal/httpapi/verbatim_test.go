@@ -8,12 +8,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestAnswersHaveJSON: payloads and results come back as the JSON that was sent, to the byte, where all programs can read it.
-func TestAnswersHaveJSON(t *testing.T) {
-	deep := strings.Repeat("[", modestDepth+1) + strings.Repeat("]", modestDepth+1)
+// TestResponsesEmbedJSONVerbatim checks that JSON payloads and results are returned byte for byte, unless some parsers could not read them.
+func TestResponsesEmbedJSONVerbatim(t *testing.T) {
+	deep := strings.Repeat("[", maxPortableDepth+1) + strings.Repeat("]", maxPortableDepth+1)
 	for data, want := range map[string]bool{
-		`{"b": 9007199254740993, "a": [1.50, "<\u00e9> \" ü"]}`: true, `null`: true, ` "x" `: true, strings.Repeat("[", modestDepth) + strings.Repeat("]", modestDepth): true,
-		"": false, "hello": false, "{\"a\"": false, "\"\xff\"": false, deep: false, strings.Repeat("1", modestDigits+1): false,
+		`{"b": 9007199254740993, "a": [1.50, "<\u00e9> \" ü"]}`: true, `null`: true, ` "x" `: true, strings.Repeat("[", maxPortableDepth) + strings.Repeat("]", maxPortableDepth): true,
+		"": false, "hello": false, "{\"a\"": false, "\"\xff\"": false, deep: false, strings.Repeat("1", maxPortableDigits+1): false,
 	} {
 		m, ok := newMarshaler().(*marshaler)
 		if !ok {
@@ -46,7 +46,7 @@ func TestAnswersHaveJSON(t *testing.T) {
 			t.Errorf("want %.60q in %.300s", data, text)
 		}
 		if strings.Contains(string(text), m.mark) {
-			t.Errorf("a mark is left in %s", text)
+			t.Errorf("a placeholder remains in %s", text)
 		}
 	}
 }
