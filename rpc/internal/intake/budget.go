@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// freeBytes of a buffer or of a request's cost are not charged: they are less than the stack of the request's goroutine.
-	// Probes and most heartbeats, outcomes and reads therefore never wait.
+	// freeBytes is the size up to which a buffer or a request's cost is not charged, because it is smaller than the stack of the request's
+	// goroutine. Probes and most heartbeats, outcomes and reads therefore never wait.
 	freeBytes = 4 << 10
 	// overhead estimates the goroutine and stream of a request.
 	overhead = 16 << 10
-	// smallCost separates small requests from large ones, so that they do not queue behind them.
+	// smallCost is the largest cost of a small request. Small requests have their own lane, so that they do not wait for large ones.
 	smallCost = 128 << 10
 	// admitTimeout is how long a complete request waits for memory.
 	admitTimeout = 10 * time.Second
@@ -63,7 +63,7 @@ func NewBudget(size int64) *Budget {
 		s.capacity, s.small, s.large = int(part/2), newLane(part/8), newLane(part/8*3)
 		s.maxReceiving = max(4096, int(part/overhead))
 	}
-	b.shares[filtered].capacity *= 2 // it is only a queue
+	b.shares[filtered].capacity *= 2 // this share holds only waiting requests
 	return b
 }
 
@@ -204,7 +204,7 @@ func (s *share) evict(r *Request) {
 
 // refund clears the account of a request that is no longer being received.
 func (s *share) refund(r *Request) {
-	if r.buffered == 0 { // out of the list, only its own goroutine changes it
+	if r.buffered == 0 { // safe without mu, because only its own goroutine changes a request that is not in the list
 		return
 	}
 	s.mu.Lock()

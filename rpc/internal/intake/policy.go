@@ -56,7 +56,7 @@ func policyOf(d protoreflect.MessageDescriptor) policy {
 	return policy{}
 }
 
-// releaseIfWaiting gives an Exchange request that waits for tasks the policy of Lease. That is known only once it is decoded.
+// releaseIfWaiting applies the policy of Lease to an Exchange request that waits for tasks. Whether it waits is known only after decoding.
 func (r *Request) releaseIfWaiting(m proto.Message, size int) error {
 	if req, ok := m.(*pb.ExchangeRequest); !ok || message.ExchangeWait(req) == 0 {
 		return nil

@@ -27,7 +27,7 @@ const (
 	weightPerByte = 12
 )
 
-// schema is what the limits need to know about a message type.
+// schema describes the fields of a message type that have limits.
 type schema struct {
 	fields map[protowire.Number]*field // lists, maps and messages; other fields take no more than their encoded size
 	policy policy
