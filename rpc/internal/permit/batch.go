@@ -42,7 +42,7 @@ func (p *Permit) Batch(v *raftfsm.View, id task.ID) error {
 	return p.decide(p.batchIDs([]task.ID{id})(v))
 }
 
-// wholeBatch authorizes the method on a batch and on its unfinished tasks. Someone with access to several teams may have added tasks
+// wholeBatch authorizes the method on a batch and on its unfinished tasks. A caller with access to several teams may have added tasks
 // outside the owner's queues, or moved them there.
 func (p *Permit) wholeBatch(ctx context.Context, id task.ID) error {
 	for cursor := id; cursor != 0; { // a batch is older than its tasks

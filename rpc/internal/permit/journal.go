@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Leases reports whether a task is live and in a queue that the caller may work on. The handler answers "not found" otherwise, because
-// workers stop when they are denied.
+// Leases reports whether a task is live and in a queue that the caller may work on. Otherwise the handler returns "not found" rather than a
+// denial, because workers stop when they are denied.
 func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
 	queue := v.LiveQueue(id)
 	if p == nil {

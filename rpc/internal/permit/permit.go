@@ -21,7 +21,7 @@ const AllQueues = "*"
 // Right is one kind of access to a set of queues.
 type Right struct {
 	Verb     string   // for error messages: "read ", "enqueue to "
-	Patterns []string // empty: no queue
+	Patterns []string // empty means no queues
 }
 
 // covers reports whether the right includes a queue, or every queue that a pattern matches.
@@ -99,7 +99,7 @@ func (p *Permit) deny(r Right, what string) error {
 	return fault.New(codes.PermissionDenied, "denied", "%s may not %s%s: %s", p.Caller, r.Verb, what, granted)
 }
 
-// denyResource names none of the resource's queues.
+// denyResource returns a denial that does not reveal the resource's queues, or whether it exists.
 func (p *Permit) denyResource(r Right, kind string, name any) error {
 	return fault.New(codes.PermissionDenied, "denied", "%s %v does not exist or is not accessible to %s, which may %s%s",
 		kind, name, p.Caller, r.Verb, strings.Join(r.Patterns, ", "))

@@ -20,9 +20,10 @@ type references struct {
 	cancelled []task.ID // batches, including their unfinished tasks
 }
 
-// accepts decides about an ID. An unassigned ID is denied: it could be assigned to another team's resource before a command is
-// applied. An assigned ID whose resource is gone can reach nothing, because IDs are never reused. It is left to the handler, so that a
-// retried deletion gets its recorded response and one expired parent does not fail the other tasks of a request.
+// accepts reports whether the right allows a reference to a resource ID. An unassigned ID is denied, because it could be assigned to
+// another team's resource before a command is applied. An assigned ID whose resource is gone is harmless, because IDs are never reused. It
+// is left to the handler, so that a retried deletion gets its recorded response and one expired parent does not fail the other tasks of a
+// request.
 func (r Right) accepts(v *raftfsm.View, id task.ID, exists, covered bool) bool {
 	return exists && covered || !exists && v.Assigned(id) || r.covers(AllQueues)
 }

@@ -41,8 +41,9 @@ func (p *Permit) Release(response any) error {
 	})
 }
 
-// redact handles messages by type, so that it also covers new methods that return them. Error and progress messages count as
-// contents: a program's error message is the end of its output. So does the filter of an operation, which quotes payload values.
+// redact removes task contents from a message. It selects by message type, so that it also covers new methods that return those types.
+// Error and progress messages count as contents, because a program's error message is the end of its output. So does the filter of an
+// operation, which can quote payload values.
 func (p *Permit) redact(message proto.Message) {
 	switch m := message.(type) {
 	case *pb.Task:
