@@ -25,13 +25,13 @@ type Node interface {
 	Lag() (entries uint64, contact time.Duration)
 }
 
-// Service implements externalscaler.ExternalScaler: KEDA scales workers by what their queues hold. Any member answers from its
-// memory.
+// Service implements externalscaler.ExternalScaler, through which KEDA scales workers by the tasks in their queues. Any member responds
+// from its local state.
 type Service struct {
 	externalscaler.UnimplementedExternalScalerServer
 	node   Node
 	guard  *access.Guard
-	within func(context.Context) (context.Context, func()) // while the server runs
+	within func(context.Context) (context.Context, func()) // derives a context that ends when the server stops
 }
 
 // New returns the service. Streams run in a context from within, which is cancelled when the server stops.
@@ -40,35 +40,35 @@ func New(n Node, guard *access.Guard, within func(context.Context) (context.Cont
 }
 
 const (
-	// scalerMetric is the name of the one metric: tasks that run or could.
+	// scalerMetric is the name of the only metric, the number of running and runnable tasks.
 	scalerMetric = "tasks"
-	// tasksPerWorker is how many tasks a worker runs at a time unless it is told otherwise.
+	// tasksPerWorker is the default number of tasks that a worker runs concurrently.
 	tasksPerWorker = 16
-	// scalerPause lies between two looks at whether there must be workers.
-	scalerPause = time.Second
-	// scalerStaleness is how long a member may not have heard of the leader and still answer.
+	// pollInterval is how often StreamIsActive checks whether workers are needed.
+	pollInterval = time.Second
+	// scalerStaleness is how long a member continues to respond after its last contact with the leader.
 	scalerStaleness = 10 * time.Second
 )
 
-// pool are the workers that are scaled.
+// pool describes the workers that a trigger scales.
 type pool struct {
-	queues []string // names and patterns
-	name   string
-	labels []task.Label
-	each   float64 // tasks that one worker takes on
+	queues         []string // names and patterns
+	name           string
+	labels         []task.Label
+	tasksPerWorker float64 // number of tasks that one worker runs concurrently
 
-	who *access.Principal
+	caller *access.Principal
 }
 
-// pool reads the metadata of a trigger, in which KEDA passes settings of its own too.
+// pool parses and authorizes a trigger's metadata. It ignores unknown keys, because KEDA adds its own.
 func (s *Service) pool(ctx context.Context, ref *externalscaler.ScaledObjectRef) (*pool, error) {
 	settings := ref.GetScalerMetadata()
-	p := &pool{name: input.Trim(settings["pool"]), each: tasksPerWorker}
+	p := &pool{name: input.Trim(settings["pool"]), tasksPerWorker: tasksPerWorker}
 	var err error
 	if p.queues, err = input.List(settings["queues"]); err != nil {
 		return nil, fault.Invalid("queues %q: %s", settings["queues"], err)
 	}
-	for i, q := range p.queues { // a worker's list has weights and limits too
+	for i, q := range p.queues { // accept a worker's queue list, and drop its weights and limits
 		q, _, _ = strings.Cut(q, "=")
 		p.queues[i] = input.Trim(q)
 	}
@@ -76,7 +76,7 @@ func (s *Service) pool(ctx context.Context, ref *externalscaler.ScaledObjectRef)
 		return nil, fault.Invalid(`the trigger's metadata has no queues: list the queues that the workers serve, such as "mail,billing.*"`)
 	}
 	if text := input.Trim(settings["tasksPerWorker"]); text != "" {
-		if p.each, err = strconv.ParseFloat(text, 64); err != nil || !(p.each > 0) || math.IsInf(p.each, 0) {
+		if p.tasksPerWorker, err = strconv.ParseFloat(text, 64); err != nil || !(p.tasksPerWorker > 0) || math.IsInf(p.tasksPerWorker, 0) {
 			return nil, fault.Invalid("tasksPerWorker %q: want a number above 0", text)
 		}
 	}
@@ -92,31 +92,31 @@ func (s *Service) pool(ctx context.Context, ref *externalscaler.ScaledObjectRef)
 		return nil, err
 	}
 	token := input.Trim(settings["tokenFromEnv"])
-	if p.who, err = s.guard.Holder(ctx, token); err != nil {
+	if p.caller, err = s.guard.Holder(ctx, token); err != nil {
 		return nil, err
 	}
 	for _, q := range p.queues {
 		if !p.sees(q) {
-			return nil, p.who.Forbidden(access.Observe, q)
+			return nil, p.caller.Forbidden(access.Observe, q)
 		}
 	}
 	return p, nil
 }
 
-// sees reports whether the caller may know of a queue, or of all that a pattern matches: workers may.
+// sees reports whether the caller may see a queue, or every queue that a pattern matches. The worker role is sufficient.
 func (p *pool) sees(queue string) bool {
-	return p.who.On(access.Observe, queue) || p.who.On(access.Work, queue)
+	return p.caller.On(access.Observe, queue) || p.caller.On(access.Work, queue)
 }
 
-// todo is how many tasks the workers that a trigger scales have, and could have.
-func (s *Service) todo(ctx context.Context, ref *externalscaler.ScaledObjectRef) (n uint64, err error) {
+// demand returns the number of tasks that a trigger's workers are running or could run.
+func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRef) (n uint64, err error) {
 	p, err := s.pool(ctx, ref)
 	if err != nil {
 		return 0, err
 	}
 	if _, silence := s.node.Lag(); silence > scalerStaleness {
-		return 0, fault.Unavailable("behind", "this member has had no contact with the leader for %s: "+
-			"use another member", silence.Round(time.Second))
+		return 0, fault.Unavailable("behind", "this member has had no contact with the leader for %s: use another member",
+			silence.Round(time.Second))
 	}
 	s.node.Machine(func(m *task.Machine) {
 		var running uint64
@@ -125,7 +125,7 @@ func (s *Service) todo(ctx context.Context, ref *externalscaler.ScaledObjectRef)
 			running += d.Running
 			n += d.Runnable
 		}
-		if p.name != "" || len(p.labels) > 0 { // others work at the same queues
+		if p.name != "" || len(p.labels) > 0 { // other workers may serve the same queues
 			running = p.running(m.Sessions())
 		}
 		n += running
@@ -133,7 +133,7 @@ func (s *Service) todo(ctx context.Context, ref *externalscaler.ScaledObjectRef)
 	return n, nil
 }
 
-// matching are the queues that there are.
+// matching returns the names of the pool's queues, with patterns expanded.
 func (p *pool) matching(m *task.Machine) []string {
 	if !slices.ContainsFunc(p.queues, task.IsPattern) {
 		return slices.Compact(slices.Sorted(slices.Values(p.queues)))
@@ -161,41 +161,41 @@ func (p *pool) running(sessions []task.Session) (n uint64) {
 	return n
 }
 
-// IsActive implements externalscaler.ExternalScaler. While a task runs there must be workers: scaling to none ends no work.
+// IsActive implements externalscaler.ExternalScaler. Running tasks count as activity, so that scaling to zero does not interrupt them.
 func (s *Service) IsActive(ctx context.Context, ref *externalscaler.ScaledObjectRef) (*externalscaler.IsActiveResponse, error) {
-	n, err := s.todo(ctx, ref)
+	n, err := s.demand(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
 	return &externalscaler.IsActiveResponse{Result: n > 0}, nil
 }
 
-// StreamIsActive implements externalscaler.ExternalScaler. Where another member could go on, or this one later, the stream ends without an
-// error: then KEDA asks again after two seconds, while it waits longer after each error of its life, up to a minute.
+// StreamIsActive implements externalscaler.ExternalScaler. If this member is temporarily unavailable, the stream ends without an error, and
+// KEDA reconnects after two seconds. After an error, KEDA would wait longer each time, up to a minute, and never reset that delay.
 func (s *Service) StreamIsActive(ref *externalscaler.ScaledObjectRef, stream grpc.ServerStreamingServer[externalscaler.IsActiveResponse]) error {
 	ctx, end := s.within(stream.Context())
 	defer end()
-	err := s.tell(ctx, ref, stream)
+	err := s.streamActivity(ctx, ref, stream)
 	if fault.Status(err).Code() == codes.Unavailable {
 		return nil
 	}
 	return err
 }
 
-// tell says whether there must be workers, and again when that changes, until ctx ends.
-func (s *Service) tell(ctx context.Context, ref *externalscaler.ScaledObjectRef, stream grpc.ServerStreamingServer[externalscaler.IsActiveResponse]) error {
-	ticker := time.NewTicker(scalerPause)
+// streamActivity sends whether workers are needed, first immediately and then on every change, until ctx is done.
+func (s *Service) streamActivity(ctx context.Context, ref *externalscaler.ScaledObjectRef, stream grpc.ServerStreamingServer[externalscaler.IsActiveResponse]) error {
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	for told, last := false, false; ; {
-		n, err := s.todo(ctx, ref) // the token is looked at each time, as it may end
+	for sent, last := false, false; ; {
+		n, err := s.demand(ctx, ref) // authenticates each time, because the token may expire or be revoked
 		if err != nil {
 			return err
 		}
-		if active := n > 0; !told || active != last {
+		if active := n > 0; !sent || active != last {
 			if err := stream.Send(&externalscaler.IsActiveResponse{Result: active}); err != nil {
 				return err
 			}
-			told, last = true, active
+			sent, last = true, active
 		}
 		select {
 		case <-ticker.C:
@@ -212,7 +212,7 @@ func (s *Service) GetMetricSpec(ctx context.Context, ref *externalscaler.ScaledO
 		return nil, err
 	}
 	return &externalscaler.GetMetricSpecResponse{MetricSpecs: []*externalscaler.MetricSpec{{
-		MetricName: scalerMetric, TargetSize: int64(math.Ceil(p.each)), TargetSizeFloat: p.each,
+		MetricName: scalerMetric, TargetSize: int64(math.Ceil(p.tasksPerWorker)), TargetSizeFloat: p.tasksPerWorker,
 	}}}, nil
 }
 
@@ -221,7 +221,7 @@ func (s *Service) GetMetrics(ctx context.Context, req *externalscaler.GetMetrics
 	if name := req.GetMetricName(); name != "" && !strings.EqualFold(name, scalerMetric) {
 		return nil, fault.NotFound("no metric %q: there is only %q", name, scalerMetric)
 	}
-	n, err := s.todo(ctx, req.GetScaledObjectRef())
+	n, err := s.demand(ctx, req.GetScaledObjectRef())
 	if err != nil {
 		return nil, err
 	}
