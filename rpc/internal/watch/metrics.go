@@ -9,12 +9,12 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// Metrics count streams and waiting requests.
+// Metrics holds the metrics of streams and waiting requests.
 type Metrics struct {
 	streams, waiters prometheus.Gauge
 	live             prometheus.Gauge
 	events           prometheus.Counter
-	cuts             *prometheus.CounterVec
+	closed           *prometheus.CounterVec
 }
 
 // NewMetrics returns unregistered metrics.
@@ -27,13 +27,13 @@ func NewMetrics() *Metrics {
 		live: prometheus.NewGauge(prometheus.GaugeOpts{Name: "rowlock_live_streams", Help: "Open live streams on this member, " +
 			"such as those of dashboards (limit 1,000)."}),
 		events: prometheus.NewCounter(prometheus.CounterOpts{Name: "rowlock_watch_events_total", Help: "Events sent to watchers."}),
-		cuts: prometheus.NewCounterVec(prometheus.CounterOpts{
+		closed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_watch_cuts_total", Help: "Watch streams closed by the member: " +
 				"`position_lost` (the position is not in the event buffer), `slow_consumer`, `snapshot_installed`.",
 		}, []string{"reason"}),
 	}
 	for _, reason := range []string{"position_lost", "slow_consumer", "snapshot_installed"} {
-		m.cuts.WithLabelValues(reason)
+		m.closed.WithLabelValues(reason)
 	}
 	return m
 }
@@ -43,13 +43,13 @@ func (m *Metrics) LiveStreams() prometheus.Gauge { return m.live }
 
 // Collectors returns the metrics for registration.
 func (m *Metrics) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.streams, m.waiters, m.live, m.events, m.cuts}
+	return []prometheus.Collector{m.streams, m.waiters, m.live, m.events, m.closed}
 }
 
-// ended counts a stream that ended for a reason of this member's.
-func (m *Metrics) ended(err error) {
+// countClosed counts a stream if this member, rather than the client, ended it.
+func (m *Metrics) countClosed(err error) {
 	var own *fault.Error
 	if errors.As(err, &own) && !errors.Is(err, context.Canceled) {
-		m.cuts.WithLabelValues(own.Reason).Inc()
+		m.closed.WithLabelValues(own.Reason).Inc()
 	}
 }

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// defaultWait is how long a call of WaitTask that doesn't say waits; maxWait how long it may.
+	// defaultWait and maxWait are the default and maximum timeouts of WaitTask.
 	defaultWait = 30 * time.Second
 	maxWait     = 60 // seconds
 )
 
-// WaitTask answers when the task has ended, or has left a state, or when the time is over.
+// WaitTask returns when the task has ended or has left the given state, or after a timeout.
 func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.WaitTaskResponse, error) {
 	id, err := message.TaskID("id", req.GetId())
 	if err != nil {
@@ -34,8 +34,8 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 	}
 	leaves, ok := message.ParseState(req.GetLeavesState())
 	if !ok && req.GetLeavesState() != pb.Task_unspecified || leaves.Finished() {
-		return nil, fault.Invalid("leaves_state must be scheduled, blocked, pending, running or dead_letter: " +
-			"finished tasks do not change state")
+		return nil, fault.Invalid(
+			"leaves_state must be scheduled, blocked, pending, running or dead_letter: finished tasks do not change state")
 	}
 	ctx, end := s.Within(ctx)
 	defer end()
@@ -46,7 +46,7 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 	return out, err
 }
 
-// wait enters the waiter before it looks for the first time, so that nothing is missed in between.
+// wait implements WaitTask. It registers the waiter before it first reads the task, so that no change is missed in between.
 func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d time.Duration, omit bool) (*pb.WaitTaskResponse, error) {
 	x, err := s.waiters.add(id, leaves)
 	if err != nil {
@@ -55,7 +55,7 @@ func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d tim
 	defer s.waiters.remove(x)
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	// What was acknowledged before the call counts; later looks are at what this member has just executed.
+	// The first read is linearizable. Later reads follow events that this member has applied, so they can be stale reads.
 	for stale, left, over := false, false, false; ; stale = true {
 		t, at, err := node.ReadTask(ctx, s.node, id, stale)
 		if err != nil {
@@ -69,7 +69,7 @@ func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d tim
 			return &pb.WaitTaskResponse{Task: message.ViewTask(&t, omit), Done: done, Position: at.String()}, nil
 		}
 		select {
-		case n := <-x.news:
+		case n := <-x.notified:
 			if n.err != nil {
 				return nil, n.err
 			}
@@ -82,53 +82,52 @@ func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d tim
 	}
 }
 
-// leaderLook is how often waiters are asked whether this member still leads.
-const leaderLook = 250 * time.Millisecond
+// leaderCheckInterval is how often, at least, waiters checks that this member is still the leader.
+const leaderCheckInterval = 250 * time.Millisecond
 
-// waiters are calls that wait for something to happen to a task. One goroutine goes through the events for all of them, and
-// only while there are some.
+// waiters tracks the WaitTask requests in progress. One goroutine scans the events for all of them, and is idle while there are none.
 type waiters struct {
 	node    Node
 	metrics *Metrics
-	most    int
-	wake    chan struct{} // there is a first one
+	limit   int
+	wake    chan struct{} // signalled when the first waiter is added
 
-	mu     sync.Mutex // guards all below; taken before the machine's lock
-	byID   map[task.ID]map[*waiter]struct{}
-	ids    map[task.ID]struct{} // the keys of byID
-	number int
-	at     task.Position // looked at up to here
-	since  uint64        // of the machine
+	mu    sync.Mutex // guards the fields below; acquired before the state machine's lock
+	byID  map[task.ID]map[*waiter]struct{}
+	ids   map[task.ID]struct{} // the keys of byID
+	count int
+	at    task.Position // events have been scanned up to this position
+	since uint64        // the state machine's EventsSince, which changes when the state is replaced
 }
 
-// waiter is one call.
+// waiter is one WaitTask request.
 type waiter struct {
-	id     task.ID
-	leaves task.State // None: until the task has ended
-	news   chan news  // has room for one
+	id       task.ID
+	leaves   task.State        // the state that the task must leave, or None to wait until it has ended
+	notified chan notification // capacity 1
 }
 
-// news has a waiter look at its task, or give up.
-type news struct {
-	left bool // the state that it waits for the end of
+// notification tells a waiter to read its task again or, if err is set, to fail.
+type notification struct {
+	left bool // the awaited transition occurred
 	err  error
 }
 
-func newWaiters(n Node, m *Metrics, most int) *waiters {
+func newWaiters(n Node, m *Metrics, limit int) *waiters {
 	return &waiters{
-		node: n, metrics: m, most: most, wake: make(chan struct{}, 1),
+		node: n, metrics: m, limit: limit, wake: make(chan struct{}, 1),
 		byID: map[task.ID]map[*waiter]struct{}{}, ids: map[task.ID]struct{}{},
 	}
 }
 
-// add enters a waiter: it learns of everything that happens from now on.
+// add registers a waiter, which is notified of later events.
 func (w *waiters) add(id task.ID, leaves task.State) (*waiter, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.number >= w.most {
+	if w.count >= w.limit {
 		return nil, fault.ErrWaiters
 	}
-	if w.number == 0 {
+	if w.count == 0 {
 		w.at = task.EndOf(w.node.Applied())
 		w.node.Machine(func(m *task.Machine) { w.since = m.EventsSince() })
 		select {
@@ -136,13 +135,13 @@ func (w *waiters) add(id task.ID, leaves task.State) (*waiter, error) {
 		default:
 		}
 	}
-	x := &waiter{id: id, leaves: leaves, news: make(chan news, 1)}
+	x := &waiter{id: id, leaves: leaves, notified: make(chan notification, 1)}
 	if w.byID[id] == nil {
 		w.byID[id] = map[*waiter]struct{}{}
 		w.ids[id] = struct{}{}
 	}
 	w.byID[id][x] = struct{}{}
-	w.number++
+	w.count++
 	w.metrics.waiters.Inc()
 	return x, nil
 }
@@ -155,42 +154,42 @@ func (w *waiters) remove(x *waiter) {
 		delete(w.byID, x.id)
 		delete(w.ids, x.id)
 	}
-	w.number--
+	w.count--
 	w.metrics.waiters.Dec()
 }
 
-// run goes through the events until ctx is done.
+// run scans events and notifies waiters until ctx is done.
 func (w *waiters) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		next, some := w.next()
-		if !some {
+		next, waiting := w.next()
+		if !waiting {
 			select {
 			case <-w.wake:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		patience, cancel := context.WithTimeout(ctx, leaderLook)
-		err := w.node.AwaitApplied(patience, next)
+		bounded, cancel := context.WithTimeout(ctx, leaderCheckInterval)
+		err := w.node.AwaitApplied(bounded, next)
 		cancel()
 		if err == nil {
-			w.tell()
+			w.processEvents()
 		}
 		if !w.node.Serving() {
-			w.all(news{err: node.NotLeader(w.node)})
+			w.notifyAll(notification{err: node.NotLeader(w.node)})
 		}
 	}
 }
 
-// next is the entry to wait for, if anybody waits.
+// next returns the index of the next entry to scan, and whether there are any waiters.
 func (w *waiters) next() (uint64, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.at.Index + 1, w.number > 0
+	return w.at.Index + 1, w.count > 0
 }
 
-// tell looks at what has happened since, and tells whom it concerns.
-func (w *waiters) tell() {
+// processEvents scans the new events and notifies the affected waiters.
+func (w *waiters) processEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	applied := task.EndOf(w.node.Applied())
@@ -203,13 +202,13 @@ func (w *waiters) tell() {
 			since = m.EventsSince()
 			events, next, err = m.Events(&task.EventFilter{IDs: w.ids}, w.at, watchBatch, watchScan)
 		})
-		if err != nil || since != w.since { // what was missed is in the tasks themselves
+		if err != nil || since != w.since { // events were missed, so every waiter must read its task
 			w.at, w.since = applied, since
-			w.eachLocked(news{})
+			w.notifyAllLocked(notification{})
 			return
 		}
 		for i := range events {
-			w.concern(&events[i])
+			w.notifyFor(&events[i])
 		}
 		w.at = next
 		if next.IsEnd() {
@@ -221,11 +220,11 @@ func (w *waiters) tell() {
 	}
 }
 
-// concern tells the waiters for a task what happened to it, if it is that for which they wait. Needs mu.
-func (w *waiters) concern(e *task.Event) {
+// notifyFor notifies the waiters that wait for e. The caller must hold mu.
+func (w *waiters) notifyFor(e *task.Event) {
 	for x := range w.byID[e.ID] {
 		if x.wants(e) {
-			x.tell(news{left: true})
+			x.notify(notification{left: true})
 		}
 	}
 }
@@ -237,27 +236,27 @@ func (x *waiter) wants(e *task.Event) bool {
 	return e.To == task.None || ended(e.To)
 }
 
-// ended reports whether a task in this state doesn't go on by itself.
+// ended reports whether s is a state that a task leaves only through manual action, if at all.
 func ended(s task.State) bool { return s.Finished() || s == task.DeadLetter }
 
-func (x *waiter) tell(n news) {
+func (x *waiter) notify(n notification) {
 	select {
-	case x.news <- n:
-	default: // it is going to look already
+	case x.notified <- n:
+	default: // a notification is already pending
 	}
 }
 
-// all tells every waiter.
-func (w *waiters) all(n news) {
+// notifyAll sends n to every waiter.
+func (w *waiters) notifyAll(n notification) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.eachLocked(n)
+	w.notifyAllLocked(n)
 }
 
-func (w *waiters) eachLocked(n news) {
+func (w *waiters) notifyAllLocked(n notification) {
 	for _, list := range w.byID {
 		for x := range list {
-			x.tell(n)
+			x.notify(n)
 		}
 	}
 }

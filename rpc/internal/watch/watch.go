@@ -23,17 +23,17 @@ import (
 const (
 	// MaxStreams bounds the Watch streams of a member.
 	MaxStreams = 256
-	// watchBatch is how many events a message has, and watchScan how many are looked at under the machine's lock, at most.
+	// watchBatch limits the events in one message, and watchScan limits the events that are scanned under the state machine's lock.
 	watchBatch = 256
 	watchScan  = 4096
-	// watchPace is the least time between two looks of a stream that is not behind: while a lot happens, it costs a member
-	// that much less.
-	watchPace = 5 * time.Millisecond
-	// catchUpTimeout is how long a member may take to catch up with a position that another one gave.
+	// minReadInterval is the minimum time between two reads by a stream that is not behind. It reduces the cost of a stream on a busy
+	// member.
+	minReadInterval = 5 * time.Millisecond
+	// catchUpTimeout is how long this member may take to reach a position that came from another member.
 	catchUpTimeout = 10 * time.Second
-	// oldest is the word for a position behind which the member knows everything.
+	// oldest is the value of the after field that selects the oldest retained event.
 	oldest = "oldest"
-	// defaultHeartbeat is how often an idle stream tells its position.
+	// defaultHeartbeat is how often an idle stream sends its position.
 	defaultHeartbeat = 5 * time.Second
 )
 
@@ -55,11 +55,11 @@ type Service struct {
 	waiters *waiters
 	metrics *Metrics
 	open    atomic.Int32
-	stopped context.Context // ends when the server stops
+	stopped context.Context // cancelled when the server stops
 	stop    context.CancelFunc
 }
 
-// New returns a service at which up to waiting WaitTask requests may wait. Run must be called.
+// New returns a service that allows at most waiting concurrent WaitTask requests. The caller must call Run.
 func New(n Node, m *Metrics, waiting int) *Service {
 	s := &Service{node: n, waiters: newWaiters(n, m, waiting), metrics: m}
 	s.stopped, s.stop = context.WithCancel(context.Background())
@@ -72,16 +72,17 @@ func (s *Service) Run(ctx context.Context) { s.waiters.run(ctx) }
 // Stop cancels all streams and waiting requests.
 func (s *Service) Stop() { s.stop() }
 
-// Faults that end a watch.
+// Errors that end a watch.
 var (
-	errReplaced = fault.Unavailable("snapshot_installed", "this member installed a snapshot from the leader: "+
-		"resume from the last position on any member")
+	errReplaced = fault.Unavailable("snapshot_installed",
+		"this member installed a snapshot from the leader: resume from the last position on any member")
 	errSlow = fault.Unavailable("slow_consumer", "the events were not read for %s: resume from the last position", SendTimeout)
 )
 
 func errPositionLost(at task.Position) error {
-	return fault.New(codes.OutOfRange, "position_lost", "after %s: this member does not have the events after that position: "+
-		"list the tasks, and watch from the position in the response", at)
+	return fault.New(codes.OutOfRange, "position_lost",
+		"after %s: this member does not have the events after that position: list the tasks, and watch from the position in the response",
+		at)
 }
 
 // Within returns a context that is also cancelled by Stop, and a function that releases it.
@@ -94,8 +95,8 @@ func (s *Service) Within(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// Watch streams events from this member's own execution of the log. The ring of events is the only buffer: a stream has a
-// place in it, whatever the pace of its consumer.
+// Watch streams the events of the entries that this member applies. A stream is only a position in the shared event ring, so a slow
+// consumer uses no additional memory.
 func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer) error {
 	w, err := newWatch(req)
 	if err != nil {
@@ -122,7 +123,7 @@ func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer
 	if err = w.begin(ctx); err == nil {
 		err = w.run(ctx)
 	}
-	s.metrics.ended(err)
+	s.metrics.countClosed(err)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -134,11 +135,11 @@ type watch struct {
 	service   *Service
 	sender    *sender.Sender[*pb.WatchResponse]
 	filter    task.EventFilter
-	within    []string // the caller's queues; nil: all
+	within    []string // the caller's queues; nil means all
 	heartbeat time.Duration
-	at        task.Position // told up to here; zero: begin now
-	oldest    bool          // begin with all that there is
-	since     uint64        // of the machine when the stream began
+	at        task.Position // events have been sent up to this position; zero means start now
+	oldest    bool          // start at the oldest retained event
+	since     uint64        // the state machine's EventsSince when the stream began
 }
 
 func newWatch(req *pb.WatchRequest) (*watch, error) {
@@ -203,7 +204,7 @@ func (w *watch) hidden(e task.Event) bool {
 	return w.within != nil && !task.MatchAnyQueue(w.within, e.Queue) && !task.MatchAnyQueue(w.within, e.FromQueue)
 }
 
-// begin finds the stream's place, and tells it.
+// begin determines the stream's starting position and sends it.
 func (w *watch) begin(ctx context.Context) error {
 	n := w.service.node
 	switch {
@@ -219,42 +220,42 @@ func (w *watch) begin(ctx context.Context) error {
 			"if it is from another cluster or predates a restore, list the tasks and watch from the position in the response", w.at)
 	}
 	n.Machine(func(m *task.Machine) { w.since = m.EventsSince() })
-	if _, _, err := w.look(); err != nil {
+	if _, _, err := w.readEvents(); err != nil {
 		return err
 	}
 	return w.sender.Send(ctx, &pb.WatchResponse{Position: w.at.String()})
 }
 
-// run tells what happens until the stream ends.
+// run sends events and heartbeats until the stream ends.
 func (w *watch) run(ctx context.Context) error {
-	told := time.Now()
+	lastSent := time.Now()
 	for {
 		begun := time.Now()
-		events, next, err := w.look()
+		events, next, err := w.readEvents()
 		if err != nil {
 			return err
 		}
-		if len(events) > 0 || time.Since(told) >= w.heartbeat {
+		if len(events) > 0 || time.Since(lastSent) >= w.heartbeat {
 			if err := w.sender.Send(ctx, &pb.WatchResponse{Events: viewEvents(events), Position: next.String()}); err != nil {
 				return err
 			}
 			w.service.metrics.events.Add(float64(len(events)))
-			told = time.Now()
+			lastSent = time.Now()
 		}
 		w.at = next
-		if !next.IsEnd() { // there are more
+		if !next.IsEnd() { // more events are available
 			continue
 		}
-		if err := w.rest(ctx, begun, told); err != nil {
+		if err := w.waitForEvents(ctx, begun, lastSent); err != nil {
 			return err
 		}
 	}
 }
 
-// look reads what there is behind the stream's place.
-func (w *watch) look() (events []task.Event, next task.Position, err error) {
+// readEvents returns the next events after the stream's position, and the position after them.
+func (w *watch) readEvents() (events []task.Event, next task.Position, err error) {
 	n := w.service.node
-	applied := task.EndOf(n.Applied()) // raft's own entries have no events, but they count
+	applied := task.EndOf(n.Applied()) // Raft's own entries have no events, but advance the position
 	since := w.since
 	n.Machine(func(m *task.Machine) {
 		since = m.EventsSince()
@@ -271,18 +272,18 @@ func (w *watch) look() (events []task.Event, next task.Position, err error) {
 	return slices.DeleteFunc(events, w.hidden), next, nil
 }
 
-// rest returns when there may be something to tell.
-func (w *watch) rest(ctx context.Context, begun, told time.Time) error {
-	if d := watchPace - time.Since(begun); d > 0 {
+// waitForEvents waits until another entry has been applied or a heartbeat is due.
+func (w *watch) waitForEvents(ctx context.Context, begun, lastSent time.Time) error {
+	if d := minReadInterval - time.Since(begun); d > 0 {
 		select {
 		case <-time.After(d):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	idle, cancel := context.WithDeadline(ctx, told.Add(w.heartbeat))
+	idle, cancel := context.WithDeadline(ctx, lastSent.Add(w.heartbeat))
 	defer cancel()
-	_ = w.service.node.AwaitApplied(idle, w.at.Index+1) // or it is time for a heartbeat
+	_ = w.service.node.AwaitApplied(idle, w.at.Index+1) // a timeout means that a heartbeat is due
 	return ctx.Err()
 }
 
@@ -297,7 +298,7 @@ func viewEvents(events []task.Event) []*pb.Event {
 	return out
 }
 
-// eventTypes are the API's words for the machine's kinds of events.
+// eventTypes maps the state machine's event kinds to the API's enum.
 var eventTypes = map[task.EventKind]pb.Event_Type{
 	task.EventState: pb.Event_state, task.EventMoved: pb.Event_moved, task.EventProgress: pb.Event_progressed,
 }
