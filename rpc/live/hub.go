@@ -12,65 +12,66 @@ import (
 )
 
 const (
-	// every is how often an answer is asked for anew.
-	every = time.Second
-	// restFactor is how many times as long as a call took nobody asks again, so that what is costly costs a hundredth of a processor. No rest
-	// is longer than longest.
-	restFactor = 100
-	longest    = 30 * time.Second
-	// patience is how long an answer may take.
-	patience = 10 * time.Second
-	// asked is how many calls are made at a time. Others wait, and rest longer for it.
-	asked = 16
+	// refreshInterval is how often a response is refreshed.
+	refreshInterval = time.Second
+	// delayFactor times the duration of a call is the minimum delay before it is repeated, so that an expensive call uses about 1% of a
+	// CPU. The delay is at most maxDelay.
+	delayFactor = 100
+	maxDelay    = 30 * time.Second
+	// callTimeout limits the duration of one call.
+	callTimeout = 10 * time.Second
+	// maxConcurrentCalls limits the calls in progress. Time spent waiting for a slot counts toward a call's duration, and so lengthens its
+	// delay.
+	maxConcurrentCalls = 16
 )
 
-// Call is a call of the API that changes nothing.
+// Call is a read-only API request.
 type Call struct {
-	Path string // below /v1/, with its query
-	Body string // empty: it is a GET
-	// Sight is the same for callers who get the same answer.
+	Path string // the path and query after /v1/
+	Body string // empty for a GET request
+	// Sight is equal for callers who get the same response. See access.Visit.Sight.
 	Sight string
 }
 
-// Caller is who follows calls.
+// Caller is a client that follows calls.
 type Caller struct {
-	Shown http.Header // by which the API knows it
+	Shown http.Header // the headers that authenticate it
 }
 
-// Answer is what the API said.
+// Answer is the API's response to a call.
 type Answer struct {
 	Status int
 	Body   []byte
-	To     *Caller // for whom it was asked
+	To     *Caller // the caller whose credentials were used
 }
 
-// Hub has the calls that somebody follows.
+// Hub refreshes the calls that have followers.
 type Hub struct {
-	ask   func(context.Context, Call, *Caller) Answer
+	call  func(context.Context, Call, *Caller) Answer
 	slots chan struct{}
 	group sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows, and all states and followers
-	calls   map[Call]*state
+	mu      sync.Mutex // guards the fields below, and every callState and Follower
+	calls   map[Call]*callState
 	stopped bool
 }
 
-// state is what is known of a call while somebody follows it.
-type state struct {
+// callState is the state of a call that has followers. Each refresh is numbered, starting at 1.
+type callState struct {
 	followers []*Follower
 	answer    Answer
-	begun     int // how often it was made
-	done      int // the number of the last time that there was an answer; 0: there is none
-	changed   int // and of the time at which it last differed from the one before
+	begun     int // number of the last refresh that started
+	done      int // number of the last refresh that finished; 0 if none has
+	changed   int // number of the last refresh that changed the response
 	end       context.CancelFunc
 }
 
-// New makes a hub that asks the API by a function.
+// New returns a Hub that sends its API requests through call.
 func New(ask func(context.Context, Call, *Caller) Answer) *Hub {
-	return &Hub{ask: ask, slots: make(chan struct{}, asked), calls: map[Call]*state{}}
+	return &Hub{call: ask, slots: make(chan struct{}, maxConcurrentCalls), calls: map[Call]*callState{}}
 }
 
-// Stop ends all calls. Followers hear nothing more.
+// Stop ends all calls. Followers get no more updates.
 func (h *Hub) Stop() {
 	h.mu.Lock()
 	h.stopped = true
@@ -81,29 +82,29 @@ func (h *Hub) Stop() {
 	h.group.Wait()
 }
 
-// Follower is somebody who follows some calls.
+// Follower is one client's subscription to a set of calls.
 type Follower struct {
-	hub    *Hub
-	caller *Caller
-	calls  []followed
-	fresh  int // how many have been told
-	news   chan struct{}
+	hub         *Hub
+	caller      *Caller
+	calls       []subscription
+	initialized int // number of calls whose first response has been returned
+	news        chan struct{}
 }
 
-// followed is a call of a follower. Its first answer is one that was asked for after that one came: what it knows from elsewhere is never
-// newer.
-type followed struct {
+// subscription is a follower's state for one call. Its first response comes from a refresh that started after the follower subscribed, so
+// it is never older than data that the client already has.
+type subscription struct {
 	call  Call
-	state *state
-	since int // asked when the follower came
-	seen  int // 0: it has been told nothing
+	state *callState
+	since int // state.begun when the follower subscribed
+	seen  int // the last refresh that was returned; 0 if none was
 }
 
-func (f *followed) news() bool {
+func (f *subscription) hasUpdate() bool {
 	return f.state.done > f.since && (f.seen == 0 || f.state.changed > f.seen)
 }
 
-// Follow begins to follow calls. Close ends it.
+// Follow subscribes to calls. The caller must call Close on the result.
 func (h *Hub) Follow(caller *Caller, calls []Call) *Follower {
 	f := &Follower{hub: h, caller: caller, news: make(chan struct{}, 1)}
 	h.mu.Lock()
@@ -112,19 +113,19 @@ func (h *Hub) Follow(caller *Caller, calls []Call) *Follower {
 		s := h.calls[c]
 		if s == nil {
 			ctx, end := context.WithCancel(context.Background())
-			s = &state{end: end}
+			s = &callState{end: end}
 			h.calls[c] = s
 			if !h.stopped {
 				h.group.Go(func() { h.run(ctx, c, s) })
 			}
 		}
 		s.followers = append(s.followers, f)
-		f.calls = append(f.calls, followed{call: c, state: s, since: s.begun})
+		f.calls = append(f.calls, subscription{call: c, state: s, since: s.begun})
 	}
 	return f
 }
 
-// Close ends the calls that nobody else follows.
+// Close unsubscribes, and stops refreshing the calls that have no other followers.
 func (f *Follower) Close() {
 	f.hub.mu.Lock()
 	defer f.hub.mu.Unlock()
@@ -138,29 +139,29 @@ func (f *Follower) Close() {
 	}
 }
 
-// News has something when there may be new answers.
+// News returns a channel that is signalled when Changed may have new responses.
 func (f *Follower) News() <-chan struct{} { return f.news }
 
-// Changed returns the answers that are new since the last call, by the number of their call.
+// Changed returns the responses that are new since it was last called, by the index of their call.
 func (f *Follower) Changed() map[int]Answer {
 	f.hub.mu.Lock()
 	defer f.hub.mu.Unlock()
 	out := map[int]Answer{}
 	for i := range f.calls {
 		c := &f.calls[i]
-		if !c.news() {
+		if !c.hasUpdate() {
 			continue
 		}
 		if c.seen == 0 {
-			f.fresh++
+			f.initialized++
 		}
 		out[i], c.seen = c.state.answer, c.state.done
 	}
 	return out
 }
 
-// run makes a call again and again.
-func (h *Hub) run(ctx context.Context, c Call, s *state) {
+// run refreshes a call until ctx is done.
+func (h *Hub) run(ctx context.Context, c Call, s *callState) {
 	for {
 		begun := time.Now()
 		select {
@@ -168,14 +169,15 @@ func (h *Hub) run(ctx context.Context, c Call, s *state) {
 		case <-ctx.Done():
 			return
 		}
-		answer := h.answer(ctx, c, s)
+		answer := h.fetch(ctx, c, s)
 		<-h.slots
 		if ctx.Err() != nil {
 			return
 		}
 		h.publish(s, answer)
 		now := time.Now()
-		rest := max(min(restFactor*now.Sub(begun), longest), now.Truncate(every).Add(every).Sub(now)) // all on the second, so that a stream writes once
+		// Aligned to the second, so that a stream can batch updates.
+		rest := max(min(delayFactor*now.Sub(begun), maxDelay), now.Truncate(refreshInterval).Add(refreshInterval).Sub(now))
 		timer := time.NewTimer(rest)
 		select {
 		case <-timer.C:
@@ -186,12 +188,12 @@ func (h *Hub) run(ctx context.Context, c Call, s *state) {
 	}
 }
 
-// answer asks for one of the followers: for another one if that one isn't let in any more.
-func (h *Hub) answer(ctx context.Context, c Call, s *state) (a Answer) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// fetch makes the call with a follower's credentials. If they are no longer valid, it tries those of another follower.
+func (h *Hub) fetch(ctx context.Context, c Call, s *callState) (a Answer) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, caller := range h.begin(s) {
-		a = h.ask(ctx, c, caller)
+		a = h.call(ctx, c, caller)
 		if a.To = caller; a.Status != http.StatusUnauthorized {
 			break
 		}
@@ -199,8 +201,8 @@ func (h *Hub) answer(ctx context.Context, c Call, s *state) (a Answer) {
 	return a
 }
 
-// begin counts a call, and returns some of those for whom it can be made.
-func (h *Hub) begin(s *state) (callers []*Caller) {
+// begin starts a refresh, and returns up to three callers whose credentials it can use.
+func (h *Hub) begin(s *callState) (callers []*Caller) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.begun++
@@ -210,8 +212,8 @@ func (h *Hub) begin(s *state) (callers []*Caller) {
 	return callers
 }
 
-// publish tells those who follow of an answer that is another than before, and those who wait for their first one.
-func (h *Hub) publish(s *state, a Answer) {
+// publish stores a response. It notifies all followers if the response changed, and otherwise those that still lack a first response.
+func (h *Hub) publish(s *callState, a Answer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	changed := s.done == 0 || s.answer.Status != a.Status || !bytes.Equal(s.answer.Body, a.Body)
@@ -219,10 +221,10 @@ func (h *Hub) publish(s *state, a Answer) {
 		s.answer, s.changed = a, s.done
 	}
 	for _, f := range s.followers {
-		if changed || f.fresh < len(f.calls) {
+		if changed || f.initialized < len(f.calls) {
 			select {
 			case f.news <- struct{}{}:
-			default: // it hasn't looked yet
+			default: // a signal is already pending
 			}
 		}
 	}

@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// api answers with what it is told to, and counts.
+// api is a fake API that returns a configured response and counts requests.
 type api struct {
-	mu     sync.Mutex // guards what follows
-	said   string
-	status map[string]int // by the caller's name; 0: 200
+	mu     sync.Mutex // guards the fields below
+	body   string
+	status map[string]int // by caller name; 0 means 200
 	takes  time.Duration
-	asked  int
+	calls  int
 }
 
 func (a *api) ask(_ context.Context, c Call, caller *Caller) Answer {
 	a.mu.Lock()
-	a.asked++
-	body, status, takes := c.Path+" "+a.said, a.status[caller.Shown.Get("Name")], a.takes
+	a.calls++
+	body, status, takes := c.Path+" "+a.body, a.status[caller.Shown.Get("Name")], a.takes
 	a.mu.Unlock()
 	time.Sleep(takes) // fixed wait: the simulated duration of the request
 	if status == 0 {
@@ -31,23 +31,23 @@ func (a *api) ask(_ context.Context, c Call, caller *Caller) Answer {
 	return Answer{Status: status, Body: []byte(body)}
 }
 
-func (a *api) say(text string) {
+func (a *api) setBody(text string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.said = text
+	a.body = text
 }
 
 func (a *api) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	defer func() { a.asked = 0 }()
-	return a.asked
+	defer func() { a.calls = 0 }()
+	return a.calls
 }
 
 func named(name string) *Caller { return &Caller{Shown: http.Header{"Name": {name}}} }
 
-// told is what a follower hears, in the order of its calls.
-func told(f *Follower) (out string) {
+// updates returns a follower's new responses, in the order of its calls.
+func updates(f *Follower) (out string) {
 	answers := f.Changed()
 	for i := range f.calls {
 		if a, ok := answers[i]; ok {
@@ -58,14 +58,15 @@ func told(f *Follower) (out string) {
 }
 
 func second() {
-	time.Sleep(every)
+	time.Sleep(refreshInterval)
 	synctest.Wait()
 }
 
-// TestOncePerSecond: however many follow a call, it is made once a second, and each hears of changes only.
-func TestOncePerSecond(t *testing.T) {
+// TestCallIsRefreshedOncePerSecond checks that a call is made once a second regardless of its number of followers, and that followers
+// receive only changes.
+func TestCallIsRefreshedOncePerSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &api{said: "one"}
+		a := &api{body: "one"}
 		h := New(a.ask)
 		defer h.Stop()
 		var all []*Follower
@@ -74,7 +75,7 @@ func TestOncePerSecond(t *testing.T) {
 		}
 		second()
 		for _, f := range all {
-			if got := told(f); got != "200 queues one;200 status one;" {
+			if got := updates(f); got != "200 queues one;200 status one;" {
 				t.Fatalf("at first: %q", got)
 			}
 		}
@@ -85,12 +86,12 @@ func TestOncePerSecond(t *testing.T) {
 		if n := a.count(); n != 20 {
 			t.Errorf("%d calls in ten seconds, want 20", n)
 		}
-		if got := told(all[3]); got != "" {
-			t.Errorf("nothing has changed, but told was %q", got)
+		if got := updates(all[3]); got != "" {
+			t.Errorf("got update %q, want none", got)
 		}
-		a.say("two")
+		a.setBody("two")
 		second()
-		if got := told(all[9]); got != "200 queues two;200 status two;" {
+		if got := updates(all[9]); got != "200 queues two;200 status two;" {
 			t.Errorf("after a change: %q", got)
 		}
 		for _, f := range all {
@@ -99,43 +100,45 @@ func TestOncePerSecond(t *testing.T) {
 		a.count()
 		second()
 		if n := a.count(); n != 0 || len(h.calls) != 0 {
-			t.Errorf("%d calls for nobody, %d are kept", n, len(h.calls))
+			t.Errorf("without followers: %d requests and %d calls, want 0", n, len(h.calls))
 		}
 	})
 }
 
-// TestFirstAnswerIsNew: who comes later hears nothing that was asked before, but does hear what hasn't changed.
-func TestFirstAnswerIsNew(t *testing.T) {
+// TestFirstResponseIsFresh checks that a new follower gets no response from before it subscribed, but does get a first response even if
+// nothing has changed.
+func TestFirstResponseIsFresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &api{said: "old"}
+		a := &api{body: "old"}
 		h := New(a.ask)
 		defer h.Stop()
 		first := h.Follow(named("a"), []Call{{Path: "queues"}})
 		defer first.Close()
 		second()
-		a.say("new")
+		a.setBody("new")
 		late := h.Follow(named("b"), []Call{{Path: "queues"}})
 		defer late.Close()
-		if got := told(late); got != "" {
+		if got := updates(late); got != "" {
 			t.Errorf("from before: %q", got)
 		}
 		second()
-		if got := told(late); got != "200 queues new;" {
+		if got := updates(late); got != "200 queues new;" {
 			t.Errorf("then: %q", got)
 		}
 		latest := h.Follow(named("c"), []Call{{Path: "queues"}})
 		defer latest.Close()
 		second()
-		if got := told(latest); got != "200 queues new;" {
-			t.Errorf("unchanged, but not told yet: %q", got)
+		if got := updates(latest); got != "200 queues new;" {
+			t.Errorf("first response of an unchanged call: %q", got)
 		}
 	})
 }
 
-// TestOtherCaller: where one follower isn't let in any more, the others go on; sights are apart.
-func TestOtherCaller(t *testing.T) {
+// TestRevokedFollowerDoesNotAffectOthers checks that one follower's invalid credentials do not affect others, and that calls with different
+// sights are separate.
+func TestRevokedFollowerDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &api{said: "x", status: map[string]int{"gone": http.StatusUnauthorized}}
+		a := &api{body: "x", status: map[string]int{"gone": http.StatusUnauthorized}}
 		h := New(a.ask)
 		defer h.Stop()
 		gone := h.Follow(named("gone"), []Call{{Path: "queues", Sight: "all"}})
@@ -145,17 +148,17 @@ func TestOtherCaller(t *testing.T) {
 		other := h.Follow(named("gone"), []Call{{Path: "queues", Sight: "some"}})
 		defer other.Close()
 		second()
-		if got := told(good); got != "200 queues x;" {
+		if got := updates(good); got != "200 queues x;" {
 			t.Errorf("the good one: %q", got)
 		}
-		if got := told(other); got != "401 queues x;" {
+		if got := updates(other); got != "401 queues x;" {
 			t.Errorf("the one alone: %q", got)
 		}
 	})
 }
 
-// TestCostlyCallsAreRare: what takes a tenth of a second isn't asked for again for a hundred times as long.
-func TestCostlyCallsAreRare(t *testing.T) {
+// TestSlowCallsAreRefreshedLessOften checks that a call that takes 100 ms is repeated only every ten seconds.
+func TestSlowCallsAreRefreshedLessOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &api{takes: 100 * time.Millisecond}
 		h := New(a.ask)
