@@ -23,48 +23,47 @@ import (
 )
 
 const (
-	// ForwardedHeader marks a call that another member has forwarded: it isn't forwarded again.
+	// ForwardedHeader marks a request that another member has forwarded. Such a request is not forwarded again.
 	ForwardedHeader = "rowlock-forwarded"
-	// LeaderPatience is how long a call waits for somebody to lead.
+	// LeaderPatience is how long a request waits for a leader to be elected.
 	LeaderPatience = 3 * time.Second
-	// reignGrace is how long a leader of before may take to say what became of the calls that it has.
-	reignGrace = time.Second
-	// LeaderPoll is how often it looks meanwhile.
+	// tenureGrace is how long a former leader has to respond to the requests that were forwarded to it.
+	tenureGrace = time.Second
+	// LeaderPoll is how often the forwarder checks which member is the leader.
 	LeaderPoll = 20 * time.Millisecond
 )
 
-// Forwarder sends what only the leader can answer to the leader, with the caller's metadata and deadline, so that any
-// member takes any call.
+// Forwarder forwards requests that need the leader, with the caller's metadata and deadline, so that clients can use any member.
 type Forwarder struct {
-	node    node.Locator
-	peers   *Peers
-	methods map[string]method
-	caller  func(context.Context, metadata.MD) // adds who calls
-	stopped chan struct{}                      // closed when the server stops
-	times   time.Duration                      // how often LeaderPatience and reignGrace
+	node         node.Locator
+	peers        *Peers
+	methods      map[string]method
+	caller       func(context.Context, metadata.MD) // adds the caller's identity to forwarded metadata
+	stopped      chan struct{}                      // closed when the server stops
+	timeoutScale time.Duration                      // multiplies LeaderPatience and tenureGrace
 
-	mu  sync.Mutex // guards led
-	led reign
+	mu     sync.Mutex // guards tenure
+	tenure leaderTenure
 }
 
-// reign is the time in which another member leads, as this one sees it. Calls that it is to answer end with it: a leader
-// that hangs would keep them otherwise.
-type reign struct {
+// leaderTenure is a period in which this member sees one other member as the leader. Forwarded requests are cancelled when it ends, because
+// a frozen leader would otherwise hold them indefinitely.
+type leaderTenure struct {
 	address string
-	ctx     context.Context // ends with the reign
+	ctx     context.Context // cancelled tenureGrace after the leader changes
 	end     context.CancelFunc
 }
 
-// errReignEnded is why a call ended that had been forwarded to a leader of before.
-var errReignEnded = fault.Unavailable("unknown_outcome", "the leader changed, and the outcome of the request is unknown")
+// errLeaderChanged ends a request that was forwarded to a former leader.
+var errLeaderChanged = fault.Unavailable("unknown_outcome", "the leader changed, and the outcome of the request is unknown")
 
-// method is what is to be known of one: the types of its messages.
+// method holds the request and response types of a gRPC method.
 type method struct{ input, output protoreflect.MessageType }
 
-// NewForwarder knows all methods of the API, except those that each member answers for itself. caller completes the metadata of a call
-// that is passed on with what this member knows of who makes it. times is how often it has the usual patience: 1, but for tests.
+// NewForwarder returns a Forwarder for all API methods except those that each member serves itself. The caller function adds the caller's
+// identity to the metadata of a forwarded request. Timeouts are multiplied by times, which is 1 except in tests.
 func NewForwarder(n node.Locator, p *Peers, caller func(context.Context, metadata.MD), times int) (*Forwarder, error) {
-	f := &Forwarder{node: n, peers: p, caller: caller, methods: map[string]method{}, stopped: make(chan struct{}), times: time.Duration(times)}
+	f := &Forwarder{node: n, peers: p, caller: caller, methods: map[string]method{}, stopped: make(chan struct{}), timeoutScale: time.Duration(times)}
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_rpc_rowlockv1_task_proto, pb.File_rpc_rowlockv1_queue_proto, pb.File_rpc_rowlockv1_worker_proto, pb.File_rpc_rowlockv1_cluster_proto,
 		pb.File_rpc_rowlockv1_schedule_proto,
@@ -107,10 +106,10 @@ func NewForwarder(n node.Locator, p *Peers, caller func(context.Context, metadat
 	return f, nil
 }
 
-// Unary answers a call here, or has the leader answer it.
-func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, answer grpc.UnaryHandler) (any, error) {
+// Unary is an interceptor that serves a request locally or forwards it to the leader.
+func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, local grpc.UnaryHandler) (any, error) {
 	handler := func(ctx context.Context, req any) (any, error) {
-		reply, err := answer(ctx, req)
+		reply, err := local(ctx, req)
 		return reply, node.Whole(ctx, err)
 	}
 	m, ok := f.methods[info.FullMethod]
@@ -119,40 +118,40 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	}
 	if f.node.Serving() {
 		reply, err := handler(ctx, req)
-		if !isNotLeader(err) || waits(req) {
+		if !isNotLeader(err) || isLongPoll(req) {
 			return reply, err
 		}
-		// Another leads since, and nothing was done here.
+		// Leadership changed and nothing was applied here, so it is safe to forward the request.
 	}
-	wait, cancel := context.WithTimeout(ctx, f.times*LeaderPatience)
+	wait, cancel := context.WithTimeout(ctx, f.timeoutScale*LeaderPatience)
 	defer cancel()
 	for {
-		conn, during, err := f.leader(wait)
+		conn, tenure, err := f.leader(wait)
 		if err != nil {
-			return nil, f.patience(ctx, err)
+			return nil, f.noLeaderError(ctx, err)
 		}
 		if conn == nil {
 			reply, err := handler(ctx, req)
-			if !isNotLeader(err) || waits(req) || pause(wait, LeaderPoll) != nil {
+			if !isNotLeader(err) || isLongPoll(req) || pause(wait, LeaderPoll) != nil {
 				return reply, err
 			}
 			continue
 		}
 		reply := m.output.New().Interface()
-		call, done := within(f.outgoing(ctx), during)
+		call, done := withTenure(f.outgoing(ctx), tenure)
 		var to peer.Peer
 		begun := time.Now()
 		err = conn.Invoke(call, info.FullMethod, req, reply, grpc.Peer(&to))
-		ended := errors.Is(context.Cause(call), errReignEnded)
+		ended := errors.Is(context.Cause(call), errLeaderChanged)
 		done()
 		switch {
 		case err == nil:
-			_ = grpc.SetHeader(ctx, f.hint()) // who calls within this process has no use for it
+			_ = grpc.SetHeader(ctx, f.leaderHeader()) // fails only for in-process callers, which do not need the header
 			return reply, nil
-		case to.Addr == nil && status.Code(err) == codes.Unavailable: // it never left
+		case to.Addr == nil && status.Code(err) == codes.Unavailable: // the request was never sent, so retry it
 		case ended:
-			return nil, errReignEnded
-		case fault.Reason(status.Convert(err)) != "not_leader", waits(req) && time.Since(begun) > LeaderPoll:
+			return nil, errLeaderChanged
+		case fault.Reason(status.Convert(err)) != "not_leader", isLongPoll(req) && time.Since(begun) > LeaderPoll:
 			return nil, unreachable(err)
 		}
 		if pause(wait, LeaderPoll) != nil {
@@ -161,52 +160,52 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	}
 }
 
-// Stream serves a stream here, or passes its messages on to the leader and back.
+// Stream is an interceptor that serves a stream locally or proxies it to the leader.
 func (f *Forwarder) Stream(srv any, in grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	ctx := in.Context()
 	m, ok := f.methods[info.FullMethod]
 	if !ok || f.node.Serving() || forwarded(ctx) {
 		return handler(srv, in)
 	}
-	wait, cancel := context.WithTimeout(ctx, f.times*LeaderPatience)
+	wait, cancel := context.WithTimeout(ctx, f.timeoutScale*LeaderPatience)
 	defer cancel()
 	for {
-		conn, during, err := f.leader(wait)
+		conn, tenure, err := f.leader(wait)
 		if err != nil {
-			return f.patience(ctx, err)
+			return f.noLeaderError(ctx, err)
 		}
 		if conn == nil {
 			return handler(srv, in)
 		}
-		ctx, cancel := within(f.outgoing(ctx), during)
+		ctx, cancel := withTenure(f.outgoing(ctx), tenure)
 		out, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, info.FullMethod)
 		if err == nil {
 			defer cancel()
-			if err := in.SetHeader(f.hint()); err != nil {
+			if err := in.SetHeader(f.leaderHeader()); err != nil {
 				return err
 			}
 			return f.proxy(ctx, cancel, in, out, m)
 		}
 		cancel()
-		if pause(wait, LeaderPoll) != nil { // nothing has left yet
+		if pause(wait, LeaderPoll) != nil { // no message has been sent, so a retry is safe
 			return unreachable(err)
 		}
 	}
 }
 
-// hint is the header that names the leader to whoever asked another member: the next call can go there at once.
-func (f *Forwarder) hint() metadata.MD {
+// leaderHeader returns a header with the leader's API address, so that the client can send its next request there directly.
+func (f *Forwarder) leaderHeader() metadata.MD {
 	if api := f.node.LeaderAPI(); api != "" {
 		return metadata.Pairs(fault.LeaderHeader, api)
 	}
 	return nil
 }
 
-// proxy passes messages both ways until the leader's stream ends, or its reign, or this server stops.
+// proxy copies messages in both directions until the leader's stream ends, the leader changes, or this server stops.
 func (f *Forwarder) proxy(ctx context.Context, cancel context.CancelFunc, in grpc.ServerStream, out grpc.ClientStream, m method) error {
 	go func() { // ends with the caller's stream, which ends when this handler returns
-		if errors.Is(pass(in, out, m.input), io.EOF) {
-			_ = out.CloseSend() // its error is that of the stream, which is received below
+		if errors.Is(copyMessages(in, out, m.input), io.EOF) {
+			_ = out.CloseSend() // any error is also returned by the receive below
 			return
 		}
 		cancel()
@@ -220,7 +219,7 @@ func (f *Forwarder) proxy(ctx context.Context, cancel context.CancelFunc, in grp
 		case <-stop:
 		}
 	}()
-	err := pass(out, in, m.output)
+	err := copyMessages(out, in, m.output)
 	select {
 	case <-f.stopped:
 		return fault.ErrStopping
@@ -229,20 +228,20 @@ func (f *Forwarder) proxy(ctx context.Context, cancel context.CancelFunc, in grp
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil
-	case errors.Is(context.Cause(ctx), errReignEnded):
-		return errReignEnded
+	case errors.Is(context.Cause(ctx), errLeaderChanged):
+		return errLeaderChanged
 	}
 	return unreachable(err)
 }
 
-// messages is one end of a stream.
-type messages interface {
+// messageStream is a client or server stream.
+type messageStream interface {
 	SendMsg(m any) error
 	RecvMsg(m any) error
 }
 
-// pass passes messages on until one side fails; io.EOF: from has said all.
-func pass(from, to messages, kind protoreflect.MessageType) error {
+// copyMessages copies messages until either stream fails. It returns io.EOF when from has no more messages.
+func copyMessages(from, to messageStream, kind protoreflect.MessageType) error {
 	for {
 		m := kind.New().Interface()
 		if err := from.RecvMsg(m); err != nil {
@@ -254,14 +253,15 @@ func pass(from, to messages, kind protoreflect.MessageType) error {
 	}
 }
 
-// isNotLeader reports whether this member did nothing, as it doesn't lead any more.
+// isNotLeader reports whether err means that the request had no effect because the member is not the leader.
 func isNotLeader(err error) bool {
 	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
 	return moved || err != nil && fault.Reason(status.Convert(err)) == "not_leader"
 }
 
-// waits reports whether a call may wait for long at a leader. When that one leads no longer, the caller makes it again, for the time that is left.
-func waits(req any) bool {
+// isLongPoll reports whether a request may wait at the leader. After a leader change, the client retries such a request itself, with the
+// remaining time.
+func isLongPoll(req any) bool {
 	if exchange, ok := req.(*pb.ExchangeRequest); ok {
 		return message.ExchangeWait(exchange) > 0
 	}
@@ -269,16 +269,16 @@ func waits(req any) bool {
 	return can && w.GetWaitSeconds() > 0
 }
 
-// leader returns the connections to the leader and a context that ends with its reign; or nil if this member leads. It
-// waits for somebody to lead.
+// leader waits for a leader, and returns the connections to it and a context that ends with its tenure. It returns nil connections if this
+// member is the leader.
 func (f *Forwarder) leader(ctx context.Context) (*Lanes, context.Context, error) {
 	for {
 		if f.node.Serving() {
 			return nil, nil, nil
 		}
-		if address, during := f.look(); address != "" {
+		if address, tenure := f.currentLeader(); address != "" {
 			conn, err := f.peers.Conn(address)
-			return conn, during, err
+			return conn, tenure, err
 		}
 		if err := pause(ctx, LeaderPoll); err != nil {
 			return nil, nil, err
@@ -286,30 +286,31 @@ func (f *Forwarder) leader(ctx context.Context) (*Lanes, context.Context, error)
 	}
 }
 
-// look sees who leads, and ends the reign of whoever doesn't any more.
-func (f *Forwarder) look() (string, context.Context) {
+// currentLeader returns the leader's Raft address and the context of its tenure. The address is empty unless another member is the leader.
+// Requests forwarded to the previous leader are cancelled after a grace period.
+func (f *Forwarder) currentLeader() (string, context.Context) {
 	address := f.node.OtherLeader()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if address != f.led.address {
-		if f.led.end != nil {
-			time.AfterFunc(f.times*reignGrace, f.led.end)
+	if address != f.tenure.address {
+		if f.tenure.end != nil {
+			time.AfterFunc(f.timeoutScale*tenureGrace, f.tenure.end)
 		}
-		f.led = reign{address: address}
-		f.led.ctx, f.led.end = context.WithCancel(context.Background())
+		f.tenure = leaderTenure{address: address}
+		f.tenure.ctx, f.tenure.end = context.WithCancel(context.Background())
 	}
-	return address, f.led.ctx
+	return address, f.tenure.ctx
 }
 
-// Stop ends the streams that are passed on.
+// Stop ends all proxied streams.
 func (f *Forwarder) Stop() { close(f.stopped) }
 
-// Run looks who leads until ctx is done.
+// Run polls for leader changes until ctx is done.
 func (f *Forwarder) Run(ctx context.Context) {
 	tick := time.NewTicker(LeaderPoll)
 	defer tick.Stop()
 	for {
-		f.look()
+		f.currentLeader()
 		select {
 		case <-ctx.Done():
 			return
@@ -318,25 +319,25 @@ func (f *Forwarder) Run(ctx context.Context) {
 	}
 }
 
-// within is ctx as long as the reign lasts.
-func within(ctx, during context.Context) (context.Context, context.CancelFunc) {
+// withTenure returns a copy of ctx that is cancelled with errLeaderChanged when the tenure ends.
+func withTenure(ctx, tenure context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(during, func() { cancel(errReignEnded) })
+	stop := context.AfterFunc(tenure, func() { cancel(errLeaderChanged) })
 	return ctx, func() {
 		stop()
 		cancel(nil)
 	}
 }
 
-// patience is the error of a call that waited in vain.
-func (f *Forwarder) patience(ctx context.Context, err error) error {
+// noLeaderError converts a timeout while waiting for a leader to a NotLeaderError, unless the request's own context has ended.
+func (f *Forwarder) noLeaderError(ctx context.Context, err error) error {
 	if ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return &raftfsm.NotLeaderError{}
 	}
 	return err
 }
 
-// unreachable tells a caller that it was the leader who couldn't be reached. What the leader itself said stays as it is.
+// unreachable converts a transport error to one that says that the leader is unreachable. Errors that the leader returned are unchanged.
 func unreachable(err error) error {
 	s := status.Convert(err)
 	if s.Code() == codes.Unavailable && fault.Reason(s) == "" {
@@ -349,7 +350,7 @@ func forwarded(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, ForwardedHeader)) > 0
 }
 
-// outgoing passes the caller's metadata on.
+// outgoing returns a context with the metadata for a forwarded request.
 func (f *Forwarder) outgoing(ctx context.Context) context.Context {
 	in, _ := metadata.FromIncomingContext(ctx)
 	out := in.Copy()

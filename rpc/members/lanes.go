@@ -13,16 +13,15 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Short calls always have room, however many others wait. A connection carries a number of calls at a time, and a gRPC client
-// keeps a further one back without a word: to its caller the server is dead. So long calls, those that may take as long as
-// their caller likes, are bounded well below that number and refused beyond it (LongCalls); and where a member passes calls
-// on, into its own process or to the leader, the long ones have connections of their own (Lanes).
+// Long requests, whose duration the caller controls, must not block short ones. A connection carries a limited number of concurrent
+// requests, and a gRPC client silently queues any more, so the server appears dead. LongCalls therefore rejects long requests well below
+// that limit. When a member forwards requests, in process or to the leader, Lanes gives the long ones separate connections.
 
-// LongLane is how many long calls share a connection on which they are passed on. Members of earlier versions take 4,096 calls
-// of a connection.
+// LongLane is the number of forwarded long requests that share a connection. It stays below the 4,096 concurrent requests per connection
+// that earlier versions accept.
 const LongLane = 1000
 
-// IsLong reports whether a unary call may take as long as its caller likes. Streams always do.
+// IsLong reports whether the caller controls the duration of a unary request. Streams are always long.
 func IsLong(method string, req any) bool {
 	switch method {
 	case pb.WatchService_WaitTask_FullMethodName:
@@ -31,35 +30,35 @@ func IsLong(method string, req any) bool {
 		lease, ok := req.(*pb.LeaseRequest)
 		return ok && lease.GetWaitSeconds() > 0
 	case pb.WorkerService_Exchange_FullMethodName:
-		return waits(req)
+		return isLongPoll(req)
 	}
 	return false
 }
 
-// InnerNetwork is the network of the gateway's way to the gRPC server.
+// InnerNetwork is the network name of the gateway's in-process connections to the gRPC server.
 const InnerNetwork = "bufconn"
 
-// LongCalls bounds the long calls of each connection.
+// LongCalls limits the long requests on each connection.
 type LongCalls struct {
-	most int
+	limit int
 
 	mu    sync.Mutex     // guards calls
-	calls map[string]int // by the address of the connection's other end
+	calls map[string]int // by remote address
 }
 
-// NewLongCalls takes most of them on a connection.
-func NewLongCalls(most int) *LongCalls { return &LongCalls{most: most, calls: map[string]int{}} }
+// NewLongCalls returns a LongCalls that allows limit long requests per connection.
+func NewLongCalls(limit int) *LongCalls { return &LongCalls{limit: limit, calls: map[string]int{}} }
 
-// Begin takes a place for a long call, which the caller gives back by end.
+// Begin admits a long request, or returns an error if its connection is at the limit. The caller must call end when the request finishes.
 func (l *LongCalls) Begin(ctx context.Context, method string) (end func(), err error) {
 	from, ok := peer.FromContext(ctx)
-	if !ok || from.Addr.Network() == InnerNetwork { // the gateway's lanes have their own bound
+	if !ok || from.Addr.Network() == InnerNetwork { // the gateway's lanes have their own limit
 		return func() {}, nil
 	}
 	address := from.Addr.String()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.calls[address] >= l.most {
+	if l.calls[address] >= l.limit {
 		if method == pb.WatchService_WaitTask_FullMethodName {
 			return nil, fault.ErrWaiters
 		}
@@ -75,15 +74,15 @@ func (l *LongCalls) Begin(ctx context.Context, method string) (end func(), err e
 	}, nil
 }
 
-// Lanes are the connections on which calls are passed on to one server. Short calls share the first; long ones have others, as
-// many as it takes.
+// Lanes is a pool of connections for forwarding requests to one server. Short requests share one connection. Long requests use additional
+// connections, called lanes, which are opened as needed.
 type Lanes struct {
-	dial  func() (*grpc.ClientConn, error)
-	short *grpc.ClientConn
-	most  int // long calls of a lane
-	total int // long calls of all; 0: no bound
+	dial    func() (*grpc.ClientConn, error)
+	short   *grpc.ClientConn
+	perLane int // limit on long requests per lane
+	total   int // limit on long requests in all lanes; 0 means no limit
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	long   []*lane
 	calls  int
 	closed bool
@@ -96,39 +95,41 @@ type lane struct {
 
 var _ grpc.ClientConnInterface = (*Lanes)(nil)
 
-// NewLanes makes connections by dial: so many long calls share one, and so many there are in all; 0: without bound.
-func NewLanes(most, total int, dial func() (*grpc.ClientConn, error)) (*Lanes, error) {
+// NewLanes returns a pool that opens connections with dial. It allows perLane long requests on each connection and total in all. A total of
+// 0 means no limit.
+func NewLanes(perLane, total int, dial func() (*grpc.ClientConn, error)) (*Lanes, error) {
 	short, err := dial()
 	if err != nil {
 		return nil, err
 	}
-	return &Lanes{dial: dial, most: most, total: total, short: short}, nil
+	return &Lanes{dial: dial, perLane: perLane, total: total, short: short}, nil
 }
 
-// Invoke makes a unary call.
+// Invoke sends a unary request.
 func (l *Lanes) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if !IsLong(method, args) {
 		return l.short.Invoke(ctx, method, args, reply, opts...)
 	}
-	at, err := l.enter()
+	at, err := l.acquire()
 	if err != nil {
 		return err
 	}
-	defer l.leave(at)
+	defer l.release(at)
 	return at.conn.Invoke(ctx, method, args, reply, opts...)
 }
 
-// NewStream opens a stream. Its place is free again when it has ended.
+// NewStream opens a stream, which counts as a long request until it ends.
 func (l *Lanes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	at, err := l.enter()
+	at, err := l.acquire()
 	if err != nil {
 		return nil, err
 	}
-	return at.conn.NewStream(ctx, desc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(func(error) { l.leave(at) }))...)
+	return at.conn.NewStream(ctx, desc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(func(error) { l.release(at) }))...)
 }
 
-// enter finds a lane with room, the first one so that the others fall idle, or makes one.
-func (l *Lanes) enter() (*lane, error) {
+// acquire reserves a slot in a lane, and opens a new lane if all are full. It picks the first lane with a free slot, so that later lanes
+// become idle.
+func (l *Lanes) acquire() (*lane, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -137,7 +138,7 @@ func (l *Lanes) enter() (*lane, error) {
 	case l.total > 0 && l.calls >= l.total:
 		return nil, fault.Status(fault.ErrLong).Err()
 	}
-	i := slices.IndexFunc(l.long, func(at *lane) bool { return at.calls < l.most })
+	i := slices.IndexFunc(l.long, func(at *lane) bool { return at.calls < l.perLane })
 	if i < 0 {
 		conn, err := l.dial()
 		if err != nil {
@@ -151,21 +152,21 @@ func (l *Lanes) enter() (*lane, error) {
 	return l.long[i], nil
 }
 
-func (l *Lanes) leave(at *lane) {
+func (l *Lanes) release(at *lane) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.calls--
 	at.calls--
 }
 
-// Close ends all calls.
+// Close closes all connections, which ends their requests.
 func (l *Lanes) Close() error {
 	l.mu.Lock()
 	long := l.long
 	l.long, l.closed = nil, true
 	l.mu.Unlock()
 	err := l.short.Close()
-	for _, at := range long { // outside of the lock, which the ends of their calls take
+	for _, at := range long { // without mu, because each ending request calls release
 		err = errors.Join(err, at.conn.Close())
 	}
 	return err

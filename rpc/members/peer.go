@@ -42,17 +42,17 @@ type Member interface {
 }
 
 const (
-	// Window is the flow control window of a stream and of a connection: large enough that a batch of 4 MiB or a burst
-	// of leases isn't held up by a round trip.
+	// Window is the flow control window of a stream. It is large enough that a 4 MiB batch or a burst of leases does not wait for a round
+	// trip.
 	Window = 4 << 20
-	// Buffer is what is read and written by one system call.
+	// Buffer is the size of a connection's read and write buffers.
 	Buffer = 128 << 10
 )
 
-// Peers are gRPC connections to the other members, by Raft address. The node dials them, and checks whom it meets.
+// Peers holds gRPC connections to the other members, by Raft address. The node dials them and verifies each peer's identity.
 type Peers struct {
-	dial func(ctx context.Context, address string) (net.Conn, error)
-	lane int // long calls of a connection
+	dial    func(ctx context.Context, address string) (net.Conn, error)
+	perLane int // limit on long requests per connection
 
 	mu    sync.Mutex // guards conns
 	conns map[string]*Lanes
@@ -60,12 +60,12 @@ type Peers struct {
 
 var _ raftfsm.Discoverer = (*Peers)(nil)
 
-// NewPeers makes connections to the members that the node knows; so many long calls share one.
-func NewPeers(n Dialer, lane int) *Peers {
-	return &Peers{dial: n.DialPeer, lane: lane, conns: map[string]*Lanes{}}
+// NewPeers returns a Peers that dials through n, and sends at most perLane long requests on each connection.
+func NewPeers(n Dialer, perLane int) *Peers {
+	return &Peers{dial: n.DialPeer, perLane: perLane, conns: map[string]*Lanes{}}
 }
 
-// Conn returns the connections to an address, which are made when they are first used.
+// Conn returns the connections to an address. They are established on first use.
 func (p *Peers) Conn(address string) (*Lanes, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +75,7 @@ func (p *Peers) Conn(address string) (*Lanes, error) {
 	if c := p.conns[address]; c != nil {
 		return c, nil
 	}
-	c, err := NewLanes(p.lane, 0, func() (*grpc.ClientConn, error) { return p.connect(address) })
+	c, err := NewLanes(p.perLane, 0, func() (*grpc.ClientConn, error) { return p.connect(address) })
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (p *Peers) connect(address string) (*grpc.ClientConn, error) {
 	)
 }
 
-// Describe asks a member how it does.
+// Describe requests a member's status.
 func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Description, error) {
 	c, err := p.Conn(address)
 	if err != nil {
@@ -107,7 +107,7 @@ func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Descripti
 	}
 	d, err := pb.NewPeerServiceClient(c).Describe(ctx, &pb.DescribeRequest{})
 	if err != nil {
-		return raftfsm.Description{}, plainly(err)
+		return raftfsm.Description{}, shortError(err)
 	}
 	var sums []raftfsm.Checksum
 	for _, c := range d.GetChecksums() {
@@ -122,8 +122,8 @@ func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Descripti
 	}, nil
 }
 
-// plainly says in few words why a member didn't answer: gRPC's words end with those of the system.
-func plainly(err error) error {
+// shortError summarizes why a member did not respond. It keeps only the last part of gRPC's message, which is the system error.
+func shortError(err error) error {
 	s := status.Convert(err)
 	if s.Code() == codes.DeadlineExceeded {
 		return errors.New("it does not respond")
@@ -132,7 +132,7 @@ func plainly(err error) error {
 	return errors.New("it is unreachable: " + strings.Trim(parts[len(parts)-1], `"`))
 }
 
-// SetStandby has a member ask to stay a standby, or no longer.
+// SetStandby sets whether the member at address asks to remain a standby.
 func (p *Peers) SetStandby(ctx context.Context, address string, standby bool) error {
 	c, err := p.Conn(address)
 	if err != nil {
@@ -142,29 +142,29 @@ func (p *Peers) SetStandby(ctx context.Context, address string, standby bool) er
 	return err
 }
 
-// Judge has a member, which leads, compare the members' states now.
+// Judge asks the leader at address to compare the members' state hashes now.
 func (p *Peers) Judge(ctx context.Context, address string) error {
 	c, err := p.Conn(address)
 	if err != nil {
 		return err
 	}
 	if _, err = pb.NewPeerServiceClient(c).Judge(ctx, &pb.JudgeRequest{}); err != nil {
-		return plainly(err)
+		return shortError(err)
 	}
 	return nil
 }
 
-// ReadIndex asks a member, which leads, which entry has all that was acknowledged.
+// ReadIndex asks the leader at address for a log index that covers all acknowledged writes.
 func (p *Peers) ReadIndex(ctx context.Context, address string) (uint64, error) {
 	c, err := p.Conn(address)
 	if err != nil {
 		return 0, err
 	}
-	answer, err := pb.NewPeerServiceClient(c).ReadIndex(ctx, &pb.ReadIndexRequest{})
+	response, err := pb.NewPeerServiceClient(c).ReadIndex(ctx, &pb.ReadIndexRequest{})
 	if err != nil {
-		return 0, plainly(err)
+		return 0, shortError(err)
 	}
-	return answer.GetIndex(), nil
+	return response.GetIndex(), nil
 }
 
 // Close ends all connections.
@@ -179,10 +179,10 @@ func (p *Peers) Close() error {
 	return errors.Join(errs...)
 }
 
-// imagePart is how many bytes of a state file travel in one message.
+// imagePart is the number of bytes of a state file that are sent in one message.
 const imagePart = 256 << 10
 
-// SendImage has a member keep a prepared state file.
+// SendImage sends a prepared state file to a member, which stages it for a restore.
 func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAnnouncement, image io.Reader) error {
 	c, err := p.Conn(address)
 	if err != nil {
@@ -190,7 +190,7 @@ func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAn
 	}
 	stream, err := pb.NewPeerServiceClient(c).SendImage(ctx)
 	if err != nil {
-		return plainly(err)
+		return shortError(err)
 	}
 	m := &pb.SendImageRequest{Term: a.Term, After: a.After, Sha256: a.SHA256[:], Size: a.Size}
 	buf := make([]byte, imagePart)
@@ -200,35 +200,35 @@ func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAn
 			return err
 		}
 		m.Data = buf[:n]
-		if n == 0 || stream.Send(m) != nil { // what is wrong comes with the answer
+		if n == 0 || stream.Send(m) != nil { // CloseAndRecv returns the actual error
 			break
 		}
 		m = &pb.SendImageRequest{}
 	}
 	_, err = stream.CloseAndRecv()
 	if s := status.Convert(err); err != nil && fault.Reason(s) != "" {
-		return errors.New(s.Message()) // what the member itself says
+		return errors.New(s.Message()) // an error from the member, not from the transport
 	}
 	if err != nil {
-		return plainly(err)
+		return shortError(err)
 	}
 	return nil
 }
 
-// Service implements rowlock.v1.PeerService: what the members ask each other.
+// Service implements rowlock.v1.PeerService, which serves requests from other members.
 type Service struct {
 	pb.UnimplementedPeerServiceServer
 	node    Member
 	version string
-	api     string // where clients reach this member
+	api     string // this member's API address
 }
 
-// NewService makes the service of a member that clients reach at an API address.
+// NewService returns the peer service of a member whose API address is api.
 func NewService(n Member, version, api string) *Service {
 	return &Service{node: n, version: version, api: api}
 }
 
-// Describe tells how this member does.
+// Describe returns this member's status.
 func (s *Service) Describe(context.Context, *pb.DescribeRequest) (*pb.DescribeResponse, error) {
 	d := s.node.Describe()
 	sums := make([]*pb.Checksum, 0, len(d.Checksums))
@@ -242,7 +242,7 @@ func (s *Service) Describe(context.Context, *pb.DescribeRequest) (*pb.DescribeRe
 	}, nil
 }
 
-// ViewCondition shows how a member does; nil stays nil.
+// ViewCondition converts a member's condition to its message. It returns nil for nil.
 func ViewCondition(c *raftfsm.Condition) *pb.Condition {
 	if c == nil {
 		return nil
@@ -274,18 +274,18 @@ func readCondition(c *pb.Condition) *raftfsm.Condition {
 	}
 }
 
-// Judge compares the members' states now, if this member leads.
+// Judge compares the members' state hashes now. Only the leader serves it.
 func (s *Service) Judge(context.Context, *pb.JudgeRequest) (*pb.JudgeResponse, error) {
 	return &pb.JudgeResponse{}, s.node.Judge()
 }
 
-// ReadIndex tells which entry has all that was acknowledged, if this member leads.
+// ReadIndex returns a log index that covers all acknowledged writes. Only the leader serves it.
 func (s *Service) ReadIndex(ctx context.Context, _ *pb.ReadIndexRequest) (*pb.ReadIndexResponse, error) {
 	index, err := s.node.ReadIndex(ctx)
 	return &pb.ReadIndexResponse{Index: index}, err
 }
 
-// RecordAction has a member, which leads, put a note into the audit.
+// RecordAction asks the leader at address to add a record to the audit log.
 func (p *Peers) RecordAction(ctx context.Context, address string, n task.AuditNote) error {
 	c, err := p.Conn(address)
 	if err != nil {
@@ -297,7 +297,7 @@ func (p *Peers) RecordAction(ctx context.Context, address string, n task.AuditNo
 	return err
 }
 
-// RecordAction puts a note of what another member did into the audit, if this member leads.
+// RecordAction adds another member's action to the audit log. Only the leader serves it.
 func (s *Service) RecordAction(ctx context.Context, r *pb.RecordActionRequest) (*pb.RecordActionResponse, error) {
 	_, err := node.Propose(ctx, s.node, &task.Audited{Note: task.AuditNote{
 		Who: r.GetWho(), From: r.GetFrom(), Action: r.GetAction(), Target: r.GetTarget(), Reason: r.GetReason(), Outcome: r.GetOutcome(),
@@ -305,7 +305,7 @@ func (s *Service) RecordAction(ctx context.Context, r *pb.RecordActionRequest) (
 	return &pb.RecordActionResponse{}, err
 }
 
-// ReadOutput asks a member for what it has of a task's output.
+// ReadOutput requests the part of a task's output that a member stores.
 func (p *Peers) ReadOutput(ctx context.Context, address string, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error) {
 	c, err := p.Conn(address)
 	if err != nil {
@@ -314,7 +314,7 @@ func (p *Peers) ReadOutput(ctx context.Context, address string, req *pb.ReadOutp
 	return pb.NewPeerServiceClient(c).ReadOutput(ctx, req)
 }
 
-// ReadOutput tells what this member has of a task's output.
+// ReadOutput returns the part of a task's output that this member stores.
 func (s *Service) ReadOutput(_ context.Context, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error) {
 	return output.Local(s.node, req)
 }
@@ -328,7 +328,7 @@ func (p *Peers) ReadActivity(ctx context.Context, address string, req *pb.ReadAc
 	return pb.NewPeerServiceClient(c).ReadActivity(ctx, req)
 }
 
-// CatchUp returns when a member that doesn't lead has all that was acknowledged before the call.
+// CatchUp waits until the follower n has applied all writes that were acknowledged before the call.
 func (p *Peers) CatchUp(ctx context.Context, n node.Follower) error {
 	index, err := p.ReadIndex(ctx, n.OtherLeader())
 	if err != nil {
@@ -341,12 +341,12 @@ func selfOf(d raftfsm.Description) *pb.Member {
 	return &pb.Member{Id: d.NodeID, ServerId: d.ServerID, Address: d.Address}
 }
 
-// SetStandby has this member ask to stay a standby, or no longer.
+// SetStandby sets whether this member asks to remain a standby.
 func (s *Service) SetStandby(_ context.Context, req *pb.SetStandbyRequest) (*pb.SetStandbyResponse, error) {
 	return &pb.SetStandbyResponse{}, s.node.SetStandby(req.GetStandby())
 }
 
-// SendImage keeps a state file that all members are about to restore.
+// SendImage receives and stages a state file for an online restore.
 func (s *Service) SendImage(stream grpc.ClientStreamingServer[pb.SendImageRequest, pb.SendImageResponse]) error {
 	first, err := stream.Recv()
 	if err != nil {
