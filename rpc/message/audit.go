@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ViewAudit is the API's view of a record.
+// ViewAudit converts an audit record to its API message.
 func ViewAudit(r *task.AuditRecord) *pb.AuditRecord {
 	out := &pb.AuditRecord{
 		Sequence: r.Sequence, At: timestamppb.New(time.UnixMicro(r.Time)), Who: r.Who, From: r.From, Action: r.Action, Target: r.Target, Reason: r.Reason,

@@ -14,13 +14,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The checks of this file refuse with one sentence that names the field. `at` is what stands before the field's name,
-// such as "tasks[3].", or empty.
+// The checks in this file return a one-sentence error that names the field. The at parameter is a prefix for the field name, such as
+// "tasks[3].", and may be empty.
 
-// QueueRule is how queues are named, and schedules.
+// QueueRule describes valid queue and schedule names, for error messages.
 const QueueRule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit"
 
-// ValidQueue reports whether a name is [A-Za-z0-9][A-Za-z0-9._-]{0,127}.
+// ValidQueue reports whether a name matches [A-Za-z0-9][A-Za-z0-9._-]{0,127}.
 func ValidQueue(name string) bool {
 	if len(name) == 0 || len(name) > 128 {
 		return false
@@ -48,7 +48,7 @@ func CheckQueue(at, field, name string) error {
 	return nil
 }
 
-// CheckServed checks what a worker serves: a queue's name, or a pattern of names.
+// CheckServed validates a queue name or pattern, as in a worker's queue list.
 func CheckServed(at, field, name string) error {
 	if !task.IsPattern(name) {
 		return CheckQueue(at, field, name)
@@ -59,34 +59,34 @@ func CheckServed(at, field, name string) error {
 	return nil
 }
 
-// Clip shortens what the caller sent for an error message.
+// Clip shortens user input for quoting in an error message.
 func Clip(s string) string {
-	const most = 80
-	if len(s) <= most {
+	const limit = 80
+	if len(s) <= limit {
 		return s
 	}
-	end := most
+	end := limit
 	for end > 0 && !utf8.RuneStart(s[end]) {
 		end--
 	}
 	return s[:end] + "…"
 }
 
-// CheckLength checks how many bytes a text has.
-func CheckLength(at, field, s string, most int) error {
-	if len(s) > most {
-		return fault.OverLimit(at+field, len(s), "bytes", most, "use a shorter value")
+// CheckLength checks that s has at most limit bytes.
+func CheckLength(at, field, s string, limit int) error {
+	if len(s) > limit {
+		return fault.OverLimit(at+field, len(s), "bytes", limit, "use a shorter value")
 	}
 	return nil
 }
 
-// CheckRequestID checks the ID that makes a call idempotent.
+// CheckRequestID validates a request ID, which may be empty.
 func CheckRequestID(id string) error { return CheckLength("", "request_id", id, MaxRequestID) }
 
-// longest is the longest duration that is taken: 100 years.
-const longest = 100 * 365 * 24 * 3600.0
+// maxDurationSeconds is the longest accepted duration, 100 years.
+const maxDurationSeconds = 100 * 365 * 24 * 3600.0
 
-// Microseconds converts a field in seconds.
+// Microseconds validates a field in seconds and converts it to a task.Duration.
 func Microseconds(at, field string, seconds float64) (task.Duration, error) {
 	if seconds == 0 {
 		return 0, nil
@@ -94,13 +94,13 @@ func Microseconds(at, field string, seconds float64) (task.Duration, error) {
 	if math.IsNaN(seconds) || seconds < 0 {
 		return 0, fault.Invalid("%s%s must not be negative", at, field)
 	}
-	if seconds > longest {
+	if seconds > maxDurationSeconds {
 		return 0, fault.Invalid("%s%s must not exceed 100 years", at, field)
 	}
 	return max(task.Duration(math.Round(seconds*1e6)), 1), nil
 }
 
-// Moment converts a time; 0 where it isn't given.
+// Moment validates a timestamp and converts it to a task.Time. It returns 0 for nil.
 func Moment(at, field string, t *timestamppb.Timestamp) (task.Time, error) {
 	if t == nil {
 		return 0, nil
@@ -119,7 +119,7 @@ func CheckPriority(at string, p uint32) error {
 	return nil
 }
 
-// Labels converts a map into a list that is sorted by key.
+// Labels validates labels and converts them to a list sorted by key.
 func Labels(field string, m map[string]string) ([]task.Label, error) {
 	if len(m) == 0 {
 		return nil, nil
@@ -145,7 +145,7 @@ func Labels(field string, m map[string]string) ([]task.Label, error) {
 	return list, nil
 }
 
-// Backoff checks and converts a backoff; nil is that of the queue.
+// Backoff validates and converts a backoff. For nil it returns the zero value, which selects the queue's backoff.
 func Backoff(at string, b *pb.Backoff) (task.Backoff, error) {
 	if b == nil {
 		return task.Backoff{}, nil
@@ -183,9 +183,9 @@ func Backoff(at string, b *pb.Backoff) (task.Backoff, error) {
 }
 
 // TaskIDs parses a list of IDs.
-func TaskIDs(at, field string, ids []string, most int) ([]task.ID, error) {
-	if len(ids) > most {
-		return nil, fault.OverLimit(at+field, len(ids), "IDs", most, "list fewer tasks")
+func TaskIDs(at, field string, ids []string, limit int) ([]task.ID, error) {
+	if len(ids) > limit {
+		return nil, fault.OverLimit(at+field, len(ids), "IDs", limit, "list fewer tasks")
 	}
 	list := make([]task.ID, len(ids))
 	for i, s := range ids {
@@ -210,7 +210,7 @@ func TaskID(field, s string) (task.ID, error) {
 	return id, nil
 }
 
-// CutText shortens a text to at most n bytes, and not within a character.
+// CutText truncates s to at most n bytes, without splitting a character.
 func CutText(s string, n int) string {
 	if len(s) <= n {
 		return s
@@ -221,7 +221,7 @@ func CutText(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "�")
 }
 
-// Attempts checks how many attempts a task may have; 0: as many as its queue says.
+// Attempts validates a limit on attempts. Zero selects the queue's default.
 func Attempts(field string, n uint32) (uint16, error) {
 	if n > 10_000 {
 		return 0, fault.Invalid("%s must be at most 10000, not %d", field, n)
@@ -229,7 +229,7 @@ func Attempts(field string, n uint32) (uint16, error) {
 	return uint16(n), nil
 }
 
-// Deaths checks how many workers a task may take with it; 0: as many as its queue says.
+// Deaths validates a limit on worker deaths. Zero selects the queue's default.
 func Deaths(field string, n uint32) (uint8, error) {
 	if n > 100 {
 		return 0, fault.Invalid("%s must be at most 100, not %d", field, n)
@@ -241,7 +241,7 @@ func sortLabels(list []task.Label) {
 	slices.SortFunc(list, func(a, b task.Label) int { return strings.Compare(a.Key, b.Key) })
 }
 
-// BatchID parses the ID of a batch, which looks like a task's.
+// BatchID parses a batch ID, which has the same format as a task ID.
 func BatchID(field, s string) (task.ID, error) {
 	if s == "" {
 		return 0, fault.Invalid("%s is required: a batch's ID", field)

@@ -10,19 +10,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Bounds of a graph: it travels in one entry of the log.
+// Size limits of a graph, which must fit in one log entry.
 const (
-	MaxGraphPayload = 1 << 20    // of all payloads
-	MaxGraphBytes   = 1200 << 10 // of everything, encoded
+	MaxGraphPayload = 1 << 20    // total size of the payloads
+	MaxGraphBytes   = 1200 << 10 // size of the encoded command
 )
 
 const refRule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit"
 
-// inGraph names the task of the graph that an error is about.
+// inGraph prefixes an error with the ref of the task that caused it.
 func inGraph(ref string, err error) error { return fault.Invalid("task %q: %v", ref, err) }
 
-// NewGraph checks and converts the tasks of a graph, and puts parents before their children. Of what may come first, it keeps
-// the order of the request.
+// NewGraph validates and converts the tasks of a graph, and sorts parents before their children. Otherwise it keeps the order of the
+// request.
 func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {
 	refs, err := graphRefs(in)
 	if err != nil {
@@ -36,8 +36,9 @@ func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {
 		payload += len(tasks[i].Payload)
 	}
 	if payload > MaxGraphPayload {
-		return nil, fault.Invalid("tasks has %d bytes of payloads, but a graph may have at most %d in total: "+
-			"store large inputs elsewhere and refer to them", payload, MaxGraphPayload)
+		return nil, fault.Invalid(
+			"tasks has %d bytes of payloads, but a graph may have at most %d in total: store large inputs elsewhere and refer to them",
+			payload, MaxGraphPayload)
 	}
 	if err := uniqueInGraph(tasks); err != nil {
 		return nil, err
@@ -51,7 +52,7 @@ func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {
 	return s.inOrder(), nil
 }
 
-// NewMembers checks and converts the tasks of a batch that are accepted together, or not at all.
+// NewMembers validates and converts the tasks of a batch that are enqueued atomically.
 func (l Limits) NewMembers(in []*pb.NewTask) ([]task.NewTask, error) {
 	switch {
 	case len(in) == 0:
@@ -69,35 +70,36 @@ func (l Limits) NewMembers(in []*pb.NewTask) ([]task.NewTask, error) {
 		other, twice := taken[key]
 		switch {
 		case tasks[i].UniqueMode == task.UniqueDebounce:
-			return nil, fault.Invalid("tasks[%d].unique_mode debounce is not allowed for tasks that are enqueued atomically: "+
-				"use reject or replace", i)
+			return nil, fault.Invalid(
+				"tasks[%d].unique_mode debounce is not allowed for tasks that are enqueued atomically: use reject or replace", i)
 		case len(tasks[i].Edges) > 0:
 			return nil, fault.Invalid("tasks[%d].dependencies is not allowed in a batch: use a workflow", i)
 		case twice && t.GetUniqueKey() != "":
-			return nil, fault.Invalid("tasks[%d].unique_key %q duplicates that of tasks[%d]: "+
-				"a key must be unique within its queue", i, Clip(t.GetUniqueKey()), other)
+			return nil, fault.Invalid("tasks[%d].unique_key %q duplicates that of tasks[%d]: a key must be unique within its queue",
+				i, Clip(t.GetUniqueKey()), other)
 		}
 		taken[key] = i
 	}
 	if payload > MaxGraphPayload {
-		return nil, fault.Invalid("tasks has %d bytes of payloads, but may have at most %d in total: "+
-			"store large inputs elsewhere and refer to them", payload, MaxGraphPayload)
+		return nil, fault.Invalid(
+			"tasks has %d bytes of payloads, but may have at most %d in total: store large inputs elsewhere and refer to them",
+			payload, MaxGraphPayload)
 	}
 	return tasks, nil
 }
 
-// newMember checks one task. Its edges name members by their place in the request.
+// newMember validates and converts one task of a graph. Its edges refer to other tasks by their position in the request.
 func (l Limits) newMember(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) error {
-	if err := l.asked(out, t); err != nil {
+	if err := l.newTaskChecked(out, t); err != nil {
 		return err
 	}
 	if out.UniqueMode == task.UniqueDebounce {
 		return fault.Invalid("unique_mode debounce is not allowed in a graph, which is enqueued atomically: use reject or replace")
 	}
-	return setKin(out, t, refs)
+	return setDependencies(out, t, refs)
 }
 
-// graphRefs returns the tasks' places, from 1 on, by their refs.
+// graphRefs validates the tasks' refs, and maps each to its position in the request, starting at 1.
 func graphRefs(in []*pb.NewTask) (map[string]uint32, error) {
 	if len(in) == 0 {
 		return nil, fault.Invalid("tasks is required: at least one task")
@@ -121,7 +123,7 @@ func graphRefs(in []*pb.NewTask) (map[string]uint32, error) {
 	return refs, nil
 }
 
-// uniqueInGraph refuses two tasks of a graph that would take the same unique key.
+// uniqueInGraph rejects a graph in which two tasks of one queue have the same unique key.
 func uniqueInGraph(tasks []task.NewTask) error {
 	taken := map[[2]string]string{}
 	for i := range tasks {
@@ -131,25 +133,25 @@ func uniqueInGraph(tasks []task.NewTask) error {
 		}
 		key := [2]string{t.Queue, t.UniqueKey}
 		if other, ok := taken[key]; ok {
-			return inGraph(t.Ref, fmt.Errorf("unique_key %q duplicates that of task %q: "+
-				"a key must be unique within its queue", Clip(t.UniqueKey), other))
+			return inGraph(t.Ref, fmt.Errorf("unique_key %q duplicates that of task %q: a key must be unique within its queue",
+				Clip(t.UniqueKey), other))
 		}
 		taken[key] = t.Ref
 	}
 	return nil
 }
 
-// visit is how far the search has come with a task.
+// visit is a task's state in the depth-first search.
 type visit uint8
 
 const (
 	unseen visit = iota
-	open         // on the path from where the search began
+	open         // on the current search path
 	placed
 )
 
-// graphSort puts parents before their children: a depth-first search (Tarjan, "Edge-disjoint spanning trees and depth-first
-// search", 1976), which leaves tasks that are in such an order already as they are.
+// graphSort sorts parents before their children by depth-first search (Tarjan, "Edge-disjoint spanning trees and depth-first search",
+// 1976). It does not reorder tasks that are already sorted.
 type graphSort struct {
 	tasks []task.NewTask
 	mark  []visit
@@ -179,33 +181,33 @@ func (s *graphSort) visit(i int) error {
 	return nil
 }
 
-// cycle shows the tasks that wait for each other, in the order in which they would run.
+// cycle returns an error that lists the tasks of a dependency cycle, in the order in which they would run.
 func (s *graphSort) cycle(i int) error {
-	const most = 20
+	const limit = 20
 	path := slices.Clone(s.path[slices.Index(s.path, i):])
 	slices.Reverse(path) // from parents to children
 	names := []string{s.tasks[i].Ref}
 	for _, k := range path {
 		names = append(names, s.tasks[k].Ref)
 	}
-	if n := len(names); n > most {
-		names = append(append(names[:most-2:most-2], "…"), names[n-1])
+	if n := len(names); n > limit {
+		names = append(append(names[:limit-2:limit-2], "…"), names[n-1])
 	}
 	return inGraph(s.tasks[i].Ref, fmt.Errorf("dependencies form a cycle: %s", strings.Join(names, " -> ")))
 }
 
-// inOrder returns the tasks in the order that was found, and their edges with it.
+// inOrder returns the sorted tasks, with their edges renumbered to match.
 func (s *graphSort) inOrder() []task.NewTask {
-	places := make([]uint32, len(s.tasks))
-	for place, i := range s.order {
-		places[i] = uint32(place + 1)
+	positions := make([]uint32, len(s.tasks))
+	for position, i := range s.order {
+		positions[i] = uint32(position + 1)
 	}
 	out := make([]task.NewTask, len(s.tasks))
-	for place, i := range s.order {
-		out[place] = s.tasks[i]
-		for k := range out[place].Edges {
-			if e := &out[place].Edges[k]; e.Member != 0 {
-				e.Member = places[e.Member-1]
+	for position, i := range s.order {
+		out[position] = s.tasks[i]
+		for k := range out[position].Edges {
+			if e := &out[position].Edges[k]; e.Member != 0 {
+				e.Member = positions[e.Member-1]
 			}
 		}
 	}

@@ -12,16 +12,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ImportItem is a task to put back.
+// ImportItem is a validated task of an import.
 type ImportItem struct {
 	task.ImportedTask
-	// settled are the parents that a blocked task didn't wait for any more: what became of them since doesn't matter.
+	// Settled lists the parents that a blocked task was no longer waiting for. They need not exist in this cluster.
 	Settled []task.ID
 	// Refusal says why a valid task cannot be imported. It does not affect the other tasks of the request.
 	Refusal error
 }
 
-// ImportedTask checks and converts a task to put back. The state is the one in which it was.
+// ImportedTask validates and converts an exported task. It keeps the exported state; see Resume.
 func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	if t.GetRedacted() {
 		return fault.Invalid("redacted is set, so the payload is missing: export the task with a token that has the reader role")
@@ -43,10 +43,10 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	if n := int(t.GetPayloadBytes()); n != len(t.GetPayload()) && n != 0 {
 		return fault.Invalid("payload has %d bytes, and payload_bytes says %d: the task was read without its payload", len(t.GetPayload()), n)
 	}
-	if err := l.newTaskAlone(&out.NewTask, asNewTask(t)); err != nil {
+	if err := l.newTaskFields(&out.NewTask, asNewTask(t)); err != nil {
 		return err
 	}
-	for _, set := range []func(*ImportItem, *pb.Task) error{importedKin, importedTimes, importedCounts, importedErrors, importedJournal} {
+	for _, set := range []func(*ImportItem, *pb.Task) error{importedParents, importedTimes, importedCounts, importedErrors, importedJournal} {
 		if err := set(out, t); err != nil {
 			return err
 		}
@@ -60,14 +60,14 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	return err
 }
 
-// importedKin takes all parents of a task; one of before feature level 3 has those only that it waits for. What has ended when a task
-// was blocked, and is nowhere, doesn't matter any more: only the parents that it waits for have to be there.
-func importedKin(out *ImportItem, t *pb.Task) error {
-	kin := &pb.NewTask{Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure()}
+// importedParents converts the dependencies of an exported task. An export from before feature level 3 lists only the parents that the task
+// still waits for. Only those parents must exist when a blocked task is imported, so the others are listed in Settled.
+func importedParents(out *ImportItem, t *pb.Task) error {
+	parents := &pb.NewTask{Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure()}
 	if len(t.GetDependencies()) == 0 {
-		kin.DependsOn = t.GetDependsOn()
+		parents.DependsOn = t.GetDependsOn()
 	}
-	if err := setKin(&out.NewTask, kin, nil); err != nil {
+	if err := setDependencies(&out.NewTask, parents, nil); err != nil {
 		return err
 	}
 	for _, id := range out.DependsOn {
@@ -117,20 +117,20 @@ func importedCounts(out *ImportItem, t *pb.Task) error {
 	for _, f := range []struct {
 		name  string
 		value uint32
-		most  uint32
+		limit uint32
 	}{
 		{"attempt", t.GetAttempt(), math.MaxUint16}, {"retry_count", t.GetRetryCount(), math.MaxUint16},
 		{"worker_deaths", t.GetWorkerDeaths(), math.MaxUint8},
 	} {
-		if f.value > f.most {
-			return fault.Invalid("%s must be at most %d, not %d", f.name, f.most, f.value)
+		if f.value > f.limit {
+			return fault.Invalid("%s must be at most %d, not %d", f.name, f.limit, f.value)
 		}
 	}
 	out.Attempt, out.Failures, out.Deaths = uint16(t.GetAttempt()), uint16(t.GetRetryCount()), uint8(t.GetWorkerDeaths())
 	return nil
 }
 
-// maxImportErrors is how many errors of attempts a task has at most.
+// maxImportErrors limits the attempt errors of an imported task.
 const maxImportErrors = 10
 
 func importedErrors(out *ImportItem, t *pb.Task) error {
@@ -169,10 +169,10 @@ func importedErrors(out *ImportItem, t *pb.Task) error {
 	return nil
 }
 
-// Resume gives a task the state in which it comes back.
+// Resume converts a task's exported state to the state in which it is imported.
 func Resume(t *task.ImportedTask) {
 	switch t.State {
-	case task.Running: // its worker is another world's: nothing is burnt
+	case task.Running: // its lease does not exist here, so the attempt is not counted
 		t.State, t.Attempt = task.Pending, t.Attempt-min(t.Attempt, 1)
 	case task.Completed, task.Cancelled:
 		t.State, t.Attempt, t.Failures, t.Deaths = task.Pending, 0, 0, 0
@@ -186,8 +186,8 @@ func Resume(t *task.ImportedTask) {
 	}
 }
 
-// ImportSize is about how many bytes a task takes in an entry of the log. Like SizeOf it is part of what makes a repeated call
-// idempotent.
+// ImportSize estimates the size of an imported task in a log entry. Like SizeOf, it determines how a request is split into parts, so
+// changing it breaks the idempotency of retries.
 func ImportSize(t *task.ImportedTask) int {
 	n := SizeOf(&t.NewTask) + 32 + len(t.Origin)
 	for i := range t.Errors {

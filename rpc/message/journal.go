@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// MaxJournalWrites is the number of writes in one WriteJournal request.
+	// MaxJournalWrites limits the writes in one WriteJournal request.
 	MaxJournalWrites = 1000
 	// JournalPage is the size of a page of ReadJournal and ListSteps. The largest entry fits.
 	JournalPage = task.MaxEntryValue + 4<<10
-	// maxImportedTask is the size of a task with its journal that fits in a log entry.
+	// maxImportedTask limits the size of an imported task with its journal, so that it fits in a log entry.
 	maxImportedTask = 1280 << 10
 )
 
@@ -162,8 +162,8 @@ func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) (er
 	return nil
 }
 
-// importedJournal takes the journal and the parent of an exported task. A suspended task comes back pending and suspends again. A finished
-// one starts from the beginning, as in a retry.
+// importedJournal converts the journal and parent of an exported task. A suspended task is imported as pending, and suspends again when it
+// runs. A finished task starts from the beginning, as in a retry.
 func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	if out.State.Finished() {
 		return nil

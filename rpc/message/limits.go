@@ -10,20 +10,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Limits bound what one call may carry. Zero fields have the defaults that their comments give.
+// Limits are the configurable limits of a request. A zero field takes its default, which is also its maximum.
 type Limits struct {
-	PayloadBytes int // of one task; 1 MiB, which is also the most
-	ResultBytes  int // of one task; 1 MiB, which is also the most
-	BatchTasks   int // of one Enqueue; 10,000
-	BatchBytes   int // of the tasks of one Enqueue; 4 MiB
-	Held         int // leases that one worker may ask to hold; 4,096, which is also the most
+	PayloadBytes int // size of one task's payload; default 1 MiB
+	ResultBytes  int // size of one task's result; default 1 MiB
+	BatchTasks   int // tasks in one Enqueue request; default 10,000
+	BatchBytes   int // total size of those tasks; default 4 MiB
+	Held         int // leases that one worker may hold; default 4,096
 }
 
-// Bounds that aren't settable: they are what the state can hold, or keep one call from hurting others.
+// Fixed limits. They come from the state machine, or prevent one request from delaying others.
 const (
 	MaxTaskBytes     = 384 << 10 // payload or result that fits in a log entry below raftfsm.LevelLargeEntries
 	MaxValueBytes    = 1 << 20   // payload or result
-	MaxHeld          = 4096      // as the machine
+	MaxHeld          = 4096      // the state machine's limit
 	MaxKind          = 128
 	MaxUniqueKey     = 256
 	MaxFairKey       = 128
@@ -38,23 +38,23 @@ const (
 	maxDelays        = 50
 	MaxErrorText     = 4 << 10
 	MaxProgressText  = 1 << 10
-	MaxName          = 128 // of a worker, a producer, a pool
+	MaxName          = 128 // name of a worker, producer or pool
 	MaxSessionQueues = 100
 	MaxSessionKinds  = 100
 	MaxQueueWeight   = 1000
-	MaxIDs           = 1000 // of one call that changes tasks
+	MaxIDs           = 1000 // task IDs in one request
 	MaxPage          = 1000
 	DefaultPage      = 100
 	MaxLeaseCall     = 1000
 	MaxLeaseWait     = 60      // seconds
 	MaxMessage       = 5 << 20 // a batch of 4 MiB with its framing
-	MaxReply         = 2 << 20 // payloads and results in one answer or stream message; clients take 4 MiB
+	MaxReply         = 2 << 20 // payloads and results in one response or stream message; clients accept 4 MiB
 )
 
-// newTaskOverhead is what a task costs beside its bytes and strings when batches and parts are measured.
+// newTaskOverhead is the fixed size that SizeOf adds for each task.
 const newTaskOverhead = 64
 
-// WithDefaults puts the defaults in the place of zeros.
+// WithDefaults returns l with zero fields set to their defaults.
 func (l Limits) WithDefaults() Limits {
 	for _, f := range []struct {
 		value    *int
@@ -70,7 +70,7 @@ func (l Limits) WithDefaults() Limits {
 	return l
 }
 
-// Validate checks the limits, which have their defaults already.
+// Validate checks that the limits are in range. Call WithDefaults first.
 func (l Limits) Validate() error {
 	for _, f := range []struct {
 		name       string
@@ -89,7 +89,7 @@ func (l Limits) Validate() error {
 	return nil
 }
 
-// SizeOf is about how many bytes a task takes in an entry of the log.
+// SizeOf estimates the size of a task in a log entry.
 func SizeOf(t *task.NewTask) int {
 	n := newTaskOverhead + len(t.Payload) + len(t.Queue) + len(t.Kind) + len(t.UniqueKey) + len(t.FairKey) +
 		len(t.TraceContext) + 8*(len(t.DependsOn)+len(t.Edges)+len(t.Backoff.Delays))
@@ -104,14 +104,14 @@ func SizeOf(t *task.NewTask) int {
 	return n + len(t.SingletonKey) + len(t.StickyKey)
 }
 
-// PartBytes and PartTasks bound a part of an Enqueue call. Both are part of what makes a repeated call idempotent: a
-// call must be cut in the same way by every version of the program that may see it again.
+// PartBytes and PartTasks limit one part of an Enqueue request. Each part is deduplicated separately, so every server version that may
+// receive a retry must split the request in the same way. Do not change them.
 const (
 	PartBytes = 256 << 10
 	PartTasks = 2000
 )
 
-// NextPart returns how many of the tasks make the next part. It depends on the tasks alone.
+// NextPart returns how many of the tasks fit in the next part. The result depends only on the tasks.
 func NextPart(tasks []task.NewTask) int {
 	size := 0
 	for i := range tasks {
@@ -123,7 +123,7 @@ func NextPart(tasks []task.NewTask) int {
 	return len(tasks)
 }
 
-// RequestPart is the ID under which a part of a call with a request_id is remembered: the ID itself for the first.
+// RequestPart returns the request ID under which one part of a request is deduplicated. Part 0 uses id itself.
 func RequestPart(id string, part int) string {
 	if id == "" || part == 0 {
 		return id
@@ -135,7 +135,7 @@ func RequestPart(id string, part int) string {
 	return id + suffix
 }
 
-// digest stands for a request ID that leaves no room for a part's number.
+// digest shortens a request ID that is too long to have a part number appended.
 func digest(id string) string {
 	sum := sha256.Sum256([]byte(id))
 	return hex.EncodeToString(sum[:16])

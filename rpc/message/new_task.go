@@ -14,11 +14,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// defaultPriority is the priority of a task that names none.
+// defaultPriority is the priority of a task that does not set one.
 const defaultPriority = 5
 
-// NewTasks checks and converts the tasks of an Enqueue call. One bad task refuses the whole call: nothing is half done.
-// What it returns shares the request's strings and payloads.
+// NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the whole request. The result shares the
+// request's strings and payloads.
 func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	if len(in) == 0 {
 		return nil, fault.Invalid("tasks is required: at least one task")
@@ -40,24 +40,24 @@ func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	return out, nil
 }
 
-// NewTask checks and converts a task that is no member of a graph.
+// NewTask validates and converts a task that is not part of a graph.
 func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
-	if err := l.asked(out, t); err != nil {
+	if err := l.newTaskChecked(out, t); err != nil {
 		return err
 	}
-	return setKin(out, t, nil)
+	return setDependencies(out, t, nil)
 }
 
-// asked is newTaskAlone for a task that is new. One that is put back may have words that were taken once.
-func (l Limits) asked(out *task.NewTask, t *pb.NewTask) error {
+// newTaskChecked is newTaskFields with CheckWords. Imports skip that check, because earlier versions accepted control characters.
+func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 	if err := CheckWords(t); err != nil {
 		return err
 	}
-	return l.newTaskAlone(out, t)
+	return l.newTaskFields(out, t)
 }
 
-// CheckWords refuses control characters where they can only be a mistake: they don't travel in the headers of webhooks, and look like
-// nothing in lists.
+// CheckWords rejects control characters in a task's kind, keys, trace context and labels. They cannot be sent in webhook headers, and are
+// invisible in lists.
 func CheckWords(t *pb.NewTask) error {
 	for _, word := range [...]struct{ field, text string }{
 		{"kind", t.GetKind()}, {"unique_key", t.GetUniqueKey()}, {"fair_key", t.GetFairKey()}, {"singleton_key", t.GetSingletonKey()},
@@ -80,7 +80,7 @@ func CheckWords(t *pb.NewTask) error {
 	return nil
 }
 
-// hasControl reports whether a text has characters of the category Cc.
+// hasControl reports whether s contains a character of Unicode category Cc.
 func hasControl(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] == 0x7f || s[i] == 0xc2 && i+1 < len(s) && s[i+1] < 0xa0 {
@@ -90,8 +90,8 @@ func hasControl(s string) bool {
 	return false
 }
 
-// newTaskAlone checks and converts all but the dependencies on other tasks.
-func (l Limits) newTaskAlone(out *task.NewTask, t *pb.NewTask) error {
+// newTaskFields validates and converts all fields of a task except its dependencies.
+func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 	if t == nil {
 		return fault.Invalid("queue is required: the queue's name")
 	}
@@ -120,20 +120,20 @@ func (l Limits) newTaskAlone(out *task.NewTask, t *pb.NewTask) error {
 	if err := setUnique(out, t); err != nil {
 		return err
 	}
-	return setNotes(out, t)
+	return setAttributes(out, t)
 }
 
-// Payload takes the bytes as they are, or the JSON value in its shortest form.
+// Payload returns a task's payload, given as either bytes or a JSON value, and checks its size. A JSON value is encoded compactly.
 func (l Limits) Payload(payload []byte, value *structpb.Value) ([]byte, error) {
 	return bytesOrJSON("payload", payload, value, l.PayloadBytes)
 }
 
-// Result does the same for what a task ended with.
+// Result is like Payload for a task's result.
 func (l Limits) Result(result []byte, value *structpb.Value) ([]byte, error) {
 	return bytesOrJSON("result", result, value, l.ResultBytes)
 }
 
-func bytesOrJSON(field string, data []byte, value *structpb.Value, most int) ([]byte, error) {
+func bytesOrJSON(field string, data []byte, value *structpb.Value, limit int) ([]byte, error) {
 	if value != nil {
 		if len(data) > 0 {
 			return nil, fault.Invalid("%s and %s_json are mutually exclusive", field, field)
@@ -143,13 +143,13 @@ func bytesOrJSON(field string, data []byte, value *structpb.Value, most int) ([]
 			return nil, err
 		}
 	}
-	if len(data) > most {
-		return nil, fault.OverLimit(field, len(data), "bytes", most, "store the data elsewhere and pass a reference")
+	if len(data) > limit {
+		return nil, fault.OverLimit(field, len(data), "bytes", limit, "store the data elsewhere and pass a reference")
 	}
 	return data, nil
 }
 
-// InTask names the task of the batch that an error is about, if there are several.
+// InTask prefixes an error with the index i of its task, unless the request has only one task.
 func InTask(err error, i, n int) error {
 	if n == 1 {
 		return err
@@ -157,7 +157,7 @@ func InTask(err error, i, n int) error {
 	return fault.Invalid("tasks[%d].%v", i, err)
 }
 
-// encodeJSON encodes a value in the same way every time.
+// encodeJSON encodes a value deterministically.
 func encodeJSON(field string, v *structpb.Value) ([]byte, error) {
 	if !isJSON(v) {
 		return nil, fault.Invalid("%s_json is not valid JSON", field)
@@ -171,7 +171,7 @@ func encodeJSON(field string, v *structpb.Value) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// isJSON reports whether JSON can express a value: there are no values without a kind, and no infinite numbers.
+// isJSON reports whether v can be represented in JSON, which has no NaN, infinity or value without a kind.
 func isJSON(v *structpb.Value) bool {
 	switch k := v.GetKind().(type) {
 	case nil:
@@ -253,7 +253,7 @@ func setUnique(out *task.NewTask, t *pb.NewTask) (err error) {
 	return nil
 }
 
-// setDebounce checks what debouncing needs.
+// setDebounce validates and converts the options of a debounced task.
 func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	out.UniqueMode = task.UniqueDebounce
 	if out.MaxWait, err = Microseconds("", "debounce_max_seconds", t.GetDebounceMaxSeconds()); err != nil {
@@ -270,7 +270,7 @@ func setDebounce(out *task.NewTask, t *pb.NewTask) (err error) {
 	return nil
 }
 
-func setNotes(out *task.NewTask, t *pb.NewTask) (err error) {
+func setAttributes(out *task.NewTask, t *pb.NewTask) (err error) {
 	if err := CheckLength("", "kind", t.GetKind(), MaxKind); err != nil {
 		return err
 	}
@@ -306,9 +306,9 @@ func setNotes(out *task.NewTask, t *pb.NewTask) (err error) {
 	return err
 }
 
-// setKin checks and converts a task's dependencies. With refs, those of a graph, a dependency may name one of them: it is the
-// task's place there, from 1 on.
-func setKin(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) (err error) {
+// setDependencies validates and converts a task's dependencies. For a task in a graph, refs maps each ref to its task's position, starting
+// at 1. Otherwise refs is nil.
+func setDependencies(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) (err error) {
 	if out.DependsOn, err = TaskIDs("", "depends_on", t.GetDependsOn(), MaxParents); err != nil {
 		return err
 	}
@@ -367,15 +367,15 @@ func edge(i int, d *pb.Dependency, refs map[string]uint32) (e task.Edge, err err
 		return e, fault.Invalid("dependencies[%d].ref is only allowed in a graph: use task_id", i)
 	default:
 		if e.Member = refs[ref]; e.Member == 0 {
-			return e, fault.Invalid("dependencies[%d].ref %q is not a task in the graph: use a ref from the graph, "+
-				"or task_id for an existing task", i, Clip(ref))
+			return e, fault.Invalid(
+				"dependencies[%d].ref %q is not a task in the graph: use a ref from the graph, or task_id for an existing task",
+				i, Clip(ref))
 		}
 	}
 	return e, nil
 }
 
-// minList and maxList bound the lists of tasks that are used again, in tasks: smaller ones cost little to make, and larger ones
-// are rare.
+// minList and maxList are the range of slice lengths that are pooled. Shorter slices are cheap to allocate, and longer ones are rare.
 const (
 	minList = 32
 	maxList = 2 * PartTasks
@@ -395,7 +395,7 @@ func newList(n int) []task.NewTask {
 	return (*list)[:n]
 }
 
-// Reuse takes a list back. Nobody may hold one of its tasks any more, neither a command that is still on its way.
+// Reuse returns a slice from NewTasks to the pool. Nothing may still refer to its elements, including a command in flight.
 func Reuse(list []task.NewTask) {
 	if n := len(list); n < minList || n > maxList {
 		return

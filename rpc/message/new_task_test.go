@@ -25,8 +25,8 @@ func manyLabels(n int) map[string]string {
 	return m
 }
 
-// What was taken once can be put back.
-func TestImportTakesOldWords(t *testing.T) {
+// A task that an earlier version accepted can still be imported.
+func TestImportAcceptsControlCharacters(t *testing.T) {
 	var out ImportItem
 	err := Limits{}.WithDefaults().ImportedTask(&out, &pb.Task{Id: "0000000000001", Queue: "q", Kind: "a\nb", State: pb.Task_pending, Labels: map[string]string{"k": "a\nb"}, MaxAttempts: 1, EnqueuedAt: timestamppb.Now()})
 	if err != nil || out.Kind != "a\nb" {
@@ -34,12 +34,12 @@ func TestImportTakesOldWords(t *testing.T) {
 	}
 }
 
-// Every bad input is refused with one sentence that names the field.
-func TestBadTasks(t *testing.T) {
+// Each invalid input is rejected with one sentence that names the field.
+func TestInvalidTasksAreRejected(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	for name, c := range map[string]struct {
 		task *pb.NewTask
-		want string // in the message
+		want string // a substring of the error
 	}{
 		"no queue":             {&pb.NewTask{}, "queue is required"},
 		"queue with space":     {&pb.NewTask{Queue: "a b"}, `queue "a b" is not a valid queue name: 1 to 128 letters`},
@@ -124,7 +124,7 @@ func TestBatchBounds(t *testing.T) {
 	}
 }
 
-// All that a task may carry arrives as it was given.
+// Every field of a task is converted without loss.
 func TestNewTask(t *testing.T) {
 	at := time.Date(2030, 1, 2, 3, 4, 5, 6000, time.UTC)
 	in := &pb.NewTask{
@@ -189,7 +189,7 @@ func TestCutText(t *testing.T) {
 	}
 }
 
-// queued are n small tasks of a queue.
+// queued returns n small tasks for a queue.
 func queued(n int, queue string) []*pb.NewTask {
 	list := make([]*pb.NewTask, n)
 	for i := range list {

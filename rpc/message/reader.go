@@ -2,13 +2,13 @@ package message
 
 import "io"
 
-// reader reads a file that comes in messages.
+// reader presents a sequence of stream messages as an io.Reader.
 type reader struct {
 	next func() ([]byte, error)
 	rest []byte
 }
 
-// NewReader reads what the first message has, and then what next returns until its error.
+// NewReader returns a reader of first, followed by the data from each call to next until next returns an error.
 func NewReader(first []byte, next func() ([]byte, error)) io.Reader {
 	return &reader{next: next, rest: first}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// States are the API's words for the machine's states.
+// States maps the state machine's task states to the API's enum.
 var States = [...]pb.Task_State{
 	task.None:       pb.Task_unspecified,
 	task.Scheduled:  pb.Task_scheduled,
@@ -23,7 +23,7 @@ var States = [...]pb.Task_State{
 	task.DeadLetter: pb.Task_dead_letter,
 }
 
-// ParseState returns the machine's state of an API's word.
+// ParseState converts an API state to a task.State, and reports whether it is valid.
 func ParseState(s pb.Task_State) (task.State, bool) {
 	for i, w := range States {
 		if w == s && s != pb.Task_unspecified {
@@ -37,13 +37,13 @@ func ParseState(s pb.Task_State) (task.State, bool) {
 func RequestedState(i int, s pb.Task_State) (task.State, error) {
 	state, ok := ParseState(s)
 	if !ok {
-		return task.None, fault.Invalid("states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, "+
-			"cancelled or dead_letter", i)
+		return task.None, fault.Invalid(
+			"states[%d] is not a valid state: want scheduled, blocked, pending, running, completed, cancelled or dead_letter", i)
 	}
 	return state, nil
 }
 
-// Timestamp shows a time; 0 is none.
+// Timestamp converts a task.Time to a timestamp. It returns nil for 0.
 func Timestamp(t task.Time) *timestamppb.Timestamp {
 	if t == 0 {
 		return nil
@@ -51,10 +51,10 @@ func Timestamp(t task.Time) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMicro(t))
 }
 
-// Seconds shows a duration.
+// Seconds converts a task.Duration to seconds.
 func Seconds(d task.Duration) float64 { return float64(d) / 1e6 }
 
-// ViewTask is a task as the API shows it; without its payload and result if they aren't wanted.
+// ViewTask converts a task to its API message. omitPayload omits both the payload and the result.
 func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 	out := &pb.Task{
 		Id: t.ID.String(), Queue: t.Queue, Kind: t.Kind, State: States[t.State], Priority: uint32(t.Priority),
@@ -106,7 +106,7 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 	return out
 }
 
-// LabelMap shows labels; nil: there are none.
+// LabelMap converts labels to a map. It returns nil if there are none.
 func LabelMap(list []task.Label) map[string]string {
 	if len(list) == 0 {
 		return nil
@@ -118,7 +118,7 @@ func LabelMap(list []task.Label) map[string]string {
 	return m
 }
 
-// IDStrings shows IDs; nil: there are none.
+// IDStrings formats IDs. It returns nil if there are none.
 func IDStrings(ids []task.ID) []string {
 	if len(ids) == 0 {
 		return nil
@@ -149,7 +149,7 @@ func ErrorSummary(message string) *string {
 	return nil
 }
 
-// ViewBackoff shows a backoff; nil: the queue's counts.
+// ViewBackoff converts a backoff to its API message. It returns nil for the zero value, which selects the queue's backoff.
 func ViewBackoff(b task.Backoff) *pb.Backoff {
 	if b.IsZero() {
 		return nil
@@ -163,7 +163,7 @@ func ViewBackoff(b task.Backoff) *pb.Backoff {
 	return out
 }
 
-// ReplySize is about what a task takes in an answer.
+// ReplySize estimates the size of a task in a response.
 func ReplySize(t *task.Task, omitPayload bool) int {
 	n := 512 + 24*len(t.Parents) + len(t.UniqueKey) + len(t.FairKey) + len(t.TraceContext)
 	if !omitPayload {
@@ -181,7 +181,7 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 	return n
 }
 
-// setBatch says which batch a task is in, or which one enqueued it.
+// setBatch sets the batch that a task belongs to, or is a callback of.
 func setBatch(t *task.Task, out *pb.Task) {
 	if t.Batch != 0 {
 		out.BatchId = t.Batch.String()
@@ -194,20 +194,20 @@ func setBatch(t *task.Task, out *pb.Task) {
 func viewEdges(edges []task.Edge) []*pb.Dependency {
 	var out []*pb.Dependency
 	for _, e := range edges {
-		out = append(out, &pb.Dependency{TaskId: e.Parent.String(), When: whens[e.When]})
+		out = append(out, &pb.Dependency{TaskId: e.Parent.String(), When: dependencyWhens[e.When]})
 	}
 	return out
 }
 
-// whens are the API's words for when a task runs.
-var whens = [...]pb.Dependency_When{
+// dependencyWhens maps the state machine's dependency conditions to the API's enum.
+var dependencyWhens = [...]pb.Dependency_When{
 	task.OnSuccess: pb.Dependency_success, task.OnFailure: pb.Dependency_failure, task.OnAny: pb.Dependency_any,
 }
 
-// ViewWhen shows when a task runs.
-func ViewWhen(w task.EdgeWhen) pb.Dependency_When { return whens[w] }
+// ViewWhen converts a dependency condition to the API's enum.
+func ViewWhen(w task.EdgeWhen) pb.Dependency_When { return dependencyWhens[w] }
 
-// ViewParents shows how the parents of a leased task have ended.
+// ViewParents converts the outcomes of a leased task's parents to API messages.
 func ViewParents(list []task.ParentOutcome) []*pb.ParentOutcome {
 	var out []*pb.ParentOutcome
 	for i := range list {
