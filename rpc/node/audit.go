@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Audit is the note of a call that is to be recorded: with the commands that the call proposes, or else behind it.
+// Audit is the audit note of a request. It is recorded with the request's commands or, if there are none, after the request.
 type Audit struct {
 	Note     task.AuditNote
 	recorded atomic.Bool
@@ -16,15 +16,15 @@ type Audit struct {
 
 type auditKey struct{}
 
-// BeginAudit has whatever a call proposes recorded.
+// BeginAudit returns a context whose proposals are recorded in the audit log with a's note.
 func BeginAudit(ctx context.Context, a *Audit) context.Context {
 	return context.WithValue(ctx, auditKey{}, a)
 }
 
-// Recorded reports whether the call has proposed anything.
+// Recorded reports whether the note has been attached to a proposal.
 func (a *Audit) Recorded() bool { return a.recorded.Load() }
 
-// Noted is for what a call proposes once its record is made.
+// Noted returns a context whose proposals are not audited. A request uses it once its audit record has been written.
 func Noted(ctx context.Context) context.Context { return context.WithValue(ctx, auditKey{}, nil) }
 
 // Audits reports whether the commands that are proposed with ctx get an audit record.
@@ -33,7 +33,7 @@ func Audits(ctx context.Context) bool {
 	return ok
 }
 
-// audited adds the note of a call, if it has one, to the commands of one entry. Several commands share a record, which requires
+// audited adds the request's audit note, if any, to the commands of one entry. Several commands share a record, which requires
 // task.LevelAuditGroup.
 func audited(ctx context.Context, cs []task.Command, done func([]task.Result, error)) ([]task.Command, func([]task.Result, error)) {
 	a, ok := ctx.Value(auditKey{}).(*Audit)
@@ -48,7 +48,7 @@ func audited(ctx context.Context, cs []task.Command, done func([]task.Result, er
 	return append([]task.Command{group}, cs...), func(results []task.Result, err error) { done(results[min(1, len(results)):], err) }
 }
 
-// maxGroupBytes bounds the commands that share an entry. It leaves room for their request owners and the audit note.
+// maxGroupBytes limits the size of the commands that share an entry. It leaves space for their request owners and the audit note.
 const maxGroupBytes = raftfsm.MaxEntryBytes / 2
 
 // SubmitGrouped replicates commands in order and in few entries, each with one audit record that counts its changes. It requires

@@ -157,14 +157,14 @@ type Restorer interface {
 	TakeImage(ctx context.Context, a raftfsm.ImageAnnouncement, from io.Reader) error
 }
 
-// NotLeader sends a caller to the member that leads.
+// NotLeader returns an error that refers the caller to the current leader.
 func NotLeader(n interface{ Status() raftfsm.Status }) error {
 	st := n.Status()
 	return &raftfsm.NotLeaderError{Leader: st.LeaderAddress, LeaderID: st.LeaderID}
 }
 
-// Lag is how far the answer to a stale request may be behind; nil for any other. It is taken before the answer is read,
-// so that the answer is no older than it says.
+// Lag returns how far the response to a stale read may lag behind the leader, or nil if the request is not a stale read. Call it before
+// reading, so that the response is no older than reported.
 func Lag(n Lagger, req interface{ GetStale() bool }) *pb.Lag {
 	if !req.GetStale() {
 		return nil
@@ -173,7 +173,7 @@ func Lag(n Lagger, req interface{ GetStale() bool }) *pb.Lag {
 	return &pb.Lag{Entries: entries, Seconds: contact.Seconds()}
 }
 
-// ReadTask reads one task, live or finished, with its payload, and the position behind which the events are that came later.
+// ReadTask returns a live or finished task with its payload, and the event position of the read. Later changes have later positions.
 func ReadTask(ctx context.Context, n Reader, id task.ID, stale bool) (t task.Task, at task.Position, err error) {
 	err = n.Read(ctx, stale, func(v *raftfsm.View) error {
 		if err := permit.From(ctx).Task(v, id); err != nil {

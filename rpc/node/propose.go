@@ -14,50 +14,52 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A call that changes something looks at the state first, or its caller has. A restore meanwhile makes it a call about another
-// state, so each unary call is of the timeline that it began in.
+// A write is based on state that the handler or the client read earlier. If a restore replaces that state in between, the write could
+// affect the wrong tasks. Each unary request is therefore bound to the timeline in which it began.
 
 type callKey struct{}
 
-// call is what is known of a unary call while it is being answered.
+// call is the state of a unary request in progress.
 type call struct {
 	timeline uint64
-	executed atomic.Bool // something of it
+	applied  atomic.Bool // at least one of its commands has taken effect
 	replayed atomic.Bool // see Replayed
-	caller   Caller      // nil: request IDs are shared
+	caller   Caller      // if nil, request IDs are shared by all callers
 }
 
-// BeginCall notes in which timeline a call begins: before it looks at anything.
+// BeginCall binds a request to a timeline. It must be called before the request reads any state.
 func BeginCall(ctx context.Context, timeline uint64) context.Context {
 	return context.WithValue(ctx, callKey{}, &call{timeline: timeline})
 }
 
-// Whole is the error of a call that ended with err. One that takes several steps, some of which were executed, isn't refused as if nothing
-// had been done: it would be made once more, here or by another member.
+// Whole returns the error to report for a request that failed with err. A rejection tells the client or the forwarder that nothing was
+// applied, so they would repeat the request. If an earlier command of the request took effect, Whole therefore reports an unknown outcome
+// instead.
 func Whole(ctx context.Context, err error) error {
-	if c, ok := ctx.Value(callKey{}).(*call); ok && c.executed.Load() && refuses(err) {
-		return errPartly(err)
+	if c, ok := ctx.Value(callKey{}).(*call); ok && c.applied.Load() && isRejection(err) {
+		return errPartlyApplied(err)
 	}
 	return err
 }
 
-// refuses reports whether a member didn't take a step of a call.
-func refuses(err error) bool {
+// isRejection reports whether err means that the member did not accept a proposal.
+func isRejection(err error) bool {
 	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
 	return moved || errors.Is(err, raftfsm.ErrStopped) || errors.Is(err, raftfsm.ErrOverloaded) ||
 		errors.Is(err, raftfsm.ErrNoSpace) || errors.Is(err, raftfsm.ErrNoMemory)
 }
 
-// changes reports whether a command came to something.
-func changes(r task.Result) bool {
+// hadEffect reports whether a command succeeded, at least for one of its items.
+func hadEffect(r task.Result) bool {
 	return r.Code.Err() == nil && (len(r.Items) == 0 || slices.ContainsFunc(r.Items, func(i task.Item) bool { return i.Code.Err() == nil }))
 }
 
-func errPartly(err error) error {
+func errPartlyApplied(err error) error {
 	return fault.Unavailable("unknown_outcome", "the request was only partly applied: retry the same request. %v", err)
 }
 
-// submitSeen replicates commands of a call; those of a stream, which outlives restores, are of the timeline in which they are proposed.
+// submitSeen replicates commands in the timeline of their unary request. A stream can outlive a restore, so its commands use the current
+// timeline.
 func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	if err := Scope(ctx, n, cs...); err != nil {
 		done(nil, err)
@@ -66,8 +68,8 @@ func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, d
 	cs, done = audited(ctx, cs, done)
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		n.SubmitSeen(c.timeline, cs, urgent, func(rs []task.Result, err error) {
-			if slices.ContainsFunc(rs, changes) {
-				c.executed.Store(true)
+			if slices.ContainsFunc(rs, hadEffect) {
+				c.applied.Store(true)
 			}
 			if slices.ContainsFunc(rs, func(r task.Result) bool { return r.Replayed }) {
 				c.replayed.Store(true)
@@ -79,8 +81,8 @@ func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, d
 	n.Submit(cs, urgent, done)
 }
 
-// Submit replicates commands, each of its own, and waits for all results. They share entries with whatever else is
-// proposed at the time. A refusal is one of all of them: nobody must take a call for refused that has been executed in part.
+// Submit replicates each command separately and waits for all results. The commands may share entries with other proposals. It returns a
+// rejection only if all commands were rejected, so that a partly applied request is never mistaken for one that had no effect.
 func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]task.Result, error) {
 	if len(cs) == 1 {
 		return submitTogether(ctx, n, cs, urgent)
@@ -88,25 +90,25 @@ func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]ta
 	if err := permit.From(ctx).Commands(ctx, cs...); err != nil {
 		return nil, err
 	}
-	type answer struct {
+	type outcome struct {
 		at      int
 		results []task.Result
 		err     error
 	}
-	answers := make(chan answer, len(cs))
+	outcomes := make(chan outcome, len(cs))
 	for i, c := range cs {
-		submitSeen(ctx, n, []task.Command{c}, urgent, func(rs []task.Result, err error) { answers <- answer{i, rs, err} })
+		submitSeen(ctx, n, []task.Command{c}, urgent, func(rs []task.Result, err error) { outcomes <- outcome{i, rs, err} })
 	}
 	results := make([]task.Result, len(cs))
 	var refused error
-	executed := 0
+	applied := 0
 	for range cs {
 		select {
-		case a := <-answers:
+		case a := <-outcomes:
 			switch {
 			case a.err == nil:
 				results[a.at] = a.results[0]
-				executed++
+				applied++
 			case errors.Is(a.err, raftfsm.ErrUnknownOutcome):
 				return nil, a.err
 			default:
@@ -116,8 +118,8 @@ func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]ta
 			return nil, ctx.Err()
 		}
 	}
-	if refused != nil && executed > 0 {
-		return nil, errPartly(refused)
+	if refused != nil && applied > 0 {
+		return nil, errPartlyApplied(refused)
 	}
 	if refused != nil {
 		return nil, refused
@@ -130,12 +132,12 @@ func submitTogether(ctx context.Context, n Writer, cs []task.Command, urgent boo
 	if err := permit.From(ctx).Commands(ctx, cs...); err != nil {
 		return nil, err
 	}
-	type answer struct {
+	type outcome struct {
 		results []task.Result
 		err     error
 	}
-	done := make(chan answer, 1)
-	submitSeen(ctx, n, cs, urgent, func(rs []task.Result, err error) { done <- answer{rs, err} })
+	done := make(chan outcome, 1)
+	submitSeen(ctx, n, cs, urgent, func(rs []task.Result, err error) { done <- outcome{rs, err} })
 	select {
 	case a := <-done:
 		return a.results, a.err
@@ -144,7 +146,7 @@ func submitTogether(ctx context.Context, n Writer, cs []task.Command, urgent boo
 	}
 }
 
-// Propose replicates one command and returns its result, or the refusal of the whole command as an error.
+// Propose replicates one command and returns its result. If the command as a whole is rejected, its code is returned as the error.
 func Propose(ctx context.Context, n Writer, c task.Command, urgent bool) (task.Result, error) {
 	rs, err := submitTogether(ctx, n, []task.Command{c}, urgent)
 	if err != nil {
@@ -153,7 +155,7 @@ func Propose(ctx context.Context, n Writer, c task.Command, urgent bool) (task.R
 	return rs[0], rs[0].Code.Err()
 }
 
-// Once makes a command idempotent by the caller's request ID, if it gave one.
+// Once makes a command idempotent under requestID. It returns c unchanged if requestID is empty.
 func Once(requestID string, c task.Command) task.Command {
 	if requestID == "" {
 		return c
@@ -161,9 +163,9 @@ func Once(requestID string, c task.Command) task.Command {
 	return &task.Request{ID: requestID, Command: c}
 }
 
-// OnceMore lets a caller make a call again that a restore came before, if it names nothing of the state and can be told from
-// another: the tasks that are to be enqueued are wanted in the restored state as well, once. Whatever else was called may not be wanted
-// any more, as a purge isn't that the restore undoes.
+// OnceMore makes a request that a restore interrupted retryable, if it is idempotent. Use it only for requests that refer to no existing
+// state, such as enqueues, whose tasks are also wanted in the restored state. Other requests must not be retried automatically. For
+// example, the restore may be meant to undo a purge.
 func OnceMore(err error, idempotent bool) error {
 	if idempotent && errors.Is(err, raftfsm.ErrRestored) {
 		return fault.New(codes.Aborted, fault.ReasonRestored, "%v", err)

@@ -12,17 +12,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// aged is a node whose state has been restored.
-type aged struct {
+// restoredNode is a node whose state has been restored.
+type restoredNode struct {
 	Node
 	timeline uint64
 }
 
-func (a aged) Submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
+func (a restoredNode) Submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
 	done(make([]task.Result, len(cs)), nil)
 }
 
-func (a aged) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
+func (a restoredNode) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	if timeline != a.timeline {
 		done(nil, raftfsm.ErrRestored)
 		return
@@ -30,10 +30,10 @@ func (a aged) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done f
 	a.Submit(cs, urgent, done)
 }
 
-// TestCallsAreOfTheirTimeline: whatever a call proposes is of the timeline that it began in; what a stream proposes, of the one that is
-// there.
-func TestCallsAreOfTheirTimeline(t *testing.T) {
-	n := aged{timeline: 2}
+// TestRequestsAreBoundToTheirTimeline checks that a unary request proposes in the timeline in which it began, and a stream in the current
+// one.
+func TestRequestsAreBoundToTheirTimeline(t *testing.T) {
+	n := restoredNode{timeline: 2}
 	one, two := []task.Command{&task.Tick{}}, []task.Command{&task.Tick{}, &task.Tick{}}
 	for name, c := range map[string]struct {
 		ctx  context.Context
@@ -51,17 +51,17 @@ func TestCallsAreOfTheirTimeline(t *testing.T) {
 	}
 }
 
-// partly is a node that refuses all commands but the first.
-type partly struct {
+// firstOnlyNode is a node that rejects all commands but the first.
+type firstOnlyNode struct {
 	Node
 	n int
 }
 
-func (p *partly) SubmitSeen(_ uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
+func (p *firstOnlyNode) SubmitSeen(_ uint64, cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	p.Submit(cs, urgent, done)
 }
 
-func (p *partly) Submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
+func (p *firstOnlyNode) Submit(cs []task.Command, _ bool, done func([]task.Result, error)) {
 	if p.n++; p.n > 1 {
 		done(nil, raftfsm.ErrOverloaded)
 		return
@@ -69,9 +69,9 @@ func (p *partly) Submit(cs []task.Command, _ bool, done func([]task.Result, erro
 	done(make([]task.Result, len(cs)), nil)
 }
 
-// A call that was executed in part isn't refused: its caller must make it again.
-func TestExecutedInPart(t *testing.T) {
-	n := &partly{}
+// A partly applied request must not be reported as rejected, because the caller has to retry it.
+func TestPartlyAppliedRequestHasUnknownOutcome(t *testing.T) {
+	n := &firstOnlyNode{}
 	cs := []task.Command{&task.Tick{}, &task.Tick{}}
 	if _, err := Submit(t.Context(), n, cs, false); fault.Status(err).Code() != codes.Unavailable || fault.Reason(fault.Status(err)) != "unknown_outcome" {
 		t.Errorf("got %v, want an unknown outcome", err)
@@ -81,8 +81,8 @@ func TestExecutedInPart(t *testing.T) {
 	}
 }
 
-// TestOnceMore: only a call that can be told from another, and names nothing of the state, is made again behind a restore.
-func TestOnceMore(t *testing.T) {
+// TestOnlyIdempotentRequestsRetryAfterRestore checks that OnceMore makes only an idempotent request retryable after a restore.
+func TestOnlyIdempotentRequestsRetryAfterRestore(t *testing.T) {
 	for idempotent, want := range map[bool]codes.Code{true: codes.Aborted, false: codes.FailedPrecondition} {
 		if s := fault.Status(OnceMore(raftfsm.ErrRestored, idempotent)); s.Code() != want || fault.Reason(s) != fault.ReasonRestored {
 			t.Errorf("idempotent %t: %v", idempotent, s)
