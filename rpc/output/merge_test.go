@@ -10,8 +10,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestMerge: whichever members have the chunks, and however much each answers, pages from the first on have all of them once and in order,
-// and the last page has the last ones.
+// TestMerge checks that paging returns every chunk once and in order, for any distribution of chunks among members and any page size, and
+// that the last page has the final chunks.
 func TestMerge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var all []*pb.OutputChunk
@@ -26,9 +26,9 @@ func TestMerge(t *testing.T) {
 			}
 		}
 		limit := rapid.IntRange(1, 200).Draw(t, "limit")
-		// ask is what a member answers.
-		ask := func(member int, after place, last bool) *pb.ReadOutputResponse {
-			list := slices.DeleteFunc(slices.Clone(having[member]), func(c *pb.OutputChunk) bool { return placeOf(c).compare(after) <= 0 })
+		// ask returns one member's response.
+		ask := func(member int, after position, last bool) *pb.ReadOutputResponse {
+			list := slices.DeleteFunc(slices.Clone(having[member]), func(c *pb.OutputChunk) bool { return positionOf(c).compare(after) <= 0 })
 			if last {
 				slices.Reverse(list)
 			}
@@ -44,24 +44,24 @@ func TestMerge(t *testing.T) {
 			}
 			return &pb.ReadOutputResponse{Chunks: list, More: more}
 		}
-		page := func(after place, last bool) ([]*pb.OutputChunk, bool) {
+		page := func(after position, last bool) ([]*pb.OutputChunk, bool) {
 			var parts []*pb.ReadOutputResponse
 			for member := range having {
 				parts = append(parts, ask(member, after, last))
 			}
 			return merge(parts, limit, last)
 		}
-		if tail, more := page(place{}, true); more != (len(tail) < len(all)) || !slices.Equal(tail, all[len(all)-len(tail):]) || len(all) > 0 && len(tail) == 0 {
+		if tail, more := page(position{}, true); more != (len(tail) < len(all)) || !slices.Equal(tail, all[len(all)-len(tail):]) || len(all) > 0 && len(tail) == 0 {
 			t.Fatalf("the last %d of %d chunks, more: %t", len(tail), len(all), more)
 		}
 		var got []*pb.OutputChunk
-		for after, more := (place{}), true; more; {
+		for after, more := (position{}), true; more; {
 			var part []*pb.OutputChunk
 			if part, more = page(after, false); len(part) == 0 && more {
 				t.Fatal("an empty page isn't the last")
 			}
 			if got = append(got, part...); len(part) > 0 {
-				after = placeOf(part[len(part)-1])
+				after = positionOf(part[len(part)-1])
 			}
 		}
 		if !slices.Equal(got, all) {

@@ -24,44 +24,44 @@ import (
 
 const (
 	maxBytes = 1 << 20
-	// patience is how long a member may take to answer.
-	patience = 2 * time.Second
-	// skew is by how much the clocks of members and of the state may differ.
-	skew = 10 * time.Minute
+	// memberTimeout is how long another member has to respond.
+	memberTimeout = 2 * time.Second
+	// maxClockSkew is the allowed difference between a member's clock and state time.
+	maxClockSkew = 10 * time.Minute
 )
 
-// place is a chunk's among those of its task.
-type place struct {
+// position orders the chunks of a task's output.
+type position struct {
 	token    uint64
 	sequence uint32
 }
 
-func placeOf(c *pb.OutputChunk) place { return place{c.GetToken(), c.GetSequence()} }
+func positionOf(c *pb.OutputChunk) position { return position{c.GetToken(), c.GetSequence()} }
 
-func (p place) compare(o place) int {
+func (p position) compare(o position) int {
 	return cmp.Or(cmp.Compare(p.token, o.token), cmp.Compare(p.sequence, o.sequence))
 }
 
-func (p place) String() string { return fmt.Sprintf("%d.%d", p.token, p.sequence) }
+func (p position) String() string { return fmt.Sprintf("%d.%d", p.token, p.sequence) }
 
-func parsePlace(text string) (p place, err error) {
+func parsePosition(text string) (p position, err error) {
 	if text == "" {
 		return p, nil
 	}
 	if _, err := fmt.Sscanf(text, "%d.%d", &p.token, &p.sequence); err != nil || p.String() != text {
-		return p, fault.Invalid("after %q is not a valid position: use one from a response, "+
-			"or omit it to start at the beginning", message.Clip(text))
+		return p, fault.Invalid("after %q is not a valid position: use one from a response, or omit it to start at the beginning",
+			message.Clip(text))
 	}
 	return p, nil
 }
 
-// GetOutput gathers what the members have of a task. The leader answers: it knows them, and whether the task is there.
+// GetOutput collects a task's output from all members. It runs on the leader, which knows the members and whether the task exists.
 func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.GetOutputResponse, error) {
 	id, err := message.TaskID("id", req.GetId())
 	if err != nil {
 		return nil, err
 	}
-	after, err := parsePlace(req.GetAfter())
+	after, err := parsePosition(req.GetAfter())
 	if err != nil {
 		return nil, err
 	}
@@ -84,9 +84,9 @@ func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.
 	}
 	ask := &pb.ReadOutputRequest{
 		TaskId: req.GetId(), Attempt: req.GetAttempt(), Token: after.token, Sequence: after.sequence, Last: req.GetLast(),
-		Bytes: cmp.Or(req.GetLimitBytes(), maxBytes), Since: timestamppb.New(time.UnixMicro(t.EnqueuedAt).Add(-skew)),
+		Bytes: cmp.Or(req.GetLimitBytes(), maxBytes), Since: timestamppb.New(time.UnixMicro(t.EnqueuedAt).Add(-maxClockSkew)),
 	}
-	parts, missing, err := s.ask(ctx, ask)
+	parts, missing, err := s.readMembers(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -94,13 +94,13 @@ func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.
 	out := &pb.GetOutputResponse{Chunks: chunks, More: more, MissingMembers: missing, State: message.States[t.State], Position: req.GetAfter()}
 	for _, c := range chunks {
 		c.TaskId, c.Queue = id.String(), t.Queue
-		out.Position = placeOf(c).String()
+		out.Position = positionOf(c).String()
 	}
 	return out, nil
 }
 
-// ask asks all members, and tells which ones didn't answer.
-func (s *Service) ask(ctx context.Context, req *pb.ReadOutputRequest) (parts []*pb.ReadOutputResponse, missing []string, err error) {
+// readMembers reads from all members, and returns their responses and the IDs of those that did not respond.
+func (s *Service) readMembers(ctx context.Context, req *pb.ReadOutputRequest) (parts []*pb.ReadOutputResponse, missing []string, err error) {
 	list, err := s.node.Members()
 	if err != nil {
 		return nil, nil, err
@@ -110,7 +110,7 @@ func (s *Service) ask(ctx context.Context, req *pb.ReadOutputRequest) (parts []*
 		return nil, nil, err
 	}
 	parts = append(parts, own)
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 	var (
 		group sync.WaitGroup
@@ -133,7 +133,7 @@ func (s *Service) ask(ctx context.Context, req *pb.ReadOutputRequest) (parts []*
 			switch {
 			case err == nil:
 				parts = append(parts, part)
-			case status.Code(err) != codes.Unimplemented: // one of an earlier version has none
+			case status.Code(err) != codes.Unimplemented: // an earlier version stores no output
 				missing = append(missing, m.Member.NodeID)
 			}
 		})
@@ -143,10 +143,10 @@ func (s *Service) ask(ctx context.Context, req *pb.ReadOutputRequest) (parts []*
 	return parts, missing, nil
 }
 
-// merge puts the parts of the members together. A part that isn't all its member has bounds the others': what lies beyond its end comes
-// with the next answer, or with last was left out.
+// merge merges the members' responses into at most bytes of output. If a member has more chunks than it returned, the result must stop
+// where that response stops, or it could have a gap. Chunks beyond that point are left for the next page or, if last is set, omitted.
 func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.OutputChunk, more bool) {
-	var ends []place
+	var ends []position
 	for _, p := range parts {
 		chunks = append(chunks, p.GetChunks()...)
 		if n := len(p.GetChunks()); p.GetMore() && n > 0 {
@@ -154,17 +154,17 @@ func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.O
 			if last {
 				end = p.GetChunks()[0]
 			}
-			ends = append(ends, placeOf(end))
+			ends = append(ends, positionOf(end))
 		}
 	}
 	direction := 1
 	if last {
 		direction = -1
 	}
-	slices.SortStableFunc(chunks, func(a, b *pb.OutputChunk) int { return direction * placeOf(a).compare(placeOf(b)) })
-	chunks = slices.CompactFunc(chunks, func(a, b *pb.OutputChunk) bool { return placeOf(a) == placeOf(b) })
+	slices.SortStableFunc(chunks, func(a, b *pb.OutputChunk) int { return direction * positionOf(a).compare(positionOf(b)) })
+	chunks = slices.CompactFunc(chunks, func(a, b *pb.OutputChunk) bool { return positionOf(a) == positionOf(b) })
 	for i, c := range chunks {
-		beyond := slices.ContainsFunc(ends, func(end place) bool { return direction*placeOf(c).compare(end) > 0 })
+		beyond := slices.ContainsFunc(ends, func(end position) bool { return direction*positionOf(c).compare(end) > 0 })
 		if bytes -= len(c.GetData()); beyond || bytes < 0 && i > 0 {
 			chunks, more = chunks[:i], true
 			break
@@ -176,7 +176,7 @@ func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.O
 	return chunks, more || len(ends) > 0
 }
 
-// Local returns what a member itself has.
+// Local returns the part of a task's output that n stores.
 func Local(n node.OutputKeeper, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error) {
 	id, err := message.TaskID("task_id", req.GetTaskId())
 	if err != nil {

@@ -30,19 +30,20 @@ type Member interface {
 const (
 	maxChunks = 1000
 	maxData   = 128 << 10
-	// burst is what a lease may write at once, and sustained how much in each second after that. The SDK's workers stay well below.
+	// A lease may write burst bytes at once, and sustained bytes per second after that. The SDK's workers stay well below these limits.
 	burst     = 4 << 20
 	sustained = 64 << 10
-	// late is for how long a lease may still write when another has taken its place: its last words come after its outcome.
-	late = time.Minute
-	// known is for how long a lease isn't looked up again, and maxWriters bounds how many are remembered.
-	known      = time.Minute
-	maxWriters = 20_000
+	// lateWriteWindow is how long a lease may still write after the task was leased again, because its last output can arrive after its
+	// outcome.
+	lateWriteWindow = time.Minute
+	// writerCacheTTL is how long a verified lease is cached, and maxWriters limits the size of the cache.
+	writerCacheTTL = time.Minute
+	maxWriters     = 20_000
 )
 
-// Members are the other members.
+// Members sends requests to the other members.
 type Members interface {
-	// CatchUp returns when a member that doesn't lead has all that was acknowledged before the call.
+	// CatchUp waits until the follower n has applied all writes that were acknowledged before the call.
 	CatchUp(ctx context.Context, n node.Follower) error
 	ReadOutput(ctx context.Context, address string, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error)
 }
@@ -58,7 +59,7 @@ type Service struct {
 	writers map[uint64]*writer
 }
 
-// New makes the service of a member.
+// New returns a member's output service.
 func New(n Member, m Members, now func() time.Time) *Service {
 	return &Service{node: n, members: m, now: now, writers: map[uint64]*writer{}}
 }
@@ -68,13 +69,13 @@ type writer struct {
 	id      task.ID
 	queue   string
 	checked time.Time
-	left    *rate.Limiter // bytes that it may write
+	limiter *rate.Limiter // limits the bytes that it writes
 }
 
-// errUnknownLease means that this member's state lacks the lease, and may be behind.
+// errUnknownLease means that the lease is not in this member's state, which may be behind the leader's.
 var errUnknownLease = fault.New(codes.FailedPrecondition, "stale_token", "the task had no lease with this token")
 
-// WriteOutput keeps chunks here, whoever leads.
+// WriteOutput stores chunks on this member. It is not forwarded to the leader.
 func (s *Service) WriteOutput(ctx context.Context, req *pb.WriteOutputRequest) (*pb.WriteOutputResponse, error) {
 	if n := len(req.GetChunks()); n > maxChunks {
 		return nil, fault.OverLimit("chunks", n, "chunks", maxChunks, fault.SplitRequest)
@@ -103,14 +104,14 @@ func (s *Service) WriteOutput(ctx context.Context, req *pb.WriteOutputRequest) (
 		case err != nil:
 			return nil, err
 		}
-		if err := s.keep(id, w, c); err != nil {
+		if err := s.storeChunk(id, w, c); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// checkAll validates and authorizes all chunks before one is stored. Method writer then verifies that each task is in its chunk's queue.
+// checkAll validates and authorizes all chunks before any is stored. Service.writer later verifies that each task is in its chunk's queue.
 func checkAll(p *permit.Permit, chunks []*pb.OutputChunk) (ids []task.ID, err error) {
 	ids = make([]task.ID, len(chunks))
 	queues := make([]string, len(chunks))
@@ -129,22 +130,22 @@ func check(c *pb.OutputChunk) (task.ID, error) {
 	case err != nil:
 		return 0, err
 	case c.GetToken() == 0 || c.GetSequence() == 0 || c.GetAttempt() == 0:
-		return 0, fault.Invalid("chunks.token, chunks.attempt and chunks.sequence are required: use the lease's token and attempt, " +
-			"and number the chunks from 1")
+		return 0, fault.Invalid(
+			"chunks.token, chunks.attempt and chunks.sequence are required: use the lease's token and attempt, and number the chunks from 1")
 	case len(c.GetData()) > maxData:
 		return 0, fault.OverLimit("chunks.data", len(c.GetData()), "bytes", maxData, "split the chunk")
 	}
 	return id, message.CheckQueue("chunks.", "queue", c.GetQueue())
 }
 
-// writer returns the lease that a chunk names, if the task has or had it.
+// writer returns the writer for a chunk's lease, if the task has or recently had that lease.
 func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*writer, error) {
 	now := s.now()
 	s.mu.Lock()
 	w := s.writers[c.GetToken()]
 	s.mu.Unlock()
 	of := w != nil && w.id == id && w.queue == c.GetQueue()
-	if of && now.Sub(w.checked).Abs() < known {
+	if of && now.Sub(w.checked).Abs() < writerCacheTTL {
 		return w, nil
 	}
 	var t task.Task
@@ -152,7 +153,7 @@ func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*w
 		t, _, err = v.Task(id)
 		return err
 	})
-	replaced := c.GetToken() < t.Token && (of || now.Sub(time.UnixMicro(t.StartedAt)) < late)
+	replaced := c.GetToken() < t.Token && (of || now.Sub(time.UnixMicro(t.StartedAt)) < lateWriteWindow)
 	switch {
 	case err != nil:
 		return nil, err
@@ -162,21 +163,21 @@ func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*w
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !of {
-		w = &writer{left: rate.NewLimiter(sustained, burst)}
-		s.forget(now)
+		w = &writer{limiter: rate.NewLimiter(sustained, burst)}
+		s.evictWriters(now)
 	}
-	// Others may have the old one.
-	s.writers[c.GetToken()] = &writer{id: id, queue: c.GetQueue(), checked: now, left: w.left}
+	// Replace the entry instead of updating it, because other goroutines may be reading it.
+	s.writers[c.GetToken()] = &writer{id: id, queue: c.GetQueue(), checked: now, limiter: w.limiter}
 	return s.writers[c.GetToken()], nil
 }
 
-// forget makes room for another writer. The caller holds mu.
-func (s *Service) forget(now time.Time) {
+// evictWriters frees space in the cache for another writer. The caller must hold mu.
+func (s *Service) evictWriters(now time.Time) {
 	if len(s.writers) < maxWriters {
 		return
 	}
 	for token, w := range s.writers {
-		if now.Sub(w.checked).Abs() >= known {
+		if now.Sub(w.checked).Abs() >= writerCacheTTL {
 			delete(s.writers, token)
 		}
 	}
@@ -188,10 +189,10 @@ func (s *Service) forget(now time.Time) {
 	}
 }
 
-// keep stores a chunk, or only how much it was where its lease writes too much.
-func (s *Service) keep(id task.ID, w *writer, c *pb.OutputChunk) error {
+// storeChunk stores a chunk. If the lease exceeds its rate limit, only the number of dropped bytes is stored.
+func (s *Service) storeChunk(id task.ID, w *writer, c *pb.OutputChunk) error {
 	kept := &pb.OutputChunk{At: c.GetAt(), DroppedBytes: c.GetDroppedBytes(), Data: c.GetData()}
-	if !w.left.AllowN(s.now(), len(c.GetData())) {
+	if !w.limiter.AllowN(s.now(), len(c.GetData())) {
 		kept.DroppedBytes, kept.Data = kept.GetDroppedBytes()+uint64(len(c.GetData())), nil
 	}
 	if len(kept.GetData()) == 0 && kept.GetDroppedBytes() == 0 {
@@ -205,7 +206,7 @@ func (s *Service) keep(id task.ID, w *writer, c *pb.OutputChunk) error {
 	switch {
 	case errors.Is(err, raftfsm.ErrNoOutput):
 		return fault.New(codes.FailedPrecondition, "no_output", "%v", err)
-	case errors.Is(err, raftfsm.ErrNoSpace): // trying again at once is of no use, as it is for new tasks
+	case errors.Is(err, raftfsm.ErrNoSpace): // reported without a retry delay, unlike for new tasks, because retrying is pointless
 		return fault.New(codes.FailedPrecondition, "no_output", "this member is not storing task output: its disk is nearly full")
 	}
 	return err
