@@ -13,47 +13,47 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// dispatcher decides, while this member leads, when Lease commands are proposed and for whom. Which tasks they get is
-// the machine's business: priorities, weights and kinds are its.
+// dispatcher decides when to propose Lease commands, and for which sessions, while this member is the leader. The state machine selects the
+// tasks, by priority, weight and kind.
 //
-// Invariant (no wake-up is lost): for every taker with room and every pending task that it could have, one of these
-// holds: a Lease command of the taker is in flight; or the taker, or the line of the task's queue, waits in dirty or
-// dirtyLines, and run has been signalled. It is kept because
-//   - a task becomes pending only by an entry, whose effects name its queue; Applied puts the queue's line into
-//     dirtyLines after the answers of that entry have been dealt with;
-//   - room appears only by an answer (of Lease or Finish) or a change of capacity, which put the taker into dirty
-//     unless there is nothing left for it: that is known from an answer that was shorter than asked for, or from
-//     PendingFor, read after the taker or line was taken from the dirty ones.
+// A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore maintains this invariant for every requester
+// with free capacity and every pending task that it could lease: either a Lease command of the requester is in flight, or run has been
+// signalled and the requester is in dirty or the wait list of the task's queue is in dirtyLists. It holds for two reasons:
+//   - A task becomes pending only through a log entry, whose effects name its queue. Applied adds the queue's wait list to dirtyLists after
+//     the results of that entry have been handled.
+//   - Capacity becomes free only through the result of a Lease or Finish command, or a change of capacity. Each adds the requester to
+//     dirty, unless no task is left for it. That is known from a result with fewer tasks than requested, or from a call to PendingFor made
+//     after the requester or wait list was removed from dirty or dirtyLists.
 //
-// A sweep once a second looks at everybody all the same: it tries again what failed, and what it finds overlooked is
-// counted as a late wake-up, of which tests suffer none.
+// In addition, a sweep visits all requesters once a second. It retries failed commands, and counts each missed requester as a late wake-up.
+// Tests require that count to be zero.
 type dispatcher struct {
 	node    node.State
 	log     *slog.Logger
 	metrics *dispatchMetrics
 	wake    chan struct{}
-	// ended is told of sessions that have ended, or with nil that none is this member's any more. It must not block.
+	// ended is called with the sessions that have ended, or with nil when this member stops serving all sessions. It must not block.
 	ended func(sessions []uint64)
 
-	mu         sync.Mutex // guards all below and the takers' counters
+	mu         sync.Mutex // guards the fields below and the counters of all requesters
 	leader     bool
-	stopped    bool             // it will not lead again
-	lines      map[string]*line // by queue, or pattern of queues
-	patterns   []*line          // of these, those of patterns
-	takers     map[*taker]struct{}
+	stopped    bool                 // the server is stopping, so leader stays false
+	waitLists  map[string]*waitList // by queue name or pattern
+	patterns   []*waitList          // the subset of waitLists that belong to patterns
+	requesters map[*leaseRequester]struct{}
 	streams    map[uint64]*workStream // by session
-	lost       lostLeases             // of sessions without a stream
-	dirty      []*taker
-	dirtyLines []*line
-	touched    []*taker // their count of leases changed in the entry that is being dealt with
+	lost       lostLeases             // for sessions without a stream
+	dirty      []*leaseRequester
+	dirtyLists []*waitList
+	touched    []*leaseRequester // requesters whose lease count changed in the current entry
 
-	settling []*taker // the apply goroutine's, as counts
-	counts   []int
+	syncing []*leaseRequester // scratch space of the apply goroutine, like counts
+	counts  []int
 }
 
-// run serves takers until ctx is done.
+// run serves requesters until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
-	sweep := time.NewTicker(sweepEvery)
+	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
 	for {
 		select {
@@ -68,49 +68,49 @@ func (d *dispatcher) run(ctx context.Context) {
 	}
 }
 
-// signal makes run look at the dirty ones.
+// signal wakes run, which then serves the dirty requesters and wait lists.
 func (d *dispatcher) signal() {
 	select {
 	case d.wake <- struct{}{}:
-	default: // it is going to look already
+	default: // a wake-up is already pending
 	}
 }
 
-// push puts a taker with room into dirty. Needs mu.
-func (d *dispatcher) push(t *taker) {
-	if !t.queued && t.room() > 0 {
+// push adds t to dirty if it has free capacity. The caller must hold mu.
+func (d *dispatcher) push(t *leaseRequester) {
+	if !t.queued && t.available() > 0 {
 		t.queued = true
 		d.dirty = append(d.dirty, t)
 	}
 }
 
-// add begins to serve a taker.
-func (d *dispatcher) add(t *taker) error {
+// add starts serving t. It returns errNotLeading if this member is not the leader.
+func (d *dispatcher) add(t *leaseRequester) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.leader {
 		return errNotLeading
 	}
-	d.takers[t] = struct{}{}
+	d.requesters[t] = struct{}{}
 	for _, q := range t.queues {
-		l := d.lines[q]
+		l := d.waitLists[q]
 		if l == nil {
-			l = &line{name: q}
-			d.lines[q] = l
+			l = &waitList{name: q}
+			d.waitLists[q] = l
 			if task.IsPattern(q) {
 				d.patterns = append(d.patterns, l)
 			}
 		}
-		l.takers = append(l.takers, t)
+		l.requesters = append(l.requesters, t)
 	}
 	d.push(t)
 	d.signal()
 	return nil
 }
 
-// serving calls fn with the lines of a queue: its own, and those of the patterns that stand for it. Needs mu.
-func (d *dispatcher) serving(queue string, fn func(l *line)) {
-	if l := d.lines[queue]; l != nil {
+// eachWaitList calls fn with the wait list of queue and with those of all patterns that match it. The caller must hold mu.
+func (d *dispatcher) eachWaitList(queue string, fn func(l *waitList)) {
+	if l := d.waitLists[queue]; l != nil {
 		fn(l)
 	}
 	for _, l := range d.patterns {
@@ -120,33 +120,33 @@ func (d *dispatcher) serving(queue string, fn func(l *line)) {
 	}
 }
 
-// remove stops serving a taker. What is granted to it from now on is given back.
-func (d *dispatcher) remove(t *taker) {
+// remove stops serving t. Leases that can no longer be delivered to it are released.
+func (d *dispatcher) remove(t *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.drop(t)
 }
 
-func (d *dispatcher) drop(t *taker) {
-	t.gone = true
-	if _, ok := d.takers[t]; !ok {
+func (d *dispatcher) drop(t *leaseRequester) {
+	t.retired = true
+	if _, ok := d.requesters[t]; !ok {
 		return
 	}
-	delete(d.takers, t)
+	delete(d.requesters, t)
 	for _, q := range t.queues {
-		if l := d.lines[q]; l != nil {
-			if l.remove(t); len(l.takers) == 0 {
-				delete(d.lines, q)
-				d.patterns = slices.DeleteFunc(d.patterns, func(other *line) bool { return other == l })
+		if l := d.waitLists[q]; l != nil {
+			if l.remove(t); len(l.requesters) == 0 {
+				delete(d.waitLists, q)
+				d.patterns = slices.DeleteFunc(d.patterns, func(other *waitList) bool { return other == l })
 			}
 		}
 	}
 }
 
-// attempt proposes a lease for a taker that isn't served yet, if there is something for it or its answer may be on
-// record already.
-func (d *dispatcher) attempt(t *taker) {
-	c := candidate{taker: t}
+// leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if tasks are pending for it, or if it has a
+// request ID, for which a result may already be recorded.
+func (d *dispatcher) leaseOnce(t *leaseRequester) {
+	c := candidate{leaseRequester: t}
 	d.node.Machine(func(m *task.Machine) { c.pending = m.PendingFor(t.session) })
 	if t.requestID != "" {
 		c.pending = max(c.pending, uint64(t.capacity))
@@ -154,19 +154,19 @@ func (d *dispatcher) attempt(t *taker) {
 	d.propose(d.share([]candidate{c}))
 }
 
-// retire has a taker ask for no more, and reports whether an answer is still on its way.
-func (d *dispatcher) retire(t *taker) bool {
+// retire stops t from requesting more leases, and reports whether a result is in flight or being delivered.
+func (d *dispatcher) retire(t *leaseRequester) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.gone = true
-	return t.flights > 0 || t.concluded
+	t.retired = true
+	return t.inFlight > 0 || t.concluded
 }
 
 func (d *dispatcher) stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	out := Stats{Leads: d.leader, Takers: len(d.takers)}
-	for t := range d.takers {
+	out := Stats{Leads: d.leader, Takers: len(d.requesters)}
+	for t := range d.requesters {
 		if t.full != nil && t.full.Load() {
 			out.Full++
 		}
@@ -174,15 +174,15 @@ func (d *dispatcher) stats() Stats {
 	return out
 }
 
-// leads reports whether this member hands out leases.
-func (d *dispatcher) leads() bool {
+// isLeader reports whether this member dispatches tasks.
+func (d *dispatcher) isLeader() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.leader
 }
 
-// setCapacity changes how many leases a taker wants to hold.
-func (d *dispatcher) setCapacity(t *taker, n int) {
+// setCapacity sets the number of leases that t wants to hold.
+func (d *dispatcher) setCapacity(t *leaseRequester, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.capacity = n
@@ -190,32 +190,32 @@ func (d *dispatcher) setCapacity(t *taker, n int) {
 	d.signal()
 }
 
-// setHeld sets how many leases a taker holds, until the next recount.
-func (d *dispatcher) setHeld(t *taker, n int) {
+// setHeld sets the number of leases that t holds. The next recount overwrites it.
+func (d *dispatcher) setHeld(t *leaseRequester, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.held = n
 }
 
-// relieve goes on with a taker that isn't full any more.
-func (d *dispatcher) relieve(t *taker) {
+// unblock resumes leasing for a requester whose outbox is no longer full.
+func (d *dispatcher) unblock(t *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.push(t)
 	d.signal()
 }
 
-// finish proposes a worker's outcomes, and in the same entry a lease for the room that they make, if there may be
-// something for it. It asks for no more than that room: the rest stays free for the companions of later entries.
-func (d *dispatcher) finish(t *taker, outcomes []task.Outcome, done func(task.Result, error)) {
+// finish proposes a worker's outcomes. Unless t is starved, the same entry has a Lease command for the capacity that they free. It requests
+// no more than that, so that the remaining capacity is available to the companions of later entries.
+func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done func(task.Result, error)) {
 	cs := make([]task.Command, 1, 2)
 	cs[0] = &task.Finish{Outcomes: outcomes}
 	d.mu.Lock()
 	t.freeing += len(outcomes)
 	n := 0
 	if !t.starved {
-		if n = min(max(t.room(), 0), len(outcomes)); n > 0 {
-			cs = append(cs, t.ask(n))
+		if n = min(max(t.available(), 0), len(outcomes)); n > 0 {
+			cs = append(cs, t.requestLeases(n))
 		}
 	}
 	d.mu.Unlock()
@@ -239,8 +239,9 @@ func (d *dispatcher) finish(t *taker, outcomes []task.Outcome, done func(task.Re
 	})
 }
 
-// finished accounts for outcomes that have been recorded, or whose fate isn't known.
-func (d *dispatcher) finished(t *taker, sent, ended int) {
+// finished updates t's counters after a Finish command has been applied or has failed. Of the sent outcomes, ended is the number known to
+// have ended a lease.
+func (d *dispatcher) finished(t *leaseRequester, sent, ended int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.freeing -= sent
@@ -250,27 +251,27 @@ func (d *dispatcher) finished(t *taker, sent, ended int) {
 	d.signal()
 }
 
-// granted deals with the answer to a Lease command. It runs on the apply goroutine.
-func (d *dispatcher) granted(t *taker, asked int, res task.Result, err error) {
+// granted handles the result of a Lease command. It runs on the apply goroutine.
+func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, err error) {
 	if err == nil {
 		err = res.Code.Err()
 	}
-	d.metrics.answered(asked, len(res.Items), err)
+	d.metrics.observeLease(requested, len(res.Items), err)
 	d.mu.Lock()
-	t.asked -= asked
-	t.flights--
+	t.requested -= requested
+	t.inFlight--
 	if t.replaying = res.Replayed; !t.replaying { // a replayed result also lists leases that have ended
 		t.held += len(res.Items)
 	}
-	t.learn(res.Leased)
+	t.updatePayloadSize(res.Leased)
 	t.concluded = t.concluded || !t.counted && (len(res.Leased) > 0 || err != nil)
-	if !t.counted && len(res.Leased) > 0 { // the call returns with these
-		t.gone = true
+	if !t.counted && len(res.Leased) > 0 { // a unary request returns with its first tasks
+		t.retired = true
 		t.replayed.Store(res.Replayed)
 	}
 	switch {
-	case err != nil: // the sweep tries again, if the taker is still there
-	case len(res.Items) < asked && !t.replaying:
+	case err != nil: // the sweep retries, if the requester is still served
+	case len(res.Items) < requested && !t.replaying:
 		t.starved = true
 	default:
 		d.push(t)
@@ -279,12 +280,12 @@ func (d *dispatcher) granted(t *taker, asked int, res task.Result, err error) {
 	d.mu.Unlock()
 	d.signal()
 	if !t.deliver(res.Leased, err) {
-		d.giveBack(t.session, res.Leased, task.NotRevoked)
+		d.releaseUndelivered(t.session, res.Leased, task.NotRevoked)
 	}
 }
 
-// giveBack releases leases that didn't reach their worker, without burning an attempt.
-func (d *dispatcher) giveBack(session uint64, leased []task.Leased, why task.RevokeReason) {
+// releaseUndelivered releases leases that did not reach their worker. This does not count as an attempt.
+func (d *dispatcher) releaseUndelivered(session uint64, leased []task.Leased, why task.RevokeReason) {
 	if len(leased) == 0 {
 		return
 	}
@@ -303,36 +304,36 @@ func (d *dispatcher) release(session uint64, refs []task.LeaseRef, why task.Revo
 	for i, r := range refs {
 		outcomes[i] = task.Outcome{ID: r.ID, Token: r.Token, Kind: task.OutcomeRelease, Session: session, Revoke: why}
 	}
-	d.metrics.givenBack.Add(float64(len(refs)))
+	d.metrics.released.Add(float64(len(refs)))
 	d.node.Submit([]task.Command{&task.Finish{Outcomes: outcomes}}, true, func(_ []task.Result, err error) {
-		if err != nil { // the session's next list, or its end, gives them back
+		if err != nil { // they are released after the worker's next lease list, or when the session ends
 			d.log.Warn("cannot release undelivered leases yet", "session", session, "leases", len(refs), "error", err)
 		}
 	})
 }
 
-// touch notes that the taker's count of leases has changed. Needs mu.
-func (d *dispatcher) touch(t *taker) {
+// touch records that t's lease count has changed. The caller must hold mu.
+func (d *dispatcher) touch(t *leaseRequester) {
 	if t.counted && !t.touched {
 		t.touched = true
 		d.touched = append(d.touched, t)
 	}
 }
 
-// recount has the machine's count of a taker's leases taken over with the next entry.
-func (d *dispatcher) recount(t *taker) {
+// recount makes the next applied entry copy t's lease count from the state machine.
+func (d *dispatcher) recount(t *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.touch(t)
 }
 
-const sweepEvery = time.Second
+const sweepInterval = time.Second
 
 func newDispatcher(n node.State, log *slog.Logger, m *dispatchMetrics, ended func([]uint64)) *dispatcher {
 	return &dispatcher{
 		ended: ended,
 		node:  n, log: log, metrics: m, wake: make(chan struct{}, 1),
-		lines: map[string]*line{}, takers: map[*taker]struct{}{}, streams: map[uint64]*workStream{},
+		waitLists: map[string]*waitList{}, requesters: map[*leaseRequester]struct{}{}, streams: map[uint64]*workStream{},
 	}
 }
 
@@ -343,11 +344,11 @@ func resultAt(rs []task.Result, i int) task.Result {
 	return task.Result{}
 }
 
-// errNotLeading is found by the dispatcher; who has no lock to hold makes it a raftfsm.NotLeaderError.
+// errNotLeading is returned while mu is held. Service.withLeader converts it to a raftfsm.NotLeaderError outside the lock.
 var errNotLeading = errors.New("not the leader")
 
-// Leadership begins or ends this member's turn as the one who hands out leases. At its end all streams end: their
-// workers look for the new leader.
+// Leadership starts or stops dispatching when this member gains or loses leadership. Losing it ends all streams, so that their workers
+// reconnect to the new leader.
 func (d *dispatcher) Leadership(leader bool) {
 	var cause error
 	if !leader {
@@ -360,7 +361,7 @@ func (d *dispatcher) Leadership(leader bool) {
 	}
 }
 
-// stop ends all streams as the server stops; from now on nobody is served.
+// stop ends all streams and permanently stops dispatching. It is called at shutdown.
 func (d *dispatcher) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -368,14 +369,14 @@ func (d *dispatcher) stop() {
 	d.endAll(fault.ErrStopping)
 }
 
-// endAll ends every stream and every waiting call of Lease. Needs mu.
+// endAll ends every stream and every waiting unary request. The caller must hold mu.
 func (d *dispatcher) endAll(cause error) {
 	d.ended(nil)
 	d.lost = nil
 	for _, w := range d.streams {
 		w.end(cause)
 	}
-	for t := range d.takers {
+	for t := range d.requesters {
 		if !t.counted {
 			t.deliver(nil, cause)
 		}

@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	// maxCompanions is how many Lease commands are added to one entry at most.
+	// maxCompanions limits the Lease commands that are added to one entry.
 	maxCompanions = 32
-	// maxArrivals is how many pairs of queue and kind are told apart in one entry; the rest is leased after it.
+	// maxArrivals limits the distinct pairs of queue and kind that are tracked for one entry. Other tasks are leased by later entries.
 	maxArrivals = 16
 )
 
-// arrival counts the tasks of an entry that become pending at once.
+// arrival counts the tasks of one queue and kind that an entry makes pending immediately.
 type arrival struct {
 	queue, kind string
 	count       int
 }
 
-// Companions adds Lease commands for the tasks that an entry brings, so that tasks for which a worker waits are
-// enqueued and leased by one write. It runs before the entry is sealed and doesn't block.
+// Companions returns Lease commands for the tasks that an entry enqueues, so that one write both enqueues a task and leases it to a waiting
+// worker. It runs before the entry is sealed and does not block.
 func (d *dispatcher) Companions(cs []task.Command) []raftfsm.Companion {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.takers) == 0 {
+	if len(d.requesters) == 0 {
 		return nil
 	}
 	var buf [maxArrivals]arrival
@@ -31,19 +31,19 @@ func (d *dispatcher) Companions(cs []task.Command) []raftfsm.Companion {
 	for _, c := range cs {
 		switch e := task.Inner(c).(type) {
 		case *task.Enqueue:
-			arrivals = d.arrive(arrivals, e.Tasks)
+			arrivals = d.addArrivals(arrivals, e.Tasks)
 		case *task.EnqueueGraph:
-			arrivals = d.arrive(arrivals, e.Tasks)
+			arrivals = d.addArrivals(arrivals, e.Tasks)
 		}
 	}
 	var out []raftfsm.Companion
 	for i := range arrivals {
-		out = d.meet(out, &arrivals[i])
+		out = d.leaseArrival(out, &arrivals[i])
 	}
 	return out
 }
 
-func (d *dispatcher) arrive(list []arrival, tasks []task.NewTask) []arrival {
+func (d *dispatcher) addArrivals(list []arrival, tasks []task.NewTask) []arrival {
 	last := -1
 	for i := range tasks {
 		t := &tasks[i]
@@ -51,7 +51,7 @@ func (d *dispatcher) arrive(list []arrival, tasks []task.NewTask) []arrival {
 			continue
 		}
 		if last < 0 || list[last].queue != t.Queue || list[last].kind != t.Kind {
-			if last, list = find(list, t); last < 0 {
+			if last, list = findArrival(list, t); last < 0 {
 				continue
 			}
 		}
@@ -60,8 +60,9 @@ func (d *dispatcher) arrive(list []arrival, tasks []task.NewTask) []arrival {
 	return list
 }
 
-// find returns the place of a task's queue and kind in the list, to which it is added if there is room; -1 if not.
-func find(list []arrival, t *task.NewTask) (int, []arrival) {
+// findArrival returns the index of t's queue and kind in list, appending them if necessary. The index is -1 if they are missing and the
+// list is full.
+func findArrival(list []arrival, t *task.NewTask) (int, []arrival) {
 	for i := range list {
 		if list[i].queue == t.Queue && list[i].kind == t.Kind {
 			return i, list
@@ -73,19 +74,20 @@ func find(list []arrival, t *task.NewTask) (int, []arrival) {
 	return len(list), append(list, arrival{queue: t.Queue, kind: t.Kind})
 }
 
-// meet divides the tasks of an arrival among the takers that have room for them: first those of its queue, then those of patterns.
-func (d *dispatcher) meet(out []raftfsm.Companion, a *arrival) []raftfsm.Companion {
-	d.serving(a.queue, func(l *line) { out = d.meetLine(out, a, l) })
+// leaseArrival divides an arrival's tasks among the requesters with free capacity, and appends their Lease commands to out. Requesters that
+// name the queue come before those that match it by pattern.
+func (d *dispatcher) leaseArrival(out []raftfsm.Companion, a *arrival) []raftfsm.Companion {
+	d.eachWaitList(a.queue, func(l *waitList) { out = d.leaseArrivalTo(out, a, l) })
 	return out
 }
 
-func (d *dispatcher) meetLine(out []raftfsm.Companion, a *arrival, l *line) []raftfsm.Companion {
+func (d *dispatcher) leaseArrivalTo(out []raftfsm.Companion, a *arrival, l *waitList) []raftfsm.Companion {
 	if a.count == 0 || len(out) >= maxCompanions {
 		return out
 	}
 	sharing := 0
-	for _, t := range l.takers {
-		if t.room() > 0 && t.takes(a.kind) {
+	for _, t := range l.requesters {
+		if t.available() > 0 && t.accepts(a.kind) {
 			sharing++
 		}
 	}
@@ -93,13 +95,13 @@ func (d *dispatcher) meetLine(out []raftfsm.Companion, a *arrival, l *line) []ra
 		return out
 	}
 	part := (a.count + sharing - 1) / sharing
-	l.each(func(t *taker) bool {
-		n := min(t.room(), part, a.count)
-		if n <= 0 || !t.takes(a.kind) {
+	l.each(func(t *leaseRequester) bool {
+		n := min(t.available(), part, a.count)
+		if n <= 0 || !t.accepts(a.kind) {
 			return true
 		}
 		a.count -= n
-		cmd := t.ask(n)
+		cmd := t.requestLeases(n)
 		out = append(out, raftfsm.Companion{Command: cmd, Done: func(r task.Result, err error) { d.granted(t, n, r, err) }})
 		d.metrics.companions.Inc()
 		return a.count > 0 && len(out) < maxCompanions
@@ -107,7 +109,7 @@ func (d *dispatcher) meetLine(out []raftfsm.Companion, a *arrival, l *line) []ra
 	return out
 }
 
-// Applied takes note of what an entry did. It runs on the apply goroutine, after the answers of that entry.
+// Applied handles the effects of an entry. It runs on the apply goroutine, after the entry's results have been delivered.
 func (d *dispatcher) Applied(eff task.Effects) {
 	d.metrics.batches.applied(&eff)
 	d.mu.Lock()
@@ -115,9 +117,9 @@ func (d *dispatcher) Applied(eff task.Effects) {
 		r := &eff.Revoked[i]
 		if w := d.streams[r.Session]; w != nil {
 			w.revoked(r.ID, r.Token, r.Why.String())
-			w.taker.held--
-			d.touch(w.taker)
-			d.push(w.taker)
+			w.requester.held--
+			d.touch(w.requester)
+			d.push(w.requester)
 		} else {
 			d.lost.add(r)
 		}
@@ -132,30 +134,30 @@ func (d *dispatcher) Applied(eff task.Effects) {
 		d.drain(session)
 	}
 	for _, name := range eff.Ready {
-		d.serving(name, func(l *line) {
-			for _, t := range l.takers {
+		d.eachWaitList(name, func(l *waitList) {
+			for _, t := range l.requesters {
 				t.starved = false
 			}
-			l.unseen = len(l.takers)
-			d.pushLine(l)
+			l.unvisited = len(l.requesters)
+			d.pushList(l)
 		})
 	}
 	touched := len(d.touched) > 0
 	d.mu.Unlock()
 	if touched {
-		d.settleCounts()
+		d.syncCounts()
 	}
 	if len(eff.Ready) > 0 {
 		d.signal()
 	}
 }
 
-// settleCounts takes over the machine's count of the touched takers' leases. A taker's own count follows the answers to
-// its commands and the revocations, but doesn't see what unary calls do to its leases. The two are comparable here and
-// only here: this is the goroutine that applies, after it has delivered the answers of the entry.
-func (d *dispatcher) settleCounts() {
+// syncCounts copies the lease counts of the touched requesters from the state machine. A requester's own count follows revocations and the
+// results of its commands, but misses leases that unary requests end. The two counts are comparable only at this point: on the apply
+// goroutine, after the entry's results have been delivered.
+func (d *dispatcher) syncCounts() {
 	d.mu.Lock()
-	list := append(d.settling[:0], d.touched...)
+	list := append(d.syncing[:0], d.touched...)
 	d.touched = d.touched[:0]
 	d.mu.Unlock()
 	held := d.counts[:0]
@@ -175,13 +177,13 @@ func (d *dispatcher) settleCounts() {
 		}
 	}
 	clear(list)
-	d.settling, d.counts = list, held
+	d.syncing, d.counts = list, held
 	if len(d.dirty) > 0 {
 		d.signal()
 	}
 }
 
-// close ends the takers of sessions that have ended. Needs mu.
+// close ends the streams and waiting requests of sessions that have ended. The caller must hold mu.
 func (d *dispatcher) close(sessions []uint64) {
 	if len(sessions) == 0 {
 		return
@@ -192,7 +194,7 @@ func (d *dispatcher) close(sessions []uint64) {
 		if w := d.streams[id]; w != nil {
 			w.sessionEnded()
 		}
-		for t := range d.takers {
+		for t := range d.requesters {
 			if t.session == id && !t.counted {
 				t.deliver(nil, task.UnknownSession)
 			}
@@ -200,21 +202,21 @@ func (d *dispatcher) close(sessions []uint64) {
 	}
 }
 
-// drain tells the takers of a session that it gets no more. Needs mu.
+// drain tells a session's requesters that they get no more tasks. The caller must hold mu.
 func (d *dispatcher) drain(session uint64) {
 	if w := d.streams[session]; w != nil {
 		w.out.put(func(b *batch) { b.drain = true })
-		d.drop(w.taker)
+		d.drop(w.requester)
 	}
-	for t := range d.takers {
-		if t.session == session { // a call of Lease that waits
+	for t := range d.requesters {
+		if t.session == session { // a waiting unary request
 			t.deliver(nil, errDrained)
 			d.drop(t)
 		}
 	}
 }
 
-// drainIfMarked is for a stream that has just begun: the mark may be older than it.
+// drainIfMarked drains a new stream if its session was marked as draining before the stream opened.
 func (d *dispatcher) drainIfMarked(session uint64) {
 	marked := false
 	d.node.Machine(func(m *task.Machine) { marked = m.SessionDrains(session) })

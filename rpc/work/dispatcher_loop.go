@@ -4,21 +4,21 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxCandidates is how many takers, or lines, one look at the machine covers.
+// maxCandidates limits the requesters or wait lists that are examined in one read of the state machine.
 const maxCandidates = 64
 
-// candidate is a taker that may be given leases.
+// candidate is a requester that may be granted leases.
 type candidate struct {
-	*taker
-	line    *line  // whose turn it came by; nil: its own
-	pending uint64 // what there is for it
+	*leaseRequester
+	source  *waitList // the wait list that selected it, or nil if the requester itself was dirty
+	pending uint64    // number of pending tasks that it could lease
 }
 
-// serve proposes leases until nobody dirty is left.
+// serve proposes leases until no requester or wait list is dirty.
 func (d *dispatcher) serve() {
 	var list []candidate
-	for d.busy() {
-		list = d.candidates(list[:0], d.pendingLines())
+	for d.hasDirty() {
+		list = d.candidates(list[:0], d.pendingLists())
 		if len(list) == 0 {
 			continue
 		}
@@ -31,90 +31,90 @@ func (d *dispatcher) serve() {
 	}
 }
 
-// busy reports whether somebody is dirty. Every turn of serve takes some of the dirty ones, and only answers and entries
-// make new ones.
-func (d *dispatcher) busy() bool {
+// hasDirty reports whether any requester or wait list is dirty. The loop in serve terminates because each iteration removes some of them,
+// and only results and applied entries add new ones.
+func (d *dispatcher) hasDirty() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.dirty)+len(d.dirtyLines) > 0
+	return len(d.dirty)+len(d.dirtyLists) > 0
 }
 
-// pendingLines takes the dirty lines and returns those whose queue has something to lease. Most have not: the Lease that
-// travelled with the tasks has taken all.
-func (d *dispatcher) pendingLines() []*line {
+// pendingLists removes up to maxCandidates wait lists from dirtyLists, and returns those with pending tasks. Most have none, because a
+// companion Lease command has already leased the tasks.
+func (d *dispatcher) pendingLists() []*waitList {
 	d.mu.Lock()
-	n := min(len(d.dirtyLines), maxCandidates)
-	lines := d.dirtyLines[:n:n]
-	d.dirtyLines = d.dirtyLines[n:]
-	for _, l := range lines {
+	n := min(len(d.dirtyLists), maxCandidates)
+	lists := d.dirtyLists[:n:n]
+	d.dirtyLists = d.dirtyLists[n:]
+	for _, l := range lists {
 		l.queued = false
 	}
 	d.mu.Unlock()
 	if n == 0 {
 		return nil
 	}
-	some := lines[:0]
+	pending := lists[:0]
 	d.node.Machine(func(m *task.Machine) {
-		for _, l := range lines {
+		for _, l := range lists {
 			if m.PendingIn(l.name) {
-				some = append(some, l)
+				pending = append(pending, l)
 			}
 		}
 	})
-	return some
+	return pending
 }
 
-// candidates takes dirty takers, and of the lines those with room.
-func (d *dispatcher) candidates(list []candidate, lines []*line) []candidate {
+// candidates appends requesters with free capacity to list: first from dirty, and then from the given wait lists.
+func (d *dispatcher) candidates(list []candidate, lists []*waitList) []candidate {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for len(d.dirty) > 0 && len(list) < maxCandidates {
 		t := d.dirty[0]
 		d.dirty = d.dirty[1:]
 		t.queued = false
-		if t.room() > 0 {
-			list = append(list, candidate{taker: t})
+		if t.available() > 0 {
+			list = append(list, candidate{leaseRequester: t})
 		}
 	}
-	for _, l := range lines {
-		most := len(list) + maxCandidates
-		l.unseen = min(l.unseen, len(l.takers))
-		l.each(func(t *taker) bool {
-			if l.unseen == 0 {
+	for _, l := range lists {
+		limit := len(list) + maxCandidates
+		l.unvisited = min(l.unvisited, len(l.requesters))
+		l.each(func(t *leaseRequester) bool {
+			if l.unvisited == 0 {
 				return false
 			}
-			l.unseen--
-			if t.room() > 0 {
-				list = append(list, candidate{taker: t, line: l})
+			l.unvisited--
+			if t.available() > 0 {
+				list = append(list, candidate{leaseRequester: t, source: l})
 			}
-			return len(list) < most
+			return len(list) < limit
 		})
-		if l.unseen > 0 {
-			d.pushLine(l)
+		if l.unvisited > 0 {
+			d.pushList(l)
 		}
 	}
 	return list
 }
 
-func (d *dispatcher) pushLine(l *line) {
+func (d *dispatcher) pushList(l *waitList) {
 	if !l.queued {
 		l.queued = true
-		d.dirtyLines = append(d.dirtyLines, l)
+		d.dirtyLists = append(d.dirtyLists, l)
 	}
 }
 
-// asking is a Lease command to propose.
-type asking struct {
-	taker *taker
-	n     int
-	cmd   task.Command
+// leaseProposal is a Lease command that is ready to be proposed.
+type leaseProposal struct {
+	requester *leaseRequester
+	n         int
+	cmd       task.Command
 }
 
-// share divides what is pending among the candidates: takers of one line get the same.
-func (d *dispatcher) share(list []candidate) []asking {
+// share divides the pending tasks among the candidates. Candidates from the same wait list get equal shares.
+func (d *dispatcher) share(list []candidate) []leaseProposal {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var asks []asking
+	var asks []leaseProposal
 	for i := range list {
 		c := &list[i]
 		if c.replaying {
@@ -125,20 +125,20 @@ func (d *dispatcher) share(list []candidate) []asking {
 		}
 		sharing := uint64(1)
 		for k := range list {
-			if c.line != nil && k != i && list[k].line == c.line && list[k].pending > 0 {
+			if c.source != nil && k != i && list[k].source == c.source && list[k].pending > 0 {
 				sharing++
 			}
 		}
 		part := (c.pending + sharing - 1) / sharing
-		if n := min(c.room(), int(min(part, grantMax))); n > 0 {
-			asks = append(asks, asking{c.taker, n, c.ask(n)})
+		if n := min(c.available(), int(min(part, grantMax))); n > 0 {
+			asks = append(asks, leaseProposal{c.leaseRequester, n, c.requestLeases(n)})
 		}
 	}
 	return asks
 }
 
-// propose submits Lease commands. Those of one look travel together.
-func (d *dispatcher) propose(asks []asking) {
+// propose submits the Lease commands in one entry.
+func (d *dispatcher) propose(asks []leaseProposal) {
 	if len(asks) == 0 {
 		return
 	}
@@ -148,22 +148,22 @@ func (d *dispatcher) propose(asks []asking) {
 	}
 	d.node.Submit(cs, true, func(rs []task.Result, err error) {
 		for i := range asks {
-			d.granted(asks[i].taker, asks[i].n, resultAt(rs, i), err)
+			d.granted(asks[i].requester, asks[i].n, resultAt(rs, i), err)
 		}
 	})
 }
 
-// sweep looks at everybody. Takers whose last command failed try again. One that is starved although there is something
-// for it has been overlooked, if it is so twice in a row: once may be an entry that is just being dealt with.
+// sweep visits all requesters, and retries those whose last command failed. A requester that is starved despite pending tasks in two
+// consecutive sweeps has missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
 	d.mu.Lock()
 	var list []candidate
-	for t := range d.takers {
+	for t := range d.requesters {
 		if !t.starved {
-			t.overlooked = false
+			t.missed = false
 			d.push(t)
-		} else if t.room() > 0 {
-			list = append(list, candidate{taker: t})
+		} else if t.available() > 0 {
+			list = append(list, candidate{leaseRequester: t})
 		}
 	}
 	d.mu.Unlock()
@@ -178,12 +178,12 @@ func (d *dispatcher) sweep() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, c := range list {
-		twice := c.overlooked
-		c.overlooked = c.starved && c.pending > 0
-		if twice && c.overlooked {
-			c.overlooked = false
+		twice := c.missed
+		c.missed = c.starved && c.pending > 0
+		if twice && c.missed {
+			c.missed = false
 			d.metrics.late.Inc()
-			d.push(c.taker)
+			d.push(c.leaseRequester)
 		}
 	}
 }

@@ -12,13 +12,13 @@ type uncommitted struct{ node.State }
 
 func (uncommitted) Submit([]task.Command, bool, func([]task.Result, error)) {}
 
-// While a completion is in flight, the worker must have room for a task that is enqueued and leased in the next entry.
-func TestFinishLeavesRoomForCompanions(t *testing.T) {
+// While a completion is in flight, the worker must have free capacity for a task that the next entry enqueues and leases.
+func TestFinishLeavesCapacityForCompanions(t *testing.T) {
 	d := newDispatcher(uncommitted{}, nil, nil, nil)
-	worker := &taker{counted: true, capacity: 64, held: 1, size: 1}
+	worker := &leaseRequester{counted: true, capacity: 64, held: 1, payloadSize: 1}
 	d.finish(worker, make([]task.Outcome, 1), nil)
-	if worker.asked != 1 || worker.room() != 63 {
-		t.Errorf("asked for %d leases and left room for %d, want 1 and 63", worker.asked, worker.room())
+	if worker.requested != 1 || worker.available() != 63 {
+		t.Errorf("requested %d leases with %d still available, want 1 and 63", worker.requested, worker.available())
 	}
 }
 
@@ -30,14 +30,14 @@ func TestRetireDuringDelivery(t *testing.T) {
 		"error": {Code: task.UnknownSession},
 		"empty": {},
 	} {
-		request := &taker{capacity: 1, size: 1}
+		request := &leaseRequester{capacity: 1, payloadSize: 1}
 		request.deliver = func([]task.Leased, error) bool {
 			if got, want := d.retire(request), name != "empty"; got != want {
 				t.Errorf("%s: the request keeps waiting: %v, want %v", name, got, want)
 			}
 			return true
 		}
-		request.ask(1)
+		request.requestLeases(1)
 		d.granted(request, 1, result, nil)
 	}
 }

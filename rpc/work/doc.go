@@ -2,9 +2,9 @@
 // workers.
 //
 // A worker's session is replicated; its stream is not. A workStream is one Work stream, served by two goroutines: one receives and
-// proposes, and the other sends from the outbox. A taker is the dispatcher's record of a stream: how many leases it wants, holds and has
-// requested. A Lease or Exchange request is also a taker. Takers, streams and the dispatcher share the dispatcher's mutex; dispatcher.go
-// states the invariant that it protects.
+// proposes, and the other sends from the outbox. A leaseRequester is the dispatcher's record of a stream: how many leases it wants, holds
+// and has requested. A Lease or Exchange request also has one. Requesters, streams and the dispatcher share the dispatcher's mutex;
+// dispatcher.go states the invariant that it protects.
 //
 // The dispatcher runs on the leader. It proposes Lease commands in three ways, fastest first:
 //
@@ -19,5 +19,5 @@
 // lease that is missing from the list for 5 s was not delivered, and is released without counting an attempt. A lease that the state
 // machine does not have is revoked. When a worker reconnects on a new stream, its list takes effect immediately.
 //
-// Exchange relies on this after a failover: its request IDs are only in the memory of the leader (replay_cache.go).
+// Exchange relies on this after a failover, because its request IDs are kept only in the leader's memory (replay_cache.go).
 package work

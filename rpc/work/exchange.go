@@ -77,7 +77,7 @@ func (s *Service) exchange(
 		out.Refused = append(out.Refused, &pb.Refusal{Token: token, Status: fault.Part(err)})
 	})
 	call := newLeaseCall()
-	t := newTaker(session, call.deliver)
+	t := newLeaseRequester(session, call.deliver)
 	if !session.Draining {
 		t.capacity = maxTasks
 	}
@@ -112,16 +112,16 @@ func checkExchange(req *pb.ExchangeRequest) error {
 // finishAndLease records outcomes, adds their acknowledgements to out, and returns the tasks that were leased with the last of them.
 // After an error, leases that were already granted are released.
 func (s *Service) finishAndLease(
-	ctx context.Context, t *taker, call *leaseCall, outcomes []task.Outcome, out *pb.ExchangeResponse,
+	ctx context.Context, t *leaseRequester, call *leaseCall, outcomes []task.Outcome, out *pb.ExchangeResponse,
 ) ([]task.Leased, error) {
 	out.Acked = make([]uint64, 0, len(outcomes))
 	for len(outcomes) > 0 {
 		n := nextFinish(outcomes)
 		part, rest := outcomes[:n:n], outcomes[n:]
-		var leasing *taker
+		var leasing *leaseRequester
 		if len(rest) == 0 && t.capacity > 0 {
 			leasing = t
-			call.last()
+			call.acceptEmpty()
 		}
 		if err := s.acknowledge(ctx, part, s.dispatch.finishOnce(part, leasing), out); err != nil {
 			s.abandon(t.session, call)
@@ -143,18 +143,18 @@ type finishResult struct {
 }
 
 // finishOnce proposes outcomes and, unless t is nil, its only Lease command in the same entry.
-func (d *dispatcher) finishOnce(outcomes []task.Outcome, t *taker) <-chan finishResult {
-	cs, asked := []task.Command{&task.Finish{Outcomes: outcomes}}, 0
+func (d *dispatcher) finishOnce(outcomes []task.Outcome, t *leaseRequester) <-chan finishResult {
+	cs, requested := []task.Command{&task.Finish{Outcomes: outcomes}}, 0
 	if t != nil {
 		d.mu.Lock()
-		asked = t.room()
-		cs, t.gone = append(cs, t.ask(asked)), true
+		requested = t.available()
+		cs, t.retired = append(cs, t.requestLeases(requested)), true
 		d.mu.Unlock()
 	}
 	done := make(chan finishResult, 1)
 	d.node.Submit(cs, true, func(rs []task.Result, err error) {
 		if t != nil {
-			d.granted(t, asked, resultAt(rs, 1), err)
+			d.granted(t, requested, resultAt(rs, 1), err)
 		}
 		if err == nil {
 			err = rs[0].Code.Err()

@@ -13,10 +13,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// UnlistedFor is how long a lease must be missing from a worker's lists before it counts as lost on its way.
+// UnlistedFor is how long a lease must be missing from a worker's lists before it is considered undelivered.
 const UnlistedFor = 5 * time.Second
 
-// lease is a lease as its worker lists it.
+// lease is an entry in a worker's list of leases.
 type lease struct {
 	id      task.ID
 	token   uint64
@@ -38,7 +38,7 @@ func heldLeases(list []*pb.HeldLease) ([]lease, error) {
 	return out, nil
 }
 
-// compare returns the leases that the machine knows and the worker doesn't list, and the other way round.
+// compare returns the leases that only the state machine has (missing) and those that only the worker lists (foreign).
 func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, foreign []lease) {
 	listed := make(map[uint64]task.ID, len(held))
 	for _, h := range held {
@@ -59,14 +59,14 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 	return missing, foreign
 }
 
-// unlisted remembers since when leases have been missing from a worker's lists, and which are being released for that.
+// unlisted tracks the leases that are missing from a worker's lists, and which of them are being released as a result.
 type unlisted struct {
-	mu       sync.Mutex // guards the rest: a worker may send several lists at once
+	mu       sync.Mutex // guards the fields below, because a worker may send several lists concurrently
 	since    map[uint64]time.Time
-	released map[uint64]struct{} // until the machine has executed it
+	released map[uint64]struct{} // kept until the release has been applied
 }
 
-// overdue returns the leases of a list that are being released: the worker has learnt of them too late, and must not begin with them.
+// overdue returns the listed leases that are already being released. The worker received them too late and must not start them.
 func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -88,8 +88,9 @@ func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 	return late
 }
 
-// sift takes the leases that a list lacks and returns those that have been lacking for long enough, which are to be released.
-func (u *unlisted) sift(missing []task.LeaseRef, now time.Time) (lost []task.LeaseRef) {
+// expire records the leases that are missing from a list, and returns those that have been missing for UnlistedFor. The caller must release
+// them.
+func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) (lost []task.LeaseRef) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	since := make(map[uint64]time.Time, len(missing))
@@ -126,7 +127,7 @@ func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	return kept
 }
 
-// markStarted tells the lessor which tasks have been started: only these count a worker's death.
+// markStarted tells the session keeper which tasks have started. A worker death counts only against started tasks.
 func (s *Service) markStarted(session uint64, held []lease) {
 	var tokens []uint64
 	for _, h := range held {
@@ -139,8 +140,8 @@ func (s *Service) markStarted(session uint64, held []lease) {
 	}
 }
 
-// reconcile compares a worker's list with the machine's. Leases that have long been missing are released; the worker's
-// that aren't its are returned.
+// reconcile compares a worker's list of leases with the state machine's. It releases leases that have been missing for UnlistedFor, and
+// returns the listed leases that the worker does not hold.
 func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign []lease, err error) {
 	var ours []task.LeaseRef
 	known := false
@@ -153,16 +154,16 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 	}
 	missing, foreign := compare(ours, held)
 	foreign = append(foreign, u.overdue(ours, held)...)
-	s.dispatch.release(session, u.sift(missing, s.now()), task.RevokedUnlisted)
+	s.dispatch.release(session, u.expire(missing, s.now()), task.RevokedUnlisted)
 	s.markStarted(session, held)
 	return foreign, nil
 }
 
-// beat answers a heartbeat.
+// beat handles a heartbeat and queues its acknowledgement.
 func (w *workStream) beat(ctx context.Context, b *pb.Beat) error {
 	s := w.svc
 	if err := s.node.Sessions().Renew(w.session); err != nil {
-		return s.renewal(err)
+		return s.renewalError(err)
 	}
 	ack := &pb.BeatAck{Sequence: b.GetSequence()}
 	if b.GetHasList() {
@@ -174,28 +175,28 @@ func (w *workStream) beat(ctx context.Context, b *pb.Beat) error {
 		if err != nil {
 			return err
 		}
-		w.lost(s.revocations(ctx, w.session, foreign))
+		w.sendRevocations(s.revocations(ctx, w.session, foreign))
 	} else {
 		s.node.Machine(func(m *task.Machine) {
 			_, digest, ok := m.SessionHeld(w.session)
 			ack.WantList = ok && digest != b.GetDigest()
 		})
 	}
-	s.dispatch.recount(w.taker)
-	w.remindStopping()
+	s.dispatch.recount(w.requester)
+	w.resendStopRequests()
 	w.out.put(func(b *batch) { b.beat = ack })
 	return nil
 }
 
-// renewal names what a failed renewal means to a worker.
-func (s *Service) renewal(err error) error {
+// renewalError converts an error from renewing a session to the error that the worker receives.
+func (s *Service) renewalError(err error) error {
 	if errors.Is(err, session.ErrUnknown) {
 		return task.UnknownSession
 	}
 	return err
 }
 
-// stopping are the leases of a session whose attempts are to end.
+// stopping returns the session's leases whose attempts have been asked to stop.
 func (s *Service) stopping(session uint64) (leases []task.LeaseRef) {
 	s.node.Machine(func(m *task.Machine) { leases = m.Stopping(session) })
 	return leases

@@ -7,15 +7,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestListedTooLate: a worker that lists a lease which is being released, because it didn't list it for long, hears that it has lost it, although
-// the machine doesn't know yet: another is about to run the task.
-func TestListedTooLate(t *testing.T) {
+// TestLeaseListedTooLateIsRevoked checks that a worker that lists a lease after its release was proposed is told that it lost the lease.
+// The release may not be applied yet, but another worker is about to run the task.
+func TestLeaseListedTooLateIsRevoked(t *testing.T) {
 	u, now := &unlisted{}, time.Now()
 	ours, held := []task.LeaseRef{{ID: 1, Token: 7}, {ID: 2, Token: 8}}, []lease{{id: 1, token: 7}, {id: 2, token: 8}}
-	if lost := u.sift(ours[:1], now); len(lost) != 0 || len(u.overdue(ours, held)) != 0 {
+	if lost := u.expire(ours[:1], now); len(lost) != 0 || len(u.overdue(ours, held)) != 0 {
 		t.Errorf("released at once: %v", lost)
 	}
-	if lost := u.sift(ours[:1], now.Add(UnlistedFor)); len(lost) != 1 {
+	if lost := u.expire(ours[:1], now.Add(UnlistedFor)); len(lost) != 1 {
 		t.Errorf("to be released are %v, want one", lost)
 	}
 	for range 2 {

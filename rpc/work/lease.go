@@ -13,14 +13,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leaseCall is a waiting call of Lease. It gets one grant at most: with tasks, with an error, or, after last, whatever
-// the next answer has.
+// leaseCall is a unary request that waits for tasks. It receives at most one grant, which has tasks or an error. After acceptEmpty, the
+// grant may also be empty.
 type leaseCall struct {
-	got chan grant // has room for the one
+	got chan grant // capacity 1
 
-	mu     sync.Mutex // guards all below
-	over   bool       // a grant has been delivered, or nobody waits for one any more
-	ending bool       // see last
+	mu      sync.Mutex // guards the fields below
+	done    bool       // a grant has been delivered, or the request has stopped waiting
+	emptyOK bool       // see acceptEmpty
 }
 
 type grant struct {
@@ -30,39 +30,39 @@ type grant struct {
 
 func newLeaseCall() *leaseCall { return &leaseCall{got: make(chan grant, 1)} }
 
-// deliver is the taker's.
+// deliver implements leaseRequester.deliver.
 func (c *leaseCall) deliver(tasks []task.Leased, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.done {
 		return false
 	}
-	if len(tasks) > 0 || err != nil || c.ending {
-		c.over = true
+	if len(tasks) > 0 || err != nil || c.emptyOK {
+		c.done = true
 		c.got <- grant{tasks, err}
 	}
 	return true
 }
 
-// last makes the next answer the call's, even an empty one.
-func (c *leaseCall) last() {
+// acceptEmpty makes the next result end the call, even if it has no tasks.
+func (c *leaseCall) acceptEmpty() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ending = true
+	c.emptyOK = true
 }
 
-// giveUp reports whether nothing has been delivered; then nothing will be.
-func (c *leaseCall) giveUp() bool {
+// cancel prevents further deliveries. It returns false if a grant was already delivered.
+func (c *leaseCall) cancel() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.done {
 		return false
 	}
-	c.over = true
+	c.done = true
 	return true
 }
 
-// Lease takes tasks, and waits for the first if there is none. The session is kept by Heartbeat, not by this.
+// Lease leases tasks, and can wait for the first if none is pending. It does not renew the session; Heartbeat does.
 func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 	if err := checkLease(req); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseRes
 		return nil, errDrained
 	}
 	call := newLeaseCall()
-	t := s.unaryTaker(&session, call, req.GetRequestId())
+	t := s.unaryRequester(&session, call, req.GetRequestId())
 	t.capacity = int(max(req.GetMaxTasks(), 1))
 	tasks, err := s.await(ctx, t, call, time.Duration(req.GetWaitSeconds()*float64(time.Second)))
 	if err != nil {
@@ -84,9 +84,9 @@ func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseRes
 	return &pb.LeaseResponse{Tasks: s.leased(session.ID, tasks), Replayed: t.replayedField()}, nil
 }
 
-// unaryTaker returns the taker of one Lease request.
-func (s *Service) unaryTaker(session *task.Session, call *leaseCall, requestID string) *taker {
-	t := newTaker(session, call.deliver)
+// unaryRequester returns the requester for one Lease request.
+func (s *Service) unaryRequester(session *task.Session, call *leaseCall, requestID string) *leaseRequester {
+	t := newLeaseRequester(session, call.deliver)
 	t.requestID = requestID
 	if requestID != "" && s.featureLevel() >= task.LevelRequestOwners {
 		t.owner = "session " + strconv.FormatUint(session.ID, 10) // a token's name has no spaces
@@ -100,7 +100,7 @@ func (s *Service) featureLevel() (level uint32) {
 }
 
 // replayedField returns the replayed field of a response.
-func (t *taker) replayedField() *bool {
+func (t *leaseRequester) replayedField() *bool {
 	if t.replayed.Load() {
 		return new(true)
 	}
@@ -120,19 +120,18 @@ func checkLease(req *pb.LeaseRequest) error {
 	return message.CheckRequestID(req.GetRequestId())
 }
 
-// await waits for tasks. When the time is over it still waits for a command in flight, as what that brings would have to
-// be given back.
-func (s *Service) await(ctx context.Context, t *taker, call *leaseCall, wait time.Duration) ([]task.Leased, error) {
-	if wait == 0 || t.requestID != "" { // a repeated call is answered even if nothing is pending now
-		s.dispatch.attempt(t)
+// await waits for tasks. After the timeout, it still waits for a command in flight, whose leases would otherwise have to be released.
+func (s *Service) await(ctx context.Context, t *leaseRequester, call *leaseCall, wait time.Duration) ([]task.Leased, error) {
+	if wait == 0 || t.requestID != "" { // a retry gets its recorded result even if no task is pending now
+		s.dispatch.leaseOnce(t)
 	}
 	if wait > 0 {
 		defer s.waiting.Add(-1)
-		if s.waiting.Add(1) > s.mostWaiting {
+		if s.waiting.Add(1) > s.maxWaiting {
 			return nil, fault.ErrLong
 		}
 		if err := s.dispatch.add(t); err != nil {
-			return nil, s.leading(err)
+			return nil, s.withLeader(err)
 		}
 	}
 	defer s.dispatch.remove(t)
@@ -143,9 +142,9 @@ func (s *Service) await(ctx context.Context, t *taker, call *leaseCall, wait tim
 		case g := <-call.got:
 			return g.tasks, g.err
 		case <-timer.C:
-			call.last()
-			if s.dispatch.retire(t) || !call.giveUp() {
-				continue // an answer is on its way
+			call.acceptEmpty()
+			if s.dispatch.retire(t) || !call.cancel() {
+				continue // a result is about to be delivered
 			}
 			return nil, nil
 		case <-ctx.Done():
@@ -157,8 +156,8 @@ func (s *Service) await(ctx context.Context, t *taker, call *leaseCall, wait tim
 
 // abandon releases the tasks of a request that will not return them.
 func (s *Service) abandon(session uint64, call *leaseCall) {
-	if !call.giveUp() {
-		s.dispatch.giveBack(session, (<-call.got).tasks, task.NotRevoked)
+	if !call.cancel() {
+		s.dispatch.releaseUndelivered(session, (<-call.got).tasks, task.NotRevoked)
 	}
 }
 
@@ -168,7 +167,7 @@ func (s *Service) leased(session uint64, tasks []task.Leased) []*pb.LeasedTask {
 	size := 0
 	for i := range tasks {
 		if size += leasedBytes(&tasks[i]); i > 0 && size > message.MaxReply {
-			s.dispatch.giveBack(session, tasks[i:], task.NotRevoked)
+			s.dispatch.releaseUndelivered(session, tasks[i:], task.NotRevoked)
 			break
 		}
 		out = append(out, leasedTask(&tasks[i]))

@@ -9,13 +9,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A worker on a stream is told why it lost a lease when that happens. One that has none, for the moment or at all, asks with its next
-// list: what it lists and doesn't hold is explained then.
+// A worker with an open stream is told immediately why it lost a lease. A worker without one, because it is disconnected or uses unary
+// requests, learns the reason in the response to its next list of leases.
 
-// lostLeases are why sessions lost leases, by session and token, until the worker no longer lists them.
+// lostLeases holds the reasons for revoked leases, by session and token, until the worker no longer lists them.
 type lostLeases map[uint64]map[uint64]task.RevokeReason
 
-// maxLost bounds what is kept of a session, for workers that never send a list.
+// maxLost limits the reasons that are kept per session, because some workers never send a list.
 const maxLost = 4096
 
 func (l *lostLeases) add(r *task.Revoked) {
@@ -38,8 +38,9 @@ func (l lostLeases) forget(sessions []uint64) {
 	}
 }
 
-// whyLost returns what is known of leases that a session lists and doesn't hold, and forgets the others.
-func (d *dispatcher) whyLost(session uint64, listed []lease) map[uint64]task.RevokeReason {
+// revokeReasons returns the recorded reasons for the listed leases, which the session no longer holds. It discards the session's other
+// reasons.
+func (d *dispatcher) revokeReasons(session uint64, listed []lease) map[uint64]task.RevokeReason {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	known := d.lost[session]
@@ -58,21 +59,21 @@ func (d *dispatcher) whyLost(session uint64, listed []lease) map[uint64]task.Rev
 	return left
 }
 
-// revokedUnknown is what a worker is told of a lease that it lists and doesn't hold, where nothing says why.
+// revokedUnknown is the reason that a worker receives when the cause of a revocation is not known.
 const revokedUnknown = "unknown"
 
-// revocations tells a worker of the leases that it lists and doesn't hold.
+// revocations returns a revocation, with its reason, for each lease that a worker lists but does not hold.
 func (s *Service) revocations(ctx context.Context, session uint64, foreign []lease) []*pb.Revocation {
 	if len(foreign) == 0 {
 		return nil
 	}
-	known := s.dispatch.whyLost(session, foreign)
+	known := s.dispatch.revokeReasons(session, foreign)
 	out := make([]*pb.Revocation, len(foreign))
 	for i, l := range foreign {
 		out[i] = &pb.Revocation{TaskId: l.id.String(), Token: l.token, Reason: known[l.token].String()}
 	}
-	// The effects of an entry may still be on their way here, or have been another leader's to see: then the tasks tell. Where they
-	// can't be read, the worker must stop all the same.
+	// A reason is missing if the entry's effects have not been handled yet, or were handled by another leader. Infer it from the task in
+	// that case. A read error is ignored, because the worker must stop the task regardless.
 	_ = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		for i, l := range foreign {
 			if out[i].GetReason() != "" {
@@ -82,7 +83,7 @@ func (s *Service) revocations(ctx context.Context, session uint64, foreign []lea
 			if err != nil {
 				return err
 			}
-			if ok && t.Token == l.token && permit.From(ctx).CoversLease(&t) { // else somebody else has had it since
+			if ok && t.Token == l.token && permit.From(ctx).CoversLease(&t) { // a different token means that the task was leased again
 				out[i].Reason = endedBy(&t).String()
 			}
 		}
@@ -96,7 +97,7 @@ func (s *Service) revocations(ctx context.Context, session uint64, foreign []lea
 	return out
 }
 
-// endedBy is what ended the last lease of a task, as far as that shows; NotRevoked: it doesn't.
+// endedBy infers why a task's last lease was revoked. It returns NotRevoked if the task does not show a reason.
 func endedBy(t *task.Task) task.RevokeReason {
 	if t.State == task.Cancelled {
 		return task.RevokedCancelled

@@ -6,20 +6,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// dispatchMetrics count what the dispatcher does and is told of.
+// dispatchMetrics holds the dispatcher's counters.
 type dispatchMetrics struct {
-	leases, granted, short, failed, companions, givenBack, late prometheus.Counter
+	leases, granted, short, failed, companions, released, late prometheus.Counter
 
 	batches *batchMetrics
 }
 
-func (m *dispatchMetrics) answered(asked, granted int, err error) {
+func (m *dispatchMetrics) observeLease(requested, granted int, err error) {
 	m.leases.Inc()
 	m.granted.Add(float64(granted))
 	switch {
 	case err != nil:
 		m.failed.Inc()
-	case granted < asked:
+	case granted < requested:
 		m.short.Inc()
 	}
 }
@@ -34,13 +34,13 @@ func newDispatchMetrics() *dispatchMetrics {
 		short:      counter("short_leases", "Lease commands that granted fewer tasks than requested."),
 		failed:     counter("failed_leases", "Lease commands that failed."),
 		companions: counter("companions", "Lease commands proposed in the same log entry as the tasks that they leased."),
-		givenBack:  counter("given_back_tasks", "Leases released because they could not be delivered to their worker."),
+		released:   counter("given_back_tasks", "Leases released because they could not be delivered to their worker."),
 		late:       counter("late_wakeups", "Workers that the dispatcher failed to wake. An increase indicates a bug; please report it."),
 		batches:    newBatchMetrics(),
 	}
 }
 
-// sessionMetrics count workers.
+// sessionMetrics holds the metrics of worker streams.
 type sessionMetrics struct {
 	streams  prometheus.Gauge
 	delivery prometheus.Histogram
@@ -59,7 +59,7 @@ func newSessionMetrics() *sessionMetrics {
 	}
 }
 
-// batchMetrics count what befell batches while this member led.
+// batchMetrics counts batch events that were applied while this member was the leader.
 type batchMetrics struct{ refusals, expired prometheus.Counter }
 
 func newBatchMetrics() *batchMetrics {
@@ -74,16 +74,16 @@ func newBatchMetrics() *batchMetrics {
 	}
 }
 
-// applied counts what an entry did.
+// applied counts the batch events in an entry's effects.
 func (m *batchMetrics) applied(eff *task.Effects) {
 	m.refusals.Add(float64(eff.RefusedCallbacks))
 	m.expired.Add(float64(eff.ExpiredBatches))
 }
 
-// Collectors are the metrics of workers and of the dispatcher.
+// Collectors returns the worker and dispatcher metrics.
 func (s *Service) Collectors() []prometheus.Collector {
 	d := s.dispatch.metrics
 	return []prometheus.Collector{
-		d.leases, d.granted, d.short, d.failed, d.companions, d.givenBack, d.late, s.metrics.streams, s.metrics.delivery, d.batches.refusals, d.batches.expired,
+		d.leases, d.granted, d.short, d.failed, d.companions, d.released, d.late, s.metrics.streams, s.metrics.delivery, d.batches.refusals, d.batches.expired,
 	}
 }

@@ -10,53 +10,55 @@ import (
 )
 
 const (
-	// outboxBytes is how many bytes of tasks may wait for a worker before it gets no more.
+	// outboxBytes is the size of unsent tasks above which a worker is granted no more leases.
 	outboxBytes = 8 << 20
-	// outboxItems is how many answers may wait for a worker before nothing more is read from it.
+	// outboxItems is the number of unsent responses above which the stream stops reading from the worker.
 	outboxItems = 1 << 16
 )
 
-// outbox is what waits to be sent to a worker. Many goroutines fill it, the stream's own empties it.
+// outbox buffers data for a worker. Many goroutines add to it, and the stream's sending goroutine empties it.
 type outbox struct {
-	filled  chan struct{} // has a token when there is something to send
-	drained chan struct{} // has a token when it has been emptied
-	full    atomic.Bool   // enough tasks wait: no more should be granted until sent says so
+	filled  chan struct{} // signalled when there is data to send
+	drained chan struct{} // signalled when the outbox has been emptied
+	full    atomic.Bool   // set when bytes exceeds outboxBytes, and cleared by sent; no leases are requested meanwhile
 
-	mu     sync.Mutex // guards all below
+	mu     sync.Mutex // guards the fields below
 	closed bool
 	batch  batch
-	bytes  int // of the tasks that wait or are being sent
+	bytes  int // size of the tasks that are buffered or being sent
 }
 
-// batch is what one go of sending takes.
+// batch is the data that the sender takes from the outbox at one time.
 type batch struct {
-	welcome  *pb.Welcome
-	tasks    []task.Leased
-	granted  time.Time // when the first of them was
-	acked    []uint64
-	refused  []*pb.Refusal
-	revoked  []*pb.Revocation
-	stopping []*pb.StopRequest
-	beat     *pb.BeatAck
-	drain    bool
-	doubts   []task.Outcome // refused by the machine: the history knows whether they are repeats
+	welcome    *pb.Welcome
+	tasks      []task.Leased
+	granted    time.Time // when the first task was granted
+	acked      []uint64
+	refused    []*pb.Refusal
+	revoked    []*pb.Revocation
+	stopping   []*pb.StopRequest
+	beat       *pb.BeatAck
+	drain      bool
+	unresolved []task.Outcome // outcomes that the state machine rejected, but that may be duplicates; see resolveOutcomes
 }
 
 func (b *batch) empty() bool {
-	return b.welcome == nil && b.beat == nil && !b.drain && len(b.tasks)+len(b.stopping)+b.answers() == 0
+	return b.welcome == nil && b.beat == nil && !b.drain && len(b.tasks)+len(b.stopping)+b.responses() == 0
 }
 
-func (b *batch) answers() int { return len(b.acked) + len(b.refused) + len(b.revoked) + len(b.doubts) }
+func (b *batch) responses() int {
+	return len(b.acked) + len(b.refused) + len(b.revoked) + len(b.unresolved)
+}
 
-// reset empties a batch, and keeps its room for the next.
+// reset empties the batch and keeps its slices for reuse.
 func (b *batch) reset() {
 	clear(b.tasks)
 	clear(b.refused)
 	clear(b.revoked)
-	clear(b.doubts)
+	clear(b.unresolved)
 	clear(b.stopping)
 	*b = batch{
-		tasks: b.tasks[:0], acked: b.acked[:0], refused: b.refused[:0], revoked: b.revoked[:0], doubts: b.doubts[:0],
+		tasks: b.tasks[:0], acked: b.acked[:0], refused: b.refused[:0], revoked: b.revoked[:0], unresolved: b.unresolved[:0],
 		stopping: b.stopping[:0],
 	}
 }
@@ -82,7 +84,7 @@ func (o *outbox) signal() {
 	}
 }
 
-// putTasks adds tasks; it returns false if the outbox is closed.
+// putTasks adds tasks. It returns false if the outbox is closed.
 func (o *outbox) putTasks(tasks []task.Leased) bool {
 	if len(tasks) == 0 {
 		return true
@@ -111,7 +113,7 @@ func payloadBytes(tasks []task.Leased) (n int) {
 	return n
 }
 
-// leasedBytes is what a task carries: its payload, its journal and its parents' results.
+// leasedBytes returns the size of a task's payload, journal and parent results.
 func leasedBytes(t *task.Leased) int {
 	n := len(t.Payload)
 	if t.Journal != nil {
@@ -123,7 +125,7 @@ func leasedBytes(t *task.Leased) int {
 	return n
 }
 
-// take exchanges the contents with an empty batch. The tasks in it count until they are sent.
+// take swaps the outbox's contents with an empty batch. The tasks count toward outboxBytes until they are reported to sent.
 func (o *outbox) take(empty *batch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -134,7 +136,7 @@ func (o *outbox) take(empty *batch) {
 	}
 }
 
-// sent takes tasks off the count. relieved means that the outbox was full, and isn't any more.
+// sent subtracts the size of tasks that have been sent, and reports whether the outbox has just stopped being full.
 func (o *outbox) sent(bytes int) (relieved bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -142,14 +144,14 @@ func (o *outbox) sent(bytes int) (relieved bool) {
 	return o.bytes <= outboxBytes/2 && o.full.Swap(false)
 }
 
-// backlog reports whether so many answers wait that no more should be caused.
-func (o *outbox) backlog() bool {
+// backlogged reports whether more than outboxItems responses are waiting to be sent.
+func (o *outbox) backlogged() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.batch.answers() > outboxItems
+	return o.batch.responses() > outboxItems
 }
 
-// close takes what is left; nothing is added any more.
+// close returns the remaining contents. Later additions are discarded.
 func (o *outbox) close() batch {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -89,22 +89,23 @@ func failed(out *task.Outcome, f *pb.Failure) (err error) {
 	return err
 }
 
-// settleDoubts looks up the outcomes that the machine refused: those that repeat what is recorded are acknowledged.
-func (w *workStream) settleDoubts(b *batch) {
-	for i := range b.doubts {
-		o := &b.doubts[i]
+// resolveOutcomes looks up the tasks of the outcomes that the state machine rejected. It acknowledges duplicates of a recorded outcome, and
+// refuses the rest.
+func (w *workStream) resolveOutcomes(b *batch) {
+	for i := range b.unresolved {
+		o := &b.unresolved[i]
 		if _, err := w.svc.recorded(permit.With(context.Background(), w.permit), o); err != nil {
 			b.refused = append(b.refused, &pb.Refusal{Token: o.Token, Status: fault.Part(err)})
 			continue
 		}
 		b.acked = append(b.acked, o.Token)
 	}
-	clear(b.doubts)
-	b.doubts = b.doubts[:0]
+	clear(b.unresolved)
+	b.unresolved = b.unresolved[:0]
 }
 
-// recorded returns the state that a repeated outcome left its task in, or why the outcome is refused. This member's own
-// state is enough to tell: it has applied the command that found the lease gone.
+// recorded returns the task's state if o duplicates its recorded outcome, and otherwise the reason for rejecting o. A stale read is
+// sufficient, because this member has applied the command that found the lease missing.
 func (s *Service) recorded(ctx context.Context, o *task.Outcome) (state task.State, err error) {
 	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		t, ok, err := v.Task(o.ID)
@@ -122,7 +123,7 @@ func (s *Service) recorded(ctx context.Context, o *task.Outcome) (state task.Sta
 	return state, err
 }
 
-// repeats reports whether the outcome is what the task's last lease ended with.
+// repeats reports whether o is the outcome that ended the task's last lease.
 func repeats(t *task.Task, o *task.Outcome) bool {
 	if t.Token != o.Token {
 		return false
@@ -134,7 +135,7 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 {
 			return false
 		}
-		// A lease that was taken back gives its attempt's number back too: then the last error is of the lease before.
+		// A released lease does not use up its attempt number, so the last error may belong to the previous lease. Compare the times too.
 		last := t.Errors[len(t.Errors)-1]
 		return last.Attempt == t.Attempt && last.At >= t.StartedAt && (last.Cause == task.CauseFailed || last.Cause == task.CausePermanent)
 	case task.OutcomeCrash:
@@ -145,12 +146,12 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 		return lost.Cause == task.CauseWorkerLost && lost.Attempt == t.Attempt && lost.At >= t.StartedAt
 	case task.OutcomeSuspend:
 		return t.State == task.Scheduled || t.State == task.Pending || t.State == task.Blocked
-	default: // a lease that ended in another way without success is as good as given back
+	default: // a snooze or release, which is satisfied by any end of the lease that left the task waiting
 		return t.State == task.Scheduled || t.State == task.Pending
 	}
 }
 
-// Complete ends an attempt that did its work.
+// Complete records that an attempt succeeded.
 func (s *Service) Complete(ctx context.Context, req *pb.CompleteRequest) (*pb.CompleteResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
@@ -164,7 +165,7 @@ func (s *Service) Complete(ctx context.Context, req *pb.CompleteRequest) (*pb.Co
 	return &pb.CompleteResponse{}, err
 }
 
-// Fail ends an attempt that didn't.
+// Fail records that an attempt failed.
 func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
@@ -177,7 +178,7 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
-// Snooze puts a task off, without counting the attempt.
+// Snooze postpones a task without counting the attempt.
 func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.SnoozeResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
@@ -191,7 +192,7 @@ func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.Snooze
 	return &pb.SnoozeResponse{}, err
 }
 
-// Release gives a task back, without counting the attempt.
+// Release returns a task to its queue without counting the attempt.
 func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {

@@ -28,7 +28,7 @@ func (s *Service) awaitRelease(ctx context.Context, other *claim, deadline time.
 	var timeout <-chan time.Time
 	if other.polls {
 		defer s.waiting.Add(-1)
-		if s.waiting.Add(1) > s.mostWaiting {
+		if s.waiting.Add(1) > s.maxWaiting {
 			return false, fault.ErrLong
 		}
 		timeout = time.After(time.Until(deadline))

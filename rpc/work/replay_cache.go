@@ -15,9 +15,9 @@ const (
 	maxReplayBytes        = 64 << 20
 )
 
-// replayCache holds the tasks of recent Exchange responses, by session and request ID. It is not replicated: workers send so many
-// exchanges that they would evict the request IDs of producers from the request log. If a response is missing, its retry leases other
-// tasks, and heartbeats release the original ones.
+// replayCache holds the tasks of recent Exchange responses, by session and request ID. It is not replicated, because exchanges are frequent
+// enough to evict the request IDs of producers from the request log. If a response is missing, its retry leases other tasks, and heartbeats
+// release the original ones.
 type replayCache struct {
 	mu       sync.Mutex // guards the fields below and every sessionReplays; no other lock is acquired under it
 	sessions map[uint64]*sessionReplays
@@ -69,15 +69,15 @@ func (c *replayCache) acquire(session uint64, requestID string, polls bool) (*cl
 	return own, true
 }
 
-// release ends a claim, and records tasks as its response unless there are none. To make room, it evicts the responses of the same
-// session that ended returns, and then the oldest.
+// release ends a claim, and records tasks as its response unless there are none. If a limit is exceeded, it evicts responses of the same
+// session: first those that the ended function returns, and then the oldest.
 func (c *replayCache) release(own *claim, tasks []task.Leased, ended func([]*response) []*response) {
 	defer close(own.done)
 	added := &response{requestID: own.requestID, tasks: slices.Clone(tasks)} // tasks may be part of a larger grant
 	for i := range tasks {
 		added.bytes += retainedBytes(&tasks[i])
 	}
-	if len(tasks) > 0 && c.lacksRoom(own.session, added.bytes) {
+	if len(tasks) > 0 && c.wouldExceed(own.session, added.bytes) {
 		c.prune(own.session, ended)
 	}
 	c.mu.Lock()
@@ -111,19 +111,19 @@ func retainedBytes(t *task.Leased) int {
 	return n
 }
 
-func (c *replayCache) lacksRoom(session uint64, bytes int) bool {
+func (c *replayCache) wouldExceed(session uint64, bytes int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.sessions[session]
 	return s != nil && c.exceeds(s, 1, bytes)
 }
 
-// exceeds reports whether a session would be over a limit with additional responses and bytes. Needs mu.
+// exceeds reports whether additional responses and bytes would put a session over a limit. The caller must hold mu.
 func (c *replayCache) exceeds(s *sessionReplays, responses, bytes int) bool {
 	return len(s.responses)+responses > maxSessionReplays || s.bytes+bytes > maxSessionReplayBytes || c.bytes+bytes > maxReplayBytes
 }
 
-// remove drops the matching responses of a session. Needs mu.
+// remove drops the matching responses of a session. The caller must hold mu.
 func (c *replayCache) remove(s *sessionReplays, match func(*response) bool) {
 	s.responses = slices.DeleteFunc(s.responses, func(r *response) bool {
 		if !match(r) {
@@ -135,7 +135,7 @@ func (c *replayCache) remove(s *sessionReplays, match func(*response) bool) {
 	})
 }
 
-// prune drops the responses of a session that ended returns. It calls ended without the lock.
+// prune drops the session's responses that the ended function returns. It calls ended without holding mu.
 func (c *replayCache) prune(session uint64, ended func([]*response) []*response) {
 	var list []*response
 	c.mu.Lock()

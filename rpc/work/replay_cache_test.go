@@ -50,12 +50,12 @@ func TestReplayCacheIgnoresResponsesOfEndedSessions(t *testing.T) {
 func TestResendSkipsPendingReleasesAndRestartsTheClock(t *testing.T) {
 	var u unlisted
 	now, refs := time.Now(), []task.LeaseRef{{ID: 1, Token: 1}, {ID: 2, Token: 2}}
-	u.sift(refs[:1], now)
-	u.sift(refs, now.Add(UnlistedFor))
+	u.expire(refs[:1], now)
+	u.expire(refs, now.Add(UnlistedFor))
 	if kept := u.resend([]task.Leased{{ID: 1, Token: 1}, {ID: 2, Token: 2}}); len(kept) != 1 || kept[0].Token != 2 {
 		t.Errorf("resent %v", kept)
 	}
-	if lost := u.sift(refs[1:], now.Add(2*UnlistedFor)); len(lost) != 0 {
+	if lost := u.expire(refs[1:], now.Add(2*UnlistedFor)); len(lost) != 0 {
 		t.Errorf("released %v right after it was resent", lost)
 	}
 }

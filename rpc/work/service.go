@@ -13,7 +13,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Service implements rowlock.v1.WorkerService: it serves workers, and has the dispatcher that hands out leases to them.
+// Service implements rowlock.v1.WorkerService. It owns the dispatcher, which leases tasks to workers.
 type Service struct {
 	pb.UnimplementedWorkerServiceServer
 	node     node.Lessor
@@ -25,49 +25,49 @@ type Service struct {
 
 	receivers sync.WaitGroup // the streams' receiving goroutines
 
-	waiting     atomic.Int32 // calls of Lease that wait for tasks
-	mostWaiting int32
+	waiting    atomic.Int32 // number of unary requests that are waiting for tasks
+	maxWaiting int32
 
 	replays replayCache
 	retries atomic.Int32 // see Stats.Retries
 
 	mu       sync.Mutex           // guards unlisted
-	unlisted map[uint64]*unlisted // of sessions that use the unary calls
+	unlisted map[uint64]*unlisted // by session, for sessions that use unary requests
 }
 
-// New makes the service of a member. At most so many calls of Lease wait at a time.
+// New returns a member's worker service. At most waiting unary requests can wait for tasks at a time.
 func New(n node.Lessor, limits message.Limits, waiting int, now func() time.Time, log *slog.Logger) *Service {
 	s := &Service{
-		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, mostWaiting: int32(waiting),
+		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, maxWaiting: int32(waiting),
 		metrics: newSessionMetrics(), unlisted: map[uint64]*unlisted{},
 	}
 	s.dispatch = newDispatcher(n, log, newDispatchMetrics(), s.forget)
 	return s
 }
 
-// Dispatcher is what the node has hand out leases while this member leads.
+// Dispatcher returns the dispatcher, which the node calls while this member is the leader.
 func (s *Service) Dispatcher() raftfsm.Dispatcher { return s.dispatch }
 
-// Run hands out leases until ctx is done.
+// Run dispatches tasks until ctx is done.
 func (s *Service) Run(ctx context.Context) { s.dispatch.run(ctx) }
 
-// Stop ends all streams and waiting calls of Lease; from now on nobody is served.
+// Stop ends all streams and waiting requests, and permanently stops dispatching.
 func (s *Service) Stop() { s.dispatch.stop() }
 
 // Wait returns when the goroutines of all streams have ended. The gRPC server must have been stopped.
 func (s *Service) Wait() { s.receivers.Wait() }
 
-// Stats is how it stands with the dispatcher.
+// Stats is a snapshot of the dispatcher's state.
 type Stats struct {
-	Leads  bool // it hands out leases
-	Takers int  // streams, and calls of Lease that wait, which it serves
-	Full   int  // streams whose worker doesn't read what it is sent
+	Leads  bool // whether this member dispatches tasks
+	Takers int  // streams and waiting unary requests that are being served
+	Full   int  // streams whose outbox is full because the worker is not reading
 
 	Retries     int // exchanges that wait for an earlier request with the same ID
 	ReplayBytes int // size of the responses that are cached for retried exchanges
 }
 
-// Stats returns how it stands now.
+// Stats returns the dispatcher's current state.
 func (s *Service) Stats() Stats {
 	out := s.dispatch.stats()
 	out.Retries, out.ReplayBytes = int(s.retries.Load()), s.replays.size()

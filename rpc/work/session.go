@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// openSession checks what a worker says of itself.
+// openSession validates a worker's description and converts it to an OpenSession command.
 func openSession(info *pb.WorkerInfo) (*task.OpenSession, error) {
 	if err := message.CheckLength("worker.", "worker_id", info.GetWorkerId(), message.MaxName); err != nil {
 		return nil, err
@@ -45,8 +45,8 @@ func openSession(info *pb.WorkerInfo) (*task.OpenSession, error) {
 			return nil, fault.Invalid("worker.queues.weight must be 1 to %d, not %d", message.MaxQueueWeight, q.GetWeight())
 		}
 		if q.GetMaxRunning() > message.MaxHeld {
-			return nil, fault.Invalid("worker.queues.max_running must be 1 to %d, "+
-				"or 0 for no limit, not %d", message.MaxHeld, q.GetMaxRunning())
+			return nil, fault.Invalid("worker.queues.max_running must be 1 to %d, or 0 for no limit, not %d",
+				message.MaxHeld, q.GetMaxRunning())
 		}
 		out.Queues = append(out.Queues, task.QueueWeight{
 			Queue: q.GetQueue(), Weight: uint16(max(q.GetWeight(), 1)), MaxRunning: uint16(q.GetMaxRunning()),
@@ -62,7 +62,7 @@ func openSession(info *pb.WorkerInfo) (*task.OpenSession, error) {
 	return out, err
 }
 
-// OpenSession begins a session for a worker that uses the unary calls.
+// OpenSession opens a session for a worker that uses unary requests.
 func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	}, nil
 }
 
-// CloseSession ends a session; what it holds goes back to its queues.
+// CloseSession ends a session and returns its leased tasks to their queues.
 func (s *Service) CloseSession(ctx context.Context, req *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {
 	if err := checkSession(req.GetSessionId()); err != nil {
 		return nil, err
@@ -103,7 +103,7 @@ func (s *Service) session(ctx context.Context, id uint64) (session task.Session,
 	known := false
 	s.node.Machine(func(m *task.Machine) { session, known = m.Session(id) })
 	switch {
-	case !s.dispatch.leads():
+	case !s.dispatch.isLeader():
 		return session, node.NotLeader(s.node)
 	case !known:
 		return session, task.UnknownSession
@@ -116,7 +116,7 @@ func (s *Service) close(ctx context.Context, session uint64) error {
 	return err
 }
 
-// Heartbeat keeps a session, and compares the worker's list of leases with the machine's.
+// Heartbeat renews a session, and compares the worker's list of leases with the state machine's.
 func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.HeartbeatResponse, error) {
 	if err := checkSession(req.GetSessionId()); err != nil {
 		return nil, err
@@ -125,27 +125,27 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	noted := make(map[uint64]task.ProgressItem, len(req.GetProgress()))
+	reports := make(map[uint64]task.ProgressItem, len(req.GetProgress()))
 	for _, p := range req.GetProgress() {
 		item, err := progressItem(p)
 		if err != nil {
 			return nil, err
 		}
-		noted[item.Token] = item
+		reports[item.Token] = item
 	}
 	if _, err := s.session(ctx, req.GetSessionId()); err != nil {
 		return nil, err
 	}
 	if err := s.node.Sessions().Renew(req.GetSessionId()); err != nil {
-		return nil, s.renewal(err)
+		return nil, s.renewalError(err)
 	}
 	foreign, err := s.reconcile(req.GetSessionId(), held, s.unlistedOf(req.GetSessionId()))
 	if err != nil {
 		return nil, err
 	}
 	s.replays.prune(req.GetSessionId(), s.endedResponses)
-	if len(noted) > 0 {
-		s.recordProgress(req.GetSessionId(), noted)
+	if len(reports) > 0 {
+		s.recordProgress(req.GetSessionId(), reports)
 	}
 	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTL().Seconds()}
 	s.node.Machine(func(m *task.Machine) { out.Draining = m.SessionDrains(req.GetSessionId()) })
@@ -156,11 +156,12 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	return out, nil
 }
 
-// recordProgress proposes signs of progress of a session's tasks. They are worth nothing when they come late, so that nobody waits for them.
-func (s *Service) recordProgress(session uint64, noted map[uint64]task.ProgressItem) {
-	items := make([]task.ProgressItem, 0, len(noted))
+// recordProgress proposes progress reports for the tasks that the session holds. It does not wait for the result or retry, because a late
+// report is useless.
+func (s *Service) recordProgress(session uint64, reports map[uint64]task.ProgressItem) {
+	items := make([]task.ProgressItem, 0, len(reports))
 	s.node.Machine(func(m *task.Machine) {
-		for _, item := range noted {
+		for _, item := range reports {
 			if holder, _, ok := m.LeaseOf(item.ID); ok && holder == session {
 				items = append(items, item)
 			}
@@ -172,7 +173,7 @@ func (s *Service) recordProgress(session uint64, noted map[uint64]task.ProgressI
 	s.node.Submit([]task.Command{&task.Progress{Items: items}}, false, func([]task.Result, error) {})
 }
 
-// unlistedOf returns what is remembered of a session that uses the unary calls.
+// unlistedOf returns the tracker of missing leases for a session that uses unary requests, creating it if necessary.
 func (s *Service) unlistedOf(session uint64) *unlisted {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,7 +185,7 @@ func (s *Service) unlistedOf(session uint64) *unlisted {
 	return u
 }
 
-// forget drops what is remembered of sessions; nil: of all.
+// forget drops the local state of the given sessions, or of all sessions if sessions is nil.
 func (s *Service) forget(sessions []uint64) {
 	s.replays.forget(sessions)
 	s.mu.Lock()

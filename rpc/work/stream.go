@@ -19,36 +19,36 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxFinishing is how many messages with outcomes of one worker may be in flight; the next isn't read before.
+// maxFinishing limits the Finish commands in flight per stream. At the limit, the stream stops reading from the worker.
 const maxFinishing = 32
 
-// helloTime is how long a worker may take to say hello.
-const helloTime = 10 * time.Second
+// helloTimeout is how long a new stream waits for the worker's hello.
+const helloTimeout = 10 * time.Second
 
-// progressEvery is how often a worker's signs of progress are recorded; between, the newest of each task is kept.
-const progressEvery = time.Second
+// progressInterval is how often a worker's progress reports are proposed. Only the newest report of each task is kept in between.
+const progressInterval = time.Second
 
-// errResumeWork ends a worker's stream behind a restore: it comes back with a new session.
+// errResumeWork ends a stream after a restore. The worker reconnects with a new session.
 var errResumeWork = fault.Unavailable(fault.ReasonRestored, "the cluster was restored from a backup, which ended the worker's session")
 
-// errSuperseded ends a stream whose worker has come back on another.
+// errSuperseded ends a stream whose worker has opened a newer one.
 var errSuperseded = fault.New(codes.Aborted, "superseded", "the session has a newer stream")
 
-// workStream is one Work stream. Its handler's goroutine sends, another receives; the apply goroutine and the dispatcher
-// fill its outbox.
+// workStream is one Work stream. The handler's goroutine sends, and a second goroutine receives. The apply goroutine and the dispatcher
+// fill the outbox.
 type workStream struct {
-	svc     *Service
-	session uint64
-	permit  *permit.Permit
-	taker   *taker
-	out     *outbox
-	slots   chan struct{} // a token for each message with outcomes in flight
+	svc       *Service
+	session   uint64
+	permit    *permit.Permit
+	requester *leaseRequester
+	out       *outbox
+	slots     chan struct{} // a semaphore for Finish commands in flight
 
 	endOnce sync.Once
 	ended   chan struct{}
-	cause   error // why it ended; read after ended is closed
+	cause   error // why the stream ended; valid once ended is closed
 
-	goodbye atomic.Bool // the worker ends its session itself
+	goodbye atomic.Bool // the worker asked to close its session
 
 	// Owned by the receiving goroutine.
 	unlisted unlisted
@@ -57,9 +57,9 @@ type workStream struct {
 	progress map[uint64]task.ProgressItem // by token
 }
 
-// Work serves one worker until one of the sides leaves. The session outlives the stream, up to its TTL.
+// Work serves a worker until either side ends the stream. The session outlives the stream by up to its TTL.
 func (s *Service) Work(stream pb.WorkerService_WorkServer) error {
-	first, err := s.first(stream)
+	first, err := s.receiveHello(stream)
 	if err != nil {
 		return err
 	}
@@ -73,8 +73,8 @@ func (s *Service) Work(stream pb.WorkerService_WorkServer) error {
 	return w.send(stream)
 }
 
-// first waits for the message that opens a stream.
-func (s *Service) first(stream pb.WorkerService_WorkServer) (*pb.WorkRequest, error) {
+// receiveHello waits for the stream's first message, which must have a hello.
+func (s *Service) receiveHello(stream pb.WorkerService_WorkServer) (*pb.WorkRequest, error) {
 	type message struct {
 		req *pb.WorkRequest
 		err error
@@ -84,7 +84,7 @@ func (s *Service) first(stream pb.WorkerService_WorkServer) (*pb.WorkRequest, er
 		req, err := stream.Recv()
 		received <- message{req, err}
 	})
-	timer := time.NewTimer(helloTime)
+	timer := time.NewTimer(helloTimeout)
 	defer timer.Stop()
 	select {
 	case m := <-received:
@@ -93,11 +93,11 @@ func (s *Service) first(stream pb.WorkerService_WorkServer) (*pb.WorkRequest, er
 		}
 		return m.req, m.err
 	case <-timer.C:
-		return nil, fault.Invalid("hello is required within %s of opening a stream", helloTime)
+		return nil, fault.Invalid("hello is required within %s of opening a stream", helloTimeout)
 	}
 }
 
-// end makes the stream end with the cause, after what waits has been sent. nil: the worker said goodbye.
+// end makes the stream return cause, after the buffered responses have been sent. A nil cause is a normal close.
 func (w *workStream) end(cause error) {
 	w.endOnce.Do(func() {
 		w.cause = cause
@@ -105,7 +105,7 @@ func (w *workStream) end(cause error) {
 	})
 }
 
-// sessionEnded ends the stream with its session.
+// sessionEnded ends the stream because its session has ended. That is an error unless the worker asked for it.
 func (w *workStream) sessionEnded() {
 	if w.goodbye.Load() {
 		w.end(nil)
@@ -114,8 +114,8 @@ func (w *workStream) sessionEnded() {
 	w.end(task.UnknownSession)
 }
 
-// receive reads the worker's messages until the stream ends. It ends itself when the handler returns, which cancels
-// the stream's context.
+// receive reads the worker's messages until the stream ends. When the handler returns, the stream's context is cancelled, which stops
+// receive.
 func (w *workStream) receive(stream pb.WorkerService_WorkServer, first *pb.WorkRequest) {
 	ctx := stream.Context()
 	for req := first; ; {
@@ -129,7 +129,7 @@ func (w *workStream) receive(stream pb.WorkerService_WorkServer, first *pb.WorkR
 		}
 		next, err := stream.Recv()
 		if err != nil {
-			w.leave(ctx, err)
+			w.endReceive(ctx, err)
 			return
 		}
 		if next.GetHello() != nil {
@@ -140,9 +140,9 @@ func (w *workStream) receive(stream pb.WorkerService_WorkServer, first *pb.WorkR
 	}
 }
 
-// leave ends the stream when nothing more comes from the worker. If it only closed its side, it still gets the answers
-// to what it sent.
-func (w *workStream) leave(ctx context.Context, err error) {
+// endReceive ends the stream after Recv returned err. If the worker only closed its sending side, endReceive first waits for the outcomes
+// in flight, so that they are acknowledged.
+func (w *workStream) endReceive(ctx context.Context, err error) {
 	if !errors.Is(err, io.EOF) {
 		w.end(err)
 		return
@@ -157,10 +157,10 @@ func (w *workStream) leave(ctx context.Context, err error) {
 	w.end(nil)
 }
 
-// handle deals with one message, in an order that makes sense of a message with everything: what has started, then
-// what has ended, then how much room there is.
+// handle processes one message. A message may combine all fields, so the order matters: a task's start and progress are handled before its
+// outcome, and the goodbye comes last.
 func (w *workStream) handle(ctx context.Context, req *pb.WorkRequest) error {
-	for w.out.backlog() {
+	for w.out.backlogged() {
 		select {
 		case <-w.out.drained:
 		case <-ctx.Done():
@@ -173,12 +173,12 @@ func (w *workStream) handle(ctx context.Context, req *pb.WorkRequest) error {
 		w.svc.node.Sessions().MarkStarted(w.session, req.GetStarted())
 	}
 	if len(req.GetProgress()) > 0 {
-		if err := w.note(req.GetProgress()); err != nil {
+		if err := w.bufferProgress(req.GetProgress()); err != nil {
 			return err
 		}
 	}
 	if req.Capacity != nil {
-		w.svc.dispatch.setCapacity(w.taker, w.svc.capacity(req.GetCapacity()))
+		w.svc.dispatch.setCapacity(w.requester, w.svc.capacity(req.GetCapacity()))
 	}
 	if len(req.GetOutcomes()) > 0 {
 		if err := w.finish(ctx, req.GetOutcomes()); err != nil {
@@ -197,10 +197,10 @@ func (w *workStream) handle(ctx context.Context, req *pb.WorkRequest) error {
 	return nil
 }
 
-// capacity is how many leases a worker may hold that is ready for n.
+// capacity caps a worker's declared capacity at the limit on held leases.
 func (s *Service) capacity(n uint32) int { return int(min(n, uint32(s.limits.Held))) }
 
-// finish proposes outcomes. Those that make no sense are refused at once.
+// finish proposes outcomes. Invalid outcomes are refused immediately.
 func (w *workStream) finish(ctx context.Context, list []*pb.Outcome) error {
 	outcomes := w.svc.outcomes(w.session, list, w.refuse)
 	for len(outcomes) > 0 {
@@ -213,7 +213,7 @@ func (w *workStream) finish(ctx context.Context, list []*pb.Outcome) error {
 	return nil
 }
 
-// nextFinish returns how many of the outcomes make the next command.
+// nextFinish returns how many of the outcomes fit in the next Finish command.
 func nextFinish(outcomes []task.Outcome) int {
 	size := 0
 	for i := range outcomes {
@@ -224,7 +224,7 @@ func nextFinish(outcomes []task.Outcome) int {
 	return len(outcomes)
 }
 
-// propose proposes outcomes as one command, when there is a slot.
+// propose waits for a free slot and then proposes the outcomes as one command.
 func (w *workStream) propose(ctx context.Context, outcomes []task.Outcome) error {
 	select {
 	case w.slots <- struct{}{}:
@@ -233,22 +233,22 @@ func (w *workStream) propose(ctx context.Context, outcomes []task.Outcome) error
 	case <-w.ended:
 		return nil
 	}
-	w.svc.dispatch.finish(w.taker, outcomes, func(res task.Result, err error) {
-		w.answer(outcomes, res, err)
+	w.svc.dispatch.finish(w.requester, outcomes, func(res task.Result, err error) {
+		w.handleFinishResult(outcomes, res, err)
 		<-w.slots
 	})
 	return nil
 }
 
-// answer turns the result of a Finish command into acknowledgements. It runs on the apply goroutine.
-func (w *workStream) answer(outcomes []task.Outcome, res task.Result, err error) {
+// handleFinishResult converts the result of a Finish command to acknowledgements and refusals. It runs on the apply goroutine.
+func (w *workStream) handleFinishResult(outcomes []task.Outcome, res task.Result, err error) {
 	if err == nil {
 		err = res.Code.Err()
 	}
 	if errors.Is(err, raftfsm.ErrRestored) {
 		err = errResumeWork
 	}
-	if err != nil { // the worker sends them again, on its next stream
+	if err != nil { // the worker resends the outcomes on its next stream
 		w.end(err)
 		return
 	}
@@ -258,7 +258,7 @@ func (w *workStream) answer(outcomes []task.Outcome, res task.Result, err error)
 			case task.OK:
 				b.acked = append(b.acked, outcomes[i].Token)
 			case task.NotLive, task.StaleToken:
-				b.doubts = append(b.doubts, outcomes[i])
+				b.unresolved = append(b.unresolved, outcomes[i])
 			default:
 				b.refused = append(b.refused, &pb.Refusal{Token: outcomes[i].Token, Status: fault.Part(&fault.Task{
 					ID: outcomes[i].ID, Code: res.Items[i].Code, State: res.Items[i].State,
@@ -274,16 +274,16 @@ func (w *workStream) refuse(token uint64, err error) {
 
 // revoked tells the worker that it lost a lease.
 func (w *workStream) revoked(id task.ID, token uint64, why string) {
-	w.lost([]*pb.Revocation{{TaskId: id.String(), Token: token, Reason: why}})
+	w.sendRevocations([]*pb.Revocation{{TaskId: id.String(), Token: token, Reason: why}})
 }
 
-func (w *workStream) lost(list []*pb.Revocation) {
+func (w *workStream) sendRevocations(list []*pb.Revocation) {
 	if len(list) > 0 {
 		w.out.put(func(b *batch) { b.revoked = append(b.revoked, list...) })
 	}
 }
 
-// deliver is the taker's.
+// deliver implements leaseRequester.deliver.
 func (w *workStream) deliver(tasks []task.Leased, err error) bool {
 	if errors.Is(err, task.UnknownSession) {
 		w.end(err)
@@ -291,8 +291,8 @@ func (w *workStream) deliver(tasks []task.Leased, err error) bool {
 	return w.out.putTasks(tasks)
 }
 
-// note keeps signs of progress for the next time that they are recorded.
-func (w *workStream) note(list []*pb.LeaseProgress) error {
+// bufferProgress keeps progress reports until the next call to recordProgress.
+func (w *workStream) bufferProgress(list []*pb.LeaseProgress) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range list {
@@ -323,24 +323,24 @@ func progressItem(p *pb.LeaseProgress) (task.ProgressItem, error) {
 	}, nil
 }
 
-// recordProgress proposes the signs of progress that have come since the last time.
+// recordProgress proposes the buffered progress reports.
 func (w *workStream) recordProgress() {
 	w.mu.Lock()
-	noted := w.progress
+	reports := w.progress
 	w.progress = nil
 	w.mu.Unlock()
-	if len(noted) > 0 {
-		w.svc.recordProgress(w.session, noted)
+	if len(reports) > 0 {
+		w.svc.recordProgress(w.session, reports)
 	}
 }
 
-// attach opens a worker's session, or goes on with one, and makes the stream the session's.
+// attach opens or resumes a worker's session, and returns the session's new stream.
 func (s *Service) attach(ctx context.Context, hello *pb.Hello) (*workStream, error) {
 	open, err := openSession(hello.GetWorker())
 	if err != nil {
 		return nil, err
 	}
-	if err := permit.From(ctx).Commands(ctx, open); err != nil { // also if the session is resumed instead
+	if err := permit.From(ctx).Commands(ctx, open); err != nil { // authorize the queues even if the session is resumed
 		return nil, err
 	}
 	held, err := heldLeases(hello.GetHeld())
@@ -352,7 +352,7 @@ func (s *Service) attach(ctx context.Context, hello *pb.Hello) (*workStream, err
 		w, err := s.resume(ctx, welcome.GetSessionId(), held)
 		switch {
 		case err == nil:
-			return s.enter(w, welcome)
+			return s.startServing(w, welcome)
 		case !errors.Is(err, task.UnknownSession):
 			return nil, err
 		}
@@ -364,43 +364,43 @@ func (s *Service) attach(ctx context.Context, hello *pb.Hello) (*workStream, err
 	}
 	welcome.SessionId = uint64(res.Items[0].ID)
 	w := s.newStream(&task.Session{ID: welcome.GetSessionId(), Queues: open.Queues, Kinds: open.Kinds})
-	return s.enter(w, welcome)
+	return s.startServing(w, welcome)
 }
 
-// newStream makes a stream that of a session: from now on it is told of revocations. An older stream of the session ends,
-// and nothing more is granted to it.
+// newStream registers a new stream for a session, so that it receives the session's revocations. It ends any older stream of the session,
+// which is granted no more leases.
 func (s *Service) newStream(session *task.Session) *workStream {
 	w := &workStream{
 		svc: s, session: session.ID, out: newOutbox(), slots: make(chan struct{}, maxFinishing), ended: make(chan struct{}),
 	}
-	w.taker = newTaker(session, w.deliver)
-	w.taker.counted, w.taker.full, w.taker.size = true, &w.out.full, firstSize
+	w.requester = newLeaseRequester(session, w.deliver)
+	w.requester.counted, w.requester.full, w.requester.payloadSize = true, &w.out.full, initialPayloadSize
 	d := s.dispatch
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if old := d.streams[w.session]; old != nil {
 		old.end(errSuperseded)
-		d.drop(old.taker)
+		d.drop(old.requester)
 	}
 	d.streams[w.session] = w
 	s.metrics.streams.Inc()
 	return w
 }
 
-// enter begins to serve a stream.
-func (s *Service) enter(w *workStream, welcome *pb.Welcome) (*workStream, error) {
+// startServing queues the welcome message and adds the stream to the dispatcher.
+func (s *Service) startServing(w *workStream, welcome *pb.Welcome) (*workStream, error) {
 	w.out.put(func(b *batch) { b.welcome = welcome })
-	if err := s.dispatch.add(w.taker); err != nil {
+	if err := s.dispatch.add(w.requester); err != nil {
 		s.detach(w)
-		return nil, s.leading(err)
+		return nil, s.withLeader(err)
 	}
-	s.dispatch.recount(w.taker)
+	s.dispatch.recount(w.requester)
 	s.dispatch.drainIfMarked(w.session)
 	return w, nil
 }
 
-// detach stops serving a stream. Its session goes on until its TTL passes or another stream takes it up; what was about
-// to be sent is given back.
+// detach stops serving a stream and releases its unsent tasks. The session stays open until its TTL expires, and another stream can resume
+// it.
 func (s *Service) detach(w *workStream) {
 	w.end(nil)
 	d := s.dispatch
@@ -408,30 +408,31 @@ func (s *Service) detach(w *workStream) {
 	if d.streams[w.session] == w {
 		delete(d.streams, w.session)
 	}
-	d.drop(w.taker)
+	d.drop(w.requester)
 	d.mu.Unlock()
 	s.metrics.streams.Dec()
 	left := w.out.close()
-	d.giveBack(w.session, left.tasks, task.NotRevoked)
+	d.releaseUndelivered(w.session, left.tasks, task.NotRevoked)
 }
 
-// resume goes on with a session. The worker's list and ours must come to agree: what it has and we don't is revoked,
-// what we have and it doesn't was lost with its last stream and is given back.
+// resume continues a session on a new stream, and reconciles its leases. A lease that only the worker lists is revoked. A lease that only
+// the state machine has was lost with the previous stream, and is released.
 func (s *Service) resume(ctx context.Context, id uint64, held []lease) (*workStream, error) {
 	session, err := s.session(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	w := s.newStream(&session)
-	if err := s.agree(ctx, w, held); err != nil {
+	if err := s.reconcileResumed(ctx, w, held); err != nil {
 		s.detach(w)
 		return nil, err
 	}
 	return w, nil
 }
 
-// agree makes the two lists one. The older stream has ended by now, so that what it may have been granted is on ours.
-func (s *Service) agree(ctx context.Context, w *workStream, held []lease) error {
+// reconcileResumed reconciles the leases of a resumed session. The previous stream has already ended, so the state machine's list includes
+// every lease that was granted to it.
+func (s *Service) reconcileResumed(ctx context.Context, w *workStream, held []lease) error {
 	var ours []task.LeaseRef
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		ours = v.SessionLeases(w.session)
@@ -441,33 +442,33 @@ func (s *Service) agree(ctx context.Context, w *workStream, held []lease) error 
 		return err
 	}
 	if err := s.node.Sessions().Renew(w.session); err != nil {
-		return s.renewal(err)
+		return s.renewalError(err)
 	}
 	missing, foreign := compare(ours, held)
 	s.dispatch.release(w.session, missing, task.NotRevoked)
-	w.lost(s.revocations(ctx, w.session, foreign))
-	s.dispatch.setHeld(w.taker, len(ours)-len(missing))
+	w.sendRevocations(s.revocations(ctx, w.session, foreign))
+	s.dispatch.setHeld(w.requester, len(ours)-len(missing))
 	s.markStarted(w.session, held)
-	w.remindStopping()
+	w.resendStopRequests()
 	return nil
 }
 
-// leading names the leader in an error of the dispatcher.
-func (s *Service) leading(err error) error {
+// withLeader converts errNotLeading to an error that names the current leader.
+func (s *Service) withLeader(err error) error {
 	if errors.Is(err, errNotLeading) {
 		return node.NotLeader(s.node)
 	}
 	return err
 }
 
-// stop asks the worker to end an attempt. It keeps the lease until it has.
+// stop asks the worker to stop an attempt. The worker keeps the lease until it has done so.
 func (w *workStream) stop(l task.LeaseRef) {
 	w.out.put(func(b *batch) { b.stopping = append(b.stopping, stopRequest(l)) })
 }
 
-// remindStopping asks again for what the worker was asked for and hasn't done: it may have been asked by another leader, or on an older
+// resendStopRequests repeats the session's outstanding stop requests. The originals may have been sent by another leader, or on an older
 // stream.
-func (w *workStream) remindStopping() {
+func (w *workStream) resendStopRequests() {
 	for _, l := range w.svc.stopping(w.session) {
 		w.stop(l)
 	}

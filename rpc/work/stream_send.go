@@ -11,11 +11,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// send sends what the outbox gathers until the stream ends, and returns why it ended.
+// send sends the contents of the outbox until the stream ends, and returns the cause.
 func (w *workStream) send(stream pb.WorkerService_WorkServer) error {
-	progress := time.NewTicker(progressEvery)
+	progress := time.NewTicker(progressInterval)
 	defer progress.Stop()
-	m := mailer{stream: stream, settle: w.settleDoubts, sent: w.sent, delivery: w.svc.metrics.delivery}
+	m := streamSender{stream: stream, resolve: w.resolveOutcomes, sent: w.sent, delivery: w.svc.metrics.delivery}
 	for {
 		select {
 		case <-w.out.filled:
@@ -26,24 +26,24 @@ func (w *workStream) send(stream pb.WorkerService_WorkServer) error {
 		case <-progress.C:
 			w.recordProgress()
 		case <-w.ended:
-			return w.farewell(&m)
+			return w.flushAndClose(&m)
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}
 	}
 }
 
-// sent notes how many bytes of tasks are on their way.
+// sent records that tasks of the given size were sent, and resumes leasing if the outbox is no longer full.
 func (w *workStream) sent(bytes int) {
 	if w.out.sent(bytes) {
-		w.svc.dispatch.relieve(w.taker)
+		w.svc.dispatch.unblock(w.requester)
 	}
 }
 
-// farewell sends the answers that are left. Tasks that are left are given back: no worker has seen them.
-func (w *workStream) farewell(m *mailer) error {
+// flushAndClose sends the remaining responses. It releases the remaining tasks, which the worker has never seen.
+func (w *workStream) flushAndClose(m *streamSender) error {
 	m.batch = w.out.close()
-	w.svc.dispatch.giveBack(w.session, m.batch.tasks, task.NotRevoked)
+	w.svc.dispatch.releaseUndelivered(w.session, m.batch.tasks, task.NotRevoked)
 	m.batch.tasks = nil
 	if err := m.send(); err != nil && w.cause == nil {
 		return err
@@ -51,24 +51,25 @@ func (w *workStream) farewell(m *mailer) error {
 	return w.cause
 }
 
-// mailer turns batches into messages. It uses one message again and again: a sent message has been encoded.
-type mailer struct {
-	stream interface{ Send(*pb.WorkResponse) error }
-	settle func(*batch)
-	sent   func(bytes int)
-	batch  batch
-	msg    pb.WorkResponse
-	tasks  []*pb.LeasedTask
-	times  []*timestamppb.Timestamp
+// streamSender converts batches to messages and sends them. It reuses one message, which is safe because Send encodes the message before it
+// returns.
+type streamSender struct {
+	stream  interface{ Send(*pb.WorkResponse) error }
+	resolve func(*batch)
+	sent    func(bytes int)
+	batch   batch
+	msg     pb.WorkResponse
+	tasks   []*pb.LeasedTask
+	times   []*timestamppb.Timestamp
 
 	delivery prometheus.Observer
 }
 
 // send sends the batch, in several messages if the tasks are large, and empties it.
-func (m *mailer) send() error {
+func (m *streamSender) send() error {
 	b := &m.batch
-	if len(b.doubts) > 0 {
-		m.settle(b)
+	if len(b.unresolved) > 0 {
+		m.resolve(b)
 	}
 	if b.empty() {
 		return nil
@@ -95,8 +96,8 @@ func (m *mailer) send() error {
 	return nil
 }
 
-// fill converts as many tasks as one message should have.
-func (m *mailer) fill(tasks []task.Leased) int {
+// fill converts as many tasks as fit in one message, and returns their number.
+func (m *streamSender) fill(tasks []task.Leased) int {
 	size := 0
 	for i := range tasks {
 		if size += leasedBytes(&tasks[i]) + 256; i > 0 && size > message.MaxReply {
@@ -124,7 +125,7 @@ func setLeased(out *pb.LeasedTask, at *timestamppb.Timestamp, t *task.Leased) {
 	out.Related, out.Journal = related(t), message.ViewJournal(t.Journal)
 }
 
-// related is what the task came from or belongs to; nil: it stands alone, as most do.
+// related returns the task's schedule, parents and batch. It returns nil if there are none, which is the common case.
 func related(t *task.Leased) *pb.Related {
 	if t.Schedule == "" && len(t.Parents) == 0 && t.Batch == 0 && t.CallbackOf == 0 {
 		return nil

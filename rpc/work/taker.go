@@ -9,96 +9,97 @@ import (
 )
 
 const (
-	// grantMax is how many tasks one Lease command asks for at most, so that a worker with much room can't empty a
-	// queue while others wait.
+	// grantMax limits the tasks that one Lease command requests, so that a worker with a large capacity cannot empty a queue while other
+	// workers wait.
 	grantMax = 256
-	// firstSize is what a payload is taken to have before the first grant: the first has 32 tasks at most.
-	firstSize = 256 << 10
-	// maxFlights is how many Lease commands one taker has in flight at most.
-	maxFlights = 16
+	// initialPayloadSize is the payload size that a stream assumes before its first grant. It limits that grant to 32 tasks.
+	initialPayloadSize = 256 << 10
+	// maxLeasesInFlight limits the Lease commands that one stream has in flight.
+	maxLeasesInFlight = 16
 )
 
-// taker takes leases for a worker's session: a Work stream, or one call of Lease.
-type taker struct {
+// leaseRequester requests leases for a worker's session. It represents a Work stream, or one Lease or Exchange request.
+type leaseRequester struct {
 	session uint64
 	queues  []string
-	kinds   []string // empty: any
-	// requestID makes the n-th Lease command of a call idempotent; empty for none.
+	kinds   []string // empty means all kinds
+	// requestID makes each Lease command of a request idempotent. It may be empty.
 	requestID string
 	// owner scopes requestID to the session, so that workers with the same token or without one never get each other's leases.
 	owner string
 	// replayed is set when a replayed response delivers tasks.
 	replayed atomic.Bool
-	// counted means that capacity is what the session holds altogether, so that held follows the machine's count.
+	// counted is set for streams. Their capacity applies to all leases of the session, so held follows the state machine's count.
 	counted bool
-	// deliver hands tasks to the worker. It runs on the apply goroutine and must not block. False means that nobody is
-	// there any more.
+	// deliver passes tasks to the worker. It runs on the apply goroutine and must not block. It returns false if the stream or request has
+	// ended.
 	deliver func(tasks []task.Leased, err error) bool
-	// full is set while the worker doesn't read what it is sent; nil: never.
+	// full is set while the stream's outbox is full. It is nil for a unary request.
 	full *atomic.Bool
 
 	// Guarded by dispatcher.mu.
-	capacity   int  // how many leases it wants to hold
-	held       int  // how many it holds
-	freeing    int  // of these, how many have an outcome in flight
-	asked      int  // how many the Lease commands in flight ask for
-	flights    int  // Lease commands in flight
-	rounds     int  // Lease commands so far
-	size       int  // bytes of a payload, by what was granted last
-	overlooked bool // see sweep
-	starved    bool // the last answer was short: there was nothing more for it, and its queues have gained nothing since
-	replaying  bool // the last result was replayed, so the original request may have been granted tasks by its next command
-	queued     bool // waits in dispatcher.dirty
-	touched    bool // waits in dispatcher.touched
-	gone       bool // takes no more
-	concluded  bool // the result that ends a Lease request has arrived, and is being delivered or has been
+	capacity    int  // number of leases that the worker wants to hold
+	held        int  // number of leases that it holds
+	freeing     int  // held leases whose outcomes are in flight
+	requested   int  // leases requested by the commands in flight
+	inFlight    int  // Lease commands in flight
+	rounds      int  // Lease commands created so far
+	payloadSize int  // estimated bytes per task; see updatePayloadSize
+	missed      bool // see sweep
+	starved     bool // the last result had fewer tasks than requested, and no task has become pending in its queues since
+	replaying   bool // the last result was replayed, so the original request may have been granted tasks by its next command
+	queued      bool // is in dispatcher.dirty
+	touched     bool // is in dispatcher.touched
+	retired     bool // requests no more leases
+	concluded   bool // the result that ends a Lease request has arrived, and is being delivered or has been
 }
 
-func newTaker(s *task.Session, deliver func([]task.Leased, error) bool) *taker {
-	t := &taker{session: s.ID, kinds: s.Kinds, deliver: deliver, size: outboxBytes / grantMax}
+func newLeaseRequester(s *task.Session, deliver func([]task.Leased, error) bool) *leaseRequester {
+	t := &leaseRequester{session: s.ID, kinds: s.Kinds, deliver: deliver, payloadSize: outboxBytes / grantMax}
 	for _, q := range s.Queues {
 		t.queues = append(t.queues, q.Queue)
 	}
 	return t
 }
 
-// room is how many leases the next command may ask for. Outcomes in flight count as done: a command that is proposed now
-// comes after them in the log.
-func (t *taker) room() int {
-	if t.gone || t.flights >= t.maxFlights() || (t.full != nil && t.full.Load()) {
+// available returns the number of leases that the next command may request. Outcomes in flight count as free capacity, because a command
+// that is proposed now follows them in the log.
+func (t *leaseRequester) available() int {
+	if t.retired || t.inFlight >= t.maxInFlight() || (t.full != nil && t.full.Load()) {
 		return 0
 	}
-	return min(t.capacity-t.held+t.freeing-t.asked, grantMax, max(outboxBytes/t.size, 1))
+	return min(t.capacity-t.held+t.freeing-t.requested, grantMax, max(outboxBytes/t.payloadSize, 1))
 }
 
-// learn takes over how large payloads are. It begins with the largest, and halves at most: what the next grant brings
-// shouldn't be far beyond what an outbox takes.
-func (t *taker) learn(granted []task.Leased) {
+// updatePayloadSize estimates the size of future tasks from a grant. The estimate starts high and falls by at most half per grant, so that
+// the next grant is unlikely to exceed outboxBytes by much.
+func (t *leaseRequester) updatePayloadSize(granted []task.Leased) {
 	if n := len(granted); n > 0 {
-		t.size = max(payloadBytes(granted)/n, t.size/2, 1)
+		t.payloadSize = max(payloadBytes(granted)/n, t.payloadSize/2, 1)
 	}
 }
 
-// maxFlights is one for a call of Lease, as it returns with the first answer that has something.
-func (t *taker) maxFlights() int {
+// maxInFlight returns the limit on Lease commands in flight. It is 1 for a unary request, which returns with the first result that has
+// tasks.
+func (t *leaseRequester) maxInFlight() int {
 	if t.counted {
-		return maxFlights
+		return maxLeasesInFlight
 	}
 	return 1
 }
 
-// takes reports whether tasks of the kind are for this taker.
-func (t *taker) takes(kind string) bool { return TakesKind(t.kinds, kind) }
+// accepts reports whether the requester accepts tasks of the given kind.
+func (t *leaseRequester) accepts(kind string) bool { return TakesKind(t.kinds, kind) }
 
-// TakesKind reports whether a worker that takes these kinds takes one; without any it takes all.
+// TakesKind reports whether a worker that declared kinds accepts kind. An empty list accepts every kind.
 func TakesKind(kinds []string, kind string) bool {
 	return len(kinds) == 0 || slices.Contains(kinds, kind)
 }
 
-// ask makes the command for n more leases.
-func (t *taker) ask(n int) task.Command {
-	t.asked += n
-	t.flights++
+// requestLeases returns a command that requests n more leases, and counts it as in flight.
+func (t *leaseRequester) requestLeases(n int) task.Command {
+	t.requested += n
+	t.inFlight++
 	t.rounds++
 	lease := &task.Lease{Session: t.session, Max: uint32(n)}
 	if t.requestID == "" {
@@ -107,23 +108,22 @@ func (t *taker) ask(n int) task.Command {
 	return &task.Request{ID: message.RequestPart(t.requestID, t.rounds-1), Owner: t.owner, Command: lease}
 }
 
-// line is the takers of a queue, or of a pattern of queues, in rotation.
-type line struct {
-	name   string // the queue's, or the pattern
-	takers []*taker
-	unseen int  // how many takers have not been looked at since tasks became pending
-	next   int  // whose turn it is
-	queued bool // waits in dispatcher.dirtyLines
+// waitList holds the requesters of one queue or queue pattern, which are served round-robin.
+type waitList struct {
+	name       string // the queue name or pattern
+	requesters []*leaseRequester
+	unvisited  int  // number of requesters not examined since tasks last became pending
+	next       int  // index of the next requester to serve
+	queued     bool // is in dispatcher.dirtyLists
 }
 
-// each calls fn with every taker, beginning with the one whose turn it is, until fn returns false. The turn moves on
-// behind the last one that fn was called with.
-func (l *line) each(fn func(*taker) bool) {
-	for range len(l.takers) {
-		if l.next >= len(l.takers) {
+// each calls fn for each requester in round-robin order, until fn returns false. The next call starts after the last requester visited.
+func (l *waitList) each(fn func(*leaseRequester) bool) {
+	for range len(l.requesters) {
+		if l.next >= len(l.requesters) {
 			l.next = 0
 		}
-		t := l.takers[l.next]
+		t := l.requesters[l.next]
 		l.next++
 		if !fn(t) {
 			return
@@ -131,10 +131,10 @@ func (l *line) each(fn func(*taker) bool) {
 	}
 }
 
-func (l *line) remove(t *taker) {
-	for i, other := range l.takers {
+func (l *waitList) remove(t *leaseRequester) {
+	for i, other := range l.requesters {
 		if other == t {
-			l.takers = append(l.takers[:i], l.takers[i+1:]...)
+			l.requesters = append(l.requesters[:i], l.requesters[i+1:]...)
 			if l.next > i {
 				l.next--
 			}

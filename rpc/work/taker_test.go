@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestLine(t *testing.T) {
-	a, b, c := &taker{session: 1}, &taker{session: 2}, &taker{session: 3}
-	l := &line{takers: []*taker{a, b, c}}
+func TestWaitListIsRoundRobin(t *testing.T) {
+	a, b, c := &leaseRequester{session: 1}, &leaseRequester{session: 2}, &leaseRequester{session: 3}
+	l := &waitList{requesters: []*leaseRequester{a, b, c}}
 	visit := func(n int) (order []uint64) {
-		l.each(func(t *taker) bool {
+		l.each(func(t *leaseRequester) bool {
 			order = append(order, t.session)
 			return len(order) < n
 		})
@@ -17,7 +17,7 @@ func TestLine(t *testing.T) {
 	}
 	for _, want := range [][]uint64{{1, 2}, {3, 1}, {2, 3, 1}} {
 		if got := visit(len(want)); fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("visited %v, not %v", got, want)
+			t.Errorf("visited %v, want %v", got, want)
 		}
 	}
 	l.remove(a)

@@ -17,14 +17,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxWorkerTasks is how many tasks of a worker GetWorker shows.
+// maxWorkerTasks limits the tasks that GetWorker returns.
 const maxWorkerTasks = 100
 
-// errDrained answers a call of Lease for a session that takes no more.
+// errDrained rejects a Lease request for a draining session.
 var errDrained = fault.New(codes.FailedPrecondition, "session_draining",
 	"this session is being drained and gets no more tasks: finish the leased tasks, then close it")
 
-// ListWorkers shows all open sessions.
+// ListWorkers returns the open sessions that the caller may see.
 func (s *Service) ListWorkers(ctx context.Context, _ *pb.ListWorkersRequest) (*pb.ListWorkersResponse, error) {
 	var sessions []task.Session
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
@@ -53,7 +53,7 @@ func (s *Service) viewWorker(t *task.Session) *pb.Worker {
 	return w
 }
 
-// GetWorker shows a session and what it runs.
+// GetWorker returns a session and its running tasks.
 func (s *Service) GetWorker(ctx context.Context, req *pb.GetWorkerRequest) (*pb.GetWorkerResponse, error) {
 	out := &pb.GetWorkerResponse{}
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
@@ -83,7 +83,7 @@ func (s *Service) GetWorker(ctx context.Context, req *pb.GetWorkerRequest) (*pb.
 	return out, nil
 }
 
-// DrainWorker marks a session. Its stream is told when the mark is applied.
+// DrainWorker marks a session as draining. Its stream is notified when the command is applied.
 func (s *Service) DrainWorker(ctx context.Context, req *pb.DrainWorkerRequest) (*pb.DrainWorkerResponse, error) {
 	session, err := s.worker(ctx, req.GetWorker())
 	if err != nil {
@@ -100,7 +100,7 @@ func (s *Service) DrainWorker(ctx context.Context, req *pb.DrainWorkerRequest) (
 	return &pb.DrainWorkerResponse{Worker: s.viewWorker(&session)}, nil
 }
 
-// EvictWorker ends a session: what ends it for its worker ends it for an operator.
+// EvictWorker closes a session on behalf of an operator, with the same effect as CloseSession.
 func (s *Service) EvictWorker(ctx context.Context, req *pb.EvictWorkerRequest) (*pb.EvictWorkerResponse, error) {
 	session, err := s.worker(ctx, req.GetWorker())
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *Service) EvictWorker(ctx context.Context, req *pb.EvictWorkerRequest) (
 	return &pb.EvictWorkerResponse{Worker: s.viewWorker(&session)}, nil
 }
 
-// worker finds the session that a call names.
+// worker finds a session by its ID or worker_id.
 func (s *Service) worker(ctx context.Context, name string) (found task.Session, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		found, err = findOwnWorker(permit.From(ctx), v, name)
@@ -133,7 +133,7 @@ func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session
 	return own, err
 }
 
-// findWorker takes a name for a session's ID first, then for a worker_id.
+// findWorker interprets name first as a session ID, and then as a worker_id.
 func findWorker(all []task.Session, name string) (task.Session, error) {
 	if name == "" {
 		return task.Session{}, fault.Invalid("worker is required: a session's ID, or a worker_id")
