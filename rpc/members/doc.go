@@ -1,3 +1,3 @@
-// Package members implements gRPC between cluster members: connections on which long requests cannot block short ones (lanes.go), peer
-// requests (peer.go), and forwarding to the leader (forward.go).
+// Package members implements gRPC between cluster members: limits and connections that keep long requests from blocking short ones
+// (long_calls.go and lanes.go), peer requests (peer.go), and forwarding to the leader (forward.go).
 package members

@@ -1,0 +1,192 @@
+package rpc
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+func queueSettings(in *pb.QueueSettings) (out task.QueueSettings, err error) {
+	if out.MaxAttempts, err = message.Attempts("settings.max_attempts", in.GetMaxAttempts()); err != nil {
+		return out, err
+	}
+	if out.MaxWorkerDeaths, err = message.Deaths("settings.max_worker_deaths", in.GetMaxWorkerDeaths()); err != nil {
+		return out, err
+	}
+	for _, f := range []struct {
+		name string
+		from float64
+		to   *task.Duration
+	}{
+		{"timeout_seconds", in.GetTimeoutSeconds(), &out.Timeout}, {"ttl_seconds", in.GetTtlSeconds(), &out.TTL},
+		{"retention_seconds", in.GetRetentionSeconds(), &out.RetentionAge},
+		{"priority_aging_seconds", in.GetPriorityAgingSeconds(), &out.PriorityAging},
+		{"sticky_wait_seconds", in.GetStickyWaitSeconds(), &out.StickyWait},
+	} {
+		if *f.to, err = message.Microseconds("settings.", f.name, f.from); err != nil {
+			return out, err
+		}
+	}
+	out.RetentionBytes, out.RetentionTasks = in.GetRetentionBytes(), in.GetRetentionTasks()
+	if err := setQueueLimits(&out, in); err != nil {
+		return out, err
+	}
+	out.Backoff, err = message.Backoff("settings.", in.GetBackoff())
+	return out, err
+}
+
+// settingsFields returns the settings that a request changes: the named fields or, if names is empty, the nonzero fields of s.
+func settingsFields(names []string, s *task.QueueSettings) (fields task.SettingsField, err error) {
+	table := []struct {
+		name string
+		bit  task.SettingsField
+		set  bool
+	}{
+		{"max_attempts", task.FieldMaxAttempts, s.MaxAttempts != 0},
+		{"max_worker_deaths", task.FieldMaxWorkerDeaths, s.MaxWorkerDeaths != 0},
+		{"timeout_seconds", task.FieldTimeout, s.Timeout != 0},
+		{"ttl_seconds", task.FieldTTL, s.TTL != 0},
+		{"backoff", task.FieldBackoff, !s.Backoff.IsZero()},
+		{"retention_seconds", task.FieldRetentionAge, s.RetentionAge != 0},
+		{"retention_bytes", task.FieldRetentionBytes, s.RetentionBytes != 0},
+		{"retention_tasks", task.FieldRetentionTasks, s.RetentionTasks != 0},
+		{"max_running", task.FieldMaxRunning, s.MaxRunning != 0},
+		{"rate", task.FieldRate, !s.Rate.IsZero()},
+		{"key_max_running", task.FieldKeyMaxRunning, s.KeyMaxRunning != 0},
+		{"key_rate", task.FieldKeyRate, !s.KeyRate.IsZero()},
+		{"fair_weights", task.FieldFairWeights, len(s.FairWeights) != 0},
+		{"priority_aging_seconds", task.FieldPriorityAging, s.PriorityAging != 0},
+		{"sticky_wait_seconds", task.FieldStickyWait, s.StickyWait != 0},
+		{"max_tasks", task.FieldMaxTasks, s.MaxTasks != 0},
+		{"max_bytes", task.FieldMaxBytes, s.MaxBytes != 0},
+		{"dead_letter_queue", task.FieldDeadLetterQueue, s.DeadLetterQueue != ""},
+	}
+	for _, f := range table {
+		if len(names) == 0 && f.set {
+			fields |= f.bit
+		}
+	}
+names:
+	for _, name := range names {
+		for _, f := range table {
+			if f.name == name {
+				fields |= f.bit
+				continue names
+			}
+		}
+		return 0, fault.Invalid("fields has %q, which is not a field of settings", message.Clip(name))
+	}
+	return fields, nil
+}
+
+// Allowed ranges for a queue's rates and weights.
+const (
+	maxRateTasks   = 1_000_000
+	maxRateSeconds = 86_400
+	minRateSeconds = 0.001
+	maxWeight      = 1000
+	maxWeights     = 1000
+)
+
+// setQueueLimits validates and converts a queue's concurrency limits, rate limits and fair key weights.
+func setQueueLimits(out *task.QueueSettings, in *pb.QueueSettings) (err error) {
+	out.MaxRunning, out.KeyMaxRunning = in.GetMaxRunning(), in.GetKeyMaxRunning()
+	if out.Rate, err = rate("settings.rate", in.GetRate()); err != nil {
+		return err
+	}
+	if out.KeyRate, err = rate("settings.key_rate", in.GetKeyRate()); err != nil {
+		return err
+	}
+	out.FairWeights, err = weights(in.GetFairWeights())
+	return err
+}
+
+// rate validates and converts a rate limit. A nil message means no limit.
+func rate(field string, in *pb.Rate) (task.Rate, error) {
+	if in == nil {
+		return task.Rate{}, nil
+	}
+	per := in.GetPerSeconds()
+	if per == 0 {
+		per = 1
+	}
+	switch {
+	case in.GetTasks() == 0 || in.GetTasks() > maxRateTasks:
+		return task.Rate{}, fault.Invalid("%s.tasks must be 1 to %d, not %d: to stop a queue, pause it", field, maxRateTasks, in.GetTasks())
+	case !(per >= minRateSeconds && per <= maxRateSeconds): // also rejects NaN
+		return task.Rate{}, fault.Invalid("%s.per_seconds must be %g to %d, not %g", field, minRateSeconds, maxRateSeconds, per)
+	case in.GetBurst() > maxRateTasks:
+		return task.Rate{}, fault.Invalid("%s.burst must be at most %d, not %d", field, maxRateTasks, in.GetBurst())
+	}
+	out := task.Rate{Tasks: in.GetTasks(), Per: task.Duration(per * 1e6), Burst: in.GetBurst()}
+	if out.Per < task.Duration(out.Tasks) {
+		return task.Rate{}, fault.Invalid("%s of %d tasks in %g seconds exceeds one per microsecond", field, out.Tasks, per)
+	}
+	return out, nil
+}
+
+func weights(in map[string]uint32) ([]task.KeyWeight, error) {
+	if len(in) > maxWeights {
+		return nil, fault.OverLimit("settings.fair_weights", len(in), "keys", maxWeights, "omit keys with the default weight of 1")
+	}
+	var out []task.KeyWeight
+	for _, key := range slices.Sorted(maps.Keys(in)) {
+		if err := message.CheckLength("settings.fair_weights.", "key", key, message.MaxFairKey); err != nil {
+			return nil, err
+		}
+		if w := in[key]; w == 0 || w > maxWeight {
+			return nil, fault.Invalid("settings.fair_weights[%q] must be 1 to %d, not %d", message.Clip(key), maxWeight, w)
+		}
+		out = append(out, task.KeyWeight{Key: key, Weight: uint16(in[key])})
+	}
+	return out, nil
+}
+
+func viewRate(r task.Rate) *pb.Rate {
+	if r.IsZero() {
+		return nil
+	}
+	return &pb.Rate{Tasks: r.Tasks, PerSeconds: message.Seconds(r.Per), Burst: r.Burst}
+}
+
+func viewWeights(list []task.KeyWeight) map[string]uint32 {
+	if len(list) == 0 {
+		return nil
+	}
+	out := make(map[string]uint32, len(list))
+	for _, w := range list {
+		out[w.Key] = uint32(w.Weight)
+	}
+	return out
+}
+
+// setQuotas validates and converts a queue's quotas and its dead-letter queue.
+func setQuotas(cmd *task.SetQueue, in *pb.QueueSettings) error {
+	out := &cmd.Settings
+	out.MaxTasks, out.MaxBytes, out.DeadLetterQueue = in.GetMaxTasks(), in.GetMaxBytes(), in.GetDeadLetterQueue()
+	if out.DeadLetterQueue == "" {
+		return nil
+	}
+	if err := message.CheckQueue("settings.", "dead_letter_queue", out.DeadLetterQueue); err != nil {
+		return err
+	}
+	if out.DeadLetterQueue == cmd.Queue {
+		return fault.Invalid("settings.dead_letter_queue must be another queue: leave it empty for dead letters to stay in %q", cmd.Queue)
+	}
+	return nil
+}
+
+func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
+	return &pb.QueueSettings{
+		MaxAttempts: uint32(s.MaxAttempts), MaxWorkerDeaths: uint32(s.MaxWorkerDeaths),
+		TimeoutSeconds: message.Seconds(s.Timeout), TtlSeconds: message.Seconds(s.TTL), Backoff: message.ViewBackoff(s.Backoff),
+		RetentionSeconds: message.Seconds(s.RetentionAge), RetentionBytes: s.RetentionBytes, RetentionTasks: s.RetentionTasks,
+		MaxRunning: s.MaxRunning, Rate: viewRate(s.Rate), KeyMaxRunning: s.KeyMaxRunning, KeyRate: viewRate(s.KeyRate),
+		FairWeights: viewWeights(s.FairWeights), PriorityAgingSeconds: message.Seconds(s.PriorityAging), StickyWaitSeconds: message.Seconds(s.StickyWait),
+		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
+	}
+}
