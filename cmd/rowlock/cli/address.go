@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// defaultAPIPort is the port of an address without one.
+// defaultAPIPort is used when an address has no port.
 const defaultAPIPort = "7300"
 
 const maxPort = 65535
 
-// checkAPIAddrs says what is wrong with the addresses of --addr.
+// checkAPIAddrs validates the addresses of --addr. There must be at least one.
 func checkAPIAddrs(addrs []string) error {
 	if len(addrs) == 0 {
 		return Usagef("--addr is empty: want host[:port],…")
@@ -21,7 +21,7 @@ func checkAPIAddrs(addrs []string) error {
 	return CheckAddrs("addr", addrs)
 }
 
-// CheckAddrs says what is wrong with the API addresses of a flag.
+// CheckAddrs validates the API addresses given with a flag, and returns a usage error for the first invalid address.
 func CheckAddrs(flag string, addrs []string) error {
 	for _, addr := range addrs {
 		if err := CheckAPIAddr(addr); err != nil {
@@ -31,7 +31,7 @@ func CheckAddrs(flag string, addrs []string) error {
 	return nil
 }
 
-// CheckAPIAddr says what is wrong with the API address of a server.
+// CheckAPIAddr checks that addr has the form host[:port].
 func CheckAPIAddr(addr string) error {
 	if _, rest, ok := strings.Cut(addr, "://"); ok {
 		return fmt.Errorf("want host[:port] without a scheme, such as %s", strings.TrimRight(rest, "/"))
@@ -49,7 +49,7 @@ func CheckAPIAddr(addr string) error {
 	return checkPort(port, 1)
 }
 
-// CheckListen says what is wrong with an address to listen on; port 0 lets the system pick one.
+// CheckListen validates a listen address. Port 0 is allowed, and lets the system choose a port.
 func CheckListen(addr string) error {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// BackoffFlags say how long a failed task waits for its next attempt.
+// BackoffFlags configure how long a failed task waits for its next attempt.
 type BackoffFlags struct {
 	initial    time.Duration
 	maximum    time.Duration
@@ -18,7 +18,7 @@ type BackoffFlags struct {
 
 var backoffNames = [...]string{"backoff-initial", "backoff-maximum", "backoff-multiplier", "retry-delays"}
 
-// Add adds the flags to those of a command.
+// Add registers the flags.
 func (b *BackoffFlags) Add(flags *pflag.FlagSet) {
 	flags.DurationVar(&b.initial, "backoff-initial", 0, "retry delay after the first failure; half of it is jitter")
 	flags.DurationVar(&b.maximum, "backoff-maximum", 0, "maximum retry delay")
@@ -26,7 +26,7 @@ func (b *BackoffFlags) Add(flags *pflag.FlagSet) {
 	flags.DurationSliceVar(&b.delays, "retry-delays", nil, "fixed retry delays instead of backoff, such as 1s,10s,1m; the last repeats")
 }
 
-// Changed reports whether any of them was given.
+// Changed reports whether any of the backoff flags was set.
 func (b *BackoffFlags) Changed(flags *pflag.FlagSet) bool {
 	for _, name := range backoffNames {
 		if flags.Changed(name) {
@@ -36,7 +36,7 @@ func (b *BackoffFlags) Changed(flags *pflag.FlagSet) bool {
 	return false
 }
 
-// Value returns the backoff that the flags describe; nil: none of them was given.
+// Value returns the backoff that the flags describe, or nil if none of them was set.
 func (b *BackoffFlags) Value(flags *pflag.FlagSet) (*rowlockv1.Backoff, error) {
 	if !b.Changed(flags) {
 		return nil, nil

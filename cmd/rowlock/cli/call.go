@@ -7,18 +7,18 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// CallFlags are the flags of the call, whatever its tasks.
+// CallFlags are the flags that apply to an enqueue request as a whole, rather than to its tasks.
 type CallFlags struct {
 	FromFile    string
 	RequestID   string
 	Wait        bool
-	WaitTimeout time.Duration // 0 is no limit
+	WaitTimeout time.Duration // 0 means no limit
 }
 
-// RequestIDMax leaves room for the number of a batch in the API's 64 bytes.
+// RequestIDMax is the maximum length of --request-id. It is below the API's limit of 64 bytes so that a batch number can be appended.
 const RequestIDMax = 48
 
-// Add adds the flags to those of a command.
+// Add registers the flags.
 func (e *CallFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&e.FromFile, "from-file", "", "file of tasks (JSON lines, CSV or TSV), or - for stdin")
 	RequestIDVar(flags, &e.RequestID)
@@ -26,7 +26,7 @@ func (e *CallFlags) Add(flags *pflag.FlagSet) {
 	WaitTimeoutVar(flags, &e.WaitTimeout, "the task continues")
 }
 
-// Check says what is wrong with them, and makes up a request ID where none was given.
+// Check validates the flags, and generates a request ID if none was given.
 func (e *CallFlags) Check() error {
 	switch {
 	case len(e.RequestID) > RequestIDMax:
@@ -43,13 +43,13 @@ func (e *CallFlags) Check() error {
 	return nil
 }
 
-// WaitTimeoutVar adds --wait-timeout to the flags of a command that waits; after says what happens then to what it waits for.
+// WaitTimeoutVar registers --wait-timeout. after is the part of the help text that describes what happens when the timeout expires.
 func WaitTimeoutVar(flags *pflag.FlagSet, timeout *time.Duration, after string) {
 	flags.DurationVar(timeout, "wait-timeout", 0, "maximum time to wait; "+after+" (default: no limit)")
 }
 
-// WaitOnlyTimeout is WaitTimeoutVar for a command that took --timeout for it in its first release, and goes on taking it. Elsewhere
-// --timeout is how long an attempt may take.
+// WaitOnlyTimeout registers --wait-timeout with the hidden alias --timeout, for commands that were released with that name. In other
+// commands, --timeout is the timeout of an attempt.
 func WaitOnlyTimeout(flags *pflag.FlagSet, after string) *time.Duration {
 	timeout := new(time.Duration)
 	WaitTimeoutVar(flags, timeout, after)
@@ -58,7 +58,7 @@ func WaitOnlyTimeout(flags *pflag.FlagSet, after string) *time.Duration {
 	return timeout
 }
 
-// CheckWaitTimeout refuses a timeout that can't be meant.
+// CheckWaitTimeout rejects a negative timeout, and a timeout without --wait.
 func CheckWaitTimeout(timeout time.Duration, wait bool) error {
 	switch {
 	case timeout < 0:
@@ -69,7 +69,7 @@ func CheckWaitTimeout(timeout time.Duration, wait bool) error {
 	return nil
 }
 
-// WithTimeout is ctx, for no longer than the timeout unless that is 0.
+// WithTimeout is like context.WithTimeout, except that a timeout of 0 means no limit.
 func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout == 0 {
 		return context.WithCancel(ctx)
@@ -77,7 +77,8 @@ func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, c
 	return context.WithTimeout(ctx, timeout)
 }
 
-// Unsure adds to an error after which nobody knows whether the call was executed how to make sure.
+// Unsure adds a hint to an error that leaves the outcome of the request unknown. The hint names the request ID with which the command can
+// be repeated safely. Other errors are returned unchanged.
 func (e *CallFlags) Unsure(err error) error {
 	code, text := Explain(context.Background(), err)
 	if code != ExitUnavailable && code != ExitFailed {
@@ -86,14 +87,14 @@ func (e *CallFlags) Unsure(err error) error {
 	return Exitf(code, "%s; to retry without duplicates, repeat the command with --request-id %s", text, e.RequestID)
 }
 
-// RequestIDVar adds --request-id to the flags of a command that changes something. NewRequestID is its value where it isn't given.
+// RequestIDVar registers --request-id for a command that changes state. If the flag is not set, the command should use NewRequestID.
 func RequestIDVar(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "request-id", "", "idempotency key; retries within 24h take effect once (default: random)")
 }
 
 const staleUsage = "read the member's local state, which may lag behind the leader"
 
-// StaleFlag adds --stale to the flags of a command that reads.
+// StaleFlag registers --stale for a command that reads state.
 func StaleFlag(flags *pflag.FlagSet) *bool {
 	return flags.Bool("stale", false, staleUsage)
 }

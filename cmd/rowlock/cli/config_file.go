@@ -15,14 +15,14 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Setting is a value as it would stand behind its flag.
+// Setting is a value from the environment or the config file, in the syntax of the corresponding flag.
 type Setting struct {
 	text   string
-	source string // where it comes from, for errors
+	source string // origin of the value, for error messages
 }
 
-// ReadConfigFile returns the file's values by flag name. A key that no command knows is a mistake. Values are taken as they are written:
-// 01234 and 1.10 are labels as good as any, and no numbers.
+// ReadConfigFile returns the file's values by flag name. A key that is not in known is an error. Values keep their original text, so labels
+// such as 01234 and 1.10 are not converted to numbers.
 func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	if path == "" {
 		return nil, nil
@@ -40,12 +40,12 @@ func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	if err != nil {
 		return nil, wrong("%s", err)
 	}
-	root, err := document(raw)
+	root, err := parseDocument(raw)
 	if err != nil {
 		return nil, wrong("%s", err)
 	}
 	values := map[string]Setting{}
-	err = entries(root, func(key, value *yaml.Node) error {
+	err = forEachEntry(root, func(key, value *yaml.Node) error {
 		name := flagName(key.Value)
 		if !slices.Contains(known, name) || name == "config" {
 			if near := input.Nearest(name, known); near != "" {
@@ -66,8 +66,8 @@ func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	return values, nil
 }
 
-// document reads the one document of a file: a map.
-func document(text []byte) (*yaml.Node, error) {
+// parseDocument parses a file that must contain at most one YAML document, which must be a mapping.
+func parseDocument(text []byte) (*yaml.Node, error) {
 	var root, more yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	if err := d.Decode(&root); errors.Is(err, io.EOF) {
@@ -82,7 +82,7 @@ func document(text []byte) (*yaml.Node, error) {
 		return nil, fmt.Errorf("line %d: unexpected second YAML document", more.Line)
 	}
 	node := root.Content[0]
-	if node.ShortTag() == "!!null" { // only comments
+	if node.ShortTag() == "!!null" { // The file contains only comments.
 		return &yaml.Node{}, nil
 	}
 	if node.Kind != yaml.MappingNode {
@@ -91,7 +91,7 @@ func document(text []byte) (*yaml.Node, error) {
 	return node, nil
 }
 
-// yamlError says what the library says, and what is most often behind it.
+// yamlError removes the YAML library's prefix from err, and adds a hint about the usual causes of a tokenizer error.
 func yamlError(err error) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.Contains(text, "cannot start any token") {
@@ -100,12 +100,12 @@ func yamlError(err error) error {
 	return errors.New(text)
 }
 
-// entries calls fn with each entry of a map, those that it merges from others included. A key that comes twice is a mistake.
-func entries(node *yaml.Node, fn func(key, value *yaml.Node) error) error {
+// forEachEntry calls fn for each entry of a mapping, including entries merged with "<<". A duplicate key is an error.
+func forEachEntry(node *yaml.Node, fn func(key, value *yaml.Node) error) error {
 	lines := map[string]int{}
 	var merged []*yaml.Node
 	for i := 0; i+1 < len(node.Content); i += 2 {
-		key, value := node.Content[i], resolved(node.Content[i+1])
+		key, value := node.Content[i], resolveAlias(node.Content[i+1])
 		if key.ShortTag() == "!!merge" {
 			if merged = append(merged, value); value.Kind == yaml.SequenceNode {
 				merged = append(merged[:len(merged)-1], value.Content...)
@@ -121,8 +121,8 @@ func entries(node *yaml.Node, fn func(key, value *yaml.Node) error) error {
 		}
 	}
 	for _, other := range merged {
-		if err := entries(resolved(other), func(key, value *yaml.Node) error {
-			if lines[key.Value] != 0 { // what stands here goes before what is merged
+		if err := forEachEntry(resolveAlias(other), func(key, value *yaml.Node) error {
+			if lines[key.Value] != 0 { // The mapping's own keys override merged keys.
 				return nil
 			}
 			lines[key.Value] = key.Line
@@ -134,17 +134,17 @@ func entries(node *yaml.Node, fn func(key, value *yaml.Node) error) error {
 	return nil
 }
 
-// resolved is the node that an alias stands for.
-func resolved(node *yaml.Node) *yaml.Node {
+// resolveAlias returns the target of an alias node, or any other node unchanged.
+func resolveAlias(node *yaml.Node) *yaml.Node {
 	if node.Kind == yaml.AliasNode {
 		return node.Alias
 	}
 	return node
 }
 
-// settingText writes a value of the config file as it would stand behind its flag: lists and maps with commas.
+// settingText converts a config file value to flag syntax. The items of lists and mappings are joined with commas.
 func settingText(node *yaml.Node) (string, error) {
-	switch node = resolved(node); node.Kind {
+	switch node = resolveAlias(node); node.Kind {
 	case yaml.SequenceNode:
 		items := make([]string, 0, len(node.Content))
 		for _, item := range node.Content {
@@ -157,7 +157,7 @@ func settingText(node *yaml.Node) (string, error) {
 		return input.JoinList(items), nil
 	case yaml.MappingNode:
 		var items []string
-		err := entries(node, func(key, value *yaml.Node) error {
+		err := forEachEntry(node, func(key, value *yaml.Node) error {
 			text, err := settingText(value)
 			items = append(items, key.Value+"="+text)
 			return err

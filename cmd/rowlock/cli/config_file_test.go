@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Values of the config file are what is written there, whatever YAML would make of it.
+// TestConfigFileAsWritten checks that config values keep their original text, regardless of their YAML type.
 func TestConfigFileAsWritten(t *testing.T) {
 	const text = `base: &base {disk: ssd}
 labels:

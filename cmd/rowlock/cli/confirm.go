@@ -10,21 +10,22 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Confirmation is --yes.
+// Confirmation prompts the user before an action, unless --yes was given.
 type Confirmation struct {
 	p   *Program
 	cmd *cobra.Command
 	Yes bool
 }
 
-// YesFlag gives a command --yes.
+// YesFlag registers --yes.
 func (p *Program) YesFlag(cmd *cobra.Command) *Confirmation {
 	c := &Confirmation{p: p, cmd: cmd}
 	cmd.Flags().BoolVarP(&c.Yes, "yes", "y", false, "skip the confirmation prompt")
 	return c
 }
 
-// Ask asks a person to confirm. Where nobody can be asked, what destroys is refused and the rest goes on.
+// Ask prompts the user to confirm an action. If stdin is not a terminal, a destructive action fails with a usage error, and any other
+// action proceeds.
 func (c *Confirmation) Ask(destroys bool, format string, args ...any) error {
 	if c.Yes {
 		return nil
@@ -37,7 +38,7 @@ func (c *Confirmation) Ask(destroys bool, format string, args ...any) error {
 		return nil
 	}
 	fmt.Fprintf(c.p.Stderr, "This will %s. Proceed? [y/N] ", what)
-	yes, err := answer(c.cmd.Context(), c.p.Stdin)
+	yes, err := readYesNo(c.cmd.Context(), c.p.Stdin)
 	switch {
 	case err != nil:
 		fmt.Fprintln(c.p.Stderr)
@@ -48,9 +49,9 @@ func (c *Confirmation) Ask(destroys bool, format string, args ...any) error {
 	return nil
 }
 
-// answer reads a line that says yes or something else. When ctx ends, as by Ctrl-C, nobody waits for the line any more; what reads
-// it ends with the program, as a terminal that is being read can't be told to stop.
-func answer(ctx context.Context, from io.Reader) (yes bool, err error) {
+// readYesNo reads one line and reports whether it is "y" or "yes". It returns early if ctx is cancelled, for example by Ctrl-C. The reading
+// goroutine then remains until the program exits, because a read from a terminal cannot be interrupted.
+func readYesNo(ctx context.Context, from io.Reader) (yes bool, err error) {
 	line := make(chan string, 1)
 	go func() {
 		text, _ := bufio.NewReader(from).ReadString('\n')

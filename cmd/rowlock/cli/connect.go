@@ -21,25 +21,25 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ClientFlags say how to reach the servers.
+// ClientFlags configure the connection to the servers.
 type ClientFlags struct {
-	p           *Program
-	addrs       []string
-	addrFlag    *pflag.Flag // nil once the addresses are final
-	tokenFile   string
-	workerToken string // API token of the worker that runs this program
-	tls         tlsFlags
-	dir         CredentialsDir
-	callTimeout time.Duration
-	reason      string
-	keys        PayloadKeys // of commands that ask for it
-	toldBlind   bool
+	p               *Program
+	addrs           []string
+	addrFlag        *pflag.Flag // nil once the addresses are final
+	tokenFile       string
+	workerToken     string // API token of the worker that runs this program
+	tls             tlsFlags
+	dir             CredentialsDir
+	callTimeout     time.Duration
+	reason          string
+	keys            PayloadKeys // registered only by commands that handle payloads
+	warnedEncrypted bool
 
-	requestID    string // the --request-id that the user gave
-	toldReplayed bool
+	requestID      string // the --request-id that the user gave
+	warnedReplayed bool
 }
 
-// ClientFlags gives a command the flags of a client.
+// ClientFlags registers the connection flags.
 func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 	f := &ClientFlags{p: p}
 	flags.StringSliceVar(&f.addrs, "addr", []string{client.DefaultAddr}, "API addresses of some or all members, host[:port],…")
@@ -71,7 +71,7 @@ type Connection struct {
 	StepAPI     rowlockv1.StepServiceClient
 }
 
-// Run runs the body of a command that talks to a server.
+// Run connects to the servers, calls body, and closes the connection.
 func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *Connection) error) (err error) {
 	ctx := cmd.Context()
 	if id := cmd.Flags().Lookup("request-id"); id != nil && id.Changed {
@@ -81,7 +81,7 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 	if err != nil {
 		return err
 	}
-	if err := f.knock(ctx); err != nil {
+	if err := f.checkReachable(ctx); err != nil {
 		return err
 	}
 	c, err := client.New(config)
@@ -106,16 +106,16 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 	})
 }
 
-// Ask runs body with a client as the settings and the flags of a command say, which isn't run itself: the shell completes a word of it.
+// Ask runs body with a client that is configured from cmd's flags and settings. It serves shell completion, where cmd itself is not run.
 func (p *Program) Ask(ctx context.Context, cmd *cobra.Command, body func(ctx context.Context, c *Connection) error) error {
 	if err := p.ResolveSettings(cmd); err != nil {
 		return err
 	}
-	asking := &cobra.Command{}
-	asking.SetContext(ctx)
-	connect := p.ClientFlags(asking.Flags())
+	probe := &cobra.Command{}
+	probe.SetContext(ctx)
+	connect := p.ClientFlags(probe.Flags())
 	var problem error
-	asking.Flags().VisitAll(func(flag *pflag.Flag) {
+	probe.Flags().VisitAll(func(flag *pflag.Flag) {
 		given := cmd.Flags().Lookup(flag.Name)
 		if problem != nil || given == nil || !given.Changed {
 			return
@@ -129,10 +129,10 @@ func (p *Program) Ask(ctx context.Context, cmd *cobra.Command, body func(ctx con
 	if problem != nil {
 		return problem
 	}
-	return connect.Run(asking, body)
+	return connect.Run(probe, body)
 }
 
-// Only connects to one server, which isn't among those of the flags.
+// Only connects to the server at addr instead of the servers in --addr, with the same credentials.
 func (f *ClientFlags) Only(ctx context.Context, addr string) (*client.Client, error) {
 	one := *f
 	one.addrs, one.addrFlag = []string{addr}, nil
@@ -140,13 +140,13 @@ func (f *ClientFlags) Only(ctx context.Context, addr string) (*client.Client, er
 	if err != nil {
 		return nil, err
 	}
-	if err := one.knock(ctx); err != nil {
+	if err := one.checkReachable(ctx); err != nil {
 		return nil, err
 	}
 	return client.New(config)
 }
 
-// Config is the SDK's configuration for these flags.
+// Config returns the SDK configuration that the flags describe.
 func (f *ClientFlags) Config() (client.Config, error) {
 	f.inheritAddrs()
 	config := client.Config{Addrs: f.addrs, OneShot: true, RetryFor: f.callTimeout, Logger: slog.New(slog.DiscardHandler)}
@@ -165,46 +165,47 @@ func (f *ClientFlags) Config() (client.Config, error) {
 	return config, err
 }
 
-// silent reports whether a peer said nothing at all, where others say what isn't HTTP/2.
-func silent(message string) bool {
+// isNoResponse reports whether a connection error means that the peer sent nothing, as opposed to responding in a protocol other than
+// HTTP/2.
+func isNoResponse(message string) bool {
 	return strings.Contains(message, "i/o timeout") || strings.Contains(message, "deadline exceeded") ||
 		strings.Contains(message, "use of closed network connection")
 }
 
-// longestWait is how long the API keeps a call of WaitTask waiting.
-const longestWait = time.Minute
+// maxWaitTaskDuration is the longest time for which the server holds a WaitTask request.
+const maxWaitTaskDuration = time.Minute
 
-// invoke bounds a call, and says in words of the command line why it got no answer.
+// invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name the flags that can fix them.
 func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	f.tellBlind(request)
-	f.p.asBatchMember(request)
-	patience := f.callTimeout
-	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // its answer may take so much longer
-		patience += longestWait
+	f.warnEncryptedFilter(request)
+	f.p.addBatchMember(request)
+	timeout := f.callTimeout
+	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // WaitTask is a long poll.
+		timeout += maxWaitTaskDuration
 	}
-	bounded, cancel := context.WithTimeout(ctx, patience)
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := invoke(bounded, method, request, reply, cc, opts...)
-	f.tellReplayed(reply)
+	f.warnReplayed(reply)
 	s := status.Convert(err)
-	wrong := fault.WrongPort(s.Message())
+	wrongPort := fault.WrongPort(s.Message())
 	switch {
 	case s.Code() == codes.DeadlineExceeded && ctx.Err() == nil && bounded.Err() != nil:
 		return status.Errorf(codes.DeadlineExceeded, "no response within %s (--call-timeout)", f.callTimeout)
-	case (s.Code() == codes.Unavailable || wrong) && len(s.Details()) == 0: // it isn't an answer of the API
+	case (s.Code() == codes.Unavailable || wrongPort) && len(s.Details()) == 0: // The error is from the transport, not the API.
 		addr := strings.TrimPrefix(cc.Target(), "passthrough:///")
-		if !wrong || !f.tls.used() {
-			if missing := f.tls.missing(ctx, addr); missing != "" {
-				return status.Error(codes.Unauthenticated, missing) // trying again is of no use
+		if !wrongPort || !f.tls.used() {
+			if missing := f.tls.diagnose(ctx, addr); missing != "" {
+				return status.Error(codes.Unauthenticated, missing) // This code prevents retries, which cannot succeed.
 			}
 		}
 		if strings.Contains(s.Message(), "first record does not look like a TLS handshake") {
 			return status.Errorf(codes.Unauthenticated, "the server at %s does not use TLS: omit --tls-ca and --tls-cert", addr)
 		}
-		if !wrong {
+		if !wrongPort {
 			break
 		}
-		if silent(s.Message()) {
+		if isNoResponse(s.Message()) {
 			return status.Errorf(codes.Unavailable, "%s accepts connections but does not respond: "+
 				"the server may be stalled or overloaded; try another with --addr", addr)
 		}
@@ -213,13 +214,13 @@ func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply 
 	return err
 }
 
-// knockTimeout is how long an address may take to answer a knock.
-const knockTimeout = 3 * time.Second
+// probeTimeout limits a connection attempt that only tests an address.
+const probeTimeout = 3 * time.Second
 
-// knock finds out at once that nobody is at home at any address: a client would go on trying, as a program should and a
-// person doesn't want.
-func (f *ClientFlags) knock(ctx context.Context) error {
-	dialer := net.Dialer{Timeout: knockTimeout}
+// checkReachable fails at once if none of the addresses accepts a TCP connection. The SDK would keep retrying, which suits a service but
+// not an interactive command.
+func (f *ClientFlags) checkReachable(ctx context.Context) error {
+	dialer := net.Dialer{Timeout: probeTimeout}
 	var problem error
 	for _, addr := range f.addrs {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
@@ -238,7 +239,7 @@ func (f *ClientFlags) knock(ctx context.Context) error {
 		"no server at %s (%s): start one with 'rowlock dev', or set --addr or ROWLOCK_ADDR", strings.Join(f.addrs, ", "), Cause(problem))
 }
 
-// Cause is the end of a chain of network errors: what the system said.
+// Cause returns the text of the innermost error that err wraps, which is usually the operating system's message.
 func Cause(err error) string {
 	for {
 		next := errors.Unwrap(err)

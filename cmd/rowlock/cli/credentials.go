@@ -19,7 +19,7 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// tlsFlags are the TLS files of a client. Any of them turns TLS on.
+// tlsFlags name the TLS files of a client. Setting any of them enables TLS.
 type tlsFlags struct {
 	ca, cert, key string
 }
@@ -34,7 +34,7 @@ func (f *tlsFlags) add(flags *pflag.FlagSet) {
 // used reports whether connections are encrypted.
 func (f *tlsFlags) used() bool { return f.ca != "" || f.cert != "" || f.key != "" }
 
-// open reads the files; nil: there is no TLS.
+// open reads the files. It returns nil if TLS is not enabled.
 func (f *tlsFlags) open() (*cert.Files, error) {
 	if !f.used() {
 		return nil, nil
@@ -77,13 +77,13 @@ func (f *ClientFlags) credentials(config *client.Config) error {
 	return nil
 }
 
-// Credentials adds those of a --credentials-dir to the configuration of a client that has addresses.
+// Credentials adds the credentials in dir, a --credentials-dir, to config. config.Addrs must already be set.
 func (p *Program) Credentials(config *client.Config, dir string) error {
 	f := &ClientFlags{p: p, addrs: config.Addrs, dir: CredentialsDir{Path: dir}}
 	return f.credentials(config)
 }
 
-// findCredentials completes the settings with the files of --credentials-dir.
+// findCredentials fills unset credential settings from the files in --credentials-dir.
 func (f *ClientFlags) findCredentials() error {
 	if mounted, err := f.dir.Mounted(); !mounted {
 		return err
@@ -99,7 +99,8 @@ func (f *ClientFlags) findCredentials() error {
 	return nil
 }
 
-// token reads the token anew at each call, so that one that was rotated is used at once; nil: there is none.
+// token returns a function that provides the API token, or nil if there is no token. The function rereads the token file on each call, so
+// that a rotated token takes effect immediately.
 func (f *ClientFlags) token() func() (string, error) {
 	if f.tokenFile != "" {
 		return func() (string, error) {
@@ -112,7 +113,7 @@ func (f *ClientFlags) token() func() (string, error) {
 	}
 	token := input.Trim(f.p.Getenv("ROWLOCK_TOKEN"))
 	if _, err := strconv.ParseUint(token, 10, 64); err == nil && f.p.Getenv("ROWLOCK_TASK_ID") != "" {
-		token = "" // the fencing token that a worker has set for this program
+		token = "" // This is the fencing token that a worker sets for its programs, not an API token.
 	}
 	if token = cmp.Or(token, f.workerToken); token != "" {
 		return func() (string, error) { return token, nil }
@@ -120,7 +121,8 @@ func (f *ClientFlags) token() func() (string, error) {
 	return nil
 }
 
-// firstToken is the first token in a file. A server's own file has two of them while one replaces the other, and maybe hashes.
+// firstToken returns the first token in a file, skipping comments and hashes. A server's token file can contain hashes, and has two tokens
+// during a rotation.
 func firstToken(file []byte) (string, error) {
 	text, err := input.Text(file)
 	if err != nil {
@@ -147,11 +149,12 @@ func allLoopback(addrs []string) bool {
 	return true
 }
 
-// missing says what a server requires that the flags don't give, after a call that got no answer; empty: nothing is known of it.
-func (f *tlsFlags) missing(ctx context.Context, addr string) string {
-	ctx, cancel := context.WithTimeout(ctx, knockTimeout)
+// diagnose probes the server after a transport error. It returns a message if the server requires TLS or a client certificate that the
+// flags do not provide, and "" otherwise.
+func (f *tlsFlags) diagnose(ctx context.Context, addr string) string {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	// Nothing is sent, and whose certificate it is doesn't matter here.
+	// Skipping verification is safe because the probe sends no application data.
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, NextProtos: []string{"h2"}}}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {

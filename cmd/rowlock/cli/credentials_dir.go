@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The files of a --credentials-dir. The first three have the names that cert-manager and Kubernetes' TLS secrets give them.
+// Names of the files in a --credentials-dir. The first three match the names that cert-manager and Kubernetes TLS secrets use.
 const (
 	CredentialCert  = "tls.crt"
 	CredentialKey   = "tls.key"
@@ -18,17 +18,17 @@ const (
 	CredentialToken = "token"
 )
 
-// CredentialsDir is where a server or client finds all its credentials. The container's image always names one, which is there if its
-// user mounts it.
+// CredentialsDir is a directory with all the credentials of a server or client. It need not exist, because the container image always sets
+// the path, whether or not the user mounts anything there.
 type CredentialsDir struct{ Path string }
 
-// Add adds the flag.
+// Add registers --credentials-dir.
 func (d *CredentialsDir) Add(flags *pflag.FlagSet, usage string) {
 	flags.StringVar(&d.Path, "credentials-dir", "", usage)
 	Settings(flags, "credentials-dir")
 }
 
-// Mounted reports whether the directory is there.
+// Mounted reports whether the directory exists.
 func (d *CredentialsDir) Mounted() (bool, error) {
 	if d.Path == "" {
 		return false, nil
@@ -44,7 +44,8 @@ func (d *CredentialsDir) Mounted() (bool, error) {
 	return true, nil
 }
 
-// Fill gives each setting that is empty its file of the directory, if that is there, and returns the names of those that aren't.
+// Fill sets each empty setting in files to the path of the corresponding file in the directory. It returns the names of the files that were
+// needed but do not exist.
 func (d *CredentialsDir) Fill(files map[string]*string) (lacking []string) {
 	for _, name := range []string{CredentialCert, CredentialKey, CredentialCA, CredentialToken} {
 		setting, wanted := files[name]
@@ -56,12 +57,12 @@ func (d *CredentialsDir) Fill(files map[string]*string) (lacking []string) {
 			lacking = append(lacking, name)
 			continue
 		}
-		*setting = path // one that can't be read is reported where it is read
+		*setting = path // An unreadable file is reported later, when it is opened.
 	}
 	return lacking
 }
 
-// Require is Fill for those who need all of the files.
+// Require is like Fill, but returns an error if the directory exists and lacks a needed file.
 func (d *CredentialsDir) Require(files map[string]*string) error {
 	if mounted, err := d.Mounted(); !mounted {
 		return err

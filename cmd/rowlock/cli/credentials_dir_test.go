@@ -21,21 +21,21 @@ func TestCredentialsDir(t *testing.T) {
 		t.Errorf("without the directory: %v, %q", err, cert)
 	}
 	if err := (&CredentialsDir{Path: dir}).Require(files); err == nil || !strings.Contains(err.Error(), "lacks "+CredentialCA+":") {
-		t.Errorf("without an authority: %v", err)
+		t.Errorf("missing CA: got %v, want an error that names the file", err)
 	}
 	if want := filepath.Join(dir, CredentialCert); cert != want || own != "own.key" {
 		t.Errorf("%q and %q, want %q and the given one", cert, own, want)
 	}
 	ca = "own.pem"
 	if err := (&CredentialsDir{Path: dir}).Require(files); err != nil {
-		t.Errorf("with an authority of its own: %v", err)
+		t.Errorf("explicit CA: got %v, want no error", err)
 	}
 	if err := (&CredentialsDir{Path: filepath.Join(dir, CredentialCert)}).Require(files); err == nil {
-		t.Error("a file passes for a directory")
+		t.Error("a file was accepted as the directory")
 	}
 }
 
-// TestFirstToken: a client can use a server's own file, also while one token replaces another.
+// TestFirstToken checks that a client can use a server's token file, even during a rotation.
 func TestFirstToken(t *testing.T) {
 	for file, want := range map[string]string{
 		"one\n": "one", "\ufeffone\r\n": "one", "# bootstrap\nsha256:00\n\nnew\nold\n": "new", "": "", "sha256:00": "",

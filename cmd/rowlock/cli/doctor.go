@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/doctor"
 )
 
-// Doctor makes one that examines the servers which the flags name.
+// Doctor returns a doctor.Doctor for the servers and credentials that the flags specify.
 func (p *Program) Doctor(f *ClientFlags) (*doctor.Doctor, error) {
 	var config client.Config
 	f.inheritAddrs()

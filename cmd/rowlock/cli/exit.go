@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// The exit codes, the same for every command.
+// Exit codes, which are the same for every command.
 const (
 	ExitDone        = 0
 	ExitFailed      = 1
@@ -26,7 +26,7 @@ const (
 	ExitUnavailable = 5
 )
 
-// ExitError ends the program with a code. An empty text prints nothing: the output has said it already.
+// ExitError makes the program exit with Code. Text is empty if the command's output has already reported the problem.
 type ExitError struct {
 	Code int
 	Text string
@@ -34,12 +34,12 @@ type ExitError struct {
 
 func (e *ExitError) Error() string { return e.Text }
 
-// Exitf makes an error that ends the program with a code.
+// Exitf returns an ExitError with the given code and a formatted message.
 func Exitf(code int, format string, args ...any) error {
 	return &ExitError{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// Explain maps an error to the exit code and the line that says what is wrong.
+// Explain returns the exit code and the message for an error.
 func Explain(ctx context.Context, err error) (code int, text string) {
 	var usage *UsageError
 	var exit *ExitError
@@ -69,13 +69,13 @@ func Explain(ctx context.Context, err error) (code int, text string) {
 	return ExitFailed, text
 }
 
-// ExitCode is the exit code of a refusal within a call for many.
+// ExitCode returns the exit code for the gRPC status code of one item in a multi-item response.
 func ExitCode(code int32) int {
 	exit, _ := Explain(context.Background(), &client.Error{Code: codes.Code(code)})
 	return exit
 }
 
-// OneLine keeps an error that came with line breaks, such as a parser's, on one line.
+// OneLine joins the lines of a multi-line error message, such as a parser's.
 func OneLine(text string) string {
 	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
 	for i, line := range lines {

@@ -15,20 +15,20 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// subject is what some flags of a command have in common.
-type subject struct {
+// helpSection is a titled group of flags in a command's help.
+type helpSection struct {
 	title string
-	names string // a regular expression; empty: all that belong to no other
+	names string // regular expression for the flag names; empty for the section that takes all remaining flags
 }
 
-// What every command can be told besides its own flags, and what a server can, in the order in which people need it.
+// The flag sections of ordinary commands and of server commands, ordered by how often users need them.
 var (
-	ofCommands = []subject{
+	commandSections = []helpSection{
 		{title: "Flags"},
 		{"Logs", `log-(file|files|size|age|level|format)`},
 		{"Connection", `addr|call-timeout|credentials-dir|payload-keys|reason|tls-.*|token-file`},
 	}
-	ofServers = []subject{
+	serverSections = []helpSection{
 		{title: "Flags"},
 		{"Membership", `node-id|advertise-host|join|bootstrap-expect|max-voters|leave-on-stop|shutdown-delay|raft-profile|statefulset`},
 		{"Access", `tls-.*|oidc-.*|credentials-dir|bootstrap-token-file|accept-anonymous|http-allowed-hosts|insecure|audit-.*`},
@@ -40,35 +40,36 @@ var (
 	}
 )
 
-// OwnTasks has the flags of a server that works on tasks itself. They are those of a worker.
+// OwnTasks is the title of the help section for a server's embedded worker, which has the same flags as a standalone worker.
 const OwnTasks = "Embedded worker"
 
-// FlagGroup has the flags of a subject.
+// FlagGroup contains the flags of one help section.
 type FlagGroup struct {
 	Title string
 	Flags *pflag.FlagSet
 }
 
-// FlagGroups sorts the flags of a command by their subjects.
+// FlagGroups groups the flags of a command by help section, and omits empty sections.
 func FlagGroups(cmd *cobra.Command) (groups []FlagGroup) {
-	subjects := ofCommands
+	sections := commandSections
 	if cmd.Flags().Lookup("raft-addr") != nil {
-		subjects = ofServers
+		sections = serverSections
 	}
-	all, names := make([]FlagGroup, len(subjects)), make([]*regexp.Regexp, len(subjects))
-	for i, s := range subjects {
+	all, names := make([]FlagGroup, len(sections)), make([]*regexp.Regexp, len(sections))
+	for i, s := range sections {
 		all[i], names[i] = FlagGroup{s.title, pflag.NewFlagSet("", pflag.ContinueOnError)}, regexp.MustCompile("^("+s.names+")$")
 	}
 	add := func(flag *pflag.Flag) {
-		of := slices.IndexFunc(names, func(n *regexp.Regexp) bool { return n.MatchString(flag.Name) })
-		all[max(of, 0)].Flags.AddFlag(flag)
+		section := slices.IndexFunc(names, func(n *regexp.Regexp) bool { return n.MatchString(flag.Name) })
+		all[max(section, 0)].Flags.AddFlag(flag)
 	}
 	cmd.LocalFlags().VisitAll(add)
 	cmd.InheritedFlags().VisitAll(add)
 	return slices.DeleteFunc(all, func(g FlagGroup) bool { return !g.Flags.HasAvailableFlags() })
 }
 
-// PrintUsage writes what follows a command's description in its help, in lines of so many characters; 0 is any number.
+// PrintUsage writes the part of a command's help that follows the description. Flag descriptions are wrapped at width columns, unless width
+// is 0.
 func PrintUsage(w io.Writer, cmd *cobra.Command, width int) {
 	between := ""
 	section := func(title, text string) {
@@ -115,13 +116,13 @@ func PrintUsage(w io.Writer, cmd *cobra.Command, width int) {
 	}
 }
 
-// reflow breaks the paragraphs of a command's description into lines of so many characters; 0 leaves them. What is indented stays as it is.
+// reflow wraps the paragraphs of a command's description at width columns, unless width is 0. Indented lines are left unchanged.
 func reflow(text string, width int) string {
 	if width <= 0 {
 		return text
 	}
 	var b strings.Builder
-	column := 0 // 0: the next word begins a line
+	column := 0 // 0 at the start of a line
 	for line := range strings.Lines(text) {
 		if strings.TrimSpace(line) == "" || strings.HasPrefix(line, " ") {
 			if column > 0 {
@@ -132,10 +133,10 @@ func reflow(text string, width int) string {
 			continue
 		}
 		for _, word := range strings.Fields(line) {
-			long := utf8.RuneCountInString(word)
+			length := utf8.RuneCountInString(word)
 			switch {
 			case column == 0:
-			case column+1+long > width:
+			case column+1+length > width:
 				b.WriteString("\n")
 				column = 0
 			default:
@@ -143,13 +144,13 @@ func reflow(text string, width int) string {
 				column++
 			}
 			b.WriteString(word)
-			column += long
+			column += length
 		}
 	}
 	return b.String()
 }
 
-// WrapHelp has a program's help fit its terminal.
+// WrapHelp makes the help of root and its subcommands wrap at the width of the terminal.
 func (p *Program) WrapHelp(root *cobra.Command) {
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
 		PrintUsage(cmd.OutOrStderr(), cmd, render.Width(p.Stdout))

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestPrintUsage: what belongs to a command comes before what all have, each flag once, and lines are as short as the terminal.
+// TestPrintUsage checks that a command's own flags precede the shared flags, that each flag appears once, and that lines fit the terminal.
 func TestPrintUsage(t *testing.T) {
 	root := &cobra.Command{Use: "program"}
 	root.PersistentFlags().String("config", "", "settings")
@@ -44,9 +44,9 @@ func TestReflow(t *testing.T) {
 	const text = "A paragraph of\nsome words with a --flag-name.\n\nA list:\n  1  stays as it is, however long\nAnd on it goes."
 	const want = "A paragraph of some\nwords with a\n--flag-name.\n\nA list:\n  1  stays as it is, however long\nAnd on it goes."
 	if got := reflow(text, 20); got != want {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := reflow(text, 0); got != text {
-		t.Errorf("without a terminal: %q", got)
+		t.Errorf("width 0: got %q, want %q", got, text)
 	}
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// IDsPerCall is the API's bound on the tasks of one call.
+// IDsPerCall is the API's limit on the number of task IDs in one request.
 const IDsPerCall = 1000
 
-// longestID is the longest line that may have an ID.
-const longestID = 64 << 10
+// maxIDLineBytes is the maximum length of a line when IDs are read from stdin.
+const maxIDLineBytes = 64 << 10
 
-// NewRequestID names one call, so that the call can be sent again and is executed once.
+// NewRequestID returns a random request ID, which makes a request safe to retry.
 func NewRequestID() string { return rand.Text() }
 
-// TaskID checks an ID, and returns it in the one spelling that the API uses.
+// TaskID validates a task ID and returns its canonical form.
 func TaskID(arg string) (string, error) {
 	id, err := parseID(arg)
 	if err != nil {
@@ -28,9 +28,10 @@ func TaskID(arg string) (string, error) {
 	return id.String(), nil
 }
 
-// parseID reads an ID as people give it: they may leave out its leading zeros. What they give names one task, whatever other tasks
-// there are. So a short form has no leading zero: with one it would be a whole ID whose end was lost, and another task's. Nor is it a
-// word, such as "all" or "every", which some commands destroy tasks by.
+// parseID parses a full ID, or a short form without the leading zeros.
+//
+// Commands delete tasks by ID, so a mistyped argument must not be taken for the ID of an unrelated task. A short form therefore cannot
+// start with a zero, because it could be a full ID that was truncated. It also cannot look like a word, such as "all" or "every".
 func parseID(arg string) (task.ID, error) {
 	const length = 13
 	if len(arg) < length && arg != "" {
@@ -42,7 +43,7 @@ func parseID(arg string) (task.ID, error) {
 	return task.ParseID(arg)
 }
 
-// BatchID does the same with a batch's ID, which looks like a task's.
+// BatchID is like TaskID for a batch ID, which has the same format.
 func BatchID(arg string) (string, error) {
 	id, err := parseID(arg)
 	if err != nil {
@@ -51,7 +52,7 @@ func BatchID(arg string) (string, error) {
 	return id.String(), nil
 }
 
-// WorkflowID does the same with a workflow's ID, which is that of its first task.
+// WorkflowID is like TaskID for a workflow ID, which is the ID of the workflow's first task.
 func WorkflowID(arg string) (string, error) {
 	id, err := parseID(arg)
 	if err != nil {
@@ -61,7 +62,7 @@ func WorkflowID(arg string) (string, error) {
 	return id.String(), nil
 }
 
-// AboutTask names the task in an error that doesn't.
+// AboutTask adds the task ID to err, unless the message already contains it.
 func AboutTask(id string, err error) error {
 	if err == nil || strings.Contains(err.Error(), id) {
 		return err
@@ -69,7 +70,7 @@ func AboutTask(id string, err error) error {
 	return fmt.Errorf("task %s: %w", id, err)
 }
 
-// TaskIDs checks the IDs of the command line; "-" takes more from stdin, one a line.
+// TaskIDs validates the task IDs in args. The argument "-" reads more IDs from stdin, one per line.
 func (p *Program) TaskIDs(args []string) ([]string, error) {
 	var ids []string
 	for _, arg := range args {
@@ -81,7 +82,7 @@ func (p *Program) TaskIDs(args []string) ([]string, error) {
 			ids = append(ids, id)
 			continue
 		}
-		err := input.Lines(p.Stdin, longestID, func(n int, line []byte) error {
+		err := input.Lines(p.Stdin, maxIDLineBytes, func(n int, line []byte) error {
 			id, err := TaskID(string(line))
 			if err != nil {
 				return &input.LineError{Line: n, Err: err}

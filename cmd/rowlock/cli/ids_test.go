@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestShortIDs: an ID may be given without its leading zeros, and is never read from a whole one that was cut.
+// TestShortIDs checks that an ID is accepted without its leading zeros, and that truncated IDs and words are rejected.
 func TestShortIDs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		whole := task.ID(rapid.Uint64Range(1, 1<<48-1).Draw(t, "id")).String()

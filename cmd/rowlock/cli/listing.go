@@ -14,22 +14,22 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// PageSize is the largest page that the API gives.
+// PageSize is the API's maximum page size.
 const PageSize = 1000
 
-// Listing is the part of a list that its flags choose.
+// Listing contains the pagination flags of a list command.
 type Listing struct {
-	limit  int
-	all    bool
-	cursor string
-	within time.Duration // without all: how long it may look for what it lists
-	cmd    *cobra.Command
-	Stale  bool
-	// Empty says more than that there is nothing, when that is so; nil: there is no more to say.
+	limit   int
+	all     bool
+	cursor  string
+	timeout time.Duration // limit for the whole listing, unless all is set
+	cmd     *cobra.Command
+	Stale   bool
+	// Empty returns the message to print instead of the default when there are no results. It may be nil.
 	Empty func() string
 }
 
-// NewListing gives a command the flags of a list, which are checked before it runs.
+// NewListing registers the pagination flags, and sets cmd.PreRunE to validate them.
 func NewListing(cmd *cobra.Command) *Listing {
 	l := &Listing{cmd: cmd}
 	cmd.PreRunE = func(*cobra.Command, []string) error { return l.check(cmd) }
@@ -48,51 +48,52 @@ func (l *Listing) check(cmd *cobra.Command) error {
 		return Usagef("--limit %d: want at least 1", l.limit)
 	}
 	var err error
-	l.within, err = cmd.Flags().GetDuration("call-timeout")
+	l.timeout, err = cmd.Flags().GetDuration("call-timeout")
 	return err
 }
 
-// PageAnswer is what the API answers to the call for a page.
+// PageAnswer is implemented by the API's paginated responses.
 type PageAnswer interface {
 	GetNextCursor() string
 	GetLag() *rowlockv1.Lag
 }
 
-// List prints the items that the flags choose, page by page, or to people none where there are none. fetch gets the most
-// items of a page and its cursor. On stderr, as stdout has nothing but the list, it tells where to go on and how old a stale answer is.
+// List fetches and prints the items that the flags select, one page at a time. If there are no items, table output shows the message none.
+// fetch is called with the page size and the cursor. The next cursor and the lag of a stale read go to stderr, so that stdout contains only
+// the list.
 //
-// Pages may be short, even empty, where a list looks for few among many: what is found is printed at once, and unless all are asked for,
-// the list ends when --call-timeout is over.
+// A selective filter can produce short or empty pages. List prints each page as it arrives and, unless --all is set, fails once
+// --call-timeout has elapsed.
 func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, []T), none string,
 	fetch func(limit uint32, cursor string) ([]T, PageAnswer, error),
 ) error {
 	items := NewList(out, table)
 	cursor := l.cursor
 	var lag *rowlockv1.Lag
-	search := search{p: p, listing: l, until: p.Now().Add(l.within), bar: &Progress{}}
+	search := search{p: p, listing: l, deadline: p.Now().Add(l.timeout), bar: &Progress{}}
 	defer search.end()
 	for left := l.limit; l.all || left > 0; {
 		size := PageSize
 		if !l.all {
 			size = min(size, left)
 		}
-		page, answer, err := fetch(uint32(size), cursor)
+		page, resp, err := fetch(uint32(size), cursor)
 		if err != nil {
-			return search.failed(err, cursor)
+			return search.withCursorHint(err, cursor)
 		}
 		search.bar.Clear()
 		if err := items.Page(page); err != nil {
 			return err
 		}
 		left -= len(page)
-		lag, cursor = answer.GetLag(), answer.GetNextCursor()
+		lag, cursor = resp.GetLag(), resp.GetNextCursor()
 		if cursor == "" {
 			break
 		}
-		search.looked(answer)
-		if !l.all && left > 0 && !p.Now().Before(search.until) {
+		search.recordPage(resp)
+		if !l.all && left > 0 && !p.Now().Before(search.deadline) {
 			search.end()
-			return errors.Join(items.Close(""), search.over(cursor))
+			return errors.Join(items.Close(""), search.timeoutError(cursor))
 		}
 	}
 	search.end()
@@ -109,18 +110,18 @@ func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, 
 	return nil
 }
 
-// search is the look for the items of a list.
+// search tracks the progress and deadline of a listing.
 type search struct {
-	p       *Program
-	listing *Listing
-	until   time.Time
-	visited uint64 // 0: the API doesn't say
-	bar     *Progress
+	p        *Program
+	listing  *Listing
+	deadline time.Time
+	visited  uint64 // number of tasks scanned, or 0 if the API does not report it
+	bar      *Progress
 }
 
-// looked takes note of a page that isn't the last, and shows people how far the search is.
-func (s *search) looked(answer PageAnswer) {
-	counted, ok := answer.(interface{ GetVisited() uint64 })
+// recordPage adds the tasks that were scanned for a non-final page to the count and the progress bar.
+func (s *search) recordPage(resp PageAnswer) {
+	counted, ok := resp.(interface{ GetVisited() uint64 })
 	if !ok {
 		return
 	}
@@ -136,19 +137,20 @@ func (s *search) end() {
 	s.bar = &Progress{}
 }
 
-// over says that the time for a list is over, and how to go on. It fails, as a list that lacks something mustn't look like a whole one.
-func (s *search) over(cursor string) error {
+// timeoutError reports that the listing timed out, and how to resume it. The command must fail, so that a partial list is not mistaken for
+// a complete list.
+func (s *search) timeoutError(cursor string) error {
 	among := ""
 	if s.visited > 0 {
 		among = fmt.Sprintf("; %s were scanned", render.Count(s.visited, "task"))
 	}
 	return Exitf(ExitUnavailable, "the search timed out after %s (--call-timeout)%s; to continue, repeat the command with --cursor %s, "+
 		"or use --all instead of --limit",
-		s.listing.within, among, cursor)
+		s.listing.timeout, among, cursor)
 }
 
-// failed adds to an error where to go on behind what was printed.
-func (s *search) failed(err error, cursor string) error {
+// withCursorHint adds the cursor for resuming to err, unless the first page failed.
+func (s *search) withCursorHint(err error, cursor string) error {
 	if cursor == s.listing.cursor {
 		return err
 	}
@@ -156,7 +158,7 @@ func (s *search) failed(err error, cursor string) error {
 	return Exitf(code, "%s; to continue the search, repeat the command with --cursor %s", text, cursor)
 }
 
-// ParseStates reads the names of task states.
+// ParseStates parses the names of task states.
 func ParseStates(names []string) ([]rowlockv1.Task_State, error) {
 	var states []rowlockv1.Task_State
 	for _, name := range names {
@@ -169,7 +171,7 @@ func ParseStates(names []string) ([]rowlockv1.Task_State, error) {
 	return states, nil
 }
 
-// StateNames are the states of tasks, as the API has them.
+// StateNames returns the names of the task states, in the order of the API's enum.
 func StateNames() []string {
 	var names []string
 	for number, name := range rowlockv1.Task_State_name {

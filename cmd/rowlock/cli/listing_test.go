@@ -14,14 +14,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// rare is a list that finds one task a page, and never comes to its end.
-type rare struct {
+// sparseList is a fake list API that returns one item per page, and advances the clock by a second for each page.
+type sparseList struct {
 	now   time.Time
 	pages int
-	fail  error // of the page after them
+	fail  error // returned after the given number of pages, if set
 }
 
-func (r *rare) fetch(uint32, string) ([]string, PageAnswer, error) {
+func (r *sparseList) fetch(uint32, string) ([]string, PageAnswer, error) {
 	if r.pages == 0 && r.fail != nil {
 		return nil, nil, r.fail
 	}
@@ -35,7 +35,7 @@ func (r *rare) fetch(uint32, string) ([]string, PageAnswer, error) {
 }
 
 // list runs a listing with its flags over r.
-func (r *rare) list(t *testing.T, args ...string) (stdout string, err error) {
+func (r *sparseList) list(t *testing.T, args ...string) (stdout string, err error) {
 	t.Helper()
 	var out bytes.Buffer
 	p := &Program{Stdout: &out, Stderr: &bytes.Buffer{}, Now: func() time.Time { return r.now }}
@@ -50,7 +50,7 @@ func (r *rare) list(t *testing.T, args ...string) (stdout string, err error) {
 	return out.String(), err
 }
 
-func TestListEndsWithItsTime(t *testing.T) {
+func TestListStopsAtTimeout(t *testing.T) {
 	for _, c := range []struct {
 		args  []string
 		found int
@@ -60,7 +60,7 @@ func TestListEndsWithItsTime(t *testing.T) {
 		{args: []string{"--call-timeout", "3s", "--limit", "2"}, found: 2},
 		{args: []string{"--call-timeout", "3s", "--all"}, found: 21},
 	} {
-		out, err := (&rare{pages: 20}).list(t, c.args...)
+		out, err := (&sparseList{pages: 20}).list(t, c.args...)
 		if n := strings.Count(out, "found"); n != c.found || !strings.HasSuffix(out, "\n]\n") {
 			t.Errorf("%v: printed %d, want %d, as a whole array: %s", c.args, n, c.found, out)
 		}
@@ -71,12 +71,12 @@ func TestListEndsWithItsTime(t *testing.T) {
 	}
 }
 
-func TestListThatFailsSaysWhereToGoOn(t *testing.T) {
-	out, err := (&rare{pages: 2, fail: errors.New("gone")}).list(t, "--all")
+func TestFailedListReportsCursor(t *testing.T) {
+	out, err := (&sparseList{pages: 2, fail: errors.New("gone")}).list(t, "--all")
 	if err == nil || !strings.Contains(err.Error(), "gone; to continue the search, repeat the command with --cursor more") || strings.Count(out, "found") != 2 {
 		t.Errorf("%v: %s", err, out)
 	}
-	if _, err := (&rare{fail: errors.New("gone")}).list(t); err == nil || err.Error() != "gone" {
-		t.Errorf("a list that fails at once: %v", err)
+	if _, err := (&sparseList{fail: errors.New("gone")}).list(t); err == nil || err.Error() != "gone" {
+		t.Errorf("failure on the first page: got %v, want the original error", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/internal/logrotate"
 )
 
-// LogFlags say what is logged, how, and where: to stderr, or to files.
+// LogFlags configure the log's level, format and destination, which is stderr or a rotated file.
 type LogFlags struct {
 	p      *Program
 	level  string
@@ -20,13 +20,13 @@ type LogFlags struct {
 	age    time.Duration
 	files  int
 
-	open *logrotate.File // nil: it hasn't been opened
+	open *logrotate.File // nil until the file is opened
 }
 
-// leastLog is the least size of a log file: it has room for the longest lines.
-const leastLog = 64 << 10
+// minLogSize is the minimum value of --log-size. It is large enough for the longest log lines.
+const minLogSize = 64 << 10
 
-// LogFlags gives a command the flags of its log.
+// LogFlags registers the logging flags.
 func (p *Program) LogFlags(cmd *cobra.Command) *LogFlags {
 	l := &LogFlags{p: p, size: 64 << 20}
 	flags := cmd.Flags()
@@ -40,15 +40,16 @@ func (p *Program) LogFlags(cmd *cobra.Command) *LogFlags {
 	return l
 }
 
-// Quiet leaves only warnings and errors on stderr.
+// Quiet raises the log level to warn if the log goes to stderr.
 func (l *LogFlags) Quiet() {
 	if l.file == "" {
 		l.level = "warn"
 	}
 }
 
-// readable writes durations with their unit, which JSON would show as a number of nanoseconds, and times in UTC, as all commands do.
-func readable(_ []string, a slog.Attr) slog.Attr {
+// formatLogAttr formats durations with a unit, because JSON would otherwise show nanoseconds. It converts times to UTC, like all command
+// output.
+func formatLogAttr(_ []string, a slog.Attr) slog.Attr {
 	switch a.Value.Kind() {
 	case slog.KindDuration:
 		a.Value = slog.StringValue(a.Value.Duration().String())
@@ -58,17 +59,17 @@ func readable(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// Logger makes the log that the flags describe. All loggers of a process share its file.
+// Logger returns a logger as configured by the flags. All loggers created from l share one log file.
 func (l *LogFlags) Logger() (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(l.level)); err != nil {
 		return nil, Usagef("--log-level %q: want debug, info, warn or error", l.level)
 	}
-	to, err := l.to()
+	to, err := l.writer()
 	if err != nil {
 		return nil, err
 	}
-	options := &slog.HandlerOptions{Level: level, ReplaceAttr: readable}
+	options := &slog.HandlerOptions{Level: level, ReplaceAttr: formatLogAttr}
 	switch {
 	case l.format == "text", l.format == "auto" && IsTerminal(to):
 		return slog.New(slog.NewTextHandler(to, options)), nil
@@ -78,12 +79,12 @@ func (l *LogFlags) Logger() (*slog.Logger, error) {
 	return nil, Usagef("--log-format %q: want text, json or auto", l.format)
 }
 
-// to is where the log goes.
-func (l *LogFlags) to() (io.Writer, error) {
+// writer returns the log's destination, and opens the log file on first use.
+func (l *LogFlags) writer() (io.Writer, error) {
 	switch {
 	case l.file == "":
 		return l.p.Stderr, nil
-	case l.size < leastLog:
+	case l.size < minLogSize:
 		return nil, Usagef("--log-size %s: want at least 64KiB", l.size.String())
 	case l.age < 0:
 		return nil, Usagef("--log-age %s: want 0s or more", l.age)

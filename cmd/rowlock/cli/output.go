@@ -11,13 +11,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Output is where and how a command prints its data.
+// Output is the destination and format of a command's results.
 type Output struct {
 	w      io.Writer
 	format render.Format
 }
 
-// OutputFlag gives a command -o.
+// OutputFlag registers --output (-o).
 func (p *Program) OutputFlag(cmd *cobra.Command) *Output {
 	out := &Output{w: p.Stdout, format: render.People}
 	cmd.Flags().VarP(&out.format, "output", "o", "output format")
@@ -25,7 +25,7 @@ func (p *Program) OutputFlag(cmd *cobra.Command) *Output {
 	return out
 }
 
-// Print prints one thing: the value for programs, or a table for people.
+// Print writes value in the selected machine-readable format, or else calls table and writes the table.
 func (o *Output) Print(value any, table func(*render.Table)) error {
 	if o.format != render.People {
 		return render.Write(o.w, o.format, value)
@@ -35,12 +35,12 @@ func (o *Output) Print(value any, table func(*render.Table)) error {
 	return t.Write(o.w)
 }
 
-// NewList begins a list.
+// NewList returns a list that is written to o page by page.
 func NewList[T any](o *Output, table func(*render.Table, []T)) *render.List[T] {
 	return render.NewList(o.w, o.format, table)
 }
 
-// PrintList prints a list that is there as a whole, or to people none where it is empty.
+// PrintList writes a complete list. If the list is empty, table output shows the message none.
 func PrintList[T any](o *Output, table func(*render.Table, []T), items []T, none string) error {
 	list := NewList(o, table)
 	if err := list.Page(items); err != nil {
@@ -49,16 +49,16 @@ func PrintList[T any](o *Output, table func(*render.Table, []T), items []T, none
 	return list.Close(none)
 }
 
-// Line prints one of many things as a line, for programs.
+// Line writes value as one line of a machine-readable stream.
 func (o *Output) Line(value any) error { return render.Line(o.w, o.format, value) }
 
-// To is the same output to another place.
+// To returns an Output with the same format that writes to w.
 func (o *Output) To(w io.Writer) *Output { return &Output{w: w, format: o.format} }
 
-// People reports whether the output is for people.
+// People reports whether the format is the human-readable table.
 func (o *Output) People() bool { return o.format == render.People }
 
-// Lag tells, on stderr, how far a stale answer may be behind.
+// Lag reports on stderr how far a stale read may lag behind the leader. It does nothing if l is nil.
 func (p *Program) Lag(l *rowlockv1.Lag) {
 	switch {
 	case l == nil:
@@ -71,12 +71,12 @@ func (p *Program) Lag(l *rowlockv1.Lag) {
 	}
 }
 
-// count is what an operation on many tasks did.
+// count is the machine-readable output of PrintCount.
 type count struct {
 	Tasks int `json:"tasks"`
 }
 
-// PrintCount prints how many tasks an operation covered; word says what it did to them.
+// PrintCount prints the number of tasks that an operation affected. word is a past participle, such as "deleted".
 func (p *Program) PrintCount(out *Output, word string, n int) error {
 	return out.Print(count{Tasks: n}, func(t *render.Table) {
 		noun := "tasks "

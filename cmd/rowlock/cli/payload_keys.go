@@ -11,24 +11,24 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// PayloadKeys is --payload-keys.
+// PayloadKeys is the value of --payload-keys.
 type PayloadKeys struct{ file string }
 
 const payloadKeys = "payload-keys"
 
-// Add adds the flag to those of a command that sends payloads, or shows them. Exports don't have it: they keep what is encrypted so.
+// Add registers the flag for a command that sends or shows payloads. Export commands omit it, because they leave payloads encrypted.
 func (k *PayloadKeys) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&k.file, payloadKeys, "", "key file for payload and result encryption (see 'rowlock key')")
 	Settings(flags, payloadKeys)
 }
 
-// File is the file that was given; empty: none.
+// File returns the path of the key file, or "" if none was given.
 func (k *PayloadKeys) File() string { return k.file }
 
-// Codec opens the file; nil: there is none.
+// Codec opens the key file. It returns nil if none was given.
 func (k *PayloadKeys) Codec() (client.Codec, error) {
 	if k.file == "" {
-		return nil, nil // payloads travel as they are, and nothing is wrong
+		return nil, nil // Payloads are sent unencrypted.
 	}
 	keys, err := keyring.Open(k.file)
 	if err != nil {
@@ -37,12 +37,13 @@ func (k *PayloadKeys) Codec() (client.Codec, error) {
 	return keys, nil
 }
 
-// PayloadKeys gives a command --payload-keys.
+// PayloadKeys registers --payload-keys.
 func (f *ClientFlags) PayloadKeys(flags *pflag.FlagSet) { f.keys.Add(flags) }
 
-// tellBlind says that a filter can't see what is encrypted, where it is known that something may be: it would match nothing in silence.
-func (f *ClientFlags) tellBlind(request any) {
-	if f.toldBlind || f.keys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
+// warnEncryptedFilter warns once if a request filters on the payload while payload keys are configured. The servers cannot read encrypted
+// payloads, so the filter would silently fail to match them.
+func (f *ClientFlags) warnEncryptedFilter(request any) {
+	if f.warnedEncrypted || f.keys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
 		return
 	}
 	where := ""
@@ -58,7 +59,7 @@ func (f *ClientFlags) tellBlind(request any) {
 		return
 	}
 	if parsed, err := filter.Compile(where); err == nil && parsed.NeedsPayload() {
-		f.toldBlind = true
+		f.warnedEncrypted = true
 		fmt.Fprintln(f.p.Stderr, "Filters cannot match fields in encrypted payloads, because the servers cannot read them. "+
 			"Filter by kind or labels instead.")
 	}

@@ -19,7 +19,7 @@ func PostgresConfig(dsn, name string) (*pgconn.Config, error) {
 	if config.RuntimeParams["application_name"] == "" {
 		config.RuntimeParams["application_name"] = name
 	}
-	config.RuntimeParams["client_encoding"] = "UTF8" // whatever the database's own is
+	config.RuntimeParams["client_encoding"] = "UTF8" // regardless of the database's encoding
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, outbound.ConnectTimeout)
 	return config, nil
 }

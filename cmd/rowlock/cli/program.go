@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Program is one run of rowlock. Nothing in it reads the process's own arguments, environment or standard files, so
-// that tests can boot as many as they like.
+// Program contains the environment of one invocation of rowlock. Commands use it instead of the process's environment and standard streams,
+// so that tests can run many invocations in one process.
 type Program struct {
 	Stdin   io.Reader
 	Stdout  io.Writer
@@ -22,22 +22,22 @@ type Program struct {
 	Version string // of this build
 }
 
-// IsTerminal reports whether a person sits at the other end of a reader or writer.
+// IsTerminal reports whether a reader or writer is a terminal.
 func IsTerminal(stream any) bool {
 	file, ok := stream.(*os.File)
 	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))
 }
 
-// TellUnread says on stderr that something stands ready on standard input which the command doesn't read, and what follows from that.
-// It isn't refused: the input of a loop in a shell script is its commands' input too.
-func (p *Program) TellUnread(so string) {
-	if file, ok := p.Stdin.(*os.File); ok && unread(file) {
-		fmt.Fprintf(p.Stderr, "Standard input was not read, and %s.\n", so)
+// TellUnread warns on stderr if stdin has data that the command does not read, and adds the consequence to the warning. This is not an
+// error, because a command in a shell loop inherits the loop's stdin.
+func (p *Program) TellUnread(consequence string) {
+	if file, ok := p.Stdin.(*os.File); ok && hasUnreadData(file) {
+		fmt.Fprintf(p.Stderr, "Standard input was not read, and %s.\n", consequence)
 	}
 }
 
-// unread reports whether a file or pipe has something to read, without waiting for it.
-func unread(file *os.File) bool {
+// hasUnreadData reports, without blocking, whether a regular file or a pipe has data to read.
+func hasUnreadData(file *os.File) bool {
 	info, err := file.Stat()
 	switch {
 	case err != nil:
@@ -53,9 +53,9 @@ func unread(file *os.File) bool {
 	return false
 }
 
-// Getenv returns a variable of the program's environment.
+// Getenv returns the value of a variable in p.Env, or "" if it is not set.
 func (p *Program) Getenv(name string) string {
-	for i := len(p.Env) - 1; i >= 0; i-- { // the last one counts
+	for i := len(p.Env) - 1; i >= 0; i-- { // The last definition takes precedence.
 		if value, ok := strings.CutPrefix(p.Env[i], name+"="); ok {
 			return value
 		}

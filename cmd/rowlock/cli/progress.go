@@ -6,10 +6,10 @@ import (
 	"github.com/schollz/progressbar/v3"
 )
 
-// Progress shows a person how far a long operation is. Its methods do nothing where stderr isn't a terminal.
+// Progress is a progress bar on stderr. Its methods do nothing if stderr is not a terminal.
 type Progress struct{ bar *progressbar.ProgressBar }
 
-// Progress begins one; total < 0 is not known.
+// Progress starts a progress bar. A negative total means that the total is unknown.
 func (p *Program) Progress(total int64, what, unit string) *Progress {
 	if !IsTerminal(p.Stderr) {
 		return &Progress{}
@@ -26,21 +26,21 @@ func (p *Program) Progress(total int64, what, unit string) *Progress {
 	)}
 }
 
-// Add counts what was done. The bar's errors are a terminal's, which is no reason to stop.
+// Add advances the bar by n. Errors are ignored, because a failure to draw the bar should not stop the operation.
 func (g *Progress) Add(n int) {
 	if g.bar != nil {
 		_ = g.bar.Add(n)
 	}
 }
 
-// Clear makes room on the terminal for something else; the next Add shows the bar again.
+// Clear erases the bar so that other output can be printed. The next Add draws it again.
 func (g *Progress) Clear() {
 	if g.bar != nil {
 		_ = g.bar.Clear()
 	}
 }
 
-// Stop takes the bar off the terminal.
+// Stop removes the bar from the terminal.
 func (g *Progress) Stop() {
 	if g.bar != nil {
 		_ = g.bar.Finish()
@@ -48,18 +48,18 @@ func (g *Progress) Stop() {
 	}
 }
 
-// Phases shows one bar after the other.
+// Phases shows a progress bar for each phase of an operation in turn.
 type Phases struct {
 	p     *Program
-	unit  string // of what is counted
+	unit  string // unit of the counts, such as "tasks"
 	phase string
 	bar   *Progress
 }
 
-// Phases begins to show them; unit is what is counted.
+// Phases returns a Phases whose bars count the given unit.
 func (p *Program) Phases(unit string) *Phases { return &Phases{p: p, unit: unit} }
 
-// Show moves the bar of a phase; total 0 is not known.
+// Show updates the bar, or replaces it if the phase has changed. A total of 0 means that the total is unknown.
 func (g *Phases) Show(phase string, done, total int64) {
 	if g.bar == nil || g.phase != phase {
 		g.Stop()
@@ -73,7 +73,7 @@ func (g *Phases) Show(phase string, done, total int64) {
 	}
 }
 
-// Stop takes the bar off the terminal.
+// Stop removes the current bar from the terminal.
 func (g *Phases) Stop() {
 	if g.bar != nil {
 		g.bar.Stop()

@@ -2,14 +2,14 @@ package cli
 
 import "fmt"
 
-// tellReplayed warns, once, that the servers replayed the response to an earlier request with the user's --request-id. A generated ID is
+// warnReplayed warns, once, that the servers replayed the response to an earlier request with the user's --request-id. A generated ID is
 // replayed only to this command's own retries, which need no warning.
-func (f *ClientFlags) tellReplayed(reply any) {
+func (f *ClientFlags) warnReplayed(reply any) {
 	r, ok := reply.(interface{ GetReplayed() bool })
-	if !ok || !r.GetReplayed() || f.requestID == "" || f.toldReplayed {
+	if !ok || !r.GetReplayed() || f.requestID == "" || f.warnedReplayed {
 		return
 	}
-	f.toldReplayed = true
+	f.warnedReplayed = true
 	fmt.Fprintf(f.p.Stderr, "Request ID %q was already used: the earlier response is replayed, and nothing is applied twice. "+
 		"Use a new --request-id for a different request.\n", f.requestID)
 }

@@ -11,15 +11,16 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Flags come in two sorts. A setting describes where and how the program runs: it may also come from the environment
-// (ROWLOCK_…) and from the config file. Any other flag belongs to one call, such as a task's kind, and comes from the
-// command line alone: a worker's programs run with ROWLOCK_KIND and ROWLOCK_QUEUE set, which must not leak into the
-// 'rowlock enqueue' that they call.
+// settingAnnotation marks a flag as a setting. A setting describes where and how the program runs, and can also come from the environment
+// (ROWLOCK_…) or the config file.
+//
+// Other flags, such as a task's kind, apply to one invocation and come only from the command line. A worker runs programs with ROWLOCK_KIND
+// and ROWLOCK_QUEUE set, and those values must not affect a 'rowlock enqueue' that such a program calls.
 const settingAnnotation = "rowlock_setting"
 
 const envPrefix = "ROWLOCK_"
 
-// Settings declares flags of the set as settings, and says so in their help.
+// Settings marks the named flags as settings, and adds their environment variables to their help text.
 func Settings(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		flag := flags.Lookup(name)
@@ -37,18 +38,18 @@ func Settings(flags *pflag.FlagSet, names ...string) {
 // IsSetting reports whether a flag may also come from the environment and the config file.
 func IsSetting(flag *pflag.Flag) bool { return flag.Annotations[settingAnnotation] != nil }
 
-// EnvName is the environment variable of a flag.
+// EnvName returns the name of the environment variable for a flag.
 func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// flagName is the flag of an environment variable or of a key in the config file, which may be spelled like either.
+// flagName converts an environment variable or a config file key to a flag name. Config file keys can use either spelling.
 func flagName(key string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(key, envPrefix), "_", "-"))
 }
 
-// ResolveSettings gives each setting of cmd that isn't on the command line its value from the environment, else from the
-// config file. Commands then read nothing but their flags.
+// ResolveSettings sets each of cmd's settings that is not on the command line from the environment or, failing that, from the config file.
+// Commands therefore only need to read their flags.
 func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	known := KnownSettings(cmd.Root())
 	fromEnv := p.environment(known)
@@ -83,8 +84,8 @@ func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	return problem
 }
 
-// environment returns the ROWLOCK_ variables that are settings and not empty. Others are none of our business:
-// Kubernetes, for one, sets ROWLOCK_SERVICE_HOST for a service called rowlock.
+// environment returns the non-empty ROWLOCK_ variables that correspond to settings. Unknown variables are ignored rather than rejected,
+// because Kubernetes, for example, sets ROWLOCK_SERVICE_HOST for a service named rowlock.
 func (p *Program) environment(known []string) map[string]Setting {
 	values := map[string]Setting{}
 	for _, variable := range p.Env {
@@ -97,7 +98,7 @@ func (p *Program) environment(known []string) map[string]Setting {
 	return values
 }
 
-// KnownSettings are the names of the settings of all commands: one file or environment may serve several of them.
+// KnownSettings returns the sorted setting names of all commands, because several commands can share a config file or an environment.
 func KnownSettings(root *cobra.Command) []string {
 	names := map[string]bool{"config": true}
 	add := func(flag *pflag.Flag) {

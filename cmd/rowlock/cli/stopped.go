@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// HasState refuses a data directory without a state.
+// HasState returns an error unless the data directory contains a state file.
 func HasState(dataDir string) error {
 	if _, err := os.Stat(store.Dir(dataDir).State()); err != nil {
 		return Exitf(ExitRefused, "data directory %s has no state (%s): check --data-dir", dataDir, Cause(err))
@@ -18,7 +18,7 @@ func HasState(dataDir string) error {
 	return nil
 }
 
-// HasBegun reports whether a data directory has a state, or a restore that hasn't come to its end.
+// HasBegun reports whether a data directory contains a state file or an unfinished restore.
 func HasBegun(dataDir string) (bool, error) {
 	if _, marked, err := store.Unfinished(dataDir); marked || err != nil {
 		return marked, err
@@ -27,7 +27,7 @@ func HasBegun(dataDir string) (bool, error) {
 	return !errors.Is(err, fs.ErrNotExist), nil
 }
 
-// DataDirError names the data directory in an error, and says what to do about it.
+// DataDirError adds the data directory to err, and a hint if another process has locked the directory.
 func DataDirError(dataDir string, err error) error {
 	if !strings.Contains(err.Error(), dataDir) {
 		err = fmt.Errorf("data directory %s: %w", dataDir, err)

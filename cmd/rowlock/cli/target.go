@@ -17,7 +17,7 @@ type TargetFlags struct {
 	flags  []*pflag.Flag
 }
 
-// TargetFlags adds the flags to a command.
+// TargetFlags registers the credential flags.
 func (p *Program) TargetFlags(flags *pflag.FlagSet) *TargetFlags {
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f := &TargetFlags{client: p.ClientFlags(all)}

@@ -16,22 +16,22 @@ import (
 
 // TaskFlags describe one task.
 type TaskFlags struct {
-	payload    string
-	raw        bool
-	at         string
-	delay      time.Duration
-	timeout    time.Duration
-	ttl        time.Duration
-	window     time.Duration
-	debounce   time.Duration
-	priority   uint32
-	uniqueMode string
-	backoff    BackoffFlags
-	kin        kinFlags
-	new        rowlockv1.NewTask
+	payload      string
+	raw          bool
+	at           string
+	delay        time.Duration
+	timeout      time.Duration
+	ttl          time.Duration
+	window       time.Duration
+	debounce     time.Duration
+	priority     uint32
+	uniqueMode   string
+	backoff      BackoffFlags
+	dependencies dependencyFlags
+	new          rowlockv1.NewTask
 }
 
-// Add adds the flags to those of a command.
+// Add registers the flags.
 func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.new.Kind, "kind", "", "task type, which selects the handler")
 	flags.StringVar(&t.payload, "payload", "", "task input: JSON, @file, or - for stdin")
@@ -57,7 +57,7 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.new.TraceContext, "trace-context", "", "W3C traceparent to continue; 'rowlock enqueue' also reads TRACEPARENT")
 	flags.StringSliceVar(&t.new.DependsOn, "depends-on", nil, "IDs of tasks that must complete first")
 	flags.StringVar(&t.new.BatchId, "batch", "", "ID of the batch to add the task to")
-	t.kin.add(flags)
+	t.dependencies.add(flags)
 	t.backoff.Add(flags)
 }
 
@@ -71,7 +71,7 @@ func (t *TaskFlags) AddForChild(flags *pflag.FlagSet) {
 	flags.Lookup("trace-context").Usage = "W3C traceparent to continue (default: the parent's)"
 }
 
-// Task builds the API's task, and refuses what the servers would refuse.
+// Task builds a task for the given queue, and validates it as the servers would.
 func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlockv1.NewTask, error) {
 	task, err := t.Part(p, flags)
 	if err != nil {
@@ -79,17 +79,17 @@ func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlo
 	}
 	task.Queue = queue
 	if err := taskfile.Check(task); err != nil {
-		return nil, Exitf(ExitUsage, "%s", err) // in the words of a file, which inFlags knows
+		return nil, Exitf(ExitUsage, "%s", err) // The message names fields as in a task file, and inFlags converts them to flag names.
 	}
 	return task, nil
 }
 
-// Part builds what the flags say of a task, which may lack what makes it whole.
+// Part builds a task from the flags without checking that it is complete.
 func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
 	if err := AtMostOne(flags, "delay", "at"); err != nil {
 		return nil, err
 	}
-	// What is left out comes from the queue; a zero would say the same and mean something else.
+	// The API treats zero as "use the queue's setting", which is unlikely to be the intent of an explicit zero.
 	for _, name := range []string{"max-attempts", "max-worker-deaths", "timeout", "ttl"} {
 		if flag := flags.Lookup(name); flag.Changed && (flag.Value.String() == "0" || flag.Value.String() == "0s") {
 			return nil, Usagef("--%s %s: want more than 0; omit it to use the queue's setting", name, flag.Value)
@@ -115,7 +115,7 @@ func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, 
 			return nil, Usagef("--batch: %s", err)
 		}
 	}
-	if err := t.kin.set(&t.new); err != nil {
+	if err := t.dependencies.set(&t.new); err != nil {
 		return nil, err
 	}
 	if flags.Changed("priority") {
@@ -130,8 +130,8 @@ func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, 
 	return &t.new, nil
 }
 
-// ReadPayload returns what --payload says: JSON, @file, or - for stdin; raw takes it as it is. It reads no more than one byte over the
-// bound: enough to refuse the rest.
+// ReadPayload returns the payload that a --payload value specifies: JSON, @file, or - for stdin. raw disables JSON validation. It reads at
+// most one byte more than the size limit, which is enough to detect an oversized payload.
 func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 	var source io.Reader
 	switch {
@@ -166,13 +166,13 @@ func ReadPayload(p *Program, text string, raw bool) ([]byte, error) {
 		return payload, nil
 	}
 	clean, err := jsonPayload(payload, "--payload "+text)
-	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") { // other files may have anything
+	if err != nil && !strings.HasSuffix(strings.ToLower(text), ".json") { // Stdin and files not named *.json can contain any bytes.
 		return payload, nil
 	}
 	return clean, err
 }
 
-// jsonPayload returns a payload in UTF-8, or says what keeps it from being JSON.
+// jsonPayload converts a payload to UTF-8 and checks that it is valid JSON.
 func jsonPayload(payload []byte, source string) ([]byte, error) {
 	text, err := input.Text(payload)
 	if err == nil {
@@ -185,20 +185,20 @@ func jsonPayload(payload []byte, source string) ([]byte, error) {
 	return text, nil
 }
 
-// kinFlags say what else than the success of others a task depends on.
-type kinFlags struct {
+// dependencyFlags specify dependencies on outcomes other than success, and what happens when a required parent fails.
+type dependencyFlags struct {
 	failure, end []string
 	cancel       bool
 }
 
-func (k *kinFlags) add(flags *pflag.FlagSet) {
+func (k *dependencyFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&k.failure, "depends-on-failure", nil,
 		"IDs of tasks that must fail first; if any completes, this task is cancelled (not_needed)")
 	flags.StringSliceVar(&k.end, "depends-on-end", nil, "IDs of tasks that must finish first, with any outcome")
 	flags.BoolVar(&k.cancel, "cancel-on-parent-failure", false, "cancel the task instead of dead-lettering it if a required parent fails")
 }
 
-func (k *kinFlags) set(t *rowlockv1.NewTask) error {
+func (k *dependencyFlags) set(t *rowlockv1.NewTask) error {
 	for _, list := range []struct {
 		ids  []string
 		when rowlockv1.Dependency_When

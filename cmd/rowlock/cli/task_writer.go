@@ -15,35 +15,35 @@ import (
 	"github.com/rowlock/rowlock/store/scratch"
 )
 
-// UnfinishedSuffix is added to the name of a file of tasks until all of them are in it.
+// UnfinishedSuffix is appended to the name of a task file until the file is complete.
 const UnfinishedSuffix = ".unfinished"
 
-// TaskWriter writes tasks as lines of JSON, whole pages at a time. A file gets its name when it is whole: what a kill or a full
-// disk cuts off is never taken for all.
+// TaskWriter writes tasks as JSON lines, one page at a time. A file gets its final name only when it is complete, so that output which was
+// truncated by a crash or a full disk is not mistaken for a complete export.
 type TaskWriter struct {
-	file  *os.File // nil: w isn't ours
-	path  string   // that the file gets
+	file  *os.File // nil when writing to stdout
+	path  string   // final name of the file
 	w     *bufio.Writer
-	Count int   // tasks
-	Bytes int64 // of whole pages, with what was there before
-	Keep  bool  // what is unfinished, for --cursor to go on with
+	Count int   // number of tasks written
+	Bytes int64 // size of the completely written pages, including those of a resumed export
+	Keep  bool  // keep the unfinished file after a failure, so that --cursor can resume it
 }
 
-// WriteError is an error of the output, not of where the tasks come from.
+// WriteError wraps an error from the output, to distinguish it from errors in fetching tasks.
 type WriteError struct{ err error }
 
 func (e *WriteError) Error() string { return e.err.Error() }
 func (e *WriteError) Unwrap() error { return e.err }
 
-// OpenTaskWriter begins a file, or with "" uses stdout. With written, it goes on with an unfinished file that has so many good bytes;
-// without, one that a killed process left is begun anew.
+// OpenTaskWriter returns a writer for the file at path, or for stdout if path is empty. If written is positive, it resumes an unfinished
+// file after that many bytes. Otherwise it truncates any unfinished file that a killed process left.
 func OpenTaskWriter(stdout io.Writer, path string, written int64) (*TaskWriter, error) {
 	l := &TaskWriter{path: path, Bytes: written, Keep: written > 0}
 	if path == "" {
 		l.w = bufio.NewWriterSize(stdout, 64<<10)
 		return l, nil
 	}
-	if err := l.place(written > 0); err != nil {
+	if err := l.preparePath(written > 0); err != nil {
 		return nil, err
 	}
 	file, err := os.OpenFile(path+UnfinishedSuffix, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -56,9 +56,10 @@ func OpenTaskWriter(stdout io.Writer, path string, written int64) (*TaskWriter, 
 	return l, nil
 }
 
-// place sees to it that only the unfinished file is there, if any. A file that was collected from stdout becomes it.
-func (l *TaskWriter) place(goOn bool) error {
-	there, err := os.Lstat(l.path)
+// preparePath ensures that no file exists under the final name. When an export is resumed and there is no unfinished file, an existing file
+// is assumed to be the redirected stdout of the first run, and is renamed to become the unfinished file.
+func (l *TaskWriter) preparePath(resume bool) error {
+	existing, err := os.Lstat(l.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -66,10 +67,10 @@ func (l *TaskWriter) place(goOn bool) error {
 		return Usagef("--to: %s", err)
 	}
 	_, err = os.Lstat(l.path + UnfinishedSuffix)
-	if !goOn || err == nil || !there.Mode().IsRegular() {
+	if !resume || err == nil || !existing.Mode().IsRegular() {
 		return Usagef("--to %s: the file already exists: remove it or choose another name", l.path)
 	}
-	if err := l.fits(l.path, there); err != nil {
+	if err := l.checkSize(l.path, existing); err != nil {
 		return err
 	}
 	if err := os.Rename(l.path, l.path+UnfinishedSuffix); err != nil {
@@ -78,8 +79,8 @@ func (l *TaskWriter) place(goOn bool) error {
 	return nil
 }
 
-// fits refuses a file that can't be the one to go on with.
-func (l *TaskWriter) fits(path string, info os.FileInfo) error {
+// checkSize rejects a file that is too short to be the output of the interrupted export.
+func (l *TaskWriter) checkSize(path string, info os.FileInfo) error {
 	if info.Size() < l.Bytes {
 		return Usagef("--cursor: %s has %d bytes, but the interrupted export wrote %d: pass its file with --to, "+
 			"or start again without --cursor",
@@ -88,7 +89,7 @@ func (l *TaskWriter) fits(path string, info os.FileInfo) error {
 	return nil
 }
 
-// begin takes the file, and cuts off what isn't known to be good.
+// begin locks the file and truncates it to the last complete page.
 func (l *TaskWriter) begin(file *os.File) error {
 	if held, err := scratch.Hold(file); err == nil && !held {
 		return Exitf(ExitRefused, "--to %s: another process is writing it", l.path)
@@ -97,10 +98,10 @@ func (l *TaskWriter) begin(file *os.File) error {
 	if err != nil {
 		return err
 	}
-	if named, err := os.Lstat(file.Name()); err != nil || !os.SameFile(named, info) { // it got its name just now
+	if named, err := os.Lstat(file.Name()); err != nil || !os.SameFile(named, info) { // It was renamed before we locked it.
 		return Exitf(ExitRefused, "--to %s: another process has just written it", l.path)
 	}
-	if err := l.fits(file.Name(), info); err != nil {
+	if err := l.checkSize(file.Name(), info); err != nil {
 		return err
 	}
 	if err := file.Truncate(l.Bytes); err != nil {
@@ -128,7 +129,7 @@ func (l *TaskWriter) Write(tasks []*rowlockv1.Task) error {
 	return nil
 }
 
-// countingWriter counts what goes through it.
+// countingWriter counts the bytes written to it.
 type countingWriter struct {
 	to io.Writer
 	n  int64
@@ -140,7 +141,8 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// End makes a file durable and gives it its name; after an error the file goes, unless it is to be gone on with.
+// End syncs the file, gives it its final name and closes it. If failed is not nil, the file is removed instead, or left under its
+// unfinished name if Keep is set.
 func (l *TaskWriter) End(failed error) error {
 	if l.file == nil {
 		return nil

@@ -20,7 +20,7 @@ func tasksOf(ids ...string) []*rowlockv1.Task {
 	return list
 }
 
-// writeLines opens the file, writes the tasks, and closes it with the error.
+// writeLines opens a TaskWriter, writes the tasks, and ends it with the error failed.
 func writeLines(t *testing.T, path string, written int64, failed error, ids ...string) *TaskWriter {
 	t.Helper()
 	l, err := OpenTaskWriter(io.Discard, path, written)
@@ -37,20 +37,20 @@ func writeLines(t *testing.T, path string, written int64, failed error, ids ...s
 	return l
 }
 
-// TestLineFile interrupts the writing of a file, has another process killed while it goes on, and ends it: each task is there once.
-func TestLineFile(t *testing.T) {
+// TestTaskWriterResumes interrupts an export twice and then finishes it. The file must contain each task exactly once.
+func TestTaskWriterResumes(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "tasks.jsonl")
 	unfinished := path + UnfinishedSuffix
 	interrupted := errors.New("interrupted")
 	first := writeLines(t, path, 0, interrupted, "1", "2")
 	if _, err := os.Stat(path); err == nil {
-		t.Error("what was interrupted has the name of the whole")
+		t.Error("the interrupted export has its final name")
 	}
 	text, err := os.ReadFile(unfinished)
 	if err != nil || int64(len(text)) != first.Bytes || bytes.Count(text, []byte("\n")) != 2 {
-		t.Fatalf("%d bytes are told of: %q, %v", first.Bytes, text, err)
+		t.Fatalf("want 2 lines and %d bytes, got %q, %v", first.Bytes, text, err)
 	}
-	// Killed: it went on with a task, and half of another.
+	// Simulate a resumed export that was killed after writing one and a half tasks.
 	if err := os.WriteFile(unfinished, append(bytes.Clone(text), `{"id":"3"}`+"\n"+`{"id":`...), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -60,17 +60,17 @@ func TestLineFile(t *testing.T) {
 		t.Errorf("%q, %v", whole, err)
 	}
 	if _, err := os.Stat(unfinished); err == nil {
-		t.Error("the unfinished file is there still")
+		t.Error("the unfinished file still exists")
 	}
-	// A whole file is never written to without --cursor; collected from stdout, it becomes an unfinished one.
+	// An existing file is never written without --cursor. With --cursor, it is treated as the redirected stdout of the first run.
 	if _, err := OpenTaskWriter(io.Discard, path, 0); err == nil || !strings.Contains(err.Error(), "already exists") {
-		t.Errorf("over a whole file: %v", err)
+		t.Errorf("existing file: got %v, want an error that it already exists", err)
 	}
 	if _, err := OpenTaskWriter(io.Discard, path, int64(len(whole))+1); err == nil || !strings.Contains(err.Error(), "--cursor") {
-		t.Errorf("a file that is too short to go on with: %v", err)
+		t.Errorf("file too short to resume: got %v, want an error about --cursor", err)
 	}
 	if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, whole) {
-		t.Errorf("what was refused has changed it: %q, %v", now, err)
+		t.Errorf("a rejected open changed the file: %q, %v", now, err)
 	}
 	writeLines(t, path, first.Bytes, nil, "5")
 	if now, err := os.ReadFile(path); err != nil || bytes.Count(now, []byte("\n")) != 3 || !bytes.HasPrefix(now, text) {
@@ -78,8 +78,8 @@ func TestLineFile(t *testing.T) {
 	}
 }
 
-// TestLineFileHeld: two processes don't write one file, and what can't be gone on with is removed.
-func TestLineFileHeld(t *testing.T) {
+// TestTaskWriterLocksAndCleansUp checks that a second writer is rejected, and that a file that cannot be resumed is removed.
+func TestTaskWriterLocksAndCleansUp(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "tasks.jsonl")
 	l, err := OpenTaskWriter(io.Discard, path, 0)
 	if err != nil {
@@ -87,12 +87,12 @@ func TestLineFileHeld(t *testing.T) {
 	}
 	var refused *ExitError
 	if _, err := OpenTaskWriter(io.Discard, path, 0); !errors.As(err, &refused) || refused.Code != ExitRefused {
-		t.Errorf("while another writes it: %v", err)
+		t.Errorf("second writer: got %v, want ExitRefused", err)
 	}
 	if err := l.End(errors.New("no space left")); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(filepath.Dir(path)); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("got files %v, %v, want none", left, err)
 	}
 }

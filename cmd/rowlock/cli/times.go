@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// TimeFlag reads a flag that is a time; nil where it isn't given.
+// TimeFlag parses the value of a time flag. It returns nil if the value is empty.
 func TimeFlag(flag, value string) (*timestamppb.Timestamp, error) {
 	if value == "" {
 		return nil, nil
@@ -49,13 +49,13 @@ func (p *Program) RunTime(at string, delay time.Duration) (*timestamppb.Timestam
 	return t, err
 }
 
-// longPast is how far back a time lies that somebody may have meant for another: clocks differ, and scripts take a while.
-const longPast = time.Minute
+// pastWarningThreshold is how far in the past a time must be to cause a warning. It allows for clock skew and slow scripts.
+const pastWarningThreshold = time.Minute
 
-// TellPast says on stderr that the time of a flag has passed long ago, and what follows from that: in December, a day in January may
-// have got the old year.
-func (p *Program) TellPast(flag string, at *timestamppb.Timestamp, so string) {
-	if ago := p.Now().Sub(at.AsTime()); at != nil && ago > longPast {
-		fmt.Fprintf(p.Stderr, "--%s %s is in the past (%s ago): %s.\n", flag, at.AsTime().Format(time.RFC3339), render.Span(ago), so)
+// TellPast warns on stderr if the time given with a flag is well in the past, for example because of a mistyped year, and adds the
+// consequence to the warning.
+func (p *Program) TellPast(flag string, at *timestamppb.Timestamp, consequence string) {
+	if ago := p.Now().Sub(at.AsTime()); at != nil && ago > pastWarningThreshold {
+		fmt.Fprintf(p.Stderr, "--%s %s is in the past (%s ago): %s.\n", flag, at.AsTime().Format(time.RFC3339), render.Span(ago), consequence)
 	}
 }

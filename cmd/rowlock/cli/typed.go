@@ -12,17 +12,17 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// asWritten are flags whose value is the user's own text: a payload, a program or a checkpoint.
-var asWritten = []string{"payload", "exec", "initial", "save"}
+// verbatimFlags are not normalized, because their value is arbitrary text: a payload, a program or a checkpoint.
+var verbatimFlags = []string{"payload", "exec", "initial", "save"}
 
-// choices are flags whose value is one of a few words in small letters.
-var choices = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
+// enumFlags are flags whose value is one of a few lowercase words.
+var enumFlags = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
 
 // notRepeatable are flags for which keeping only the last value would silently lose tasks or widen a selection.
 var notRepeatable = map[string]string{"from-file": "run the command once for each file", "where": "combine the filters with &&"}
 
-// refuseRepeat rejects a second, different value of a flag in notRepeatable.
-func refuseRepeat(flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {
+// rejectRepeat wraps read to reject a second, different value of a flag in notRepeatable.
+func rejectRepeat(flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {
 	advice, ok := notRepeatable[flag.Name]
 	if !ok || flag.Value.Type() != "string" {
 		return read
@@ -44,27 +44,27 @@ func Replace(flag *pflag.Flag, value string) error {
 	return flag.Value.Set(value)
 }
 
-// ReadAsTyped lets the flags of a command, and of those below it, read their values as package input does, wherever they come from:
-// the command line, the environment or the config file.
+// ReadAsTyped makes the flags of cmd and its subcommands parse their values with package input. This applies to values from the command
+// line, the environment and the config file.
 func ReadAsTyped(cmd *cobra.Command) {
 	for _, flags := range []*pflag.FlagSet{cmd.PersistentFlags(), cmd.Flags()} {
 		flags.VisitAll(func(flag *pflag.Flag) {
-			if _, done := flag.Value.(interface{ typed() }); done || slices.Contains(asWritten, flag.Name) {
+			if _, done := flag.Value.(interface{ typed() }); done || slices.Contains(verbatimFlags, flag.Name) {
 				return
 			}
 			read := readers[flag.Value.Type()]
-			if slices.Contains(choices, flag.Name) {
+			if slices.Contains(enumFlags, flag.Name) {
 				read = func(s string) (string, error) { return strings.ToLower(input.Trim(s)), nil }
 			}
 			if read == nil {
 				return
 			}
-			if strings.HasSuffix(flag.Name, "rate") && flag.Value.Type() == "bytes" { // by second, which people add
+			if strings.HasSuffix(flag.Name, "rate") && flag.Value.Type() == "bytes" { // Users often add "/s" to a rate.
 				read = func(s string) (string, error) { return strings.TrimSuffix(input.Trim(s), "/s"), nil }
 			}
-			read = refuseRepeat(flag, withWords(flags, flag, read))
+			read = rejectRepeat(flag, withWords(flags, flag, read))
 			if slices.Contains([]string{"0", "0s", "[]"}, flag.DefValue) {
-				flag.DefValue = "" // pflag knows a default that goes without saying by types of its own
+				flag.DefValue = "" // pflag omits a zero default from the help only for its own value types.
 			}
 			v := typed{flag.Value, read}
 			switch inner := flag.Value.(type) {
@@ -82,7 +82,7 @@ func ReadAsTyped(cmd *cobra.Command) {
 	}
 }
 
-// typed is a flag's value that is read before it is set.
+// typed wraps a flag value, and normalizes the text with read before setting it.
 type typed struct {
 	pflag.Value
 	read func(string) (string, error)
@@ -90,7 +90,7 @@ type typed struct {
 
 func (typed) typed() {}
 
-// Set implements pflag.Value. The error says what would be right.
+// Set implements pflag.Value. Its errors describe the expected format.
 func (t typed) Set(s string) error {
 	text, err := t.read(s)
 	if err != nil {
@@ -99,28 +99,28 @@ func (t typed) Set(s string) error {
 	return t.Value.Set(text)
 }
 
-// typedList is one that shells complete several times.
+// typedList wraps a slice flag. It keeps the pflag.SliceValue interface, so that shell completion offers the flag repeatedly.
 type typedList struct {
 	typed
 	pflag.SliceValue
 }
 
-// typedBool is one that needs no value.
+// typedBool wraps a Boolean flag.
 type typedBool struct{ typed }
 
-// IsBoolFlag tells pflag so.
+// IsBoolFlag reports to pflag that the flag needs no value.
 func (typedBool) IsBoolFlag() bool { return true }
 
-// readers return a value as pflag's own types read it, by their names.
+// readers maps pflag type names to functions that convert user input to the syntax that pflag parses.
 var readers = map[string]func(string) (string, error){
 	"string":        func(s string) (string, error) { return input.Trim(s), nil },
 	"stringArray":   func(s string) (string, error) { return input.Trim(s), nil },
 	"float64":       func(s string) (string, error) { return input.Trim(s), nil },
 	"bytes":         func(s string) (string, error) { return input.Trim(s), nil },
 	"bool":          readBool,
-	"int":           readWhole(strconv.IntSize, true),
-	"uint32":        readWhole(32, false),
-	"uint64":        readWhole(64, false),
+	"int":           readInteger(strconv.IntSize, true),
+	"uint32":        readInteger(32, false),
+	"uint64":        readInteger(64, false),
 	"duration":      readDuration,
 	"durationSlice": readDurations,
 	"stringSlice":   readList,
@@ -137,7 +137,7 @@ func readBool(s string) (string, error) {
 	return "false", nil
 }
 
-func readWhole(bits int, signed bool) func(string) (string, error) {
+func readInteger(bits int, signed bool) func(string) (string, error) {
 	return func(s string) (string, error) {
 		digits, err := input.Whole(s)
 		if signed {
@@ -182,13 +182,13 @@ func readList(s string) (string, error) {
 	return input.JoinList(items), err
 }
 
-// Pairs is a flag for keys with values, such as labels: key=value,key=value. It may be given again, for more.
+// Pairs is a flag value of the form key=value,key=value, such as labels. Repeating the flag adds more pairs.
 type Pairs struct {
 	to      *map[string]string
 	changed bool
 }
 
-// PairsVar adds a flag for keys with values.
+// PairsVar registers a Pairs flag.
 func PairsVar(flags *pflag.FlagSet, to *map[string]string, name, usage string) {
 	flags.Var(&Pairs{to: to}, name, usage)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// ByteSize is a flag for a number of bytes: 268435456, 256MiB, 2GiB.
+// ByteSize is a flag value for a number of bytes, such as 268435456, 256MiB or 2GiB.
 type ByteSize uint64
 
 var byteUnits = []struct {
@@ -23,7 +23,7 @@ func (b *ByteSize) String() string {
 		return ""
 	}
 	text := strconv.FormatUint(uint64(*b), 10)
-	for _, unit := range byteUnits { // the largest of which it is a multiple
+	for _, unit := range byteUnits { // Use the largest unit that divides the size.
 		if n := uint64(*b); n%unit.bytes == 0 {
 			text = strconv.FormatUint(n/unit.bytes, 10) + unit.suffix
 		}
@@ -43,10 +43,9 @@ func (b *ByteSize) Set(s string) error {
 	return err
 }
 
-// Days is a flag for a duration as people write long ones: 7d, 2w, 1d12h; it is written with days too.
+// Days is a flag value for a long duration, such as 7d, 2w or 1d12h. It is also printed in days.
 type Days time.Duration
 
-// day has 24 hours.
 const day = 24 * time.Hour
 
 // String implements pflag.Value.
@@ -68,7 +67,7 @@ func (d *Days) String() string {
 // Type implements pflag.Value.
 func (d *Days) Type() string { return "duration" }
 
-// maxDays bounds what is taken: 100 years.
+// maxDays is the longest accepted duration, 100 years.
 const maxDays = 100 * 365 * 24 * time.Hour
 
 // Set implements pflag.Value.

@@ -8,17 +8,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// UsageError is a mistake in how the program was called: exit code 2.
+// UsageError reports invalid arguments or flags. Its exit code is ExitUsage.
 type UsageError struct{ text string }
 
 func (e *UsageError) Error() string { return e.text }
 
-// Usagef makes an error of how the program was called, which says what to do instead.
+// Usagef returns a UsageError. The message should tell the user how to correct the command.
 func Usagef(format string, args ...any) error {
 	return &UsageError{text: fmt.Sprintf(format, args...)}
 }
 
-// WrongValue names the source of a value that its flag doesn't take, and what it would take.
+// WrongValue returns a usage error for an invalid flag value. source names the flag, environment variable or config file line.
 func WrongValue(source, value string, err error) error {
 	problem := err.Error()
 	if strings.Contains(problem, "strconv.ParseFloat") {
@@ -27,11 +27,11 @@ func WrongValue(source, value string, err error) error {
 	return Usagef("%s %q: %s", source, value, problem)
 }
 
-// Args checks the number of positional arguments; max < 0 is no bound. usage names them, as in the command's Use.
+// Args returns a validator that accepts between least and most positional arguments. A negative most means no limit.
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		for _, arg := range args {
-			if err := longDash(arg); err != nil {
+			if err := checkTypographicDash(arg); err != nil {
 				return err
 			}
 		}
@@ -39,10 +39,10 @@ func Args(least, most int) cobra.PositionalArgs {
 		case len(args) < least:
 			return Usagef("missing argument: want '%s'", usage)
 		case most >= 0 && len(args) > most:
-			if meant := namesake(cmd, args[most]); meant != "" {
+			if meant := similarCommand(cmd, args[most]); meant != "" {
 				return Usagef("unexpected argument %q: did you mean '%s'?", args[most], meant)
 			}
-			if flag := place(cmd.Flags()); most == 0 && flag != "" {
+			if flag := unsetLocationFlag(cmd.Flags()); most == 0 && flag != "" {
 				return Usagef("unexpected argument %q: did you mean --%s %s?", args[0], flag, args[0])
 			}
 			return Usagef("unexpected argument %q: want '%s'", args[most], usage)
@@ -51,8 +51,9 @@ func Args(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// longDash refuses an argument that was a flag before some program made one long dash of the two short ones.
-func longDash(arg string) error {
+// checkTypographicDash rejects an argument that looks like a flag whose "--" was replaced with a typographic dash, for example by a word
+// processor.
+func checkTypographicDash(arg string) error {
 	name := strings.TrimLeft(arg, "\u2010\u2011\u2012\u2013\u2014\u2015\u2212-") // hyphens, dashes and the minus sign
 	if name == arg || name == "" || arg[0] == '-' {
 		return nil
@@ -61,8 +62,9 @@ func longDash(arg string) error {
 	return Usagef("%q starts with a typographic dash: type --%s", arg, name)
 }
 
-// place is the flag that names where a command reads or writes, if it wasn't given: 'backup restore full.rowlock' lacks --from.
-func place(flags *pflag.FlagSet) string {
+// unsetLocationFlag returns "from" or "to" if the command has that flag and it is not set, and "" otherwise. A stray argument, as in
+// 'backup restore full.rowlock', was probably meant as the value of that flag.
+func unsetLocationFlag(flags *pflag.FlagSet) string {
 	for _, name := range []string{"from", "to"} {
 		if f := flags.Lookup(name); f != nil && !f.Changed {
 			return name
@@ -71,8 +73,9 @@ func place(flags *pflag.FlagSet) string {
 	return ""
 }
 
-// namesake is the command that was meant where its first word is one too: 'workers list' for 'worker list'. Empty: there is none.
-func namesake(cmd *cobra.Command, arg string) string {
+// similarCommand returns the path of a subcommand named arg under a sibling of cmd whose name differs only by a plural "s". For example, it
+// suggests 'workers list' for 'worker list'. It returns "" if there is no such command.
+func similarCommand(cmd *cobra.Command, arg string) string {
 	if !cmd.HasParent() {
 		return ""
 	}
@@ -89,7 +92,7 @@ func namesake(cmd *cobra.Command, arg string) string {
 	return ""
 }
 
-// AtMostOne refuses flags that exclude each other.
+// AtMostOne returns a usage error if more than one of the named flags is set.
 func AtMostOne(flags *pflag.FlagSet, names ...string) error {
 	first := ""
 	for _, name := range names {

@@ -13,38 +13,38 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// noLimits are the words for a limit that isn't there.
-var noLimits = []string{"none", "no limit", "unlimited", "never", "off"}
+// noLimitWords are the words that users type to disable a limit.
+var noLimitWords = []string{"none", "no limit", "unlimited", "never", "off"}
 
-// A flag's help says whether 0 takes its limit away, and what it is if it isn't given.
+// These patterns find out from a flag's help text whether 0 disables its limit, and what its default is.
 var (
-	zeroIsNone = regexp.MustCompile(`\b0s? is (?:no limit|none|never)\b|\(default:? (?:no limit|never)\)`)
-	leftOut    = regexp.MustCompile(`\(default:? ([^)]+)\)`)
+	zeroIsNone     = regexp.MustCompile(`\b0s? is (?:no limit|none|never)\b|\(default:? (?:no limit|never)\)`)
+	defaultInUsage = regexp.MustCompile(`\(default:? ([^)]+)\)`)
 )
 
-// wanted says what a flag takes, where its type doesn't say enough.
-var wanted = map[string]string{
+// flagHints describe the valid values of flags for which the type's own error is not specific enough.
+var flagHints = map[string]string{
 	"priority":     "want 0 (lowest) to 9 (highest); the default is 5",
 	"max-attempts": "want an integer up to 10000; 1 disables retries",
 	"delay":        "want a duration such as 90s, 5m, 2h or 7d, or a time with --at",
 	"limit":        "want an integer, or --all",
 }
 
-// counts are the types of flags that take a number, or a duration.
-var counts = []string{"int", "uint32", "uint64", "duration", "bytes"}
+// numericTypes are the pflag types that take a number, a duration or a size.
+var numericTypes = []string{"int", "uint32", "uint64", "duration", "bytes"}
 
-// withWords lets a flag that takes a number also take the word for it, as people type it: --timeout none, --every day. Where there is no
-// number for the word, the error says what works.
+// withWords wraps read so that a numeric flag also accepts a word, as in --timeout none or --every day. If the word has no numeric
+// equivalent, the error describes the valid values.
 func withWords(flags *pflag.FlagSet, flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {
-	if !slices.Contains(counts, flag.Value.Type()) {
+	if !slices.Contains(numericTypes, flag.Value.Type()) {
 		return read
 	}
-	want := wanted[flag.Name]
+	want := flagHints[flag.Name]
 	if flag.Name == "limit" && flags.Lookup("all") == nil {
 		want = ""
 	}
 	return func(s string) (string, error) {
-		_, none := input.Name(s, noLimits)
+		_, none := input.Name(s, noLimitWords)
 		if none && zeroIsNone.MatchString(flag.Usage) {
 			return "0", nil
 		}
@@ -66,7 +66,7 @@ func withWords(flags *pflag.FlagSet, flag *pflag.Flag, read func(string) (string
 		if want != "" && (word || flag.Value.Type() != "duration") {
 			err = errors.New(want)
 		}
-		if otherwise := leftOut.FindStringSubmatch(flag.Usage); none && otherwise != nil {
+		if otherwise := defaultInUsage.FindStringSubmatch(flag.Usage); none && otherwise != nil {
 			err = fmt.Errorf("%w; omit it for %s", err, otherwise[1])
 		}
 		return "", err

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A worker passes its connection settings to the programs that it runs. The variables have names of their own, and the lowest
-// precedence, so that they never override what a program has configured in its environment or in a config file.
+// workerEnvPrefix is the prefix of the variables in which a worker passes its connection settings to the programs that it runs. They are
+// separate from the usual variables and have the lowest precedence, so they never override a program's own environment or config file.
 const workerEnvPrefix = envPrefix + "WORKER_"
 
 // WorkerEnv returns the variables that let a worker's programs connect as the worker does. Call it after Config.
@@ -29,8 +29,9 @@ func (f *ClientFlags) WorkerEnv() ([]string, error) {
 	return env, nil
 }
 
-// asBatchMember lets a worker's program add tasks to its own task's batch after the batch is closed. Every request passes through it.
-func (p *Program) asBatchMember(request any) {
+// addBatchMember identifies the calling task in an enqueue request, so that a worker's program can add tasks to its own task's batch after
+// the batch is closed. It is called for every request, and ignores other request types.
+func (p *Program) addBatchMember(request any) {
 	var tasks []*rowlockv1.NewTask
 	switch r := request.(type) {
 	case *rowlockv1.EnqueueRequest:
