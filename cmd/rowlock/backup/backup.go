@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// Command is 'rowlock backup'.
+// Command returns the 'rowlock backup' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "backup",

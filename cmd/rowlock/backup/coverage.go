@@ -44,15 +44,15 @@ if set. This command reads only names and manifests; use 'rowlock backup verify'
 			return err
 		}
 		if out.People() {
-			printReach(p, spans)
+			printRecoveryWindows(p, spans)
 		}
 		return nil
 	}
 	return cmd
 }
 
-// printReach says of each cluster how far back every moment can be had.
-func printReach(p *cli.Program, spans []logarchive.Span) {
+// printRecoveryWindows prints, for each cluster, the most recent period in which any point in time can be restored.
+func printRecoveryWindows(p *cli.Program, spans []logarchive.Span) {
 	for len(spans) > 0 {
 		n := 1
 		for n < len(spans) && spans[n].ClusterID == spans[0].ClusterID {
@@ -70,7 +70,7 @@ func printReach(p *cli.Program, spans []logarchive.Span) {
 func coverageTable(t *render.Table, spans []logarchive.Span) {
 	t.Head("cluster", "timeline", "from", "to", "entries", "fulls", "logs", "size", "missing", "problem")
 	for _, s := range spans {
-		from := "-" // before the first entry that has a time
+		from := "-" // The span starts before the first entry that has a timestamp.
 		if s.From.Time.UnixMicro() > 0 {
 			from = s.From.Clock()
 		}

@@ -34,7 +34,7 @@ of tasks. See 'rowlock backup inspect --help' for the forms of BACKUP.`,
 		Example: "  rowlock backup diff --from /var/backups/rowlock 1048576 latest\n  rowlock backup diff monday.rowlock tuesday.rowlock -o json",
 		Args:    cli.Args(2, 2),
 	}
-	var w which
+	var w backupSelector
 	w.add(cmd)
 	temp := cmd.Flags().String("temp-dir", "", "directory for the copies (default: system temporary directory)")
 	limit := cmd.Flags().Int("limit", 20, "maximum number of tasks to show in detail")
@@ -56,12 +56,12 @@ of tasks. See 'rowlock backup inspect --help' for the forms of BACKUP.`,
 	return cmd
 }
 
-func diff(p *cli.Program, cmd *cobra.Command, w *which, args []string, keys archive.Keys, temp string, limit int) (view diffView, err error) {
+func diff(p *cli.Program, cmd *cobra.Command, w *backupSelector, args []string, keys archive.Keys, temp string, limit int) (view diffView, err error) {
 	ctx := cmd.Context()
 	var sources [2]*extract.Source
 	var sides [2]diffSide
 	for i, arg := range args {
-		sources[i], sides[i], err = side(ctx, p, cmd, w, arg, keys, temp)
+		sources[i], sides[i], err = openDiffSide(ctx, p, cmd, w, arg, keys, temp)
 		if err != nil {
 			return view, err
 		}
@@ -74,13 +74,13 @@ func diff(p *cli.Program, cmd *cobra.Command, w *which, args []string, keys arch
 	return newDiffView(sides, d)
 }
 
-// side opens one of the two.
-func side(ctx context.Context, p *cli.Program, cmd *cobra.Command, w *which, arg string, keys archive.Keys, temp string) (*extract.Source, diffSide, error) {
+// openDiffSide opens one of the two backups to compare.
+func openDiffSide(ctx context.Context, p *cli.Program, cmd *cobra.Command, w *backupSelector, arg string, keys archive.Keys, temp string) (*extract.Source, diffSide, error) {
 	o, err := w.find(cmd, []string{arg}, keys)
 	if err != nil {
 		return nil, diffSide{}, err
 	}
-	defer func() { _ = o.Close() }() // only read
+	defer func() { _ = o.Close() }() // The backup was only read.
 	show := p.Phases("B")
 	defer show.Stop()
 	s, err := extract.Open(ctx, o.Reader, extract.Options{Dir: temp, Progress: func(done, total int64) { show.Show("reading "+arg, done, total) }})
@@ -100,7 +100,7 @@ type diffSide struct {
 	LiveTasks uint64    `json:"live_tasks"`
 }
 
-// diffView is what changed.
+// diffView is the output of 'rowlock backup diff'.
 type diffView struct {
 	From           diffSide     `json:"from"`
 	To             diffSide     `json:"to"`
@@ -127,7 +127,7 @@ type diffTask struct {
 	Change string `json:"change"`
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
-	// Fields are those that changed, of a task that is in both.
+	// Fields lists the changed fields of a task that is in both backups.
 	Fields     []diffField `json:"fields,omitempty"`
 	MoreFields int         `json:"more_fields,omitempty"`
 }
@@ -165,7 +165,7 @@ func diffChanges(list []backup.Change) []diffChange {
 	return out
 }
 
-// stateName is a state, or "" where the task isn't there.
+// stateName returns the name of a state, or "" if the task does not exist in the backup.
 func stateName(s task.State) string {
 	if s == task.None {
 		return ""
@@ -205,20 +205,20 @@ func (v diffView) table(t *render.Table) {
 }
 
 const (
-	// diffFieldsMax is how many fields of one task are shown.
+	// diffFieldsMax is the maximum number of fields shown for one task.
 	diffFieldsMax = 20
-	// diffValueMax is how many characters of a value are shown.
+	// diffValueMax is the maximum number of characters shown for one value.
 	diffValueMax = 200
 )
 
-// diffField is a field of a task, with both values as JSON; a value that is left out isn't there.
+// diffField is a changed task field, with both values as JSON. A value is empty if the field is not set in that backup.
 type diffField struct {
 	Name string `json:"field"`
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
 }
 
-// comparedTask is a task as programs see it, but that of its errors only the last one's text is compared.
+// comparedTask is the JSON form of a task, with the list of errors replaced by the message of the last error.
 type comparedTask struct {
 	render.Task
 	Error string `json:"error,omitempty"`
@@ -233,7 +233,7 @@ func newComparedTask(t *task.Task) comparedTask {
 	return c
 }
 
-// diffFields are the fields that changed of a task that is in both backups, and how many more there are.
+// diffFields returns up to diffFieldsMax changed fields of a task that is in both backups, and the number of fields omitted.
 func diffFields(c backup.TaskChange) (fields []diffField, more int, err error) {
 	if c.Was == nil || c.Is == nil {
 		return nil, 0, nil
@@ -243,13 +243,13 @@ func diffFields(c backup.TaskChange) (fields []diffField, more int, err error) {
 		if i == diffFieldsMax {
 			return fields, len(all) - i, err
 		}
-		fields = append(fields, diffField{f.Name, beginning(f.From), beginning(f.To)})
+		fields = append(fields, diffField{f.Name, truncateValue(f.From), truncateValue(f.To)})
 	}
 	return fields, 0, err
 }
 
-// beginning is a value, or as much of it as is shown.
-func beginning(value string) string {
+// truncateValue shortens a value to diffValueMax characters.
+func truncateValue(value string) string {
 	runes := []rune(value)
 	if len(runes) <= diffValueMax {
 		return value

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestDiffFields: what changed of a task has the names that programs know, the last error's text, and a bounded length.
+// TestDiffFields checks that changed fields have their JSON names, that only the last error is compared, and that the number and length of
+// the fields are limited.
 func TestDiffFields(t *testing.T) {
 	was := &task.Task{ID: 1, Queue: "q", State: task.Running, Attempt: 1, Labels: []task.Label{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}}
 	is := *was
@@ -40,6 +41,6 @@ func TestDiffFields(t *testing.T) {
 		t.Errorf("%d fields and %d more: %v", len(fields), more, err)
 	}
 	if fields, _, err = diffFields(backup.TaskChange{Is: &is}); err != nil || fields != nil {
-		t.Errorf("of a task that is new: %v %v", fields, err)
+		t.Errorf("new task: got %v, %v, want no fields", fields, err)
 	}
 }

@@ -57,7 +57,7 @@ the backup. The exit code is 1 on a mismatch, so you can run it from cron.`,
 	return cmd
 }
 
-// drill saves and restores.
+// drill saves a backup and test-restores it.
 type drill struct {
 	p        *cli.Program
 	to, temp string
@@ -97,7 +97,7 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 		if err != nil {
 			return v, fmt.Errorf("create the drill directory: %w", err)
 		}
-		defer temp.Remove() //nolint:errcheck // what stays is removed by the next
+		defer temp.Remove() //nolint:errcheck // A later run removes any leftovers.
 		to = temp.Path()
 	}
 	dest, name, err := backup.Target(ctx, to)
@@ -126,17 +126,17 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 	return v, err
 }
 
-// verify restores what was saved, and compares it with what the members had.
+// verify test-restores the saved backup and checks that it has the state hash that the member reported.
 func (d *drill) verify(ctx context.Context, cmd *cobra.Command, dest bucket.Bucket, saved backup.Saved, v *drillView) error {
 	o, err := backup.OpenAt(ctx, dest, saved.Name, d.keys)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = o.Close() }() // only read
+	defer func() { _ = o.Close() }() // The backup was only read.
 	if o.Manifest().Hash != saved.Manifest.Hash || o.Manifest().Index != saved.Manifest.Index {
 		return cli.Exitf(cli.ExitFailed, "the backup at the destination differs from the one that was saved")
 	}
-	proved, err := verify(d.p, cmd, o, d.temp)
-	v.VerifySeconds = proved.TookSeconds
+	verified, err := verify(d.p, cmd, o, d.temp)
+	v.VerifySeconds = verified.TookSeconds
 	return err
 }

@@ -59,10 +59,10 @@ is renamed into place when it is complete.`,
 	return cmd
 }
 
-// taskSink is where extracted tasks go.
+// taskSink receives extracted tasks.
 type taskSink interface {
 	Write(tasks []*rowlockv1.Task) error
-	End(failed error) error // an error before it means that what was written isn't all
+	End(failed error) error // failed is not nil if the output is incomplete.
 }
 
 func newSink(p *cli.Program, out *cli.Output, to string) (taskSink, error) {
@@ -75,14 +75,14 @@ func newSink(p *cli.Program, out *cli.Output, to string) (taskSink, error) {
 	return cli.OpenTaskWriter(p.Stdout, to, 0)
 }
 
-// taskList prints tasks as other lists are printed.
+// taskList is a taskSink that prints tasks like 'rowlock task list'.
 type taskList struct{ *render.List[render.Task] }
 
 func (l *taskList) Write(tasks []*rowlockv1.Task) error { return l.Page(render.NewTasks(tasks)) }
 
 func (l *taskList) End(error) error { return l.Close("No tasks.") }
 
-// extractPage is how many tasks are written at a time.
+// extractPage is the number of tasks written at a time.
 const extractPage = 256
 
 // extract writes the selected tasks.
@@ -107,12 +107,12 @@ func (b *backupTasks) extract(ctx context.Context, sink taskSink) error {
 	if err = errors.Join(err, sink.End(err)); err != nil {
 		return err
 	}
-	fmt.Fprintf(b.p.Stderr, "Extracted %s from %s.\n", render.Count(count, "task"), b.what())
-	return b.missing(missing)
+	fmt.Fprintf(b.p.Stderr, "Extracted %s from %s.\n", render.Count(count, "task"), b.describe())
+	return b.missingError(missing)
 }
 
-// missing tells of IDs that aren't in the backup.
-func (b *backupTasks) missing(ids []task.ID) error {
+// missingError returns an error for task IDs that were not found in the backup, or nil if ids is empty.
+func (b *backupTasks) missingError(ids []task.ID) error {
 	if len(ids) == 0 {
 		return nil
 	}

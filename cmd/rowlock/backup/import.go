@@ -22,7 +22,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sourceName is a file's name for people.
+// sourceName returns the name of an input file for use in messages.
 func sourceName(path string) string {
 	if path == "-" {
 		return "stdin"
@@ -72,11 +72,11 @@ import, even after a crash, therefore creates no duplicates. --on-conflict selec
 			return err
 		}
 		switch {
-		case len(args) == 1 && b.selects(): // --from alone may be a setting
+		case len(args) == 1 && b.selects(): // --from alone is no conflict, because it may come from the environment.
 			return cli.Usagef("specify either a file, or --from with a selection: --where, --queue, --state or --id")
 		case len(args) == 1:
 			return i.importFile(cmd, connect, out, args[0])
-		case b.of.from == "":
+		case b.from.from == "":
 			return cli.Usagef("missing argument: want 'rowlock backup import FILE', or --from with a selection")
 		case !b.selects():
 			return cli.Usagef("select tasks with --where, --queue, --state, --id or --all; " +
@@ -87,7 +87,7 @@ import, even after a crash, therefore creates no duplicates. --on-conflict selec
 	return cmd
 }
 
-// importFile imports JSON lines.
+// importFile imports tasks from a file of JSON lines.
 func (i *importer) importFile(cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, path string) (err error) {
 	file, err := taskfile.Open(path, i.p.Stdin, "")
 	if err != nil {
@@ -95,13 +95,13 @@ func (i *importer) importFile(cmd *cobra.Command, connect *cli.ClientFlags, out 
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	i.source = file.Records
-	if err := i.newestLines(); err != nil {
+	if err := i.skipSupersededLines(); err != nil {
 		return cli.Usagef("%s: %s; nothing was imported", sourceName(path), err)
 	}
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return i.run(ctx, c.TaskAPI, out) })
 }
 
-// importBackup imports tasks of a backup.
+// importBackup imports the selected tasks from a backup.
 func (i *importer) importBackup(cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, b *backupTasks) (err error) {
 	if err := b.check(); err != nil {
 		return err
@@ -118,23 +118,23 @@ func (i *importer) importBackup(cmd *cobra.Command, connect *cli.ClientFlags, ou
 	if err := i.countTasks(); err != nil {
 		return err
 	}
-	if err := b.missing(missing); err != nil {
+	if err := b.missingError(missing); err != nil {
 		return err
 	}
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return i.run(ctx, c.TaskAPI, out) })
 }
 
-// newestLines counts the tasks of a file, and leaves out the lines behind which there is another of the same task: an export of a task that
-// ended meanwhile has it twice, and the later line is the newer one.
-func (i *importer) newestLines() error {
+// skipSupersededLines counts the tasks in a file, and makes the source skip all but the last record of each task. A task that finishes
+// during an export appears twice, and the later record is the newer.
+func (i *importer) skipSupersededLines() error {
 	type at struct {
 		id task.ID
-		n  int // its place in the file: a line may have several
+		n  int // position among the file's tasks; one line can have several
 	}
 	var all []at
 	if err := i.source(func(_ int, t *rowlockv1.Task) error {
-		i.kin.Expect(t)
-		if id, err := task.ParseID(t.GetId()); err == nil { // what is no ID is refused with its line
+		i.families.Expect(t)
+		if id, err := task.ParseID(t.GetId()); err == nil { // An invalid ID is reported later, with its line.
 			all = append(all, at{id, i.total})
 		}
 		i.total++
@@ -167,30 +167,30 @@ func (i *importer) newestLines() error {
 	return nil
 }
 
-// countTasks goes through the source once.
+// countTasks reads the source once to count its tasks and record them in i.families.
 func (i *importer) countTasks() error {
 	return i.source(func(_ int, t *rowlockv1.Task) error {
-		i.kin.Expect(t)
+		i.families.Expect(t)
 		i.total++
 		return nil
 	})
 }
 
-// importBatchBytes bounds one call: the API takes 4 MiB.
+// importBatchBytes limits the size of one request. The API accepts up to 4 MiB.
 const importBatchBytes = 3 << 20
 
-// The choices of --on-conflict.
+// Values of --on-conflict.
 const (
 	conflictSkip    = "skip"
 	conflictReplace = "replace"
 	conflictFail    = "fail"
 )
 
-// importer puts the tasks of a source back.
+// importer sends the tasks from a file or a backup to the cluster in batches, and reports the results.
 type importer struct {
 	p       *cli.Program
 	confirm *cli.Confirmation
-	source  func(fn func(line int, t *rowlockv1.Task) error) error // can be read again
+	source  func(fn func(line int, t *rowlockv1.Task) error) error // can be called repeatedly
 	total   int
 
 	onConflict  string
@@ -199,27 +199,27 @@ type importer struct {
 	labelOrigin bool
 	requestID   string
 
-	out    *render.List[importResult]
-	people bool // the output is for people
-	bar    *cli.Progress
-	calls  int
-	known  map[string]bool // IDs that a dry run would have imported
-	kin    client.Families
-	counts importCounts
+	out         *render.List[importResult]
+	tableOutput bool // the output format is a table
+	bar         *cli.Progress
+	calls       int
+	known       map[string]bool // IDs that a dry run would have imported
+	families    client.Families
+	counts      importCounts
 }
 
-// importCounts is what became of the tasks.
+// importCounts summarizes the results of an import.
 type importCounts struct {
-	imported int
-	parted   int            // of these, those that were of a workflow, batch or schedule
-	moved    int            // of these, those that got new IDs
-	example  string         // one of them
-	skipped  map[string]int // by reason: conflicts, and what had finished
-	refused  map[string]int // by reason
-	first    *cli.ExitError // why the first was refused
+	imported   int
+	detached   int            // imported tasks that belonged to a workflow, batch or schedule
+	renumbered int            // imported tasks that were given new IDs
+	example    string         // describes one renumbered task
+	skipped    map[string]int // conflicting or finished tasks, by reason
+	refused    map[string]int // rejected tasks, by reason
+	first      *cli.ExitError // error of the first rejected task
 }
 
-// importResult is what became of one line.
+// importResult is the result of importing one task.
 type importResult struct {
 	Line     int    `json:"line,omitempty"`
 	ID       string `json:"id"`
@@ -255,7 +255,7 @@ func (i *importer) check() error {
 	return nil
 }
 
-// run imports the tasks, and says what became of them.
+// run asks for confirmation, imports the tasks and reports the results.
 func (i *importer) run(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output) error {
 	if i.total == 0 {
 		return cli.NewList(out, i.table).Close("No tasks.")
@@ -270,23 +270,23 @@ func (i *importer) run(ctx context.Context, tasks rowlockv1.TaskServiceClient, o
 		}
 	}
 	if i.onConflict == conflictFail {
-		if err := i.noConflict(ctx, tasks, out); err != nil {
+		if err := i.checkNoConflicts(ctx, tasks, out); err != nil {
 			return err
 		}
 	}
-	err := i.pass(ctx, tasks, out, i.dryRun)
+	err := i.sendAll(ctx, tasks, out, i.dryRun)
 	return i.outcome(ctx, err)
 }
 
-// noConflict goes through all tasks first, and refuses the import if one of them wouldn't come back.
-func (i *importer) noConflict(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output) error {
-	var said bytes.Buffer
+// checkNoConflicts does a dry run for --on-conflict fail, and returns an error if any task would be skipped or rejected.
+func (i *importer) checkNoConflicts(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output) error {
+	var output bytes.Buffer
 	trial := *i
-	if err := trial.pass(ctx, tasks, out.To(&said), true); err != nil {
+	if err := trial.sendAll(ctx, tasks, out.To(&output), true); err != nil {
 		return err
 	}
-	if n := trial.counts.left(); n > 0 {
-		if _, err := said.WriteTo(i.p.Stdout); err != nil {
+	if n := trial.counts.notImported(); n > 0 {
+		if _, err := output.WriteTo(i.p.Stdout); err != nil {
 			return err
 		}
 		return cli.Exitf(cli.ExitRefused, "%d of %s cannot be imported (%s); nothing was imported because of --on-conflict fail",
@@ -295,12 +295,12 @@ func (i *importer) noConflict(ctx context.Context, tasks rowlockv1.TaskServiceCl
 	return nil
 }
 
-// pass sends all tasks, in batches of a bounded size.
-func (i *importer) pass(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output, dry bool) error {
+// sendAll sends all tasks, in batches that are limited by count and size.
+func (i *importer) sendAll(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output, dry bool) error {
 	i.known = map[string]bool{}
 	i.counts = importCounts{skipped: map[string]int{}, refused: map[string]int{}}
 	i.bar = i.p.Progress(int64(i.total), "imported", "tasks")
-	i.out, i.people = cli.NewList(out, i.table), out.People()
+	i.out, i.tableOutput = cli.NewList(out, i.table), out.People()
 	defer i.bar.Stop()
 	b := importBatch{}
 	err := i.source(func(line int, t *rowlockv1.Task) error {
@@ -334,7 +334,7 @@ func (b *importBatch) add(line int, t *rowlockv1.Task) {
 	b.lines, b.tasks, b.bytes = append(b.lines, line), append(b.tasks, t), b.bytes+proto.Size(t)+8
 }
 
-// send sends one batch, and empties it.
+// send sends one batch, records the results and empties the batch.
 func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, b *importBatch, dry bool) error {
 	req := &rowlockv1.ImportTasksRequest{Tasks: b.tasks, Rerun: i.rerun, DryRun: dry}
 	if !dry {
@@ -343,16 +343,16 @@ func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, 
 	if i.onConflict == conflictReplace {
 		req.OnConflict = rowlockv1.ImportTasksRequest_replace
 	}
-	i.kin.Complete(req)
-	answer, err := tasks.ImportTasks(ctx, req)
+	i.families.Complete(req)
+	resp, err := tasks.ImportTasks(ctx, req)
 	if err != nil {
 		return cli.InLine(err, b.lines)
 	}
 	i.calls++
 	var page []importResult
-	for k, r := range answer.GetResults() {
+	for k, r := range resp.GetResults() {
 		if dry {
-			i.expect(r)
+			i.trackDryRun(r)
 		}
 		one := importResult{Line: b.lines[k], ID: r.GetId(), NewID: r.GetNewId(), HolderID: r.GetHolderId(), Reason: r.GetError().GetReason(), Error: render.NewStatus(r.GetError()), importOrigin: originOf(b.tasks[k])}
 		if r.GetState() != rowlockv1.Task_unspecified {
@@ -360,13 +360,13 @@ func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, 
 		}
 		i.counts.add(one.Line, r.GetError())
 		if one.Error == nil && one.importOrigin != (importOrigin{}) {
-			i.counts.parted++
+			i.counts.detached++
 		}
 		if one.Error == nil && one.NewID != "" {
-			i.counts.moved++
+			i.counts.renumbered++
 			i.counts.example = fmt.Sprintf("%s is %s here", one.ID, one.NewID)
 		}
-		if one.Error != nil || !i.people { // people are told of what needs a look
+		if one.Error != nil || !i.tableOutput { // The table lists only tasks that were not imported.
 			page = append(page, one)
 		}
 	}
@@ -375,8 +375,9 @@ func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, 
 	return i.out.Page(page)
 }
 
-// expect takes the parents of a task for imported that a dry run would have imported before it.
-func (i *importer) expect(r *rowlockv1.ImportResult) {
+// trackDryRun corrects the result of a dry run. The server reports parents from earlier batches as missing, because a dry run does not
+// store them. trackDryRun clears the error if all missing parents would have been imported.
+func (i *importer) trackDryRun(r *rowlockv1.ImportResult) {
 	missing := slices.ContainsFunc(r.GetMissingParentIds(), func(id string) bool { return !i.known[id] })
 	if !missing && len(r.GetMissingParentIds()) > 0 {
 		r.Error = nil
@@ -386,7 +387,7 @@ func (i *importer) expect(r *rowlockv1.ImportResult) {
 	}
 }
 
-// skippedReasons are those that a repeated or partial import meets: nothing is wrong.
+// skippedReasons are expected when an import is repeated or partial, and do not make the command fail.
 var skippedReasons = []string{"task_exists", "unique_taken", "has_dependants", "finished"}
 
 func (c *importCounts) add(line int, why *rowlockv1.Status) {
@@ -403,7 +404,7 @@ func (c *importCounts) add(line int, why *rowlockv1.Status) {
 	}
 }
 
-// atLine says where a task stands in a file; line 0: it doesn't.
+// atLine prefixes text with a line number, unless line is 0.
 func atLine(line int, text string) string {
 	if line == 0 {
 		return text
@@ -418,8 +419,8 @@ func total(counts map[string]int) (n int) {
 	return n
 }
 
-// left is how many tasks weren't imported.
-func (c *importCounts) left() int { return total(c.skipped) + total(c.refused) }
+// notImported returns the number of skipped and rejected tasks.
+func (c *importCounts) notImported() int { return total(c.skipped) + total(c.refused) }
 
 // reasons lists why tasks weren't imported, such as "2 task_exists, 1 queue_full".
 func (c *importCounts) reasons() string {
@@ -432,7 +433,7 @@ func (c *importCounts) reasons() string {
 	return strings.Join(parts, ", ")
 }
 
-// table shows people the tasks that weren't imported.
+// table adds a row for each task that was not imported.
 func (i *importer) table(t *render.Table, page []importResult) {
 	for _, r := range page {
 		if r.Error != nil {
@@ -441,7 +442,7 @@ func (i *importer) table(t *render.Table, page []importResult) {
 	}
 }
 
-// outcome says what happened, and how to go on after an error.
+// outcome prints a summary of the import and returns the command's error. If err is not nil, it adds advice on how to resume.
 func (i *importer) outcome(ctx context.Context, err error) error {
 	if err != nil {
 		code, text := cli.Explain(ctx, err)
@@ -452,15 +453,15 @@ func (i *importer) outcome(ctx context.Context, err error) error {
 	if i.dryRun {
 		verb = "Would import"
 	}
-	fmt.Fprintf(i.p.Stderr, "%s %d of %s%s.\n%s", verb, i.counts.imported, render.Count(i.total, "task"), i.counts.rest(), i.movedNote()+i.originNote())
+	fmt.Fprintf(i.p.Stderr, "%s %d of %s%s.\n%s", verb, i.counts.imported, render.Count(i.total, "task"), i.counts.notImportedSummary(), i.renumberedNote()+i.originNote())
 	if first := i.counts.first; first != nil {
 		return cli.Exitf(first.Code, "%s refused, the first: %s", render.Count(total(i.counts.refused), "task"), first.Text)
 	}
 	return nil
 }
 
-// rest tells of those that weren't imported.
-func (c *importCounts) rest() string {
+// notImportedSummary returns the part of the summary that counts skipped and rejected tasks.
+func (c *importCounts) notImportedSummary() string {
 	text := ""
 	for _, part := range []struct {
 		verb   string
@@ -474,8 +475,8 @@ func (c *importCounts) rest() string {
 	return text
 }
 
-// importOrigin is what a task belonged to when it was written. An import doesn't put it back there: its workflow, batch or schedule has
-// counted its end.
+// importOrigin is the workflow, batch or schedule that a task belonged to when it was exported. An import does not add the task back to its
+// owner, because the owner has already counted the task as finished.
 type importOrigin struct {
 	WorkflowID string `json:"was_of_workflow_id,omitempty"`
 	BatchID    string `json:"was_of_batch_id,omitempty"`
@@ -486,14 +487,14 @@ func originOf(t *rowlockv1.Task) importOrigin {
 	return importOrigin{WorkflowID: t.GetWorkflowId(), BatchID: t.GetBatchId(), Schedule: t.GetSchedule()}
 }
 
-// The labels that --label-origin gives tasks.
+// Labels that --label-origin adds to tasks.
 const (
 	labelOriginWorkflow = "origin_workflow"
 	labelOriginBatch    = "origin_batch"
 	labelOriginSchedule = "origin_schedule"
 )
 
-// label keeps it as labels of the task, beside those that it has.
+// label adds the origin to the task's labels.
 func (o importOrigin) label(t *rowlockv1.Task) {
 	if o == (importOrigin{}) {
 		return
@@ -506,22 +507,22 @@ func (o importOrigin) label(t *rowlockv1.Task) {
 			labels[name] = value
 		}
 	}
-	maps.Copy(labels, t.GetLabels()) // those of an import before stay
+	maps.Copy(labels, t.GetLabels()) // Existing labels, such as those of an earlier import, take precedence.
 	t.Labels = labels
 }
 
-// movedNote tells that imported tasks have new IDs; empty: none has.
-func (i *importer) movedNote() string {
-	if i.counts.moved == 0 {
+// renumberedNote returns a note about imported tasks that were given new IDs, or "" if there are none.
+func (i *importer) renumberedNote() string {
+	if i.counts.renumbered == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s of these: the IDs belong to other tasks, so new ones are assigned, such as %s; "+
-		"-o json lists them all.\n", render.Count(i.counts.moved, "task"), i.counts.example)
+		"-o json lists them all.\n", render.Count(i.counts.renumbered, "task"), i.counts.example)
 }
 
-// originNote tells that imported tasks are on their own now; empty: none was anything else.
+// originNote returns a note about imported tasks that were detached from a workflow, batch or schedule, or "" if there are none.
 func (i *importer) originNote() string {
-	n := i.counts.parted
+	n := i.counts.detached
 	if n == 0 {
 		return ""
 	}

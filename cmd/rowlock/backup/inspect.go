@@ -12,21 +12,22 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// which says which backup a command is about: the address of an archive, or --from with a name, an index or nothing.
-type which struct {
+// backupSelector selects the backup that a command reads. The command's argument is either the address of an archive or, with --from, a
+// name or index at that destination. With --from and no argument, the latest backup is selected.
+type backupSelector struct {
 	from    string
 	cluster string
 	read    readFlags
 }
 
-func (w *which) add(cmd *cobra.Command) {
+func (w *backupSelector) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&w.from, "from", "", "directory or bucket containing the backups; BACKUP is then a name, an index or 'latest'")
 	clusterFlag(cmd.Flags(), &w.cluster)
 	w.read.add(cmd.Flags(), "")
 }
 
-// open opens the backup of the arguments.
-func (w *which) open(cmd *cobra.Command, args []string) (*backup.Opened, error) {
+// open opens the backup that the flags and args select.
+func (w *backupSelector) open(cmd *cobra.Command, args []string) (*backup.Opened, error) {
 	keys, err := w.read.keys()
 	if err != nil {
 		return nil, err
@@ -34,7 +35,7 @@ func (w *which) open(cmd *cobra.Command, args []string) (*backup.Opened, error) 
 	return w.find(cmd, args, keys)
 }
 
-func (w *which) find(cmd *cobra.Command, args []string, keys archive.Keys) (*backup.Opened, error) {
+func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Keys) (*backup.Opened, error) {
 	from, name := w.from, backup.Latest
 	switch {
 	case from != "" && len(args) > 0:
@@ -53,7 +54,7 @@ func (w *which) find(cmd *cobra.Command, args []string, keys archive.Keys) (*bac
 	return o, err
 }
 
-// clusterFlag adds --cluster-id to a command that reads a destination, which may have backups of several clusters.
+// clusterFlag registers --cluster-id, which selects one cluster at a destination that has backups of several.
 func clusterFlag(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "cluster-id", "", "cluster to select if the destination has backups of several")
 }
@@ -75,7 +76,7 @@ BACKUP is one of:
 		Example: "  rowlock backup inspect before-upgrade.rowlock\n  rowlock backup inspect --from s3://backups/rowlock 1048576",
 		Args:    cli.Args(0, 1),
 	}
-	var w which
+	var w backupSelector
 	w.add(cmd)
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -83,7 +84,7 @@ BACKUP is one of:
 		if err != nil {
 			return err
 		}
-		defer func() { _ = o.Close() }() // only read
+		defer func() { _ = o.Close() }() // The backup was only read.
 		view := viewOpened(o)
 		return out.Print(view, func(t *render.Table) { view.Table(t, p.Now()) })
 	}

@@ -54,7 +54,7 @@ finish with the same keys.`,
 		if err := os.MkdirAll(*dir, 0o700); err != nil {
 			return fmt.Errorf("--dir: %w", err)
 		}
-		resumed, err := placeKeys(*dir, files)
+		resumed, err := installKeys(*dir, files)
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func newKeys(now time.Time) ([]keyFile, error) {
 	}, nil
 }
 
-// writeNew writes a file that mustn't be there yet, for its owner only, durably.
+// writeNew creates and syncs a file that only its owner can read. The file must not exist.
 func writeNew(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -125,17 +125,17 @@ func writeNew(path, text string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// Keys are useless but as a whole: a public key without the private one, with which backups are encrypted all the same, is a
-// loss. So they are written to the directory keysBegun, which becomes keysWhole by one rename when all are there, and are then
-// moved to their places. Who finds keysWhole has found keys that a killed run didn't come to move, and does that.
+// The key files must be installed as a complete set. If a crash left only the public key, backups could be encrypted that can never be
+// decrypted. The files are therefore written to keysTempDir, which is atomically renamed to keysReadyDir when it is complete, and are then
+// moved to their final paths. A run that finds keysReadyDir finishes the moves of the interrupted run.
 const (
-	keysBegun = ".keygen-unfinished"
-	keysWhole = ".keygen"
+	keysTempDir  = ".keygen-unfinished"
+	keysReadyDir = ".keygen"
 )
 
-// placeKeys puts the files into the directory: all of them, or none. Where an earlier run was killed after it had written its
-// own, it puts those there instead: resumed. No file that is there is overwritten.
-func placeKeys(dir string, files []keyFile) (resumed bool, err error) {
+// installKeys writes the files to dir, without overwriting any existing file. If an earlier run was interrupted after writing a complete
+// set, installKeys installs that set instead and returns resumed as true.
+func installKeys(dir string, files []keyFile) (resumed bool, err error) {
 	held, err := os.Open(dir)
 	if err != nil {
 		return false, fmt.Errorf("--dir: %w", err)
@@ -144,36 +144,36 @@ func placeKeys(dir string, files []keyFile) (resumed bool, err error) {
 	if ok, err := scratch.Hold(held); err == nil && !ok {
 		return false, cli.Exitf(cli.ExitRefused, "another process is generating keys in %s", dir)
 	}
-	whole := filepath.Join(dir, keysWhole)
-	if _, err := os.Lstat(whole); err == nil {
+	readyDir := filepath.Join(dir, keysReadyDir)
+	if _, err := os.Lstat(readyDir); err == nil {
 		return true, moveKeys(dir, files)
 	}
 	for _, f := range files {
-		if err := notThere(filepath.Join(dir, f.name)); err != nil {
+		if err := checkKeyAbsent(filepath.Join(dir, f.name)); err != nil {
 			return false, err
 		}
 	}
-	begun := filepath.Join(dir, keysBegun)
-	if err := os.RemoveAll(begun); err != nil {
+	tempDir := filepath.Join(dir, keysTempDir)
+	if err := os.RemoveAll(tempDir); err != nil {
 		return false, err
 	}
-	if err := writeKeys(begun, files); err != nil {
-		return false, errors.Join(err, os.RemoveAll(begun))
+	if err := writeKeys(tempDir, files); err != nil {
+		return false, errors.Join(err, os.RemoveAll(tempDir))
 	}
-	if err := os.Rename(begun, whole); err != nil {
+	if err := os.Rename(tempDir, readyDir); err != nil {
 		return false, err
 	}
 	return false, errors.Join(disk.Sync(dir), moveKeys(dir, files))
 }
 
-func notThere(path string) error {
+func checkKeyAbsent(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return cli.Exitf(cli.ExitRefused, "%s already exists: choose another --dir, and keep that key to decrypt existing backups", path)
 	}
 	return nil
 }
 
-// writeKeys writes all to a new directory.
+// writeKeys creates dir and writes the files to it.
 func writeKeys(dir string, files []keyFile) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -186,15 +186,15 @@ func writeKeys(dir string, files []keyFile) error {
 	return disk.Sync(dir)
 }
 
-// moveKeys moves to their places those files of keysWhole that aren't there yet.
+// moveKeys moves the files that remain in keysReadyDir to dir, and removes keysReadyDir.
 func moveKeys(dir string, files []keyFile) error {
-	whole := filepath.Join(dir, keysWhole)
-	for _, f := range slices.Backward(files) { // that with which backups are encrypted last
-		from, to := filepath.Join(whole, f.name), filepath.Join(dir, f.name)
+	readyDir := filepath.Join(dir, keysReadyDir)
+	for _, f := range slices.Backward(files) { // Move the public encryption key last.
+		from, to := filepath.Join(readyDir, f.name), filepath.Join(dir, f.name)
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := notThere(to); err != nil {
+		if err := checkKeyAbsent(to); err != nil {
 			return err
 		}
 		if err := os.Rename(from, to); err != nil {
@@ -204,7 +204,7 @@ func moveKeys(dir string, files []keyFile) error {
 	if err := disk.Sync(dir); err != nil {
 		return err
 	}
-	if err := os.Remove(whole); err != nil {
+	if err := os.Remove(readyDir); err != nil {
 		return err
 	}
 	return disk.Sync(dir)

@@ -9,39 +9,40 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// TestPlaceKeys ends what a killed run began with the keys of that run: one of them may be in use already.
-func TestPlaceKeys(t *testing.T) {
+// TestInstallKeysResumesInterruptedRun checks that an interrupted installation is completed with the original keys, some of which may
+// already be in use.
+func TestInstallKeysResumesInterruptedRun(t *testing.T) {
 	dir := t.TempDir()
 	keys := func(of string) []keyFile { return []keyFile{{"public", of}, {"private", of}} }
 	check := func(want string) {
 		t.Helper()
 		for _, name := range []string{"public", "private"} {
 			if got, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(got) != want {
-				t.Errorf("%s is of %q, %v", name, got, err)
+				t.Errorf("%s: got %q, %v, want %q", name, got, err, want)
 			}
 		}
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != 2 {
-			t.Errorf("there are %v, %v", entries, err)
+			t.Errorf("got files %v, %v, want 2 files", entries, err)
 		}
 	}
-	// Killed while it wrote: nobody has seen those keys.
-	if err := errors.Join(os.Mkdir(filepath.Join(dir, keysBegun), 0o700), writeNew(filepath.Join(dir, keysBegun, "public"), "dead")); err != nil {
+	// Simulate a crash while the keys were being written. They were never installed, so they can be discarded.
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, keysTempDir), 0o700), writeNew(filepath.Join(dir, keysTempDir, "public"), "dead")); err != nil {
 		t.Fatal(err)
 	}
-	if resumed, err := placeKeys(dir, keys("first")); resumed || err != nil {
+	if resumed, err := installKeys(dir, keys("first")); resumed || err != nil {
 		t.Fatal(resumed, err)
 	}
 	check("first")
 	var refused *cli.ExitError
-	if _, err := placeKeys(dir, keys("second")); !errors.As(err, &refused) || refused.Code != cli.ExitRefused {
-		t.Errorf("over keys that are there: %v", err)
+	if _, err := installKeys(dir, keys("second")); !errors.As(err, &refused) || refused.Code != cli.ExitRefused {
+		t.Errorf("existing keys: got %v, want ExitRefused", err)
 	}
 	check("first")
-	// Killed between the moves.
-	if err := errors.Join(os.Mkdir(filepath.Join(dir, keysWhole), 0o700), os.Rename(filepath.Join(dir, "public"), filepath.Join(dir, keysWhole, "public"))); err != nil {
+	// Simulate a crash between two moves.
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, keysReadyDir), 0o700), os.Rename(filepath.Join(dir, "public"), filepath.Join(dir, keysReadyDir, "public"))); err != nil {
 		t.Fatal(err)
 	}
-	if resumed, err := placeKeys(dir, keys("third")); !resumed || err != nil {
+	if resumed, err := installKeys(dir, keys("third")); !resumed || err != nil {
 		t.Error(resumed, err)
 	}
 	check("first")

@@ -14,9 +14,9 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// sealFlags say how archives are encrypted and signed.
+// sealFlags configure the encryption and signing of archives.
 type sealFlags struct {
-	prefix         string // of the flags' names
+	prefix         string // prefix of the flag names
 	recipients     []string
 	recipientsFile string
 	signKey        string
@@ -32,7 +32,7 @@ func (s *sealFlags) add(flags *pflag.FlagSet, prefix string) {
 
 func (s *sealFlags) encrypts() bool { return len(s.recipients) > 0 || s.recipientsFile != "" }
 
-// options reads the keys.
+// options loads the keys and returns the options for writing archives.
 func (s *sealFlags) options() (archive.Options, error) {
 	var o archive.Options
 	for _, r := range s.recipients {
@@ -66,7 +66,7 @@ func (s *sealFlags) options() (archive.Options, error) {
 	return o, nil
 }
 
-// readFlags say how archives are decrypted, and by whom they must be signed.
+// readFlags configure the decryption and signature verification of archives.
 type readFlags struct {
 	prefix     string
 	identities []string
@@ -80,7 +80,7 @@ func (r *readFlags) add(flags *pflag.FlagSet, prefix string) {
 	cli.Settings(flags, prefix+"identity", prefix+"verify-key")
 }
 
-// keys reads the keys.
+// keys loads the decryption and verification keys.
 func (r *readFlags) keys() (archive.Keys, error) {
 	var k archive.Keys
 	for _, path := range r.identities {
@@ -108,7 +108,7 @@ func (r *readFlags) keys() (archive.Keys, error) {
 	return k, nil
 }
 
-// readPEM reads the one key in a PEM file.
+// readPEM parses the first block of a PEM file, which must have the type kind.
 func readPEM(path, kind string, parse func([]byte) (any, error)) (any, error) {
 	text, err := cli.ReadText(path)
 	if err != nil {

@@ -66,7 +66,7 @@ Log archives are summarized by timeline unless you pass --logs.`,
 	return cmd
 }
 
-// clusterFlags add --cluster-id, and --cluster for the same, to a command that shows what all clusters have.
+// clusterFlags registers --cluster-id and its alias --cluster, for a command that covers all clusters by default.
 func clusterFlags(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "cluster-id", "", "filter by cluster ID")
 	flags.StringVar(id, "cluster", "", "alias for --cluster-id")
@@ -88,10 +88,10 @@ func openFrom(cmd *cobra.Command, from string, read *readFlags) (bucket.Bucket, 
 	return b, keys, err
 }
 
-// viewEntry renders what a destination has.
+// viewEntry converts an archive at a destination to its output form.
 func viewEntry(e *backup.Entry) render.Backup {
 	m := e.Manifest
-	if m.Kind == "" { // it wasn't or couldn't be read
+	if m.Kind == "" { // The manifest was not read, or is unreadable.
 		m = archive.Manifest{Kind: e.Kind, ClusterID: e.ClusterID, Timeline: e.Timeline, FirstIndex: e.First, Index: e.Index, Created: e.Modified}
 	}
 	v := render.NewBackup(e.Name, e.Size, m, e.Signer)

@@ -20,7 +20,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// archivedLog is what 'rowlock backup log' did.
+// archivedLog is the output of 'rowlock backup log'.
 type archivedLog struct {
 	Destination string    `json:"destination"`
 	ClusterID   string    `json:"cluster_id"`
@@ -73,7 +73,7 @@ DESTINATION is a directory or s3://bucket/prefix.`,
 			if err := l.run(ctx, c.ClusterAPI); err != nil {
 				return err
 			}
-			return out.Print(l.done, func(t *render.Table) { l.done.table(t) })
+			return out.Print(l.result, func(t *render.Table) { l.result.table(t) })
 		})
 	}
 	return cmd
@@ -88,15 +88,15 @@ func (d *archivedLog) table(t *render.Table) {
 	t.Pair("restorable up to", logarchive.Point{Time: d.StateTime}.Clock())
 }
 
-// logShipper takes one step of archiving the log.
+// logShipper archives the log entries that were committed since the last archive.
 type logShipper struct {
-	p        *cli.Program
-	archives rowlockv1.ArchiveServiceClient
-	to       bucket.Bucket
-	options  archive.Options
-	done     archivedLog
-	seen     uint64                     // how far the log went when read last began
-	answer   *rowlockv1.ReadLogResponse // the last that it got
+	p            *cli.Program
+	archives     rowlockv1.ArchiveServiceClient
+	to           bucket.Bucket
+	options      archive.Options
+	result       archivedLog
+	appliedIndex uint64                     // the member's applied index when the latest call of read began
+	lastResponse *rowlockv1.ReadLogResponse // the latest response that read received
 }
 
 func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceClient) error {
@@ -108,13 +108,13 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	if timeline == "" {
 		timeline = archive.Timeline0
 	}
-	l.done = archivedLog{Destination: l.to.String(), ClusterID: status.GetClusterId(), Timeline: timeline}
-	end, err := l.find(ctx)
+	l.result = archivedLog{Destination: l.to.String(), ClusterID: status.GetClusterId(), Timeline: timeline}
+	end, err := l.findChainEnd(ctx)
 	if err != nil {
 		return err
 	}
-	l.done.After, l.done.Index, l.done.StateTime = end.Index, end.Index, time.UnixMicro(end.StateTime).UTC()
-	// An entry moves the state's time: the archive covers the time up to now, also where nothing has happened.
+	l.result.After, l.result.Index, l.result.StateTime = end.Index, end.Index, time.UnixMicro(end.StateTime).UTC()
+	// NoteArchived commits an entry, which advances the state time. The archive then covers the time up to now, even on an idle cluster.
 	if _, err := l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: end.Index}); err != nil {
 		return err
 	}
@@ -123,8 +123,8 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		if err != nil {
 			return err
 		}
-		if end.Index == l.done.After { // what comes while this runs is for the next time
-			upTo = l.seen
+		if end.Index == l.result.After { // Entries that are committed after the first read are left for the next run.
+			upTo = l.appliedIndex
 		}
 		end = next
 	}
@@ -132,25 +132,25 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 	return err
 }
 
-// find is the end of the chain at the destination.
-func (l *logShipper) find(ctx context.Context) (end logarchive.Link, err error) {
-	lines, err := logarchive.List(ctx, l.to, l.done.ClusterID)
+// findChainEnd returns the position after which archiving resumes. The destination must have a full backup of the current timeline.
+func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err error) {
+	lines, err := logarchive.List(ctx, l.to, l.result.ClusterID)
 	if err != nil {
 		return end, err
 	}
 	for i := range lines {
-		if lines[i].Timeline == l.done.Timeline && len(lines[i].Fulls) > 0 {
-			return l.goOn(ctx, &lines[i], l.options.Keys())
+		if lines[i].Timeline == l.result.Timeline && len(lines[i].Fulls) > 0 {
+			return l.resumePoint(ctx, &lines[i], l.options.Keys())
 		}
 	}
 	return end, cli.Exitf(cli.ExitRefused,
 		"there is no full backup of cluster %s on timeline %s at %s to start from: create one with 'rowlock backup save --to %s'",
-		l.done.ClusterID, l.done.Timeline, l.to, l.to)
+		l.result.ClusterID, l.result.Timeline, l.to, l.to)
 }
 
-// goOn is where to go on: behind the last log archive, so that a full backup that was made since leaves no gap, or behind that
-// backup where the members haven't the log any more.
-func (l *logShipper) goOn(ctx context.Context, line *logarchive.Line, keys archive.Keys) (logarchive.Link, error) {
+// resumePoint returns the position after which archiving resumes on a timeline. It prefers the end of the last log archive, so that a newer
+// full backup leaves no gap in the archived log. If the members no longer have those entries, it resumes after that backup.
+func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, keys archive.Keys) (logarchive.Link, error) {
 	tail, ok, err := line.Tail(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
@@ -160,13 +160,13 @@ func (l *logShipper) goOn(ctx context.Context, line *logarchive.Line, keys archi
 		return tail, err
 	}
 	for _, m := range last {
-		if err := l.same(ctx, m); err != nil {
+		if err := l.checkSameHistory(ctx, m); err != nil {
 			return tail, err
 		}
 	}
 	if ok {
 		_, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
-			AfterIndex: tail.Index, AfterTerm: tail.Term, ClusterId: l.done.ClusterID, Timeline: l.done.Timeline, MaxBytes: 1,
+			AfterIndex: tail.Index, AfterTerm: tail.Term, ClusterId: l.result.ClusterID, Timeline: l.result.Timeline, MaxBytes: 1,
 		})
 		if err == nil || status.Code(err) != codes.FailedPrecondition {
 			return tail, err
@@ -175,35 +175,35 @@ func (l *logShipper) goOn(ctx context.Context, line *logarchive.Line, keys archi
 	return line.End(ctx, l.to, keys)
 }
 
-// same makes sure that an archive of the log has what the cluster's log has: another history may have the same indexes and terms. What the
-// members haven't any more can't be compared.
-func (l *logShipper) same(ctx context.Context, m archive.Manifest) error {
+// checkSameHistory checks that a log archive matches the cluster's log. Indexes and terms are not enough, because a copy of the cluster can
+// have different entries at the same positions. The check passes if the members no longer have the entries.
+func (l *logShipper) checkSameHistory(ctx context.Context, m archive.Manifest) error {
 	if m.Kind != archive.Log {
 		return nil
 	}
 	same, err := logarchive.Log(l.read).Has(ctx, m)
 	switch {
 	case status.Code(err) == codes.FailedPrecondition, errors.Is(err, logarchive.ErrGap):
-		return nil // what goes on there says why, if it can't
+		return nil // If the missing entries are needed, a later read reports the error.
 	case same || err != nil:
 		return err
 	}
 	return cli.Exitf(cli.ExitRefused, "%s belongs to a different history of cluster %s, so nothing is written to %s. "+
 		"If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); "+
-		"otherwise use an empty destination", m.Name(), l.done.ClusterID, l.to)
+		"otherwise use an empty destination", m.Name(), l.result.ClusterID, l.to)
 }
 
-// read is a logarchive.Log of the members', up to where it goes when it is first asked for.
+// read implements logarchive.Log by fetching entries from the cluster. It stops at the applied index in the first response.
 func (l *logShipper) read(ctx context.Context, end logarchive.Link, bytes int, take func(logarchive.Entry) error) error {
-	l.seen = 0
+	l.appliedIndex = 0
 	for bytes > 0 {
 		r, err := l.archives.ReadLog(ctx, &rowlockv1.ReadLogRequest{
-			AfterIndex: end.Index, AfterTerm: end.Term, ClusterId: l.done.ClusterID, Timeline: l.done.Timeline,
+			AfterIndex: end.Index, AfterTerm: end.Term, ClusterId: l.result.ClusterID, Timeline: l.result.Timeline,
 		})
 		if err != nil {
 			return err
 		}
-		l.answer, l.seen = r, cmp.Or(l.seen, r.GetAppliedIndex())
+		l.lastResponse, l.appliedIndex = r, cmp.Or(l.appliedIndex, r.GetAppliedIndex())
 		for _, e := range r.GetEntries() {
 			if err := take(logarchive.Entry{Index: e.GetIndex(), Term: e.GetTerm(), Type: raft.LogType(e.GetType()), Data: e.GetData()}); err != nil {
 				return err
@@ -211,14 +211,14 @@ func (l *logShipper) read(ctx context.Context, end logarchive.Link, bytes int, t
 			end.Index, end.Term = e.GetIndex(), e.GetTerm()
 			bytes -= len(e.GetData())
 		}
-		if len(r.GetEntries()) == 0 || end.Index >= l.seen {
+		if len(r.GetEntries()) == 0 || end.Index >= l.appliedIndex {
 			break
 		}
 	}
 	return nil
 }
 
-// ship archives what comes behind an end of the chain, as much as fits into one archive, and returns the next end.
+// ship writes one archive with as many entries after end as fit, and returns the new end of the chain.
 func (l *logShipper) ship(ctx context.Context, end logarchive.Link) (logarchive.Link, error) {
 	s := logarchive.Shipper{To: l.to, Options: l.options, Log: l.read}
 	b, err := s.Collect(ctx, end)
@@ -226,15 +226,15 @@ func (l *logShipper) ship(ctx context.Context, end logarchive.Link) (logarchive.
 		return end, err
 	}
 	o, err := s.Put(ctx, b, archive.Manifest{
-		ClusterID: l.done.ClusterID, Timeline: l.done.Timeline, Created: l.p.Now().UTC(),
-		NodeID: l.answer.GetNodeId(), Version: l.answer.GetVersion(), FeatureLevel: l.answer.GetFeatureLevel(),
+		ClusterID: l.result.ClusterID, Timeline: l.result.Timeline, Created: l.p.Now().UTC(),
+		NodeID: l.lastResponse.GetNodeId(), Version: l.lastResponse.GetVersion(), FeatureLevel: l.lastResponse.GetFeatureLevel(),
 	})
 	if err != nil {
 		return end, fmt.Errorf("the log is archived up to entry %d, but the next archive failed: %w", end.Index, err)
 	}
-	l.done.Index, l.done.StateTime = o.Manifest.Index, o.Manifest.StateTime
-	l.done.Entries += o.Manifest.Entries
-	l.done.Archives++
-	l.done.Bytes += o.Size
+	l.result.Index, l.result.StateTime = o.Manifest.Index, o.Manifest.StateTime
+	l.result.Entries += o.Manifest.Entries
+	l.result.Archives++
+	l.result.Bytes += o.Size
 	return logarchive.LinkOf(o.Manifest), nil
 }

@@ -41,7 +41,7 @@ archives, even if older full backups are kept.`,
 	dryRun := cmd.Flags().Bool("dry-run", false, "list the files that would be deleted")
 	var policy backup.Policy
 	addPolicy(cmd.Flags(), "keep-", &policy)
-	var moments momentsFlag
+	var moments recoveryWindowFlag
 	moments.add(cmd.Flags())
 	read.add(cmd.Flags(), "")
 	confirm, out := p.YesFlag(cmd), p.OutputFlag(cmd)
@@ -74,7 +74,7 @@ archives, even if older full backups are kept.`,
 	return cmd
 }
 
-// addPolicy gives flags for how long backups are kept.
+// addPolicy registers the flags of the retention policy.
 func addPolicy(flags *pflag.FlagSet, prefix string, p *backup.Policy) {
 	flags.IntVar(&p.Last, prefix+"last", p.Last, "number of most recent backups to keep")
 	flags.IntVar(&p.Hourly, prefix+"hourly", p.Hourly, "number of hourly backups to keep")
@@ -83,26 +83,26 @@ func addPolicy(flags *pflag.FlagSet, prefix string, p *backup.Policy) {
 	flags.IntVar(&p.Monthly, prefix+"monthly", p.Monthly, "number of monthly backups to keep")
 }
 
-// archiveKeep is the flag that says for how long every moment stays restorable.
+// archiveKeep is the name of the flag that sets the point-in-time recovery window.
 const archiveKeep = "archive-keep"
 
-// momentsFlag is it. Where it isn't given the log behind the oldest full backup that stays is kept, too.
-type momentsFlag struct {
+// recoveryWindowFlag is the value of --archive-keep. If the flag is not set, the log is also kept back to the oldest retained full backup.
+type recoveryWindowFlag struct {
 	length cli.Days
 	flag   *pflag.Flag
 }
 
-func (m *momentsFlag) add(flags *pflag.FlagSet) {
+func (m *recoveryWindowFlag) add(flags *pflag.FlagSet) {
 	m.length = cli.Days(7 * 24 * time.Hour)
 	flags.Var(&m.length, archiveKeep,
 		"point-in-time recovery window, such as 2w; if unset, the log is also kept back to the oldest retained full backup")
 	m.flag = flags.Lookup(archiveKeep)
 }
 
-// given is false for a command without the flag.
-func (m *momentsFlag) given() bool { return m.flag != nil && m.flag.Changed }
+// given reports whether the flag is registered and was set.
+func (m *recoveryWindowFlag) given() bool { return m.flag != nil && m.flag.Changed }
 
-func (m *momentsFlag) set(p *backup.Policy) {
+func (m *recoveryWindowFlag) set(p *backup.Policy) {
 	p.Moments, p.Bounded = time.Duration(m.length), m.given()
 }
 
@@ -118,7 +118,7 @@ func checkPolicy(prefix string, p backup.Policy) error {
 	return nil
 }
 
-// pruneView is what a pruning did, or would do.
+// pruneView is the output of 'rowlock backup prune'.
 type pruneView struct {
 	DryRun   bool          `json:"dry_run"`
 	Removed  int           `json:"removed"`

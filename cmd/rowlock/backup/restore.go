@@ -23,7 +23,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// restoreFlags say what to restore, and where to.
+// restoreFlags select the source and the target of a restore.
 type restoreFlags struct {
 	source  restoreSourceFlags
 	members []string // id=raft-address=dir
@@ -34,7 +34,7 @@ type restoreFlags struct {
 	dryRun  bool
 }
 
-// restored is what 'rowlock backup restore' has done, or would do.
+// restored is the output of 'rowlock backup restore'.
 type restored struct {
 	ClusterID    string     `json:"cluster_id,omitempty"`
 	Timeline     string     `json:"timeline,omitempty"`
@@ -55,7 +55,7 @@ type restored struct {
 	TokensRestored bool `json:"tokens_restored"`
 }
 
-// summary says what is restored.
+// summary describes the staged state.
 func (s *stagedState) summary(r store.Restored) *restored {
 	at := time.UnixMicro(r.StateTime).UTC()
 	return &restored{
@@ -65,12 +65,12 @@ func (s *stagedState) summary(r store.Restored) *restored {
 	}
 }
 
-// text says it to whoever is asked.
+// text describes the backup for the confirmation prompt.
 func (r *restored) text(name string, now time.Time) string {
 	text := fmt.Sprintf("%s\nThe backup is valid: %s in %s as of %s, entry %d of cluster %s.",
 		name, render.Count(r.LiveTasks, "live task"), render.Count(r.Queues, "queue"), render.Clock(r.StateTime, now), r.Index, r.OldCluster)
 	if r.EndOf != "" {
-		text += "\nIt is " + r.end() + "."
+		text += "\nIt is " + r.describeTimelineEnd() + "."
 	}
 	if r.Tokens > 0 {
 		text += "\nTokens: " + r.tokens(false) + "."
@@ -90,7 +90,8 @@ func (r *restored) omitted() string {
 	return text
 }
 
-// tokens says what happens to the backup's tokens. Until a restore into a running cluster has finished, the leader has not decided.
+// tokens describes what happens to the backup's tokens. For a restore into a running cluster, the leader decides this, so the result is not
+// known until the restore has finished.
 func (r *restored) tokens(finished bool) string {
 	const warning = "tokens revoked since the backup are valid again: review them with 'rowlock token list'"
 	switch {
@@ -106,7 +107,7 @@ func (r *restored) table(t *render.Table, now time.Time) {
 	t.Pair("backup", fmt.Sprintf("of cluster %s at entry %d, state hash %s", r.OldCluster, r.Index, r.Hash))
 	t.Pair("state", fmt.Sprintf("%s in %s, as of %s", render.Count(r.LiveTasks, "live task"), render.Count(r.Queues, "queue"), render.Clock(r.StateTime, now)))
 	if r.EndOf != "" {
-		t.Pair("moment", r.end())
+		t.Pair("moment", r.describeTimelineEnd())
 	}
 	if r.SetAside != nil {
 		t.Pair("set aside", r.omitted())
@@ -186,7 +187,7 @@ A cluster that is in use keeps its own.`,
 	return cmd
 }
 
-// restore restores what the flags say: offline with members, else online.
+// restore restores the selected backup into new data directories if members is not empty, and into the running cluster otherwise.
 func restore(p *cli.Program, cmd *cobra.Command, f *restoreFlags, members []offline.Member, logger *slog.Logger, connect *cli.ClientFlags, confirm *cli.Confirmation) (done *restored, err error) {
 	s, err := f.source.stage(cmd.Context(), p, logger)
 	if err != nil {
@@ -199,7 +200,7 @@ func restore(p *cli.Program, cmd *cobra.Command, f *restoreFlags, members []offl
 	if len(members) > 0 && !f.dryRun {
 		return restoreOffline(p, f, members, s, logger, confirm)
 	}
-	r, err := s.try(p.Now(), logger)
+	r, err := s.dryRun(p.Now(), logger)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.name, err)
 	}
@@ -211,7 +212,7 @@ func restore(p *cli.Program, cmd *cobra.Command, f *restoreFlags, members []offl
 	return done, restoreOnline(p, cmd, f, s, done, connect, confirm)
 }
 
-// offlineMembers reads who the members of the new cluster are.
+// offlineMembers returns the members of the new cluster, from --data-dir or --member.
 func (f *restoreFlags) offlineMembers() ([]offline.Member, error) {
 	if f.dataDir != "" {
 		if f.nodeID == "" {
@@ -246,7 +247,7 @@ func (f *restoreFlags) offlineMembers() ([]offline.Member, error) {
 	return members, nil
 }
 
-// restoreOffline makes the data directories of a new cluster.
+// restoreOffline creates the data directories of a new cluster.
 func restoreOffline(p *cli.Program, f *restoreFlags, members []offline.Member, s *stagedState, logger *slog.Logger, confirm *cli.Confirmation) (*restored, error) {
 	var names, dirs []string
 	for _, m := range members {
@@ -267,10 +268,10 @@ func restoreOffline(p *cli.Program, f *restoreFlags, members []offline.Member, s
 	return done, err
 }
 
-// uploadPart is how many bytes of the state file travel in one message.
-const uploadPart = 512 << 10
+// uploadChunkBytes is the number of bytes of the state file that are sent in one message.
+const uploadChunkBytes = 512 << 10
 
-// restoreOnline puts the state in the place of a running cluster's.
+// restoreOnline replaces the state of a running cluster.
 func restoreOnline(p *cli.Program, cmd *cobra.Command, f *restoreFlags, s *stagedState, done *restored, connect *cli.ClientFlags, confirm *cli.Confirmation) error {
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
@@ -284,17 +285,17 @@ func restoreOnline(p *cli.Program, cmd *cobra.Command, f *restoreFlags, s *stage
 			"the backup, on its %s", status.GetClusterId(), render.Count(len(status.GetMembers()), "member")); err != nil {
 			return err
 		}
-		answer, err := upload(ctx, p, c, s.path, &rowlockv1.RestoreHeader{StateHash: done.Hash, Why: f.why, ClusterId: status.GetClusterId()})
+		resp, err := upload(ctx, p, c, s.path, &rowlockv1.RestoreHeader{StateHash: done.Hash, Why: f.why, ClusterId: status.GetClusterId()})
 		if err != nil {
 			return err
 		}
-		done.ClusterID, done.Timeline, done.FeatureLevel = answer.GetClusterId(), answer.GetTimeline(), answer.GetFeatureLevel()
-		done.TokensRestored = answer.GetTokensRestored()
+		done.ClusterID, done.Timeline, done.FeatureLevel = resp.GetClusterId(), resp.GetTimeline(), resp.GetFeatureLevel()
+		done.TokensRestored = resp.GetTokensRestored()
 		return nil
 	})
 }
 
-// upload sends the state file and waits until it is the cluster's.
+// upload sends the state file and waits until the cluster has restored it.
 func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string, header *rowlockv1.RestoreHeader) (*rowlockv1.RestoreClusterResponse, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -317,7 +318,7 @@ func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string,
 	bar := p.Progress(size, "sending the state", "bytes")
 	defer bar.Stop()
 	err = stream.Send(&rowlockv1.RestoreClusterRequest{Part: &rowlockv1.RestoreClusterRequest_Header{Header: header}})
-	for buf := make([]byte, uploadPart); err == nil; { // after an error the answer says what is wrong
+	for buf := make([]byte, uploadChunkBytes); err == nil; { // If Send fails, CloseAndRecv returns the cause.
 		n, readErr := file.Read(buf)
 		if n > 0 {
 			err = stream.Send(&rowlockv1.RestoreClusterRequest{Part: &rowlockv1.RestoreClusterRequest_Data{Data: buf[:n]}})
@@ -333,7 +334,7 @@ func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string,
 	return stream.CloseAndRecv()
 }
 
-// end says what a time within a suspension brings back.
-func (r *restored) end() string {
+// describeTimelineEnd explains why a target time during a suspension restores the end of the previous timeline.
+func (r *restored) describeTimelineEnd() string {
 	return fmt.Sprintf("the end of timeline %s: a restore followed, and a suspended cluster is not archived until it is resumed", r.EndOf)
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// restoreSourceFlags say which state of which backup.
+// restoreSourceFlags select a backup and the point in time to restore.
 type restoreSourceFlags struct {
 	from, cluster, timeline, toTime, tempDir string
 	setAside                                 string
@@ -47,20 +47,20 @@ func (f *restoreSourceFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "from")
 }
 
-// stagedState is the state to restore, in a file here.
+// stagedState is the state to restore, in a local temporary file.
 type stagedState struct {
 	dir, path string
-	remove    func() error // the directory
-	name      string       // of the backup
+	remove    func() error // removes dir
+	name      string       // name of the backup
 	cluster   string
 	hash      uint64
 	time      time.Time
-	endOf     string // the timeline whose end it is, behind which a restore began another; empty: it isn't one's
-	show      *cli.Phases
+	endOf     string // the timeline that ended before the target time, if any; see detectTimelineEnd
+	progress  *cli.Phases
 	setAside  *setaside.Summary // nil if no command was set aside
 }
 
-// stage makes the state that the flags ask for in a temporary directory, which the caller removes.
+// stage builds the selected state in a temporary directory. The caller must call s.remove.
 func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *slog.Logger) (s *stagedState, err error) {
 	target, err := f.target()
 	if err != nil {
@@ -70,12 +70,12 @@ func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *
 	if err != nil {
 		return nil, err
 	}
-	b, name, err := f.one(ctx)
+	b, name, err := f.locate(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s = &stagedState{show: p.Phases("B")}
-	defer s.show.Stop()
+	s = &stagedState{progress: p.Phases("B")}
+	defer s.progress.Stop()
 	temp, err := scratch.New(f.tempDir, "restore")
 	if err != nil {
 		return nil, err
@@ -96,9 +96,10 @@ func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *
 	return s, nil
 }
 
-// one is where to look, and there the archive that --from names; empty: it names a destination.
-func (f *restoreSourceFlags) one(ctx context.Context) (b bucket.Bucket, name string, err error) {
-	if info, statErr := os.Stat(f.from); statErr == nil && info.Mode().IsRegular() { // whatever it is called
+// locate returns the bucket that --from refers to and the name of the archive in it. name is empty if --from is a destination rather than a
+// single archive.
+func (f *restoreSourceFlags) locate(ctx context.Context) (b bucket.Bucket, name string, err error) {
+	if info, statErr := os.Stat(f.from); statErr == nil && info.Mode().IsRegular() { // A file can have any name.
 		b, err = bucket.Open(ctx, filepath.Dir(f.from))
 		name = filepath.Base(f.from)
 	} else {
@@ -110,7 +111,7 @@ func (f *restoreSourceFlags) one(ctx context.Context) (b bucket.Bucket, name str
 	return b, name, err
 }
 
-// target is the moment to restore.
+// target returns the point in time or the log index to restore.
 func (f *restoreSourceFlags) target() (t logarchive.Target, err error) {
 	switch {
 	case f.from == "":
@@ -126,13 +127,13 @@ func (f *restoreSourceFlags) target() (t logarchive.Target, err error) {
 	return t, nil
 }
 
-// unpack takes one archive.
+// unpack stages the state from a single full backup.
 func (s *stagedState) unpack(ctx context.Context, b bucket.Bucket, name, path string, keys archive.Keys) error {
 	a, err := backup.OpenAt(ctx, b, name, keys)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = a.Close() }() // only read
+	defer func() { _ = a.Close() }() // The backup was only read.
 	m := a.Manifest()
 	if m.Kind != archive.Full {
 		return cli.Usagef("%s is a log archive: specify a full backup, or the destination that contains both", path)
@@ -147,9 +148,11 @@ func (s *stagedState) unpack(ctx context.Context, b bucket.Bucket, name, path st
 	return nil
 }
 
-func (s *stagedState) unpacking(done, total int64) { s.show.Show("reading the backup", done, total) }
+func (s *stagedState) unpacking(done, total int64) {
+	s.progress.Show("reading the backup", done, total)
+}
 
-// replay makes the state of a full backup and the log behind it.
+// replay stages the state by applying the archived log to a full backup.
 func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSourceFlags, target logarchive.Target, keys archive.Keys, logger *slog.Logger) error {
 	plan, err := logarchive.MakePlan(ctx, b, logarchive.Request{ClusterID: f.cluster, Timeline: f.timeline, Target: target}, keys)
 	if err != nil {
@@ -169,7 +172,7 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 		s.setAside = &made.SetAside
 	}
 	s.cluster, s.name = plan.Full.ClusterID, plan.Full.Name
-	if err := s.noteEnd(ctx, b, plan, made); err != nil {
+	if err := s.detectTimelineEnd(ctx, b, plan, made); err != nil {
 		return err
 	}
 	if made.Entries > 0 {
@@ -178,7 +181,7 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 	return nil
 }
 
-// replay runs a replay with the file of --set-aside, which it keeps only if the replay succeeds and has written to it.
+// replay calls raftfsm.Replay with the file of --set-aside. The file is kept only if the replay succeeds and sets a command aside.
 func (f *restoreSourceFlags) replay(ctx context.Context, c raftfsm.ReplayConfig) (made raftfsm.Replayed, err error) {
 	if f.setAside == "" {
 		made, err = raftfsm.Replay(ctx, c)
@@ -198,7 +201,7 @@ func (f *restoreSourceFlags) replay(ctx context.Context, c raftfsm.ReplayConfig)
 	return made, err
 }
 
-// fetch copies the state file.
+// fetch copies the staged state file to another file.
 func (s *stagedState) fetch(to *os.File) error {
 	from, err := os.Open(s.path)
 	if err != nil {
@@ -209,8 +212,8 @@ func (s *stagedState) fetch(to *os.File) error {
 	return err
 }
 
-// try proves the state by a trial: a copy is verified, loaded and prepared as a restore does.
-func (s *stagedState) try(now time.Time, logger *slog.Logger) (r store.Restored, err error) {
+// dryRun verifies, loads and prepares a copy of the staged state, as a restore would, and then removes the copy.
+func (s *stagedState) dryRun(now time.Time, logger *slog.Logger) (r store.Restored, err error) {
 	trial := filepath.Join(s.dir, "trial.db")
 	from, err := os.Open(s.path)
 	if err != nil {
@@ -237,7 +240,7 @@ func writeFile(path string, from io.Reader) error {
 	return errors.Join(err, to.Close())
 }
 
-// restoreError gives what a restore refuses an exit code.
+// restoreError assigns ExitRefused to the errors with which a restore is refused.
 func restoreError(err error) error {
 	for _, refused := range []error{store.ErrNotEmpty, store.ErrLocked, offline.ErrRefused, task.ErrNewerLevel, raftfsm.ErrLevel} {
 		if errors.Is(err, refused) {
@@ -247,9 +250,9 @@ func restoreError(err error) error {
 	return err
 }
 
-// noteEnd finds out whether a time is behind the last entry of its timeline, while a later timeline is there: the cluster was
-// suspended then, with a restored state that isn't archived before it is resumed.
-func (s *stagedState) noteEnd(ctx context.Context, b bucket.Bucket, plan logarchive.Plan, made raftfsm.Replayed) error {
+// detectTimelineEnd sets s.endOf if the target time is after the last entry of its timeline and a later timeline exists. The cluster was
+// then suspended after a restore at the target time, and a suspended cluster is not archived until it is resumed.
+func (s *stagedState) detectTimelineEnd(ctx context.Context, b bucket.Bucket, plan logarchive.Plan, made raftfsm.Replayed) error {
 	if plan.Target.Time.IsZero() || !made.StateTime.Before(plan.Target.Time) || made.Position.Index < plan.Covers.To.Index {
 		return nil
 	}
@@ -258,7 +261,7 @@ func (s *stagedState) noteEnd(ctx context.Context, b bucket.Bucket, plan logarch
 		return err
 	}
 	for _, l := range lines {
-		if l.Timeline > plan.Full.Timeline { // both are 16 hexadecimal digits
+		if l.Timeline > plan.Full.Timeline { // Both have 16 hexadecimal digits, so they compare as strings.
 			s.endOf = plan.Full.Timeline
 		}
 	}

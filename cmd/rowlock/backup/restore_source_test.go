@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// TestRestoreSaysEndOfTimeline: a time behind the last entry of a timeline, which a later one follows, is said to be its end.
-func TestRestoreSaysEndOfTimeline(t *testing.T) {
+// TestRestoreReportsEndOfTimeline checks that a restore reports a target time that is after the last entry of a timeline, if a later
+// timeline exists.
+func TestRestoreReportsEndOfTimeline(t *testing.T) {
 	const cluster = "c"
 	first, second := logarchive.TimelineName(0), logarchive.TimelineName(1)
 	b, err := bucket.Open(t.Context(), t.TempDir())
@@ -30,11 +31,11 @@ func TestRestoreSaysEndOfTimeline(t *testing.T) {
 	last := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		timeline string
-		at       time.Time // that was asked for
+		at       time.Time // target time
 		reached  uint64
 		want     string
 	}{
-		"behind the end":            {first, last.Add(time.Second), 20, first},
+		"after the end":             {first, last.Add(time.Second), 20, first},
 		"at the last entry":         {first, last, 20, ""},
 		"before the end":            {first, last.Add(time.Second), 19, ""},
 		"the end of the newest one": {second, last.Add(time.Second), 20, ""},
@@ -46,14 +47,14 @@ func TestRestoreSaysEndOfTimeline(t *testing.T) {
 			Target: logarchive.Target{Time: c.at}, Covers: logarchive.Span{To: logarchive.Point{Index: 20}},
 		}
 		made := raftfsm.Replayed{Position: store.Position{Index: c.reached}, StateTime: last}
-		if err := s.noteEnd(t.Context(), b, plan, made); err != nil {
+		if err := s.detectTimelineEnd(t.Context(), b, plan, made); err != nil {
 			t.Fatal(err)
 		}
 		if s.endOf != c.want {
-			t.Errorf("%s: the end of %q, want %q", name, s.endOf, c.want)
+			t.Errorf("%s: endOf = %q, want %q", name, s.endOf, c.want)
 		}
 		if text := s.summary(store.Restored{}).text("a backup", last); strings.Contains(text, "the end of timeline "+first) != (c.want != "") {
-			t.Errorf("%s: it says %q", name, text)
+			t.Errorf("%s: unexpected summary %q", name, text)
 		}
 	}
 }

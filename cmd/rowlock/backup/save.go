@@ -81,7 +81,7 @@ credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/creden
 	return cmd
 }
 
-// savedView is a backup that has just been saved.
+// savedView is the output of 'rowlock backup save'.
 type savedView struct {
 	render.Backup
 	Destination string `json:"destination"`
@@ -93,7 +93,7 @@ func (v savedView) table(t *render.Table, now time.Time) {
 	v.Backup.Table(t, now)
 }
 
-// save takes a backup of the member that a connection leads to, and shows how far it is.
+// save takes a backup from the connected member and shows its progress.
 func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Bucket, o backup.SaveOptions) (backup.Saved, error) {
 	show := p.Phases("B")
 	defer show.Stop()
@@ -106,7 +106,7 @@ func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Buck
 	return backup.Save(ctx, backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn())), to, o)
 }
 
-// signerOf is the public key of what signs, as text.
+// signerOf returns the public key of the signer as text, or "" if archives are not signed.
 func signerOf(o archive.Options) string {
 	if o.Signer == nil {
 		return ""

@@ -13,41 +13,41 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// ScheduleFlags say where and how often a server backs its cluster up.
+// ScheduleFlags configure a server's scheduled backups.
 type ScheduleFlags struct {
 	to      string
 	every   time.Duration
 	policy  backup.Policy
-	moments momentsFlag
+	window  recoveryWindowFlag
 	seal    sealFlags
 	read    readFlags
 	tempDir string
 }
 
-// The names of the flags that say how long backups are kept begin with it.
+// keepPrefix is the prefix of the server's retention flags.
 const keepPrefix = "backup-keep-"
 
-// Add adds the flags to those of a server.
+// Add registers the flags.
 func (s *ScheduleFlags) Add(flags *pflag.FlagSet) {
 	s.policy = backup.Policy{Daily: 7, Weekly: 8}
 	flags.StringVar(&s.to, "backup-to", "", "directory or bucket for scheduled backups; use the same value on all members")
 	flags.DurationVar(&s.every, "backup-every", 24*time.Hour, "interval between backups, at least 1m")
 	flags.StringVar(&s.tempDir, "backup-temp-dir", "", "directory for test restores (default: system temporary directory)")
 	addPolicy(flags, keepPrefix, &s.policy)
-	s.moments.add(flags)
+	s.window.add(flags)
 	s.seal.add(flags, "backup-")
 	s.read.add(flags, "backup-")
 	cli.Settings(flags, "backup-to", "backup-every", "backup-temp-dir", keepPrefix+"last", keepPrefix+"hourly", keepPrefix+"daily", keepPrefix+"weekly", keepPrefix+"monthly",
 		archiveKeep)
 }
 
-// Schedule is the one that the flags describe; nil: none.
+// Schedule returns the backup schedule that the flags describe, or nil if --backup-to is not set.
 func (s *ScheduleFlags) Schedule(ctx context.Context) (*backup.Schedule, error) {
-	if s.to == "" && s.moments.given() {
+	if s.to == "" && s.window.given() {
 		return nil, cli.Usagef("--%s: pruning requires --backup-to: set it to the same destination as --archive-to", archiveKeep)
 	}
 	if s.to == "" {
-		return nil, nil // nothing is backed up
+		return nil, nil // Scheduled backups are disabled.
 	}
 	if s.every < time.Minute {
 		return nil, cli.Usagef("--backup-every %s: want at least 1m", s.every)
@@ -55,7 +55,7 @@ func (s *ScheduleFlags) Schedule(ctx context.Context) (*backup.Schedule, error) 
 	if err := checkPolicy(keepPrefix, s.policy); err != nil {
 		return nil, err
 	}
-	s.moments.set(&s.policy)
+	s.window.set(&s.policy)
 	options, err := s.seal.options()
 	if err != nil {
 		return nil, err
@@ -71,15 +71,15 @@ func (s *ScheduleFlags) Schedule(ctx context.Context) (*backup.Schedule, error) 
 	return &backup.Schedule{To: to, Every: s.every, Policy: s.policy, Archive: options, Keys: keys, TempDir: s.tempDir}, nil
 }
 
-// Secrets are the files with keys that the server reads.
+// Secrets returns the paths of the private key files. A path is empty if its flag is not set.
 func (s *ScheduleFlags) Secrets() []string {
 	return append([]string{s.seal.signKey}, s.read.identities...)
 }
 
-// Encrypted says whether there are backups, and whether they are encrypted.
+// Encrypted reports whether scheduled backups are enabled, and whether they are encrypted.
 func (s *ScheduleFlags) Encrypted() (given, encrypted bool) { return s.to != "", s.seal.encrypts() }
 
-// ArchiveFlags say where a server archives the log, and how often.
+// ArchiveFlags configure a server's continuous log archiving.
 type ArchiveFlags struct {
 	to    string
 	every time.Duration
@@ -87,7 +87,7 @@ type ArchiveFlags struct {
 	seal  sealFlags
 }
 
-// Add adds the flags to those of a server.
+// Add registers the flags.
 func (a *ArchiveFlags) Add(flags *pflag.FlagSet) {
 	a.Keep = 1 << 30
 	flags.StringVar(&a.to, "archive-to", "", "log archive destination: a directory shared by all members, or s3://bucket/prefix")
@@ -97,7 +97,7 @@ func (a *ArchiveFlags) Add(flags *pflag.FlagSet) {
 	a.seal.add(flags, "archive-")
 }
 
-// Check says what is wrong with them.
+// Check validates the flags.
 func (a *ArchiveFlags) Check() error {
 	switch {
 	case a.every < 100*time.Millisecond:
@@ -108,16 +108,16 @@ func (a *ArchiveFlags) Check() error {
 	return nil
 }
 
-// Secrets are the files with keys that the server reads.
+// Secrets returns the paths of the private key files. A path is empty if its flag is not set.
 func (a *ArchiveFlags) Secrets() []string { return []string{a.seal.signKey} }
 
-// Encrypted says whether the log is archived, and whether it is encrypted there.
+// Encrypted reports whether log archiving is enabled, and whether the archives are encrypted.
 func (a *ArchiveFlags) Encrypted() (given, encrypted bool) { return a.to != "", a.seal.encrypts() }
 
-// Config is that of the node; nil: the log isn't archived.
+// Config returns the node's archive configuration, or nil if --archive-to is not set.
 func (a *ArchiveFlags) Config(ctx context.Context, version string) (*raftfsm.ArchiveConfig, error) {
 	if a.to == "" {
-		return nil, nil // without a config nothing is archived
+		return nil, nil // Log archiving is disabled.
 	}
 	b, err := bucket.Open(ctx, a.to)
 	if err != nil {
@@ -130,20 +130,20 @@ func (a *ArchiveFlags) Config(ctx context.Context, version string) (*raftfsm.Arc
 	return &raftfsm.ArchiveConfig{Bucket: b, Options: o, Every: a.every, Version: version}, nil
 }
 
-// RateFlag is how much of a member a backup may take.
+// RateFlag is the value of --backup-rate, which throttles the backups that a member serves.
 type RateFlag struct{ rate cli.ByteSize }
 
-// Add adds the flag to those of a server.
+// Add registers the flag.
 func (b *RateFlag) Add(flags *pflag.FlagSet) {
 	b.rate = disk.DefaultBackupRate
 	flags.Var(&b.rate, "backup-rate", "backup bytes per second under heavy write load, more under lighter load; 0 disables throttling")
 	cli.Settings(flags, "backup-rate")
 }
 
-// Check says what is wrong with it.
+// Check validates the flag.
 func (b *RateFlag) Check() error { return checkRate("backup-rate", b.rate) }
 
-// checkRate says what is wrong with a bound on the speed of backups.
+// checkRate validates a backup rate limit.
 func checkRate(flag string, rate cli.ByteSize) error {
 	if rate > 0 && rate < disk.MinBackupRate {
 		return cli.Usagef("--%s %d: want at least 1MiB, or 0 for no limit", flag, uint64(rate))
@@ -151,7 +151,7 @@ func checkRate(flag string, rate cli.ByteSize) error {
 	return nil
 }
 
-// Config is that of the node, where 0 is the default.
+// Config returns the rate for the node's configuration, in which -1 disables throttling and 0 selects the default.
 func (b *RateFlag) Config() int64 {
 	if b.rate == 0 {
 		return -1

@@ -21,10 +21,10 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// backupTasks are the tasks of a backup that flags select.
+// backupTasks selects tasks from a backup according to the flags.
 type backupTasks struct {
 	p      *cli.Program
-	of     restoreSourceFlags
+	from   restoreSourceFlags
 	ids    []string
 	queue  string
 	kind   string
@@ -36,11 +36,11 @@ type backupTasks struct {
 	filter *filter.Filter
 	source *extract.Source
 	name   string
-	remove func() error // what the source was made of
+	remove func() error // releases the archive or the staged state behind source
 }
 
 func (b *backupTasks) add(flags *pflag.FlagSet) {
-	b.of.add(flags)
+	b.from.add(flags)
 	flags.StringSliceVar(&b.ids, "id", nil, "filter by task IDs")
 	flags.StringVar(&b.queue, "queue", "", "filter by queue")
 	flags.StringVar(&b.kind, "kind", "", "filter by task kind")
@@ -49,9 +49,9 @@ func (b *backupTasks) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&b.states, "state", nil, "filter by state: "+strings.Join(cli.StateNames(), ", "))
 }
 
-// check reads the flags.
+// check validates the flags and builds the selection.
 func (b *backupTasks) check() (err error) {
-	if b.of.from == "" {
+	if b.from.from == "" {
 		return cli.Usagef("specify a backup: --from FILE, or a directory or bucket that contains backups")
 	}
 	if b.filter, err = filter.Compile(b.where); err != nil {
@@ -72,7 +72,7 @@ func (b *backupTasks) check() (err error) {
 	return err
 }
 
-// machineState is the machine's state of an API's word.
+// machineState converts an API task state to the state machine's type.
 func machineState(word rowlockv1.Task_State) task.State {
 	for st := range task.DeadLetter + 1 {
 		if st.String() == word.String() {
@@ -82,14 +82,14 @@ func machineState(word rowlockv1.Task_State) task.State {
 	return task.None
 }
 
-// selects reports whether some tasks were asked for, rather than all live ones.
+// selects reports whether any selection flag is set, including --all.
 func (b *backupTasks) selects() bool {
 	return b.all || b.queue != "" || b.kind != "" || b.where != "" || len(b.states) > 0 || len(b.ids) > 0
 }
 
-// open copies the state out of the backup. close must follow, whatever it returns.
+// open copies the state out of the backup. The caller must call close, even if open fails.
 func (b *backupTasks) open(ctx context.Context) (err error) {
-	if strings.HasSuffix(strings.SplitN(b.of.from, "?", 2)[0], archive.Suffix) && b.of.toTime == "" && b.of.toIndex == 0 {
+	if strings.HasSuffix(strings.SplitN(b.from.from, "?", 2)[0], archive.Suffix) && b.from.toTime == "" && b.from.toIndex == 0 {
 		err = b.unpack(ctx)
 	} else {
 		err = b.stage(ctx)
@@ -107,30 +107,30 @@ func (b *backupTasks) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// unpack takes one archive.
+// unpack opens the state in a single archive.
 func (b *backupTasks) unpack(ctx context.Context) error {
-	keys, err := b.of.keys.keys()
+	keys, err := b.from.keys.keys()
 	if err != nil {
 		return err
 	}
-	file, err := backup.Find(ctx, b.of.from, backup.Latest, b.of.cluster, keys)
+	file, err := backup.Find(ctx, b.from.from, backup.Latest, b.from.cluster, keys)
 	if err != nil {
 		return err
 	}
-	b.name, b.remove = b.of.from, file.Close
+	b.name, b.remove = b.from.from, file.Close
 	bar := b.p.Progress(file.Manifest().Body.PlainSize, "copied", "B")
 	defer bar.Stop()
 	copied := int64(0)
-	b.source, err = extract.Open(ctx, file.Reader, extract.Options{Dir: b.of.tempDir, Progress: func(done, _ int64) {
+	b.source, err = extract.Open(ctx, file.Reader, extract.Options{Dir: b.from.tempDir, Progress: func(done, _ int64) {
 		bar.Add(int(done - copied))
 		copied = done
 	}})
 	return err
 }
 
-// stage makes the state that a destination has of a moment: of a full backup, and the log behind it.
+// stage opens the state at the target point of a destination, by applying the archived log to a full backup.
 func (b *backupTasks) stage(ctx context.Context) error {
-	made, err := b.of.stage(ctx, b.p, slog.New(slog.DiscardHandler))
+	made, err := b.from.stage(ctx, b.p, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
@@ -150,12 +150,12 @@ func (b *backupTasks) close() error {
 	return err
 }
 
-// each gives fn the selected tasks as the API shows them.
+// each calls fn for each selected task, in its API form. It returns the requested IDs that are not in the backup.
 func (b *backupTasks) each(ctx context.Context, fn func(t *rowlockv1.Task) error) (missing []task.ID, err error) {
 	return b.source.Tasks(ctx, b.sel, func(t *task.Task) error { return fn(message.ViewTask(t, false)) })
 }
 
-// what names the backup and its moment.
-func (b *backupTasks) what() string {
+// describe returns the backup's name, state time and log index for use in messages.
+func (b *backupTasks) describe() string {
 	return fmt.Sprintf("%s (state of %s, entry %d)", b.name, b.source.StateTime().UTC().Format(time.RFC3339), b.source.Index())
 }

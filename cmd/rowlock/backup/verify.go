@@ -37,7 +37,7 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 			"  rowlock backup verify --from s3://backups/rowlock --log -o json",
 		Args: cli.Args(0, 1),
 	}
-	var w which
+	var w backupSelector
 	w.add(cmd)
 	var temp string
 	cmd.Flags().StringVar(&temp, "temp-dir", "", "directory for the test restore (default: system temporary directory)")
@@ -57,7 +57,7 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 		if err != nil {
 			return err
 		}
-		defer func() { _ = o.Close() }() // only read
+		defer func() { _ = o.Close() }() // The backup was only read.
 		if o.Manifest().Kind == archive.Log {
 			return verifyLogArchive(p, cmd, &w, o, out)
 		}
@@ -80,7 +80,7 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 	return cmd
 }
 
-// verifiedView is a backup that was proved.
+// verifiedView is the output of 'rowlock backup verify' for a full backup.
 type verifiedView struct {
 	render.Backup
 	Sound       bool    `json:"sound"`
@@ -92,7 +92,7 @@ func (v verifiedView) table(t *render.Table, now time.Time) {
 	v.Backup.Table(t, now)
 }
 
-// verify restores a backup beside.
+// verify test-restores a backup in a temporary directory.
 func verify(p *cli.Program, cmd *cobra.Command, o *backup.Opened, temp string) (verifiedView, error) {
 	show := p.Phases("B")
 	defer show.Stop()

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// verifyLogFlags ask for the proof of a timeline.
+// verifyLogFlags select the verification of a timeline's archived log.
 type verifyLogFlags struct {
 	log      bool
 	timeline string
@@ -33,7 +33,7 @@ func (f *verifyLogFlags) unused() error {
 	return nil
 }
 
-// verifiedLog is a log archive that was read.
+// verifiedLog is the output of 'rowlock backup verify' for a single log archive.
 type verifiedLog struct {
 	render.Backup
 	Sound   bool   `json:"sound"`
@@ -50,21 +50,21 @@ func (v verifiedLog) table(t *render.Table, now time.Time) {
 	v.Backup.Table(t, now)
 }
 
-// verifyLogArchive proves one archive of the log.
-func verifyLogArchive(p *cli.Program, cmd *cobra.Command, w *which, o *backup.Opened, out *cli.Output) error {
+// verifyLogArchive verifies a single log archive.
+func verifyLogArchive(p *cli.Program, cmd *cobra.Command, w *backupSelector, o *backup.Opened, out *cli.Output) error {
 	keys, err := w.read.keys()
 	if err != nil {
 		return err
 	}
-	proved, err := logarchive.Verify(cmd.Context(), o.Bucket, o.Name, keys)
+	verified, err := logarchive.Verify(cmd.Context(), o.Bucket, o.Name, keys)
 	if err != nil {
 		return err
 	}
-	view := verifiedLog{Backup: viewOpened(o), Sound: true, Follows: proved.Before}
+	view := verifiedLog{Backup: viewOpened(o), Sound: true, Follows: verified.Before}
 	return out.Print(view, func(t *render.Table) { view.table(t, p.Now()) })
 }
 
-// verifiedTimeline is a timeline that was replayed.
+// verifiedTimeline is the output of 'rowlock backup verify --log'.
 type verifiedTimeline struct {
 	ClusterID   string            `json:"cluster_id"`
 	Timeline    string            `json:"timeline"`
@@ -74,7 +74,7 @@ type verifiedTimeline struct {
 	TookSeconds float64           `json:"took_seconds"`
 }
 
-// replayView is a part of it, every moment of which can be restored.
+// replayView describes the replay of one continuous range of a timeline.
 type replayView struct {
 	Backup        string            `json:"backup"`
 	From          logarchive.Point  `json:"from"`
@@ -145,8 +145,8 @@ func (r replayView) table(t *render.Table) {
 	}
 }
 
-// verifyTimeline proves that every moment behind a full backup can be restored.
-func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *which, f *verifyLogFlags, temp string, mark bool, args []string, out *cli.Output) error {
+// verifyTimeline replays the archived log to verify that every point after a full backup can be restored.
+func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *backupSelector, f *verifyLogFlags, temp string, mark bool, args []string, out *cli.Output) error {
 	if w.from == "" && len(args) == 1 {
 		w.from, args = args[0], nil
 	}
@@ -181,24 +181,24 @@ func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *which, f *verifyLogFl
 	o.Unpacking = func(done, total int64) { bytes.Show("reading the full backup", done, total) }
 	o.Replaying = func(index, last uint64) { entries.Show("replaying", int64(index), int64(last)) }
 	start := time.Now()
-	proved, err := backup.VerifyLog(cmd.Context(), b, o)
+	verified, err := backup.VerifyLog(cmd.Context(), b, o)
 	if errors.Is(err, logarchive.ErrNotCovered) {
 		return cli.Exitf(cli.ExitNotFound, "%s", err)
 	}
 	if err != nil {
 		return err
 	}
-	if mark && proved.Err() == nil {
-		if err := backup.MarkLog(cmd.Context(), b, proved, p.Now()); err != nil {
+	if mark && verified.Err() == nil {
+		if err := backup.MarkLog(cmd.Context(), b, verified, p.Now()); err != nil {
 			fmt.Fprintf(p.Stderr, "rowlock: the log is valid, but the verification cannot be recorded (skip this "+
 				"with --no-mark): %s\n", cli.OneLine(err.Error()))
 		}
 	}
-	view := newVerifiedTimeline(proved, time.Since(start))
+	view := newVerifiedTimeline(verified, time.Since(start))
 	if err := out.Print(view, view.table); err != nil {
 		return err
 	}
-	if err := proved.Err(); err != nil {
+	if err := verified.Err(); err != nil {
 		return cli.Exitf(cli.ExitFailed, "%s", cli.OneLine(err.Error()))
 	}
 	return nil
