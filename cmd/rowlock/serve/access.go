@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 )
 
-// accessFlags say whether callers need a token.
+// accessFlags configure authentication and the audit file.
 type accessFlags struct {
 	bootstrap string
 	anonymous bool
@@ -37,7 +37,7 @@ func (a *accessFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "bootstrap-token-file", "accept-anonymous", "audit-file", "audit-file-size", "audit-files")
 }
 
-// addInsecure adds the flag of servers that others reach.
+// addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.insecure, "insecure", false, "allow a new cluster on non-loopback addresses without TLS or authentication")
 	cli.Settings(flags, "insecure")
@@ -63,7 +63,7 @@ func (s *serveFlags) findCredentials(logger *slog.Logger) error {
 	return s.credentials.Require(files)
 }
 
-// open reads the server's own tokens.
+// open validates the flags and reads the bootstrap token file, if one is set.
 func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	if a.auditSize < 1<<16 || a.auditFiles < 0 {
 		return access.Bootstrap{}, cli.Usagef("--audit-file-size must be at least 64KiB, and --audit-files at least 0")
@@ -88,7 +88,7 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 	return b, nil
 }
 
-// reachable returns the flag of a port that others reach; empty: there is none.
+// reachable returns the flag of the first listener that other machines can reach, or "" if there is none.
 func reachable(listeners []listener) string {
 	for _, l := range listeners {
 		if l.reachable() {

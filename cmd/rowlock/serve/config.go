@@ -14,7 +14,7 @@ import (
 
 // config converts the flags to a server configuration. It reads the credential files and probes the backup destinations.
 func (s *serveFlags) config(
-	ctx context.Context, p *cli.Program, member *memberFlags, inside *insideWorker, logger *slog.Logger,
+	ctx context.Context, p *cli.Program, member *memberFlags, embedded *embeddedWorker, logger *slog.Logger,
 ) (*server.Config, error) {
 	if err := rpc.CheckAllowedHosts(s.httpHosts); err != nil {
 		return nil, cli.Usagef("--http-allowed-hosts: %v", err)
@@ -53,7 +53,7 @@ func (s *serveFlags) config(
 		API: rpc.Config{
 			APIAddr: s.apiAddr, HTTPAddr: s.httpAddr, Pprof: s.pprof, MetricQueues: s.metrics, AllowedHosts: s.httpHosts,
 			Bootstrap: bootstrap, Anonymous: s.access.anonymous, Issuers: issuers,
-			Surroundings: func() *rowlockv1.GetSecurityResponse { return s.surroundings(inside) },
+			Surroundings: func() *rowlockv1.GetSecurityResponse { return s.securityReport(embedded) },
 		},
 		Membership: server.MembershipConfig{
 			Join: member.join, BootstrapExpect: member.bootstrapExpect, LeaveOnStop: member.leaveOnStop, StatefulSet: member.replicas,

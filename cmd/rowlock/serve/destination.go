@@ -16,10 +16,10 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// probeTimeout bounds how long the start of a server waits for the destination of its archive or backups.
+// probeTimeout limits how long a starting server waits for each backup or archive destination.
 const probeTimeout = 10 * time.Second
 
-// destination is one that a server writes to, and the flag that names it.
+// destination is a bucket that a server writes to, and the flag that configures it.
 type destination struct {
 	flag   string
 	bucket bucket.Bucket
@@ -27,8 +27,8 @@ type destination struct {
 
 // probe checks the destination before the server listens.
 //
-// Only a server without state, whose flags are new, refuses to start. An existing member starts whatever the error is, because a failure
-// of the backups must not take the cluster down. It retains its log meanwhile.
+// A failure stops only a server without state, whose flags have never been tested. An existing member logs a warning and starts, because a
+// backup failure must not take the cluster down. It retains its log until archiving works.
 func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Logger) error {
 	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -51,7 +51,8 @@ func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Log
 	return cli.Exitf(cli.ExitUnavailable, "--%s: %s: check the address, and that this host can reach it", d.flag, err)
 }
 
-// destinations are where the server archives its log and where it backs its cluster up, both of which are looked at; nil: it doesn't.
+// destinations returns the configurations for log archiving and scheduled backups, after probing their destinations. Each is nil if the
+// feature is disabled.
 func (s *serveFlags) destinations(ctx context.Context, version string, logger *slog.Logger) (*raftfsm.ArchiveConfig, *backup.Schedule, error) {
 	ctx = outbound.WithLogger(ctx, logger)
 	log, err := s.archive.Config(ctx, version)

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// probed is a destination whose probe ends so.
+// probed is a bucket whose Probe returns err.
 type probed struct {
 	bucket.Bucket
 	err error
@@ -24,8 +24,8 @@ type probed struct {
 func (p probed) Probe(context.Context) error { return p.err }
 func (p probed) String() string              { return "s3://backups" }
 
-// TestProbe: a bad destination stops a new server, but never an existing member.
-func TestProbe(t *testing.T) {
+// TestBadDestinationStopsOnlyNewServer checks that a failed probe stops a new server, but never an existing member.
+func TestBadDestinationStopsOnlyNewServer(t *testing.T) {
 	fresh, member := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(member, "state.db"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -62,6 +62,6 @@ func TestProbe(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(fresh, "state.db")); err == nil {
-		t.Error("a probe made a state")
+		t.Error("the probe created a state file")
 	}
 }

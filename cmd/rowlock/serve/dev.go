@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// DevCommand is 'rowlock dev'.
+// DevCommand returns the 'rowlock dev' command.
 func DevCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev",
@@ -34,18 +34,18 @@ node ID. With --exec or --http, it runs an embedded worker for --queues.`,
 	}
 	serve := newServeFlags(p, cmd)
 	var flags workerFlags
-	flags.addInside(cmd.Flags())
+	flags.addEmbedded(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // its terminal was closed
+		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // Stop when the terminal is closed.
 		defer stop()
 		if cli.IsTerminal(p.Stderr) && !cmd.Flags().Changed("log-level") {
-			serve.log.Quiet() // what to do next should stand alone
+			serve.log.Quiet() // Keep the greeting easy to see.
 		}
 		logger, err := serve.log.Logger()
 		if err != nil {
 			return err
 		}
-		inside, err := flags.inside(logger)
+		embedded, err := flags.embedded(logger)
 		if err != nil {
 			return err
 		}
@@ -59,13 +59,14 @@ node ID. With --exec or --http, it runs an embedded worker for --queues.`,
 		if err != nil {
 			return cli.DataDirError(serve.dataDir, err)
 		}
-		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1}, inside)
+		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1}, embedded)
 	}
 	return cmd
 }
 
-// devName is the name under which a data directory is opened: its own where it has one, as after a restore. A member of a larger cluster
-// is refused by the other: a copy of it would speak to the others in its name.
+// devName returns the node ID with which 'rowlock dev' opens a data directory. The ID is "dev" unless the directory already has another, as
+// after a restore. Such a directory is rejected if its cluster may have other members, because a copy of it would impersonate the original
+// member.
 func devName(dataDir string) (string, error) {
 	const usual = "dev"
 	id, ok, err := store.LoadIdentity(dataDir)
@@ -81,16 +82,16 @@ func devName(dataDir string) (string, error) {
 	return name, err
 }
 
-// addInside adds the flags of a worker within the process of a server.
-func (f *workerFlags) addInside(flags *pflag.FlagSet) {
+// addEmbedded registers the flags of a worker that is embedded in a server.
+func (f *workerFlags) addEmbedded(flags *pflag.FlagSet) {
 	f.add(flags)
 	flags.StringSliceVar(&f.queues, "queues", []string{client.DefaultQueue}, "queues for the embedded worker, as Q[=WEIGHT],…")
 	cli.Settings(flags, "queues")
 	f.keys.Add(flags)
 }
 
-// inside is the worker of the flags; nil: neither --exec nor --http was given.
-func (f *workerFlags) inside(logger *slog.Logger) (*insideWorker, error) {
+// embedded returns the embedded worker that the flags describe, or nil if neither --exec nor --http is set.
+func (f *workerFlags) embedded(logger *slog.Logger) (*embeddedWorker, error) {
 	config, handler, err := f.config(logger)
 	if err != nil || handler == nil {
 		return nil, err
@@ -99,14 +100,14 @@ func (f *workerFlags) inside(logger *slog.Logger) (*insideWorker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &insideWorker{config: config, kinds: f.kinds, handler: handler, codec: codec, keys: f.keys.File()}, f.checkKeys(codec)
+	return &embeddedWorker{config: config, kinds: f.kinds, handler: handler, codec: codec, keys: f.keys.File()}, f.checkKeys(codec)
 }
 
-// insideWorker is a worker within the process of a server.
-type insideWorker struct {
+// embeddedWorker is a worker that runs in a server's process.
+type embeddedWorker struct {
 	config  worker.Config
 	kinds   []string
 	handler worker.HandlerFunc
-	codec   client.Codec // of payloads; may be nil
-	keys    string       // the file that it is from
+	codec   client.Codec // encrypts and decrypts payloads; may be nil
+	keys    string       // path of the codec's key file
 }

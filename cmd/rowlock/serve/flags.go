@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// serveFlags are what 'rowlock server' and 'rowlock dev' have in common.
+// serveFlags are the flags that 'rowlock server' and 'rowlock dev' share.
 type serveFlags struct {
 	dataDir     string
 	apiAddr     string
@@ -36,7 +36,7 @@ type serveFlags struct {
 	secure      secureFlags
 	access      accessFlags
 	credentials cli.CredentialsDir
-	backup      backup.ScheduleFlags // of 'rowlock server' only
+	backup      backup.ScheduleFlags // registered only by 'rowlock server'
 }
 
 func newServeFlags(p *cli.Program, cmd *cobra.Command) *serveFlags {
@@ -73,7 +73,7 @@ func newServeFlags(p *cli.Program, cmd *cobra.Command) *serveFlags {
 	return s
 }
 
-// checkLogStore refuses a store of the log that there isn't.
+// checkLogStore rejects an unknown value of --log-store.
 func (s *serveFlags) checkLogStore() error {
 	if s.logStore != "" && !slices.Contains(store.LogKinds(), store.LogKind(s.logStore)) {
 		return cli.Usagef("--log-store %q: want %s or %s", s.logStore, store.LogWAL, store.LogBolt)
@@ -81,10 +81,10 @@ func (s *serveFlags) checkLogStore() error {
 	return nil
 }
 
-// maxEvents is raftfsm's bound on the events that a member keeps.
+// maxEvents is raftfsm's limit on the size of a member's event buffer.
 const maxEvents = 1 << 24
 
-// eventBuffer is the number of events as raftfsm takes it, where 0 is the default.
+// eventBuffer returns the buffer size for raftfsm.Config, in which -1 disables the buffer and 0 selects the default.
 func (s *serveFlags) eventBuffer() int {
 	if s.events == 0 {
 		return -1
@@ -92,14 +92,14 @@ func (s *serveFlags) eventBuffer() int {
 	return s.events
 }
 
-// outputFlags bound what a server keeps of what tasks write.
+// outputFlags limit the task output that a server stores.
 type outputFlags struct {
 	size cli.ByteSize
 	age  time.Duration
 }
 
-// leastOutput is less than what one attempt may write at once.
-const leastOutput = 8 << 20
+// minOutputSize is the smallest nonzero value of --task-output-size. It is twice the amount that one attempt may write in a burst.
+const minOutputSize = 8 << 20
 
 func (o *outputFlags) add(flags *pflag.FlagSet) {
 	o.size = 1 << 30
@@ -110,7 +110,7 @@ func (o *outputFlags) add(flags *pflag.FlagSet) {
 
 func (o *outputFlags) check() error {
 	switch {
-	case o.size > 0 && o.size < leastOutput:
+	case o.size > 0 && o.size < minOutputSize:
 		return cli.Usagef("--task-output-size: want at least 8MiB, or 0 to keep no output")
 	case o.age <= 0:
 		return cli.Usagef("--task-output-age %s: want more than 0; --task-output-size 0 keeps no output", o.age)
@@ -118,7 +118,7 @@ func (o *outputFlags) check() error {
 	return nil
 }
 
-// config is that of the node, where 0 is the default.
+// config returns the node's output configuration, in which -1 disables storage and 0 selects the default.
 func (o *outputFlags) config() raftfsm.OutputConfig {
 	if o.size == 0 {
 		return raftfsm.OutputConfig{Bytes: -1}
@@ -126,18 +126,18 @@ func (o *outputFlags) config() raftfsm.OutputConfig {
 	return raftfsm.OutputConfig{Bytes: int64(o.size), Age: o.age}
 }
 
-// autoVacuumFlags say when a server compacts its files by itself.
+// autoVacuumFlags configure when a server vacuums its files automatically.
 type autoVacuumFlags struct {
-	free  int
-	least cli.ByteSize
-	every time.Duration
-	rate  cli.ByteSize
+	free    int
+	minSize cli.ByteSize
+	every   time.Duration
+	rate    cli.ByteSize
 }
 
 func (v *autoVacuumFlags) add(flags *pflag.FlagSet) {
-	v.least, v.rate = 256<<20, 32<<20
+	v.minSize, v.rate = 256<<20, 32<<20
 	flags.IntVar(&v.free, "vacuum-free", 50, "vacuum the state or log file when this percentage is free, 1 to 99; 0 is never")
-	flags.Var(&v.least, "vacuum-min-size", "minimum file size for an automatic vacuum")
+	flags.Var(&v.minSize, "vacuum-min-size", "minimum file size for an automatic vacuum")
 	flags.DurationVar(&v.every, "vacuum-every", 6*time.Hour, "minimum interval between vacuums of a file, at least 1m")
 	flags.Var(&v.rate, "vacuum-rate", "maximum bytes per second for a vacuum, at least 1MiB")
 	cli.Settings(flags, "vacuum-free", "vacuum-min-size", "vacuum-every", "vacuum-rate")
@@ -155,9 +155,9 @@ func (v *autoVacuumFlags) check() error {
 	return nil
 }
 
-// config is that of the node, where 0 is the default.
+// config returns the node's vacuum configuration, in which -1 disables automatic vacuums and 0 selects the default.
 func (v *autoVacuumFlags) config() raftfsm.VacuumConfig {
-	c := raftfsm.VacuumConfig{FreePercent: v.free, MinBytes: max(1, uint64(v.least)), Every: v.every, BytesPerSecond: int64(v.rate)}
+	c := raftfsm.VacuumConfig{FreePercent: v.free, MinBytes: max(1, uint64(v.minSize)), Every: v.every, BytesPerSecond: int64(v.rate)}
 	if v.free == 0 {
 		c.FreePercent = -1
 	}

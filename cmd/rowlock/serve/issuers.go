@@ -22,7 +22,7 @@ const (
 type issuerFlags struct {
 	list     []string            // URLs, each followed by its NAME=VALUE settings
 	first    access.IssuerConfig // flags that apply only to the first issuer
-	scopes   []string            // of the first issuer
+	scopes   []string            // scopes for the first issuer
 	audience string
 	session  cli.Days
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// TestIssuerFlags: the flags of their own are of the first issuer, and each may have settings behind its address.
+// TestIssuerFlags checks that the separate OIDC flags apply to the first issuer, and that settings can follow each issuer's URL.
 func TestIssuerFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"": "",

@@ -26,7 +26,7 @@ func (s *secureFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "tls-cert", "tls-key", "tls-ca", "tls-require-client-cert", "tls-accept-plaintext")
 }
 
-// open reads the files; nil: there is no TLS.
+// open reads the TLS files. It returns nil if TLS is not enabled.
 func (s *secureFlags) open() (*cert.Security, error) {
 	if s.files == (cert.Config{}) {
 		if s.clients || s.plaintext {

@@ -19,24 +19,24 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// runMember runs a member until ctx ends or it fails. inside may be nil.
-func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member memberFlags, inside *insideWorker) error {
+// runMember runs a member until ctx is cancelled or the member fails. embedded may be nil.
+func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member memberFlags, embedded *embeddedWorker) error {
 	logger, err := flags.log.Logger()
 	if err != nil {
 		return err
 	}
-	defer outlive()()
+	defer catchSignals()()
 	if err := flags.check(); err != nil {
 		return err
 	}
-	if err := member.begin(flags.dataDir); err != nil {
+	if err := member.checkCanStart(flags.dataDir); err != nil {
 		return err
 	}
-	logger = logger.With("node_id", member.nodeID) // the logs of a cluster are read together
-	if err := flags.tryPorts(ctx); err != nil {
+	logger = logger.With("node_id", member.nodeID) // The members' logs are often merged.
+	if err := flags.checkPorts(ctx); err != nil {
 		return err
 	}
-	config, err := flags.config(ctx, p, &member, inside, logger)
+	config, err := flags.config(ctx, p, &member, embedded, logger)
 	if err != nil {
 		return err
 	}
@@ -46,13 +46,13 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 	config.Reload = reload
 	config.OnReady = func(ctx context.Context, s *server.Server, local client.Config) error {
 		if cli.IsTerminal(p.Stderr) {
-			greet(p.Stderr, s.APIAddr(), s.DashboardURL(), inside)
+			greet(p.Stderr, s.APIAddr(), s.DashboardURL(), embedded)
 		}
-		if inside == nil {
+		if embedded == nil {
 			return nil
 		}
-		local.Codec = inside.codec
-		return runWorker(ctx, local, inside.config, inside.kinds, inside.handler, nil)
+		local.Codec = embedded.codec
+		return runWorker(ctx, local, embedded.config, embedded.kinds, embedded.handler, nil)
 	}
 	s, err := server.New(ctx, *config)
 	if err != nil {
@@ -64,31 +64,31 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 	return serveError(flags, s.Run(ctx))
 }
 
-// greet tells a person what to do next.
-func greet(w io.Writer, api, dashboard string, inside *insideWorker) {
+// greet prints the server's addresses and some commands to try.
+func greet(w io.Writer, api, dashboard string, embedded *embeddedWorker) {
 	addr, queue := "", "hello"
 	if api != client.DefaultAddr {
 		addr = " --addr " + api
 	}
 	fmt.Fprintf(w, "\nRowlock is ready: %s for commands and workers. Ctrl-C stops it.\n\n  Dashboard: %s\n\nTry in other terminals:\n", api, dashboard)
-	if inside == nil {
+	if embedded == nil {
 		fmt.Fprintf(w, "  rowlock worker --queues %s --exec 'tr a-z A-Z'%s\n", queue, addr)
 	} else {
-		queue = slices.Min(slices.Collect(maps.Keys(inside.config.Queues)))
+		queue = slices.Min(slices.Collect(maps.Keys(embedded.config.Queues)))
 	}
 	fmt.Fprintf(w, "  rowlock enqueue %s --payload '{\"name\":\"ada\"}' --wait%s\n\n", queue, addr)
 }
 
-// listener is an address to listen on and its flag.
+// listener is a listen address and the name of its flag.
 type listener struct{ flag, addr string }
 
 func (s *serveFlags) listeners() []listener {
 	return []listener{{"api-addr", s.apiAddr}, {"raft-addr", s.raftAddr}, {"http-addr", s.httpAddr}}
 }
 
-// tryPorts finds out that an address is taken before a new data directory comes into being. Where there is state, who
-// has the directory is the better answer.
-func (s *serveFlags) tryPorts(ctx context.Context) error {
+// checkPorts detects an address that is in use before a new data directory is created. It skips the check if the directory has state. The
+// likely cause is then another server on the same directory, and the lock error describes that better.
+func (s *serveFlags) checkPorts(ctx context.Context) error {
 	if _, err := os.Stat(store.Dir(s.dataDir).State()); err == nil {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (s *serveFlags) tryPorts(ctx context.Context) error {
 	for _, l := range s.listeners() {
 		listener, err := config.Listen(ctx, "tcp", l.addr)
 		if err != nil {
-			return cantListen(l, err)
+			return listenError(l, err)
 		}
 		if err := listener.Close(); err != nil {
 			return err
@@ -105,11 +105,11 @@ func (s *serveFlags) tryPorts(ctx context.Context) error {
 	return nil
 }
 
-func cantListen(l listener, err error) error {
+func listenError(l listener, err error) error {
 	return fmt.Errorf("cannot listen on %s (%s): choose another address with --%s", l.addr, cli.Cause(err), l.flag)
 }
 
-// check says what is wrong with the flags before anything is opened.
+// check validates the flags before anything is opened.
 func (s *serveFlags) check() error {
 	for _, a := range s.listeners() {
 		if err := cli.CheckListen(a.addr); err != nil {
@@ -143,7 +143,7 @@ func (s *serveFlags) check() error {
 	return nil
 }
 
-// serveError says what to do about an error of a member.
+// serveError adds advice to an error from starting or running a member.
 func serveError(flags *serveFlags, err error) error {
 	var busy *net.OpError
 	switch {
@@ -152,7 +152,7 @@ func serveError(flags *serveFlags, err error) error {
 	case errors.As(err, &busy) && busy.Op == "listen":
 		for _, l := range flags.listeners() {
 			if busy.Addr != nil && l.addr == busy.Addr.String() {
-				return cantListen(l, busy)
+				return listenError(l, busy)
 			}
 		}
 		return fmt.Errorf("cannot listen on %s (%s): choose another address with --api-addr, "+
@@ -161,12 +161,12 @@ func serveError(flags *serveFlags, err error) error {
 	return cli.DataDirError(flags.dataDir, err)
 }
 
-// outlive keeps what runs for long from ending by a signal that isn't meant to end it, until stop is called: SIGHUP, which daemons take
-// as "read your settings again"; and SIGPIPE, which comes with a line of the log when its reader has gone.
+// catchSignals prevents two signals from terminating a long-running command, until stop is called. SIGHUP conventionally asks a daemon to
+// reload its configuration. SIGPIPE is raised by a write to the log after its reader has exited.
 //
-// The signals are received, not ignored: programs that a worker runs would inherit that.
-func outlive() (stop func()) {
-	unread := make(chan os.Signal, 1)
-	signal.Notify(unread, syscall.SIGHUP, syscall.SIGPIPE)
-	return func() { signal.Stop(unread) }
+// The signals are caught rather than ignored, because the programs that a worker runs would inherit an ignored disposition.
+func catchSignals() (stop func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP, syscall.SIGPIPE)
+	return func() { signal.Stop(signals) }
 }

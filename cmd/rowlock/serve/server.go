@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// ServerCommand is 'rowlock server'.
+// ServerCommand returns the 'rowlock server' command.
 func ServerCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "server",
@@ -41,7 +41,7 @@ finishes in-flight requests. A second signal stops it immediately. SIGHUP reload
 	serve.backup.Add(cmd.Flags())
 	serve.access.addInsecure(cmd.Flags())
 	var workers workerFlags
-	workers.addInside(cmd.Flags())
+	workers.addEmbedded(cmd.Flags())
 	withWorker := cmd.Flags().Bool("with-worker", false, "run an embedded worker for --queues; --exec and --http are ignored without it")
 	cli.Settings(cmd.Flags(), "with-worker")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -51,26 +51,26 @@ finishes in-flight requests. A second signal stops it immediately. SIGHUP reload
 		if err := member.complete(); err != nil {
 			return err
 		}
-		if !*withWorker { // the worker's settings may be in a file that it shares with workers
+		if !*withWorker { // Ignore worker settings, which may come from a shared config file.
 			return runMember(cmd.Context(), p, serve, member, nil)
 		}
 		logger, err := serve.log.Logger()
 		if err != nil {
 			return err
 		}
-		inside, err := workers.inside(logger)
+		embedded, err := workers.embedded(logger)
 		if err != nil {
 			return err
 		}
-		if inside == nil {
+		if embedded == nil {
 			return cli.Usagef("--with-worker requires --exec or --http")
 		}
-		return runMember(cmd.Context(), p, serve, member, inside)
+		return runMember(cmd.Context(), p, serve, member, embedded)
 	}
 	return cmd
 }
 
-// memberFlags say which member of which cluster a server is.
+// memberFlags configure a server's identity and cluster membership.
 type memberFlags struct {
 	nodeID          string
 	advertiseHost   string
@@ -79,7 +79,7 @@ type memberFlags struct {
 	maxVoters       int
 	leaveOnStop     bool
 	statefulSet     string
-	replicas        *statefulset.Set // of statefulSet; nil: none is named
+	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty
 	shutdownDelay   time.Duration
 	raftProfile     string
 }
@@ -101,13 +101,13 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 	cli.Settings(flags, "node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop", "statefulset", "shutdown-delay", "raft-profile")
 }
 
-// The values of --raft-profile.
+// Values of --raft-profile.
 const (
 	profileDefault = "default"
 	profileFast    = "fast"
 )
 
-// raft returns the times of the profile.
+// raft returns the Raft timeouts of the selected profile.
 func (m *memberFlags) raft() raftfsm.RaftConfig {
 	if m.raftProfile != profileFast {
 		return raftfsm.RaftConfig{}
@@ -117,16 +117,16 @@ func (m *memberFlags) raft() raftfsm.RaftConfig {
 	}
 }
 
-// maxFounders is how many servers found a cluster at most: each is a voter.
-const maxFounders = 7
+// maxBootstrapExpect is the maximum number of servers that can bootstrap a cluster. All of them become voters.
+const maxBootstrapExpect = 7
 
 var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// complete fills in the defaults, or says what is wrong.
+// complete validates the flags and fills in defaults.
 func (m *memberFlags) complete() error {
 	switch {
-	case m.bootstrapExpect < 0 || m.bootstrapExpect > maxFounders:
-		return cli.Usagef("--bootstrap-expect %d: want 0 to %d", m.bootstrapExpect, maxFounders)
+	case m.bootstrapExpect < 0 || m.bootstrapExpect > maxBootstrapExpect:
+		return cli.Usagef("--bootstrap-expect %d: want 0 to %d", m.bootstrapExpect, maxBootstrapExpect)
 	case m.bootstrapExpect > 1 && len(m.join) == 0:
 		return cli.Usagef("--bootstrap-expect %d requires --join with the addresses of the other servers", m.bootstrapExpect)
 	case m.maxVoters < 1:
@@ -159,9 +159,9 @@ func (m *memberFlags) complete() error {
 	return nil
 }
 
-// begin refuses to begin a new cluster unasked. What a restore has left unfinished it leaves to whoever opens the directory, who says
-// how to go on with that.
-func (m *memberFlags) begin(dataDir string) error {
+// checkCanStart rejects an empty data directory unless --bootstrap-expect or --join is set, so that a new cluster is never formed by
+// accident. An unfinished restore passes this check, because opening the directory reports it with advice on how to continue.
+func (m *memberFlags) checkCanStart(dataDir string) error {
 	if m.bootstrapExpect > 0 || len(m.join) > 0 {
 		return nil
 	}

@@ -9,28 +9,29 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// surroundings tells who reaches this server's ports, and who may read its secrets.
-func (s *serveFlags) surroundings(inside *insideWorker) *rowlockv1.GetSecurityResponse {
+// securityReport describes the server's listeners, the permissions of its secret files and the encryption of its backups, for 'rowlock
+// doctor security'.
+func (s *serveFlags) securityReport(embedded *embeddedWorker) *rowlockv1.GetSecurityResponse {
 	out := &rowlockv1.GetSecurityResponse{}
 	for _, l := range s.listeners() {
 		out.Listeners = append(out.Listeners, &rowlockv1.Listener{Port: strings.TrimSuffix(l.flag, "-addr"), Address: l.addr, Reachable: l.reachable()})
 	}
 	secrets := append([]string{s.dataDir, s.secure.files.Key, s.access.bootstrap}, s.archive.Secrets()...)
 	secrets = append(secrets, s.backup.Secrets()...)
-	if inside != nil {
-		secrets = append(secrets, inside.keys)
+	if embedded != nil {
+		secrets = append(secrets, embedded.keys)
 	}
 	exposed := doctor.Exposed
 	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
 		exposed = doctor.ExposedInPod
 	}
-	told := map[string]bool{"": true}
+	seen := map[string]bool{"": true}
 	for _, path := range secrets {
 		if full, err := filepath.Abs(path); err == nil && path != "" {
 			path = full
 		}
-		if !told[path] {
-			told[path] = true
+		if !seen[path] {
+			seen[path] = true
 			out.Files = append(out.Files, &rowlockv1.SecretFile{Path: path, Exposed: exposed(path)})
 		}
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/rowlock/rowlock/worker/tracing"
 )
 
-// flushTime is how long a worker that ends tries to send the last spans.
-const flushTime = 5 * time.Second
+// flushTimeout limits how long an exiting worker tries to export its remaining spans.
+const flushTimeout = 5 * time.Second
 
 // tracesURL returns the URL that receives spans, or "" if tracing is off. The flag takes precedence over OpenTelemetry's variables.
 func tracesURL(flag string, getenv func(string) string, logger *slog.Logger) (string, error) {
@@ -71,16 +71,16 @@ func traced(ctx context.Context, p *cli.Program, flag string, handler worker.Han
 	if err != nil {
 		return nil, nil, fmt.Errorf("traces: %w", err)
 	}
-	of, err := resource.New(ctx,
+	res, err := resource.New(ctx,
 		resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", p.Version)),
-		resource.WithHost(), resource.WithTelemetrySDK(), resource.WithFromEnv()) // what the environment says comes over the rest
+		resource.WithHost(), resource.WithTelemetrySDK(), resource.WithFromEnv()) // The environment overrides the other attributes.
 	if err != nil {
 		return nil, nil, fmt.Errorf("traces: %w", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("cannot export traces", "error", err) }))
-	provider := sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(of))
+	provider := sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(res))
 	return tracing.Middleware(provider)(handler), func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTime)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 		defer cancel()
 		if err := provider.Shutdown(ctx); err != nil {
 			logger.Warn("cannot export the remaining traces", "error", err)

@@ -27,7 +27,7 @@ import (
 	"github.com/rowlock/rowlock/worker/webhook"
 )
 
-// WorkerCommand is 'rowlock worker'.
+// WorkerCommand returns the 'rowlock worker' command.
 func WorkerCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "worker --queues Q[=WEIGHT],… (--exec CMD | --http URL)",
@@ -91,7 +91,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		if len(flags.queues) == 0 {
 			return cli.Usagef("--queues is required: the queues to serve")
 		}
-		reach, err := connect.Config()
+		clientConfig, err := connect.Config()
 		if err != nil {
 			return err
 		}
@@ -105,10 +105,10 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		if handler == nil {
 			return cli.Usagef("--exec or --http is required")
 		}
-		if err := flags.checkKeys(reach.Codec); err != nil {
+		if err := flags.checkKeys(clientConfig.Codec); err != nil {
 			return err
 		}
-		reach.Logger = logger
+		clientConfig.Logger = logger
 		export, err := listenForMetrics(cmd.Context(), *metricsAddr)
 		if err != nil {
 			return err
@@ -118,17 +118,17 @@ rest without counting an attempt. A second signal stops it immediately.`,
 			return err
 		}
 		defer flush()
-		defer outlive()()
-		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // its terminal was closed: what it works at goes back
+		defer catchSignals()()
+		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // Shut down gracefully if the terminal is closed.
 		defer stop()
-		return runWorker(ctx, reach, config, flags.kinds, handler, export)
+		return runWorker(ctx, clientConfig, config, flags.kinds, handler, export)
 	}
 	return cmd
 }
 
 // runWorker runs a worker until ctx ends. export serves its metrics, and may be nil.
-func runWorker(ctx context.Context, reach client.Config, config worker.Config, kinds []string, handler worker.HandlerFunc, export *exporter) (err error) {
-	c, err := client.New(reach)
+func runWorker(ctx context.Context, clientConfig client.Config, config worker.Config, kinds []string, handler worker.HandlerFunc, export *exporter) (err error) {
+	c, err := client.New(clientConfig)
 	if err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "client: "))
 	}
@@ -154,7 +154,7 @@ func runWorker(ctx context.Context, reach client.Config, config worker.Config, k
 		defer close(announced)
 		select {
 		case <-w.Ready():
-			config.Logger.Info("working", "worker", w.Name(), "addr", strings.Join(reach.Addrs, ","),
+			config.Logger.Info("working", "worker", w.Name(), "addr", strings.Join(clientConfig.Addrs, ","),
 				"queues", strings.Join(slices.Sorted(maps.Keys(config.Queues)), ","), "concurrency", config.Concurrency)
 		case <-announce.Done():
 		}
@@ -169,14 +169,14 @@ func runWorker(ctx context.Context, reach client.Config, config worker.Config, k
 	return err
 }
 
-// workerFlags describe a worker; 'rowlock dev' has them too.
+// workerFlags configure a standalone worker or a server's embedded worker.
 type workerFlags struct {
 	queues      []string
 	maxRunning  []string
 	untilEmpty  bool
 	refusePlain bool
 	sendOutput  bool
-	keys        cli.PayloadKeys // within a server; 'rowlock worker' has them with its connection
+	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
 	maxTasks    int
 	kinds       []string
 	concurrency int
@@ -207,7 +207,7 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period", "snooze", "busy-for")
 }
 
-// checkKeys refuses a worker that could run no task.
+// checkKeys rejects --refuse-plain-payloads without keys, because such a worker could not run any task.
 func (f *workerFlags) checkKeys(codec client.Codec) error {
 	if f.refusePlain && codec == nil {
 		return cli.Usagef("--refuse-plain-payloads requires --payload-keys")
@@ -215,7 +215,7 @@ func (f *workerFlags) checkKeys(codec client.Codec) error {
 	return nil
 }
 
-// config returns the worker's configuration and its handler; nil: neither --exec nor --http was given.
+// config returns the worker's configuration and handler. The handler is nil if neither --exec nor --http is set.
 func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.HandlerFunc, error) {
 	config := worker.Config{
 		Concurrency: f.concurrency, Name: f.name, Pool: f.pool, Labels: f.labels, GracePeriod: f.grace,
@@ -275,7 +275,8 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	return config, handler, nil
 }
 
-// parseQueues reads Q=N of a flag, where Q is a queue's name or a pattern of names. Where N is a weight it may be left out, and is 1.
+// parseQueues parses flag values of the form Q=N, where Q is a queue name or pattern. If optional is not empty, it is the term for N in
+// errors, and N can be omitted and defaults to 1.
 func parseQueues(flag string, queues []string, optional string) (map[string]int, error) {
 	numbers := map[string]int{}
 	for _, q := range queues {

@@ -18,13 +18,13 @@ import (
 	"github.com/rowlock/rowlock/worker/metrics"
 )
 
-// exporter serves a worker's metrics; nil serves nothing.
+// exporter serves a worker's metrics. A nil exporter serves nothing.
 type exporter struct {
 	registry *prometheus.Registry
 	listener net.Listener
 }
 
-// listenForMetrics listens where --metrics-addr says, if it does.
+// listenForMetrics listens on --metrics-addr. It returns nil if addr is empty.
 func listenForMetrics(ctx context.Context, addr string) (*exporter, error) {
 	if addr == "" {
 		return nil, nil
@@ -35,7 +35,7 @@ func listenForMetrics(ctx context.Context, addr string) (*exporter, error) {
 	var config net.ListenConfig
 	l, err := config.Listen(ctx, "tcp", addr)
 	if err != nil {
-		return nil, cantListen(listener{"metrics-addr", addr}, err)
+		return nil, listenError(listener{"metrics-addr", addr}, err)
 	}
 	return &exporter{server.NewRegistry(), l}, nil
 }
