@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock batch'.
+// Command returns the 'rowlock batch' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "batch",
@@ -35,7 +35,7 @@ func printBatch(p *cli.Program, out *cli.Output, b *rowlockv1.Batch) error {
 	return out.Print(batch, func(table *render.Table) { batch.Table(table, p.Now()) })
 }
 
-// batchCall makes a command for one batch, which it prints.
+// batchCall completes a command that takes a batch ID, makes one request with call, and prints the batch.
 func batchCall(p *cli.Program, cmd *cobra.Command, call func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error)) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
@@ -63,9 +63,9 @@ func getCommand(p *cli.Program) *cobra.Command {
 	}
 	stale := cli.StaleFlag(cmd.Flags())
 	return batchCall(p, cmd, func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error) {
-		answer, err := c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: id, Stale: *stale})
-		p.Lag(answer.GetLag())
-		return answer.GetBatch(), err
+		resp, err := c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: id, Stale: *stale})
+		p.Lag(resp.GetLag())
+		return resp.GetBatch(), err
 	})
 }
 
@@ -81,8 +81,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Batches(p.Now()), "No batches: create one with "+
 				"'rowlock batch create'.", func(limit uint32, cursor string) ([]render.Batch, cli.PageAnswer, error) {
-				answer, err := c.BatchAPI.ListBatches(ctx, &rowlockv1.ListBatchesRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
-				return render.NewBatches(answer.GetBatches()), answer, err
+				resp, err := c.BatchAPI.ListBatches(ctx, &rowlockv1.ListBatchesRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+				return render.NewBatches(resp.GetBatches()), resp, err
 			})
 		})
 	}
@@ -99,8 +99,8 @@ Callbacks are enqueued as soon as the batch has no unfinished tasks. Closing a c
 		Example: "  rowlock batch close 000000000001A",
 	}
 	return batchCall(p, cmd, func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error) {
-		answer, err := c.BatchAPI.CloseBatch(ctx, &rowlockv1.CloseBatchRequest{Id: id, RequestId: cli.NewRequestID()})
-		return answer.GetBatch(), err
+		resp, err := c.BatchAPI.CloseBatch(ctx, &rowlockv1.CloseBatchRequest{Id: id, RequestId: cli.NewRequestID()})
+		return resp.GetBatch(), err
 	})
 }
 
@@ -115,11 +115,11 @@ callback is enqueued afterward, but on-success is not.`,
 		Example: "  rowlock batch cancel 000000000001A",
 	}
 	return batchCall(p, cmd, func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error) {
-		answer, err := c.BatchAPI.CancelBatch(ctx, &rowlockv1.CancelBatchRequest{Id: id, RequestId: cli.NewRequestID()})
+		resp, err := c.BatchAPI.CancelBatch(ctx, &rowlockv1.CancelBatchRequest{Id: id, RequestId: cli.NewRequestID()})
 		if err == nil {
-			fmt.Fprintf(p.Stderr, "Cancelling %s.\n", render.Count(int(answer.GetTasks()), "task"))
+			fmt.Fprintf(p.Stderr, "Cancelling %s.\n", render.Count(int(resp.GetTasks()), "task"))
 		}
-		return answer.GetBatch(), err
+		return resp.GetBatch(), err
 	})
 }
 
@@ -145,13 +145,13 @@ func waitCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// awaitBatch waits until a batch has ended, or for timeout unless that is 0, and prints it.
+// awaitBatch waits for a batch to finish, and prints it. A timeout of 0 means no limit. It returns an error unless all tasks completed.
 func awaitBatch(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
 	info, err := c.Batches().Wait(waiting, id)
 	late := err != nil && ctx.Err() == nil && waiting.Err() != nil
-	if late && info == nil { // no answer came in time
+	if late && info == nil { // The timeout expired before the first response.
 		info, err = c.Batches().Get(ctx, id)
 	}
 	switch {
@@ -161,11 +161,11 @@ func awaitBatch(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 	case err != nil:
 		return err
 	}
-	answer, err := c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: id})
+	resp, err := c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: id})
 	if err != nil {
 		return err
 	}
-	b := answer.GetBatch()
+	b := resp.GetBatch()
 	switch err := printBatch(p, out, b); {
 	case err != nil:
 		return err

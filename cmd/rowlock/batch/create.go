@@ -64,35 +64,35 @@ An open batch closes automatically if it has no waiting or running tasks and non
 			if !cmd.Flags().Changed(flag) {
 				continue
 			}
-			task, err := callback(*callbacks[flag])
+			task, err := parseCallback(*callbacks[flag])
 			if err != nil {
 				return cli.Usagef("--%s: %s", flag, err)
 			}
 			*to = task
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.BatchAPI.CreateBatch(ctx, request)
+			resp, err := c.BatchAPI.CreateBatch(ctx, request)
 			if err != nil {
 				return err
 			}
 			if out.People() {
-				_, err := fmt.Fprintln(p.Stdout, answer.GetBatch().GetId())
+				_, err := fmt.Fprintln(p.Stdout, resp.GetBatch().GetId())
 				return err
 			}
-			return out.Print(render.NewBatch(answer.GetBatch()), nil)
+			return out.Print(render.NewBatch(resp.GetBatch()), nil)
 		})
 	}
 	return cmd
 }
 
-// maxBatchIdle is what the servers take.
+// maxBatchIdle is the longest idle timeout that the servers accept.
 const maxBatchIdle = 366 * 24 * time.Hour
 
-// maxCallbackFile is far above what the servers take.
+// maxCallbackFile limits how much of a callback file is read. It is far larger than any callback that the servers accept.
 const maxCallbackFile = 1 << 20
 
-// callback reads the task of a flag: QUEUE[/KIND], a JSON object, or @file with one.
-func callback(text string) (*rowlockv1.NewTask, error) {
+// parseCallback parses the value of a callback flag: QUEUE[/KIND], a JSON object, or @FILE containing a JSON object.
+func parseCallback(text string) (*rowlockv1.NewTask, error) {
 	if path, ok := strings.CutPrefix(text, "@"); ok {
 		file, err := os.Open(path)
 		if err != nil {

@@ -51,7 +51,7 @@ previously active tasks, and always after an interruption.`,
 			return cli.Exitf(cli.ExitRefused, "%s; nothing was enqueued", err)
 		}
 		if m.dryRun {
-			if err := m.all(ctx, places); err != nil {
+			if err := m.moveAll(ctx, places); err != nil {
 				return cli.Exitf(cli.ExitRefused, "%s", err)
 			}
 			return m.report(out)
@@ -59,7 +59,7 @@ previously active tasks, and always after an interruption.`,
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			m.tasks = c.TaskAPI
 			m.bar = p.Progress(int64(len(places)), "moved", "tasks")
-			err := m.all(ctx, places)
+			err := m.moveAll(ctx, places)
 			m.bar.Stop()
 			if err != nil {
 				code, text := cli.Explain(ctx, err)
@@ -73,16 +73,16 @@ previously active tasks, and always after an interruption.`,
 	return cmd
 }
 
-// Moved is what became of asynq's tasks.
+// Moved is the output of 'rowlock import asynq'.
 type Moved struct {
 	Tasks       int `json:"tasks"`
 	Enqueued    int `json:"enqueued"`
 	DeadLetters int `json:"dead_letters"`
-	Existing    int `json:"existing"` // they had been moved before
+	Existing    int `json:"existing"` // imported by an earlier run
 	Refused     int `json:"refused"`
-	Running     int `json:"running"` // asynq has them
+	Running     int `json:"running"` // not imported, because asynq is running them
 
-	why string // the first was refused
+	firstRejection string // describes the first rejected task
 }
 
 func (m *asynqMove) report(out *cli.Output) error {
@@ -105,7 +105,7 @@ func (m *asynqMove) report(out *cli.Output) error {
 		return err
 	}
 	if done.Refused > 0 {
-		return cli.Exitf(cli.ExitRefused, "%s refused, the first: %s", render.Count(done.Refused, "task"), done.why)
+		return cli.Exitf(cli.ExitRefused, "%s refused, the first: %s", render.Count(done.Refused, "task"), done.firstRejection)
 	}
 	return nil
 }

@@ -22,16 +22,16 @@ import (
 )
 
 const (
-	// asynqChunk is how many tasks are read from Redis at once, and asynqBytes bounds the payloads of one call.
+	// asynqChunk is the number of tasks read from Redis at a time. asynqBytes limits the total payload size of one request.
 	asynqChunk = 500
 	asynqBytes = 3 << 20
 )
 
-// asynqParked is when a task would run that becomes a dead letter at once: the servers give it its ID first. A task that is found waiting
-// for this time is one whose import was cut off in between.
+// asynqParked is the run time with which an archived task is first enqueued. The task needs an ID from the servers before it can be
+// replaced with a dead letter, and must not run in between. A task that is still scheduled for this time was left by an interrupted import.
 var asynqParked = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// asynqMove moves tasks from asynq.
+// asynqMove imports tasks from asynq.
 type asynqMove struct {
 	source       *asynq.Redis
 	from         []string
@@ -42,13 +42,13 @@ type asynqMove struct {
 	done         Moved
 }
 
-// asynqTask is a task on its way.
+// asynqTask pairs an asynq task with its Rowlock form.
 type asynqTask struct {
 	asynq.Task
 	next *rowlockv1.NewTask
 }
 
-// find lists the places of all tasks.
+// find lists the tasks of all selected queues.
 func (m *asynqMove) find(ctx context.Context) (places []asynq.Place, err error) {
 	queues, err := m.source.Queues(ctx, m.from)
 	if err != nil {
@@ -73,14 +73,14 @@ func (m *asynqMove) find(ctx context.Context) (places []asynq.Place, err error) 
 	return places, nil
 }
 
-// all moves the tasks of all places.
-func (m *asynqMove) all(ctx context.Context, places []asynq.Place) error {
+// moveAll imports the tasks at places, in chunks from one queue at a time.
+func (m *asynqMove) moveAll(ctx context.Context, places []asynq.Place) error {
 	for len(places) > 0 {
 		n := 1
 		for n < min(asynqChunk, len(places)) && places[n].Queue == places[0].Queue {
 			n++
 		}
-		if err := m.chunk(ctx, places[:n]); err != nil {
+		if err := m.moveChunk(ctx, places[:n]); err != nil {
 			return err
 		}
 		places = places[n:]
@@ -89,33 +89,33 @@ func (m *asynqMove) all(ctx context.Context, places []asynq.Place) error {
 	return nil
 }
 
-// chunk moves tasks of one queue.
-func (m *asynqMove) chunk(ctx context.Context, places []asynq.Place) error {
+// moveChunk imports tasks of one queue.
+func (m *asynqMove) moveChunk(ctx context.Context, places []asynq.Place) error {
 	found, err := m.source.Read(ctx, places)
 	if err != nil {
 		return err
 	}
-	sound := make([]asynq.Task, 0, len(found))
+	valid := make([]asynq.Task, 0, len(found))
 	for _, t := range found {
 		m.done.Tasks++
-		if _, err := m.translated(t); err != nil {
+		if _, err := m.convert(t); err != nil {
 			m.refuse(t, err.Error())
 			continue
 		}
-		sound = append(sound, t)
+		valid = append(valid, t)
 	}
 	if m.dryRun {
 		return nil
 	}
 	if m.take {
-		if sound, err = m.source.Take(ctx, sound); err != nil {
+		if valid, err = m.source.Take(ctx, valid); err != nil {
 			return err
 		}
 	}
 	var batch []asynqTask
 	size := 0
-	for _, t := range sound {
-		next, err := m.translated(t)
+	for _, t := range valid {
+		next, err := m.convert(t)
 		if err != nil {
 			return err
 		}
@@ -132,11 +132,12 @@ func (m *asynqMove) chunk(ctx context.Context, places []asynq.Place) error {
 
 func (m *asynqMove) refuse(t asynq.Task, why string) {
 	if m.done.Refused++; m.done.Refused == 1 {
-		m.done.why = fmt.Sprintf("task %s of queue %s: %s", t.ID, t.Queue, why)
+		m.done.firstRejection = fmt.Sprintf("task %s of queue %s: %s", t.ID, t.Queue, why)
 	}
 }
 
-// uniqueKey is what keeps a task from being enqueued twice. One that has the ID of another that was moved is a task of its own.
+// uniqueKey returns the key that prevents a repeated import from enqueueing a task twice. A task that reuses the ID of an imported task is
+// a different task, so its key includes the reuse count.
 func uniqueKey(t asynq.Task) string {
 	if t.Before > 0 {
 		return fmt.Sprintf("asynq#%d/%s/%s", t.Before, t.Queue, t.ID)
@@ -144,16 +145,16 @@ func uniqueKey(t asynq.Task) string {
 	return "asynq/" + t.Queue + "/" + t.ID
 }
 
-// translated is the task as it is here.
-func (m *asynqMove) translated(t asynq.Task) (*rowlockv1.NewTask, error) {
+// convert returns the Rowlock form of an asynq task, or an error if the servers would reject it.
+func (m *asynqMove) convert(t asynq.Task) (*rowlockv1.NewTask, error) {
 	if t.Problem != nil {
 		return nil, t.Problem
 	}
 	next := &rowlockv1.NewTask{
 		Queue: m.queue, Kind: t.Kind, Payload: t.Payload, Labels: t.Headers, TimeoutSeconds: t.Timeout.Seconds(),
-		// What is left of its retries, and its first run.
-		MaxAttempts: uint32(max(t.Retry-t.Retried, 0) + 1), // both come from 32 bits
-		UniqueKey:   uniqueKey(t), UniqueMode: rowlockv1.UniqueMode_return, UniqueWindowSeconds: keptKeys,
+		// Allow the remaining retries, plus the next run.
+		MaxAttempts: uint32(max(t.Retry-t.Retried, 0) + 1), // Both values were decoded from 32 bits.
+		UniqueKey:   uniqueKey(t), UniqueMode: rowlockv1.UniqueMode_return, UniqueWindowSeconds: uniqueWindowSeconds,
 	}
 	if next.Queue == "" {
 		next.Queue = t.Queue
@@ -165,26 +166,26 @@ func (m *asynqMove) translated(t asynq.Task) (*rowlockv1.NewTask, error) {
 			next.RunAt, from = timestamppb.New(due), due
 		}
 	case asynq.Archived:
-		next.RunAt, next.MaxAttempts = timestamppb.New(asynqParked), uint32(max(t.Retry, 0)+1) // it comes from 32 bits
+		next.RunAt, next.MaxAttempts = timestamppb.New(asynqParked), uint32(max(t.Retry, 0)+1) // Retry was decoded from 32 bits.
 	case asynq.Pending:
 	}
 	if !t.Deadline.IsZero() && t.State != asynq.Archived {
-		next.TtlSeconds = max(t.Deadline.Sub(from).Seconds(), 0.001) // what is too late dies of that
+		next.TtlSeconds = max(t.Deadline.Sub(from).Seconds(), 0.001) // A task past its deadline expires at once.
 	}
 	if err := taskfile.Check(next); err != nil {
 		return nil, err
 	}
-	// What the servers refuse mustn't be taken out of Redis.
+	// Validate the task now, because a task that the servers would reject must not be taken from Redis.
 	return next, message.Limits{}.WithDefaults().NewTask(&task.NewTask{}, next)
 }
 
-// send enqueues tasks, and makes dead letters of those that were archived. The servers refuse a call as a whole if a task is malformed, as one can be
-// by its encryption: the others come over without it.
+// send enqueues tasks, and converts the archived ones to dead letters. The servers reject a whole request if one task is invalid, which
+// encryption can cause even after validation. In that case send splits the batch recursively, so that the valid tasks are still imported.
 func (m *asynqMove) send(ctx context.Context, batch []asynqTask) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	err := m.sendWhole(ctx, batch)
+	err := m.sendBatch(ctx, batch)
 	switch half := len(batch) / 2; {
 	case !errors.Is(err, client.ErrInvalid):
 		return err
@@ -196,24 +197,24 @@ func (m *asynqMove) send(ctx context.Context, batch []asynqTask) error {
 	}
 }
 
-func (m *asynqMove) sendWhole(ctx context.Context, batch []asynqTask) error {
+func (m *asynqMove) sendBatch(ctx context.Context, batch []asynqTask) error {
 	req := &rowlockv1.EnqueueRequest{RequestId: cli.NewRequestID()}
 	for _, t := range batch {
 		req.Tasks = append(req.Tasks, t.next)
 	}
-	answer, err := m.tasks.Enqueue(ctx, req)
+	resp, err := m.tasks.Enqueue(ctx, req)
 	if err != nil {
 		return err
 	}
-	var here []asynq.Task
+	var imported []asynq.Task
 	dead := &rowlockv1.ImportTasksRequest{OnConflict: rowlockv1.ImportTasksRequest_replace, RequestId: cli.NewRequestID()}
-	for i, r := range answer.GetResults() {
+	for i, r := range resp.GetResults() {
 		t := batch[i]
 		if r.GetError().GetCode() != 0 {
 			m.refuse(t.Task, r.GetError().GetMessage())
 			continue
 		}
-		here = append(here, t.Task)
+		imported = append(imported, t.Task)
 		parked := t.State == asynq.Archived
 		if parked && r.GetExisting() {
 			if parked, err = m.isParked(ctx, r.GetTaskId()); err != nil {
@@ -229,32 +230,32 @@ func (m *asynqMove) sendWhole(ctx context.Context, batch []asynqTask) error {
 			m.done.Enqueued++
 		}
 	}
-	if err := m.bury(ctx, dead); err != nil || !m.take {
+	if err := m.importDeadLetters(ctx, dead); err != nil || !m.take {
 		return err
 	}
-	return m.source.Forget(ctx, here)
+	return m.source.Forget(ctx, imported)
 }
 
-// isParked reports whether a task still waits to become a dead letter.
+// isParked reports whether a task is still waiting to be converted to a dead letter.
 func (m *asynqMove) isParked(ctx context.Context, id string) (bool, error) {
-	answer, err := m.tasks.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, OmitPayload: true})
+	resp, err := m.tasks.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, OmitPayload: true})
 	if status.Code(err) == codes.NotFound {
 		return false, nil
 	}
-	return answer.GetTask().GetState() == rowlockv1.Task_scheduled && answer.GetTask().GetRunAt().AsTime().Equal(asynqParked), err
+	return resp.GetTask().GetState() == rowlockv1.Task_scheduled && resp.GetTask().GetRunAt().AsTime().Equal(asynqParked), err
 }
 
-// bury makes tasks that wait for it dead letters.
-func (m *asynqMove) bury(ctx context.Context, dead *rowlockv1.ImportTasksRequest) error {
+// importDeadLetters replaces parked tasks with dead letters.
+func (m *asynqMove) importDeadLetters(ctx context.Context, dead *rowlockv1.ImportTasksRequest) error {
 	if len(dead.Tasks) == 0 {
 		return nil
 	}
-	answer, err := m.tasks.ImportTasks(ctx, dead)
+	resp, err := m.tasks.ImportTasks(ctx, dead)
 	if err != nil {
 		return err
 	}
-	for i, r := range answer.GetResults() {
-		if code := codes.Code(r.GetError().GetCode()); code != codes.OK { // a code
+	for i, r := range resp.GetResults() {
+		if code := codes.Code(r.GetError().GetCode()); code != codes.OK {
 			return fmt.Errorf("task %s cannot be imported as a dead letter: %s", dead.Tasks[i].Id, r.GetError().GetMessage())
 		}
 		m.done.DeadLetters++
@@ -262,10 +263,10 @@ func (m *asynqMove) bury(ctx context.Context, dead *rowlockv1.ImportTasksRequest
 	return nil
 }
 
-// deadLetter is the task as it died in asynq.
+// deadLetter converts an archived task to a dead letter with the given ID.
 func (t asynqTask) deadLetter(id string) *rowlockv1.Task {
 	n := t.next
-	failures := uint32(max(t.Retried, 0) + 1) // it comes from 32 bits
+	failures := uint32(max(t.Retried, 0) + 1) // Retried was decoded from 32 bits.
 	d := &rowlockv1.Task{
 		Id: id, Queue: n.Queue, Kind: n.Kind, Payload: n.Payload, Labels: n.Labels, State: rowlockv1.Task_dead_letter, Priority: 5,
 		MaxAttempts: n.MaxAttempts, TimeoutSeconds: n.TimeoutSeconds, UniqueKey: n.UniqueKey, UniqueWindowSeconds: n.UniqueWindowSeconds,

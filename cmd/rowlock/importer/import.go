@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock import'.
+// Command returns the 'rowlock import' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import",
@@ -83,7 +83,7 @@ PGDATABASE and the other psql environment variables.`,
 				return err
 			}
 			if done.Refused > 0 {
-				return cli.Exitf(cli.ExitRefused, "%s refused, the first in %s", render.Count(done.Refused, "row"), done.why)
+				return cli.Exitf(cli.ExitRefused, "%s refused, the first in %s", render.Count(done.Refused, "row"), done.firstRejection)
 			}
 			return nil
 		})
@@ -91,14 +91,14 @@ PGDATABASE and the other psql environment variables.`,
 	return cmd
 }
 
-// Imported is what became of the rows.
+// Imported is the output of 'rowlock import postgres'.
 type Imported struct {
 	Rows     int `json:"rows"`
 	Enqueued int `json:"enqueued"`
-	Existing int `json:"existing"` // they had been enqueued before
+	Existing int `json:"existing"` // enqueued by an earlier run
 	Refused  int `json:"refused"`
 
-	why string // the first was refused
+	firstRejection string // describes the first rejected row
 }
 
 func (i *Imported) table(t *render.Table) {
@@ -114,12 +114,12 @@ func send(ctx context.Context, tasks rowlockv1.TaskServiceClient, file *taskfile
 	done = &Imported{}
 	id, batches := cli.NewRequestID(), 0
 	return done, file.Batches(func(b taskfile.Batch) error {
-		answer, err := tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", id, batches)})
+		resp, err := tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", id, batches)})
 		if err != nil {
 			return cli.InLine(err, b.Lines)
 		}
 		batches++
-		for i, r := range answer.GetResults() {
+		for i, r := range resp.GetResults() {
 			done.Rows++
 			switch {
 			case r.GetExisting():
@@ -128,7 +128,7 @@ func send(ctx context.Context, tasks rowlockv1.TaskServiceClient, file *taskfile
 				done.Enqueued++
 			default:
 				if done.Refused++; done.Refused == 1 {
-					done.why = fmt.Sprintf("row %d: %s", b.Lines[i], r.GetError().GetMessage())
+					done.firstRejection = fmt.Sprintf("row %d: %s", b.Lines[i], r.GetError().GetMessage())
 				}
 			}
 		}
@@ -137,7 +137,7 @@ func send(ctx context.Context, tasks rowlockv1.TaskServiceClient, file *taskfile
 	})
 }
 
-// spool makes a file of what write writes.
+// spool calls write and collects its output in a task file.
 func spool(write func(io.Writer) error, queue string) (*taskfile.File, error) {
 	read, into := io.Pipe()
 	written := make(chan error, 1)
@@ -147,9 +147,9 @@ func spool(write func(io.Writer) error, queue string) (*taskfile.File, error) {
 		written <- err
 	}()
 	file, err := taskfile.Open("-", read, queue)
-	_ = read.Close() // the writer ends, whatever the reader thought of it
+	_ = read.Close() // Unblock the writer if the reader stopped early.
 	if problem := <-written; problem != nil && !errors.Is(problem, io.ErrClosedPipe) {
-		return nil, problem // the reader's is that one in other words
+		return nil, problem // The reader's error only repeats the writer's.
 	}
 	return file, err
 }

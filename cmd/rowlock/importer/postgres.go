@@ -20,16 +20,17 @@ import (
 	"github.com/rowlock/rowlock/internal/outbound"
 )
 
-// postgres is a query of a database.
+// postgres reads tasks from the result of a PostgreSQL query.
 type postgres struct {
 	dsn, query string
-	timeout    time.Duration // for the next row; 0 is unlimited
+	timeout    time.Duration // limits the wait for each row; 0 means no limit
 }
 
-// keptKeys is how long a row's key is remembered after its task has ended, so that a repeat finds it.
-const keptKeys = 30 * 24 * 3600
+// uniqueWindowSeconds is the unique window of an imported task. Within it, a repeated import does not duplicate the task, even if the task
+// has finished.
+const uniqueWindowSeconds = 30 * 24 * 3600
 
-// queryEnd is a semicolon with nothing behind it but comments.
+// queryEnd matches a final semicolon and any comments after it.
 var queryEnd = regexp.MustCompile(`;\s*(--[^\n]*\s*)*$`)
 
 func (s *postgres) check() error {
@@ -52,7 +53,7 @@ func (s *postgres) check() error {
 	return nil
 }
 
-// tasks copies the rows into a file of tasks.
+// tasks runs the query and copies its rows to a task file.
 func (s *postgres) tasks(ctx context.Context, queue string) (*taskfile.File, error) {
 	config, err := cli.PostgresConfig(s.dsn, "rowlock import")
 	if err != nil {
@@ -78,12 +79,12 @@ func (s *postgres) tasks(ctx context.Context, queue string) (*taskfile.File, err
 	return file, nil
 }
 
-// before and after stand around the query.
-const before, after = "SELECT row_to_json(task) FROM (\n", "\n) task"
+// queryPrefix and querySuffix wrap the user's query, so that each row is returned as JSON.
+const queryPrefix, querySuffix = "SELECT row_to_json(task) FROM (\n", "\n) task"
 
-// position says where in the query an error is.
+// position returns the line of the user's query at which an error occurred, as a suffix for the message, or "" if it is unknown.
 func position(e *pgconn.PgError, query string) string {
-	at := int(e.Position) - 1 - len(before)
+	at := int(e.Position) - 1 - len(queryPrefix)
 	runes := []rune(query)
 	if at < 0 || at >= len(runes) {
 		return ""
@@ -91,18 +92,18 @@ func position(e *pgconn.PgError, query string) string {
 	return fmt.Sprintf(" (line %d of the query)", 1+strings.Count(string(runes[:at]), "\n"))
 }
 
-// copy writes each row as a line.
+// copy runs the query in a read-only transaction and writes each row as a JSON line.
 func (s *postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) error {
 	ctx, watchdog := outbound.Watch(ctx, s.timeout)
 	defer watchdog.Close()
 	if err := db.Exec(ctx, "BEGIN READ ONLY").Close(); err != nil {
 		return watchdog.Explain(err)
 	}
-	rows := db.ExecParams(ctx, before+s.query+after, nil, nil, nil, nil)
+	rows := db.ExecParams(ctx, queryPrefix+s.query+querySuffix, nil, nil, nil, nil)
 	var problem error
 	for number := 1; rows.NextRow(); number++ {
 		watchdog.Reset()
-		line, err := row(rows.Values()[0])
+		line, err := rowToLine(rows.Values()[0])
 		if err != nil {
 			problem = fmt.Errorf("row %d: %w", number, err)
 			break
@@ -112,14 +113,15 @@ func (s *postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) err
 		}
 	}
 	if problem != nil {
-		return problem // the connection is closed, and the query ends with it
+		return problem // The caller closes the connection, which cancels the query.
 	}
 	_, err := rows.Close()
 	return watchdog.Explain(err)
 }
 
-// row is a row as a line of a file of tasks: a column that is null says nothing, and the key is kept for repeats.
-func row(object []byte) ([]byte, error) {
+// rowToLine converts a row to a line of a task file. It drops null columns, requires a unique key, and sets defaults for the unique mode
+// and window that make the import repeatable.
+func rowToLine(object []byte) ([]byte, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(object, &fields); err != nil {
 		return nil, err
@@ -137,10 +139,10 @@ func row(object []byte) ([]byte, error) {
 		fields["unique_mode"] = json.RawMessage(`"return"`)
 	}
 	if fields["unique_window_seconds"] == nil {
-		fields["unique_window_seconds"] = json.RawMessage(fmt.Sprint(keptKeys))
+		fields["unique_window_seconds"] = json.RawMessage(fmt.Sprint(uniqueWindowSeconds))
 	}
 	var line bytes.Buffer
-	encoder := json.NewEncoder(&line) // it ends the line
+	encoder := json.NewEncoder(&line) // Encode appends a newline.
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(fields)
 	return line.Bytes(), err

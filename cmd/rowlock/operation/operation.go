@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// Command is 'rowlock operation'.
+// Command returns the 'rowlock operation' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "operation",
@@ -93,7 +93,7 @@ func printOperation(p *cli.Program, out *cli.Output, op *client.OperationInfo) e
 	return out.Print(op, func(t *render.Table) { render.Operation(t, op, p.Now()) })
 }
 
-// operationID checks the ID of an operation, which looks like a task's.
+// operationID validates an operation ID, which has the same format as a task ID.
 func operationID(arg string) (string, error) {
 	id, err := cli.TaskID(arg)
 	if err != nil {

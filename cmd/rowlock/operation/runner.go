@@ -17,28 +17,28 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// Runner is a command's way to change all tasks that its flags select, by an operation on the server.
+// Runner starts and follows a bulk operation on the tasks that a command's flags select.
 type Runner struct {
 	Program *cli.Program
 	Confirm *cli.Confirmation
 	Action  client.Action
-	Verb    string // in "This will … the 12 dead letters in queue mail."
-	Done    string // the word for a success, such as "retried"
-	Noun    string // of what it changes
-	// destroys: where nobody can be asked, it wants --yes.
+	Verb    string // the verb in "This will retry the 12 dead letters in queue mail."
+	Done    string // past participle of Verb, such as "retried"
+	Noun    string // singular name of the affected tasks, such as "dead letter"
+	// Destroys marks a destructive operation, which requires --yes if stdin is not a terminal.
 	Destroys bool
 
-	rate      int
-	name      string
-	dryRun    bool
-	wait      bool
-	noWait    bool
-	canary    bool
-	wantWait  time.Duration
-	maxFailed float64
+	rate       int
+	name       string
+	dryRun     bool
+	wait       bool
+	noWait     bool
+	canary     bool
+	canaryWait time.Duration
+	maxFailed  float64
 }
 
-// Add gives a command the flags of its operation.
+// Add registers the flags of the operation.
 func (o *Runner) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.IntVar(&o.rate, "rate", 0, "maximum tasks to change per second; 0 is no limit")
@@ -48,12 +48,12 @@ func (o *Runner) Add(cmd *cobra.Command) {
 	flags.BoolVar(&o.noWait, "no-wait", false, "print the operation and return immediately")
 	if o.Action == client.RetryAction {
 		flags.BoolVar(&o.canary, "canary", false, "retry one task, then 1%, and stop if they fail again")
-		flags.DurationVar(&o.wantWait, "canary-wait", 5*time.Minute, "maximum time to wait for canary tasks to finish or fail")
+		flags.DurationVar(&o.canaryWait, "canary-wait", 5*time.Minute, "maximum time to wait for canary tasks to finish or fail")
 		flags.Float64Var(&o.maxFailed, "canary-max-failed", 10, "percentage of canary tasks allowed to fail")
 	}
 }
 
-// OnlyIDs refuses the operation's flags where tasks are given by their IDs.
+// OnlyIDs returns a usage error if an operation flag is set. Commands call it when the tasks are given by ID.
 func (o *Runner) OnlyIDs(cmd *cobra.Command) error {
 	for _, name := range []string{"rate", "name", "dry-run", "wait", "no-wait", "canary", "canary-wait", "canary-max-failed"} {
 		if cmd.Flags().Changed(name) {
@@ -76,12 +76,12 @@ func (o *Runner) check(cmd *cobra.Command) error {
 func (o *Runner) options() []client.OperationOption {
 	options := []client.OperationOption{client.Rate(o.rate), client.Named(o.name)}
 	if o.canary {
-		options = append(options, client.WithCanary(client.Canary{Wait: o.wantWait, MaxFailed: o.maxFailed / 100}))
+		options = append(options, client.WithCanary(client.Canary{Wait: o.canaryWait, MaxFailed: o.maxFailed / 100}))
 	}
 	return options
 }
 
-// Run counts, asks, starts the operation and follows it. where says in words which tasks are meant.
+// Run counts the matching tasks, asks for confirmation, starts the operation and waits for it. where describes the selection in messages.
 func (o *Runner) Run(ctx context.Context, cmd *cobra.Command, c *cli.Connection, out *cli.Output, sel client.Selection, where string) error {
 	if err := o.check(cmd); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (o *Runner) Run(ctx context.Context, cmd *cobra.Command, c *cli.Connection,
 	return o.report(out, op)
 }
 
-// amount is how many tasks match, in words.
+// amount describes the number of matching tasks, as in "the 12 dead letters".
 func (o *Runner) amount(n *client.OperationCount) string {
 	text := "the " + render.Count(int(n.Matched), o.Noun)
 	if !n.Complete {
@@ -157,7 +157,8 @@ func (o *Runner) printCount(out *cli.Output, n *client.OperationCount, where str
 	})
 }
 
-// follow waits until an operation has ended, with a progress bar for people. Whoever stops waiting is told how to go on.
+// follow waits for an operation to finish and shows a progress bar. If the wait is interrupted, it prints how to follow or abort the
+// operation, which continues on the server.
 func follow(ctx context.Context, p *cli.Program, c *cli.Connection, id string, expected uint64) (*client.OperationInfo, error) {
 	total := int64(expected)
 	if total == 0 {
@@ -177,7 +178,7 @@ func follow(ctx context.Context, p *cli.Program, c *cli.Connection, id string, e
 	return op, err
 }
 
-// report prints what an operation that has ended did, and fails if that isn't what was asked for.
+// report prints the result of a finished operation. It returns an error if the operation was aborted or stopped, or failed for any task.
 func (o *Runner) report(out *cli.Output, op *client.OperationInfo) error {
 	if err := out.Print(op, func(t *render.Table) {
 		text := "tasks " + o.Done

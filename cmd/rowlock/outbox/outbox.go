@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	// outboxBatch is how many rows one transaction takes, and outboxCalls how many of them are on their way at once.
+	// outboxBatch is the maximum number of rows in one transaction. outboxCalls is the maximum number of concurrent enqueue requests.
 	outboxBatch = 500
 	outboxCalls = 64
-	// outboxRest is the longest wait after an error.
-	outboxRest = 30 * time.Second
-	// outboxDoubt is when a row whose sending was cut off isn't sent again: the servers remember a request for a day, or less where there are
-	// many, which they say.
-	outboxDoubt = "23 hours"
-	// outboxFirstRetry is when a refused row is sent again. Each further pause is twice as long, up to outboxLastRetry.
+	// outboxMaxBackoff is the longest wait after an error.
+	outboxMaxBackoff = 30 * time.Second
+	// outboxResendWindow is how long after its first send a row with an unknown outcome may be sent again. The servers remember a request
+	// ID for a day, and a later request could create a duplicate. If they evict the ID earlier, they respond with request_forgotten.
+	outboxResendWindow = "23 hours"
+	// outboxFirstRetry is the delay before a rejected row is retried. The delay doubles with each retry, up to outboxLastRetry.
 	outboxFirstRetry = "10 seconds"
 	outboxLastRetry  = "1 hour"
 	// outboxSweep is the longest interval between searches for rows that another relay left behind.
 	outboxSweep = time.Minute
 )
 
-// Command is 'rowlock outbox'.
+// Command returns the 'rowlock outbox' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "outbox",
@@ -67,17 +67,17 @@ whether the task exists.`,
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	o := outbox{due: "now()"}
+	o := outbox{retryCutoff: "now()"}
 	var once bool
 	flags := cmd.Flags()
 	flags.StringVar(&o.dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
 	flags.StringVar((*string)(&o.table), "table", string(library.Default), "outbox table name")
-	flags.DurationVar(&o.pause, "poll", time.Second, "polling interval")
+	flags.DurationVar(&o.pollInterval, "poll", time.Second, "polling interval")
 	flags.DurationVar(&o.timeout, "db-timeout", 30*time.Second, "timeout of a database statement, and of the row locks of a stalled relay")
 	flags.BoolVar(&once, "once", false, "exit when the table is empty")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if o.pause <= 0 {
-			return cli.Usagef("--poll %s: want more than 0", o.pause)
+		if o.pollInterval <= 0 {
+			return cli.Usagef("--poll %s: want more than 0", o.pollInterval)
 		}
 		if o.timeout < time.Second || o.timeout > 24*time.Hour {
 			return cli.Usagef("--db-timeout %s: want 1s to 24h", o.timeout)
@@ -89,11 +89,11 @@ whether the task exists.`,
 		o.log = slog.New(slog.NewTextHandler(p.Stderr, nil))
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			o.tasks = c.TaskAPI
-			defer o.hangUp(ctx)
+			defer o.disconnect(ctx)
 			if !once {
 				return o.run(ctx)
 			}
-			if err := o.dueNow(ctx); err != nil {
+			if err := o.freezeRetryCutoff(ctx); err != nil {
 				return err
 			}
 			var total Drained
@@ -115,61 +115,62 @@ whether the task exists.`,
 	return cmd
 }
 
-// Drained is what became of an outbox's rows.
+// Drained counts the outbox rows that were enqueued or rejected.
 type Drained struct {
 	Enqueued int `json:"enqueued"`
 	Refused  int `json:"refused"`
 }
 
-// outbox is a table that is emptied into queues.
+// outbox relays the rows of an outbox table to the cluster.
 type outbox struct {
-	dsn     string
-	table   library.Table
-	pause   time.Duration
-	timeout time.Duration             // --db-timeout
-	renewed atomic.Pointer[time.Time] // when the last successful statement was sent
-	config  *pgconn.Config
-	log     *slog.Logger
-	tasks   rowlockv1.TaskServiceClient
-	db      *pgconn.PgConn // nil: not connected
-	swept   time.Time      // when no row was left whose sending had been cut off
-	due     string         // until when the refused rows that are sent again were to come, in SQL
-	again   bool           // the last rows were some of these
+	dsn          string
+	table        library.Table
+	pollInterval time.Duration
+	timeout      time.Duration             // --db-timeout
+	renewed      atomic.Pointer[time.Time] // when the last successful statement was sent
+	config       *pgconn.Config
+	log          *slog.Logger
+	tasks        rowlockv1.TaskServiceClient
+	db           *pgconn.PgConn // nil while disconnected
+	swept        time.Time      // when a sweep last found no rows from an interrupted send
+	retryCutoff  string         // SQL expression; rejected rows are retried if retry_at is at or before it
+	retryTurn    bool           // the last call of markSome selected rejected rows rather than new rows
 }
 
-// run empties the table until ctx ends.
+// run relays rows until ctx is cancelled.
 func (o *outbox) run(ctx context.Context) error {
 	o.log.Info("waiting for tasks", "table", o.table)
-	rest := o.pause
+	delay := o.pollInterval
 	for {
 		done, err := o.drain(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // the command was told to end
+			return nil //nolint:nilerr // Cancellation is the normal way to stop.
 		case err != nil:
-			o.log.Warn("cannot relay the outbox table; retrying", "error", err, "after", rest)
+			o.log.Warn("cannot relay the outbox table; retrying", "error", err, "after", delay)
 		case done != (Drained{}):
 			if done.Enqueued > 0 {
 				o.log.Info("rows were deleted from the table", "enqueued", done.Enqueued)
 			}
-			rest = o.pause
+			delay = o.pollInterval
 			continue
 		default:
-			rest = o.pause
+			delay = o.pollInterval
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(rest):
+		case <-time.After(delay):
 		}
 		if err != nil {
-			rest = min(2*rest, max(outboxRest, o.pause))
+			delay = min(2*delay, max(outboxMaxBackoff, o.pollInterval))
 		}
 	}
 }
 
-// dueNow has only those refused rows sent again that are due already: one that is refused meanwhile is for another time.
-func (o *outbox) dueNow(ctx context.Context) (err error) {
+// freezeRetryCutoff limits retries to the rows that are due now. A row that is rejected during this run is left for a later run, so that
+// --once terminates.
+func (o *outbox) freezeRetryCutoff(ctx context.Context) (err error) {
 	if o.db, err = cli.ConnectPostgres(ctx, o.config); err != nil {
 		return err
 	}
@@ -177,18 +178,19 @@ func (o *outbox) dueNow(ctx context.Context) (err error) {
 	if now.Err != nil {
 		return now.Err
 	}
-	o.due = "to_timestamp(" + string(now.Rows[0][0]) + ")"
+	o.retryCutoff = "to_timestamp(" + string(now.Rows[0][0]) + ")"
 	return nil
 }
 
-func (o *outbox) hangUp(ctx context.Context) {
+func (o *outbox) disconnect(ctx context.Context) {
 	if o.db != nil {
 		cli.ClosePostgres(ctx, o.db)
 		o.db = nil
 	}
 }
 
-// drain takes the next rows. Each task is durable before its row is gone. A row that comes again after that is known by its ID.
+// drain relays one batch of rows. A row is deleted only after its task is durable. If the relay fails in between, the row is sent again
+// with the same request ID, which is derived from the row's ID, and the servers deduplicate it.
 func (o *outbox) drain(ctx context.Context) (done Drained, err error) {
 	if o.db == nil {
 		if o.db, err = cli.ConnectPostgres(ctx, o.config); err != nil {
@@ -197,7 +199,7 @@ func (o *outbox) drain(ctx context.Context) (done Drained, err error) {
 	}
 	defer func() {
 		if err != nil {
-			o.hangUp(ctx) // the database takes back what isn't committed
+			o.disconnect(ctx) // Closing the connection rolls back the transaction.
 			o.swept = time.Time{}
 		}
 	}()
@@ -205,14 +207,14 @@ func (o *outbox) drain(ctx context.Context) (done Drained, err error) {
 	if err != nil || len(outboxRows) == 0 {
 		return done, err
 	}
-	var trouble error
-	if err = o.whileLocked(ctx, func(ctx context.Context) { trouble = o.send(ctx, outboxRows) }); err != nil {
+	var sendErr error
+	if err = o.whileLocked(ctx, func(ctx context.Context) { sendErr = o.send(ctx, outboxRows) }); err != nil {
 		return done, err
 	}
-	if done, err = o.settle(ctx, outboxRows); err != nil {
+	if done, err = o.commitResults(ctx, outboxRows); err != nil {
 		return Drained{}, err
 	}
-	return done, trouble
+	return done, sendErr
 }
 
 // send enqueues the rows concurrently, and stops at an error that affects all of them.
@@ -232,9 +234,9 @@ func (o *outbox) send(ctx context.Context, outboxRows []outboxRow) error {
 	return group.Wait()
 }
 
-// settle deletes the rows that are tasks by now, writes the errors of those that were refused, and ends the transaction. The others stay
-// as they are.
-func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drained, err error) {
+// commitResults deletes the enqueued rows, records the errors of the rejected rows, and commits the transaction. Rows without a result are
+// left unchanged.
+func (o *outbox) commitResults(ctx context.Context, outboxRows []outboxRow) (done Drained, err error) {
 	var enqueued []string
 	var refused []refusal
 	for i := range outboxRows {
@@ -242,7 +244,7 @@ func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drain
 		case l.enqueued:
 			enqueued = append(enqueued, l.id)
 		case l.refusal != "":
-			refused = append(refused, l.back(o.db.ParameterStatus("server_encoding")))
+			refused = append(refused, l.refusalRecord(o.db.ParameterStatus("server_encoding")))
 		}
 	}
 	if len(refused) > 0 {
@@ -250,7 +252,7 @@ func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drain
 		if err != nil {
 			return done, err
 		}
-		if err := o.query(ctx, o.putBack(), list).Err; err != nil {
+		if err := o.query(ctx, o.rejectStatement(), list).Err; err != nil {
 			return done, err
 		}
 		o.log.Warn("rejected rows remain in the table with their errors", "rows", len(refused), "first", refused[0].Error)
@@ -262,9 +264,9 @@ func (o *outbox) settle(ctx context.Context, outboxRows []outboxRow) (done Drain
 	return Drained{Enqueued: len(enqueued), Refused: len(refused)}, o.exec(ctx, end)
 }
 
-// putBack is the statement that writes errors into rows, and when they are sent again. A row whose fate is known gets another ID: to the
-// old one the servers would give the same answer for a day.
-func (o *outbox) putBack() string {
+// rejectStatement returns the SQL statement that records the errors and retry times of rejected rows. A row that is known not to be
+// enqueued gets a new ID, because the servers would replay the rejection for the old request ID for a day.
+func (o *outbox) rejectStatement() string {
 	return "UPDATE " + o.table.Quoted() + ` AS t SET error = r.error, tries = t.tries + 1,
 		retry_at = CASE WHEN r.again THEN now() + least(interval '` + outboxFirstRetry + `' * 2 ^ least(t.tries, 20), interval '` + outboxLastRetry + `') END,
 		id = CASE WHEN r.known THEN gen_random_uuid() ELSE t.id END,
@@ -272,10 +274,10 @@ func (o *outbox) putBack() string {
 		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, known boolean) WHERE t.id = r.id`
 }
 
-// next begins a transaction and takes rows in it; with none, nothing is to do.
+// next begins a transaction and locks a batch of rows in it. If there are no rows to send, no transaction is left open.
 //
-// When a row's sending begins is committed before: if the answer is lost and nobody comes back within a day, the servers have forgotten
-// the request, and sending it again could make a second task.
+// The time of a row's first send is committed before the send. If the response is lost and no relay runs for a day, the servers forget the
+// request ID, and sending the row again could create a second task. The recorded time lets a relay detect that case.
 func (o *outbox) next(ctx context.Context) ([]outboxRow, error) {
 	for {
 		which := "error IS NULL AND sent_at IS NOT NULL"
@@ -292,7 +294,7 @@ func (o *outbox) next(ctx context.Context) ([]outboxRow, error) {
 		if err := o.begin(ctx); err != nil {
 			return nil, err
 		}
-		outboxRows, err := o.take(ctx, which, fresh)
+		outboxRows, err := o.lockRows(ctx, which, fresh)
 		if err != nil || len(outboxRows) > 0 {
 			return outboxRows, err
 		}
@@ -301,18 +303,18 @@ func (o *outbox) next(ctx context.Context) ([]outboxRow, error) {
 		}
 		if sweep {
 			o.swept = time.Now()
-		} // else another of these commands has them
+		} // Outside a sweep, an empty result means that another relay has locked the marked rows.
 	}
 }
 
-// mark notes that the next rows are about to be sent, and returns their IDs, and which of them have never been sent under theirs. New rows
-// and refused ones take turns: however many there are of one kind, they don't hold up the other.
+// mark sets sent_at on the next batch of rows and returns their IDs. fresh is true for the rows that have never been sent under their
+// current ID. New rows and rejected rows take turns, so that neither kind can starve the other.
 func (o *outbox) mark(ctx context.Context) (ids []string, fresh map[string]bool, err error) {
 	for range 2 {
-		o.again = !o.again
+		o.retryTurn = !o.retryTurn
 		which := "error IS NULL AND sent_at IS NULL"
-		if o.again {
-			which = "retry_at <= " + o.due
+		if o.retryTurn {
+			which = "retry_at <= " + o.retryCutoff
 		}
 		if ids, fresh, err = o.markSome(ctx, which); err != nil || len(ids) > 0 {
 			break
@@ -323,18 +325,19 @@ func (o *outbox) mark(ctx context.Context) (ids []string, fresh map[string]bool,
 
 func (o *outbox) markSome(ctx context.Context, which string) (ids []string, fresh map[string]bool, err error) {
 	result := o.query(ctx, "UPDATE "+o.table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE "+
-		o.chosen(which)+" RETURNING id, sent_at = now()")
+		o.nextRowsCondition(which)+" RETURNING id, sent_at = now()")
 	fresh = map[string]bool{}
 	for _, row := range result.Rows {
 		ids = append(ids, string(row[0]))
 		fresh[string(row[0])] = string(row[1]) == "t"
 	}
-	return ids, fresh, o.explained(result.Err)
+	return ids, fresh, o.explainError(result.Err)
 }
 
-// take locks rows that no other command has, in a transaction that isn't over yet.
-func (o *outbox) take(ctx context.Context, which string, fresh map[string]bool) (outboxRows []outboxRow, err error) {
-	result := o.query(ctx, "SELECT id, task, extract(epoch FROM sent_at)::bigint, sent_at < now() - interval '"+outboxDoubt+"' FROM "+
+// lockRows locks and returns a batch of rows that match the SQL condition which, and skips rows that another relay has locked. It must run
+// in a transaction.
+func (o *outbox) lockRows(ctx context.Context, which string, fresh map[string]bool) (outboxRows []outboxRow, err error) {
+	result := o.query(ctx, "SELECT id, task, extract(epoch FROM sent_at)::bigint, sent_at < now() - interval '"+outboxResendWindow+"' FROM "+
 		o.table.Quoted()+" WHERE "+which+" ORDER BY position LIMIT "+fmt.Sprint(outboxBatch)+" FOR UPDATE SKIP LOCKED")
 	for _, row := range result.Rows {
 		l := outboxRow{id: string(row[0]), task: string(row[1])}
@@ -346,21 +349,21 @@ func (o *outbox) take(ctx context.Context, which string, fresh map[string]bool) 
 			l.sentBefore = time.Unix(sent, 0)
 		}
 		if string(row[3]) == "t" {
-			l.doubt()
+			l.markUnknown()
 		}
 		outboxRows = append(outboxRows, l)
 	}
-	return outboxRows, o.explained(result.Err)
+	return outboxRows, o.explainError(result.Err)
 }
 
-// chosen is the condition for the next rows that nobody else is at.
-func (o *outbox) chosen(which string) string {
+// nextRowsCondition returns an SQL condition for the next batch of unlocked rows that match the condition which.
+func (o *outbox) nextRowsCondition(which string) string {
 	return "id = ANY (ARRAY(SELECT id FROM " + o.table.Quoted() + " WHERE " + which +
 		" ORDER BY position LIMIT " + fmt.Sprint(outboxBatch) + " FOR UPDATE SKIP LOCKED))"
 }
 
-// explained says how to make the table that isn't there.
-func (o *outbox) explained(err error) error {
+// explainError adds the required schema to errors about a missing table or column.
+func (o *outbox) explainError(err error) error {
 	var refusal *pgconn.PgError
 	if !errors.As(err, &refusal) {
 		return err

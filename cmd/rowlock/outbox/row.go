@@ -15,24 +15,25 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// outboxRow is a row of the outbox, and what became of it.
+// outboxRow is an outbox row and the result of sending it.
 type outboxRow struct {
-	id, task   string
-	sentBefore time.Time // when an earlier request for it was made, which may have been executed; zero: none was
-	enqueued   bool
-	refusal    string // why it isn't enqueued
-	again      bool   // another time it may be
-	known      bool   // it isn't a task, whatever happened to earlier requests
+	id, task    string
+	sentBefore  time.Time // time of an earlier request for this row, which may have been applied; zero if there was none
+	enqueued    bool
+	refusal     string // why the row was not enqueued
+	retry       bool   // the row should be retried automatically
+	notEnqueued bool   // no request for this row has created a task, so the row can get a new ID
 }
 
-// doubt leaves the row to a person, as the servers may have forgotten an earlier request. What is said then will be a new one.
-func (l *outboxRow) doubt() {
-	l.again, l.known = false, true
+// markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an earlier request for it. The row gets a
+// new ID, so that it is sent as a new request if the operator clears its error.
+func (l *outboxRow) markUnknown() {
+	l.retry, l.notEnqueued = false, true
 	l.refusal = fmt.Sprintf("the outcome of the enqueue at %s is unknown: check whether the task exists, then delete this row, "+
 		"or set its error to NULL to enqueue it", l.sentBefore.UTC().Format(time.RFC3339))
 }
 
-// refusal is what a row is told that isn't enqueued.
+// refusal is the JSON record from which rejectStatement updates a rejected row.
 type refusal struct {
 	ID    string `json:"id"`
 	Error string `json:"error"`
@@ -40,7 +41,8 @@ type refusal struct {
 	Known bool   `json:"known"`
 }
 
-// send enqueues the row's task. An error is what keeps all rows from being enqueued; what concerns this one is its refusal.
+// send enqueues the row's task. It returns an error only if the failure affects all rows. A failure that is specific to this row is
+// recorded in l.refusal.
 func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
 	t, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
@@ -51,44 +53,45 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 	if !l.sentBefore.IsZero() {
 		req.FirstSentAt = timestamppb.New(l.sentBefore)
 	}
-	answer, err := tasks.Enqueue(ctx, req)
+	resp, err := tasks.Enqueue(ctx, req)
 	var e *client.Error
 	switch {
 	case err == nil:
-		if s := answer.GetResults()[0].GetError(); s.GetCode() != 0 {
+		if s := resp.GetResults()[0].GetError(); s.GetCode() != 0 {
 			l.refuse(codes.Code(s.GetCode()), s.GetMessage())
-			l.known = true // this is the answer to all requests under its ID
+			l.notEnqueued = true // The servers give this result to every request with this ID.
 			return nil
 		}
 		l.enqueued = true
 		return nil
-	case !errors.As(err, &e) || concernsAll(e):
+	case !errors.As(err, &e) || affectsAllRows(e):
 		return err
 	case e.Reason == "request_forgotten":
-		l.doubt()
+		l.markUnknown()
 		return nil
 	}
 	l.refuse(e.Code, e.Message)
-	l.known = l.known && !errors.Is(err, client.ErrUnknownOutcome)
+	l.notEnqueued = l.notEnqueued && !errors.Is(err, client.ErrUnknownOutcome)
 	return nil
 }
 
-// refuse notes why the row stays. A unique key that was taken isn't tried again by itself: the task wasn't to be there twice.
+// refuse records why the row was not enqueued. A unique key conflict is not retried automatically, because the key is meant to prevent a
+// second task.
 func (l *outboxRow) refuse(code codes.Code, why string) {
-	l.refusal, l.again = why, code != codes.AlreadyExists
+	l.refusal, l.retry = why, code != codes.AlreadyExists
 	switch code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange, codes.FailedPrecondition:
-		l.known = true // an earlier request's success would have been the answer
+		l.notEnqueued = true // If an earlier request had succeeded, the servers would have replayed its response.
 	default:
-		l.known = l.sentBefore.IsZero()
+		l.notEnqueued = l.sentBefore.IsZero()
 	}
 }
 
-// concernsAll reports whether other rows would be told the same now.
-func concernsAll(e *client.Error) bool {
+// affectsAllRows reports whether any other row would currently fail with the same error.
+func affectsAllRows(e *client.Error) bool {
 	switch e.Code {
 	case codes.Unavailable:
-		return e.Reason != "feature_level" // that is of a field which not all members know yet
+		return e.Reason != "feature_level" // This task uses a field that not all members support yet.
 	case codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Unauthenticated:
 		return true
 	case codes.ResourceExhausted:
@@ -97,8 +100,8 @@ func concernsAll(e *client.Error) bool {
 	return false
 }
 
-// back is the row's refusal in characters that the database has.
-func (l *outboxRow) back(encoding string) refusal {
+// refusalRecord returns the row's refusal, without the characters that the database's encoding may be unable to store.
+func (l *outboxRow) refusalRecord(encoding string) refusal {
 	why := strings.ReplaceAll(l.refusal, "\x00", "")
 	if encoding != "UTF8" {
 		why = strings.Map(func(r rune) rune {
@@ -108,5 +111,5 @@ func (l *outboxRow) back(encoding string) refusal {
 			return r
 		}, why)
 	}
-	return refusal{ID: l.id, Error: why, Again: l.again, Known: l.known}
+	return refusal{ID: l.id, Error: why, Again: l.retry, Known: l.notEnqueued}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// limitFlags are the flags of 'queue set' that limit a queue and share it out.
+// limitFlags are the flags of 'queue set' for concurrency limits, rate limits and fairness.
 type limitFlags struct {
 	maxRunning    string
 	rate          string
@@ -25,7 +25,7 @@ type limitFlags struct {
 	sticky        time.Duration
 }
 
-// noLimit takes a limit away.
+// noLimit is the flag value that removes a limit.
 const noLimit = "none"
 
 func (l *limitFlags) add(flags *pflag.FlagSet) {
@@ -40,7 +40,7 @@ func (l *limitFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&l.sticky, "sticky-wait", 0, "how long a task waits for its preferred worker (default 5s)")
 }
 
-// apply sets the settings whose flags were given, and names them.
+// apply copies the flags that were set to the request's settings, and adds their names to request.Fields.
 func (l *limitFlags) apply(flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest) (err error) {
 	s := request.GetSettings()
 	name := func(flag, field string) bool {
@@ -104,7 +104,7 @@ func limit(flag, text string) (uint32, error) {
 	return uint32(n), nil
 }
 
-// rate reads a number by time, such as 5/min.
+// rate parses the value of a rate flag, such as 5/min. It returns nil for "none".
 func rate(flag, text string, burst uint32) (*rowlockv1.Rate, error) {
 	if _, none := input.Name(text, []string{noLimit}); none {
 		return nil, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock queue'.
+// Command returns the 'rowlock queue' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "queue",
@@ -32,8 +32,8 @@ func printQueue(p *cli.Program, out *cli.Output, q *rowlockv1.Queue) error {
 	return out.Print(queue, func(table *render.Table) { queue.Table(table, p.Now()) })
 }
 
-// queueMode makes a command that changes what a queue does, and prints the queue.
-func queueMode(p *cli.Program, cmd *cobra.Command, change func(ctx context.Context, c *cli.Connection, name string) error) *cobra.Command {
+// modeCommand completes a command that pauses, resumes or drains a queue, and prints the queue.
+func modeCommand(p *cli.Program, cmd *cobra.Command, change func(ctx context.Context, c *cli.Connection, name string) error) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -42,18 +42,18 @@ func queueMode(p *cli.Program, cmd *cobra.Command, change func(ctx context.Conte
 			if err := change(ctx, c, args[0]); err != nil {
 				return err
 			}
-			tellNew(p, created, args[0])
-			answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
+			warnCreated(p, created, args[0])
+			resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			return printQueue(p, out, answer.GetQueue())
+			return printQueue(p, out, resp.GetQueue())
 		})
 	}
 	return cmd
 }
 
-// isNew says that a command is about to create the queue, which only people are told.
+// isNew reports whether the queue does not exist yet. It returns false for machine-readable output, which needs no warning.
 func isNew(ctx context.Context, c *cli.Connection, out *cli.Output, name string) bool {
 	if !out.People() {
 		return false
@@ -62,8 +62,8 @@ func isNew(ctx context.Context, c *cli.Connection, out *cli.Output, name string)
 	return errors.Is(err, client.ErrNotFound)
 }
 
-// tellNew tells people that there was no such queue: they may have mistyped the name of one that goes on as before.
-func tellNew(p *cli.Program, created bool, name string) {
+// warnCreated warns that the command created the queue. The user may have mistyped the name, and the intended queue is then unchanged.
+func warnCreated(p *cli.Program, created bool, name string) {
 	if created {
 		fmt.Fprintf(p.Stderr, "Queue %s did not exist and was created. If the name is a typo, "+
 			"remove it with 'rowlock queue delete %s'.\n", name, name)
@@ -82,8 +82,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Queues(p.Now()), "No queues: enqueueing "+
 				"a task creates one.", func(limit uint32, cursor string) ([]render.Queue, cli.PageAnswer, error) {
-				answer, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
-				return render.NewQueues(answer.GetQueues()), answer, err
+				resp, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+				return render.NewQueues(resp.GetQueues()), resp, err
 			})
 		})
 	}
@@ -101,19 +101,19 @@ func getCommand(p *cli.Program) *cobra.Command {
 	stale := cli.StaleFlag(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0], Stale: *stale})
+			resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0], Stale: *stale})
 			if err != nil {
 				return err
 			}
-			p.Lag(answer.GetLag())
-			return printQueue(p, out, answer.GetQueue())
+			p.Lag(resp.GetLag())
+			return printQueue(p, out, resp.GetQueue())
 		})
 	}
 	return cmd
 }
 
 func pauseCommand(p *cli.Program) *cobra.Command {
-	return queueMode(p, &cobra.Command{
+	return modeCommand(p, &cobra.Command{
 		Use:     "pause QUEUE",
 		Short:   "Pause dispatch from a queue; new tasks are still accepted",
 		Example: "  rowlock queue pause mail",
@@ -124,7 +124,7 @@ func pauseCommand(p *cli.Program) *cobra.Command {
 }
 
 func resumeCommand(p *cli.Program) *cobra.Command {
-	return queueMode(p, &cobra.Command{
+	return modeCommand(p, &cobra.Command{
 		Use:     "resume QUEUE",
 		Short:   "Resume a paused or draining queue",
 		Example: "  rowlock queue resume mail",
@@ -135,7 +135,7 @@ func resumeCommand(p *cli.Program) *cobra.Command {
 }
 
 func drainCommand(p *cli.Program) *cobra.Command {
-	return queueMode(p, &cobra.Command{
+	return modeCommand(p, &cobra.Command{
 		Use:     "drain QUEUE",
 		Short:   "Reject new tasks while a queue's existing tasks run",
 		Example: "  rowlock queue drain mail",
@@ -159,11 +159,11 @@ queue. Enqueueing to the same name creates the queue again.`,
 	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
+			resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			if err := confirm.Ask(true, "delete queue %s with its settings and its %s", args[0], render.Count(int(answer.GetQueue().GetHistoryTasks()), "finished task")); err != nil {
+			if err := confirm.Ask(true, "delete queue %s with its settings and its %s", args[0], render.Count(int(resp.GetQueue().GetHistoryTasks()), "finished task")); err != nil {
 				return err
 			}
 			if _, err := c.QueueAPI.DeleteQueue(ctx, &rowlockv1.DeleteQueueRequest{Name: args[0], RequestId: cli.NewRequestID()}); err != nil {
@@ -186,11 +186,11 @@ func purgeCommand(p *cli.Program) *cobra.Command {
 	connect, out, confirm := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), p.YesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
+			resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			q := answer.GetQueue()
+			q := resp.GetQueue()
 			if err := confirm.Ask(true, "delete the %s waiting in queue %s", render.Count(int(q.GetPending()+q.GetScheduled()+q.GetBlocked()), "task"), args[0]); err != nil {
 				return err
 			}

@@ -26,7 +26,7 @@ does not exist.`,
 		Args:    cli.Args(1, 1),
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
-	set := &queueSet{}
+	set := &setFlags{}
 	set.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		request, err := set.request(cmd.Flags(), args[0])
@@ -38,19 +38,19 @@ does not exist.`,
 				return err
 			}
 			created := isNew(ctx, c, out, args[0])
-			answer, err := c.QueueAPI.SetQueue(ctx, request)
+			resp, err := c.QueueAPI.SetQueue(ctx, request)
 			if err != nil {
 				return err
 			}
-			tellNew(p, created, args[0])
-			return printQueue(p, out, answer.GetQueue())
+			warnCreated(p, created, args[0])
+			return printQueue(p, out, resp.GetQueue())
 		})
 	}
 	return cmd
 }
 
-// queueSet are the flags of 'queue set'.
-type queueSet struct {
+// setFlags are the flags of 'queue set'.
+type setFlags struct {
 	settings  rowlockv1.QueueSettings
 	timeout   time.Duration
 	ttl       time.Duration
@@ -60,7 +60,7 @@ type queueSet struct {
 	maxBytes  cli.ByteSize
 }
 
-func (s *queueSet) add(flags *pflag.FlagSet) {
+func (s *setFlags) add(flags *pflag.FlagSet) {
 	flags.Uint32Var(&s.settings.MaxAttempts, "max-attempts", 0, "failed attempts before a task is dead-lettered")
 	flags.Uint32Var(&s.settings.MaxWorkerDeaths, "max-worker-deaths", 0, "worker crashes before a task is quarantined")
 	flags.DurationVar(&s.timeout, "timeout", 0, "timeout for each attempt; 0 is no limit")
@@ -76,8 +76,8 @@ func (s *queueSet) add(flags *pflag.FlagSet) {
 	s.limits.add(flags)
 }
 
-// request names the settings whose flags were given.
-func (s *queueSet) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQueueRequest, error) {
+// request builds a request that changes only the settings whose flags were set.
+func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQueueRequest, error) {
 	s.settings.MaxBytes = uint64(s.maxBytes)
 	if _, none := input.Name(s.settings.GetDeadLetterQueue(), []string{noLimit}); none {
 		s.settings.DeadLetterQueue = ""
@@ -133,20 +133,21 @@ func (s *queueSet) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 	return request, nil
 }
 
-// completeBackoff keeps the parts of the queue's backoff that no flag names: the API changes it as a whole.
+// completeBackoff copies the queue's current backoff values for the flags that were not set, because the API replaces the backoff as a
+// whole.
 func completeBackoff(ctx context.Context, c *cli.Connection, flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest) error {
 	backoff := request.GetSettings().GetBackoff()
 	if backoff == nil || flags.Changed("retry-delays") {
 		return nil
 	}
-	answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: request.GetName()})
+	resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: request.GetName()})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	old := answer.GetQueue().GetSettings().GetBackoff()
+	old := resp.GetQueue().GetSettings().GetBackoff()
 	if !flags.Changed("backoff-initial") {
 		backoff.InitialSeconds = old.GetInitialSeconds()
 	}

@@ -56,7 +56,7 @@ unless you pass --allow-empty.`,
 			return cli.Usagef("%s; nothing was changed", err)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			ctx = client.AsStored(ctx) // a payload under an old key is a change
+			ctx = client.AsStored(ctx) // Compare encrypted payloads, so that a key rotation is a change.
 			results, err := compare(ctx, c, entries)
 			if err != nil {
 				return fmt.Errorf("%w; nothing was changed", err)
@@ -136,7 +136,8 @@ func printApplied(out *cli.Output, results []applied) error {
 	})
 }
 
-// store puts the new and changed schedules. Only then does it delete, so that a renamed schedule is not lost if a put fails.
+// store puts the new and changed schedules, and then deletes the pruned schedules. In this order, a renamed schedule is not lost if a put
+// fails.
 func store(ctx context.Context, c *cli.Connection, entries []entry, results, gone []applied) error {
 	failed := func(name string, err error) error {
 		if err != nil {
@@ -144,7 +145,7 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 		}
 		return nil
 	}
-	err := together(ctx, len(entries), func(ctx context.Context, i int) error {
+	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) error {
 		if results[i].Result == "unchanged" {
 			return nil
 		}
@@ -156,16 +157,16 @@ func store(ctx context.Context, c *cli.Connection, entries []entry, results, gon
 	if err != nil {
 		return err
 	}
-	return together(ctx, len(gone), func(ctx context.Context, i int) error {
+	return forEachConcurrently(ctx, len(gone), func(ctx context.Context, i int) error {
 		_, err := c.ScheduleAPI.DeleteSchedule(ctx, &rowlockv1.DeleteScheduleRequest{Name: gone[i].Name, RequestId: cli.NewRequestID()})
 		return failed(gone[i].Name, err)
 	})
 }
 
-// compare has the servers validate all schedules, and reports what storing them would do.
+// compare validates all schedules with a dry run on the servers, and reports what storing them would change.
 func compare(ctx context.Context, c *cli.Connection, entries []entry) ([]applied, error) {
 	results := make([]applied, len(entries))
-	err := together(ctx, len(entries), func(ctx context.Context, i int) (err error) {
+	err := forEachConcurrently(ctx, len(entries), func(ctx context.Context, i int) (err error) {
 		if results[i], err = compareOne(ctx, c, entries[i]); err != nil {
 			return fmt.Errorf("schedule %s: %w", entries[i].GetName(), err)
 		}
@@ -196,13 +197,14 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 	result.Description, result.Warnings = want.GetDescription(), append(result.Warnings, checked.GetWarnings()...)
 	if stored == nil {
 		result.Result = "created"
-	} else if same(want, stored) && want.GetDescription() == stored.GetDescription() { // which shows what a put would now enable
+	} else if sameDefinition(want, stored) && want.GetDescription() == stored.GetDescription() {
+		// The descriptions are compared too, because they differ if a put would now enable behavior that the stored schedule lacks.
 		result.Result = "unchanged"
 	}
 	return result, nil
 }
 
-// keepPayloads gives an entry from a list, which omits payloads, those of the stored schedule.
+// keepPayloads copies the stored schedule's payloads to an entry that came from the API's list, which omits payloads.
 func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
 	to, from := templates(e), templates(stored)
 	sameTask := func(a, b *rowlockv1.NewTask) bool { return a.GetKind() == b.GetKind() && a.GetRef() == b.GetRef() }
@@ -220,7 +222,7 @@ func keepPayloads(e entry, stored *rowlockv1.Schedule) (warnings []string, err e
 	return []string{"the API's list omits payloads, so the stored ones are kept"}, nil
 }
 
-func same(a, b *rowlockv1.Schedule) bool {
+func sameDefinition(a, b *rowlockv1.Schedule) bool {
 	x, errX := define(a)
 	y, errY := define(b)
 	first, errA := json.Marshal(x)
@@ -228,7 +230,7 @@ func same(a, b *rowlockv1.Schedule) bool {
 	return errors.Join(errX, errY, errA, errB) == nil && bytes.Equal(first, second)
 }
 
-// missing returns the stored schedules that are not in a file.
+// missing returns the stored schedules that are not in entries.
 func missing(ctx context.Context, c *cli.Connection, entries []entry) (gone []applied, err error) {
 	names, err := allNames(ctx, c)
 	if err != nil {

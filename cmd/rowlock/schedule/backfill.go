@@ -54,17 +54,17 @@ func backfillCommand(p *cli.Program) *cobra.Command {
 					return err
 				}
 			}
-			answer, err := c.ScheduleAPI.BackfillSchedule(ctx, request)
+			resp, err := c.ScheduleAPI.BackfillSchedule(ctx, request)
 			if err != nil {
 				return err
 			}
-			return printBackfill(p, out, answer.GetResults(), request.GetDryRun())
+			return printBackfill(p, out, resp.GetResults(), request.GetDryRun())
 		})
 	}
 	return cmd
 }
 
-// setRange reads --from and --to for a schedule in a zone.
+// setRange sets the request's time range from --from and --to. zone is the schedule's time zone.
 func setRange(p *cli.Program, request *rowlockv1.BackfillScheduleRequest, from, to, zone string) (err error) {
 	if request.From, err = readBound("from", from, zone); err != nil {
 		return err
@@ -72,14 +72,14 @@ func setRange(p *cli.Program, request *rowlockv1.BackfillScheduleRequest, from, 
 	if request.To, err = readBound("to", to, zone); err != nil || request.To != nil {
 		return err
 	}
-	request.To = timestamppb.New(p.Now()) // the same if the request is retried
+	request.To = timestamppb.New(p.Now()) // Fix the end, so that a retry covers the same range.
 	if request.From.AsTime().After(request.To.AsTime()) {
 		return cli.Usagef("--from %s is in the future: a backfill covers past ticks only", from)
 	}
 	return nil
 }
 
-// printBackfill prints what became of each tick. Where a task was refused, the command has failed.
+// printBackfill prints the result of each tick. It returns an error if any task was rejected.
 func printBackfill(p *cli.Program, out *cli.Output, results []*rowlockv1.BackfillResult, dryRun bool) error {
 	if err := cli.PrintList(out, render.Backfill, render.NewBackfill(results), "No ticks in this range."); err != nil {
 		return err

@@ -60,8 +60,9 @@ func cutInterval(line string) (every interval, ok bool) {
 	return every, ok
 }
 
-// plain is an expression without the quotes that came along when it was copied from a text, and with @every's duration as --every has it.
-func plain(line string) string {
+// normalizeLine removes quotes that were copied along with an expression, and rewrites the duration of @every in the form that --every
+// produces.
+func normalizeLine(line string) string {
 	line = strings.TrimSpace(strings.Trim(line, "\"'`“”„‟‘’‚‛«»"))
 	if every, ok := cutInterval(line); ok {
 		return "@every " + every.String()
@@ -100,7 +101,7 @@ func (s *schedulePut) expression(old string, setExcept bool) (string, error) {
 	case len(s.cron) > 0:
 		times = nil
 		for line := range strings.Lines(strings.Join(s.cron, "\n")) {
-			if line = plain(strings.TrimSpace(line)); cron.IsExclusion(line) {
+			if line = normalizeLine(strings.TrimSpace(line)); cron.IsExclusion(line) {
 				times, excluded = append(times, line), nil
 			} else if line != "" {
 				times = append(times, prefix+line)
@@ -120,7 +121,8 @@ func (s *schedulePut) expression(old string, setExcept bool) (string, error) {
 	return strings.Join(append(times, excluded...), "\n"), nil
 }
 
-// send puts a schedule and prints the server's warnings. Released servers know no intervals in days, and get them in hours.
+// send puts a schedule and prints the server's warnings. If an older server rejects an interval in days, send retries with the interval in
+// hours.
 func send(ctx context.Context, p *cli.Program, c *cli.Connection, put *rowlockv1.PutScheduleRequest) (*rowlockv1.Schedule, error) {
 	response, err := c.ScheduleAPI.PutSchedule(ctx, put)
 	if status.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "@every needs a duration") {

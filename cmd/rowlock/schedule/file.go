@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// definition is a schedule as a file has it: what its owner wrote, and nothing of what became of it.
+// definition is a schedule in the format of a schedule file. It has the user's settings and no runtime state.
 type definition struct {
 	Name         string          `json:"name"`
 	Spec         json.RawMessage `json:"spec"`
@@ -31,7 +31,7 @@ type definition struct {
 	Paused       bool            `json:"paused,omitempty"`
 }
 
-// group is a workflow or batch as its own file would have it.
+// group is a workflow or batch, in the format of a workflow or batch file.
 type group struct {
 	Name       string            `json:"name,omitempty"`
 	Tasks      []json.RawMessage `json:"tasks"`
@@ -40,7 +40,7 @@ type group struct {
 	OnComplete json.RawMessage   `json:"on_complete,omitempty"`
 }
 
-// defineGroup writes what a tick makes in place of a task; nil: nothing.
+// defineGroup converts a scheduled workflow or batch to its file format. It returns nil if there are no tasks.
 func defineGroup(name string, tasks []*rowlockv1.NewTask, callbacks ...*rowlockv1.NewTask) (*group, error) {
 	if len(tasks) == 0 {
 		return nil, nil
@@ -62,7 +62,7 @@ func defineGroup(name string, tasks []*rowlockv1.NewTask, callbacks ...*rowlockv
 	return g, nil
 }
 
-// define writes a schedule's definition.
+// define converts a schedule to its file format.
 func define(s *rowlockv1.Schedule) (definition, error) {
 	out := definition{
 		Name: s.GetName(), Overlap: s.GetOverlap().String(), HistoryTicks: s.GetHistoryTicks(),
@@ -90,7 +90,7 @@ func define(s *rowlockv1.Schedule) (definition, error) {
 	return out, err
 }
 
-// defineTask writes a task; its payload as the JSON value that it is, or as base64.
+// defineTask converts a task to its file format. A JSON payload is embedded as it is, and any other payload is encoded as base64.
 func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 	task, _ := proto.Clone(t).(*rowlockv1.NewTask)
 	payload := task.GetPayload()
@@ -108,7 +108,7 @@ func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	object := bytes.TrimSuffix(bytes.TrimSpace(text), []byte("}")) // it has a queue
+	object := bytes.TrimSuffix(bytes.TrimSpace(text), []byte("}")) // The object is never empty, because it has a queue.
 	return fmt.Appendf(nil, "%s,%q:%s}", object, key, value), nil
 }
 
@@ -127,13 +127,13 @@ func exportCommand(p *cli.Program) *cobra.Command {
 				}
 			}
 			list := make([]definition, len(names))
-			err = together(ctx, len(names), func(ctx context.Context, i int) error {
-				answer, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: names[i]})
-				if answer.GetSchedule().GetRedacted() {
+			err = forEachConcurrently(ctx, len(names), func(ctx context.Context, i int) error {
+				resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: names[i]})
+				if resp.GetSchedule().GetRedacted() {
 					return cli.Exitf(cli.ExitRefused, "this token may not read the payloads of schedule %s: an export requires the reader role", names[i])
 				}
 				if err == nil {
-					list[i], err = define(answer.GetSchedule())
+					list[i], err = define(resp.GetSchedule())
 				}
 				return err
 			})
@@ -146,13 +146,14 @@ func exportCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// callsAtOnce is how many schedules are asked for, checked or stored at the same time: the servers write what comes together together.
-const callsAtOnce = 64
+// maxConcurrentRequests is the number of schedules that are fetched, validated or stored at once. The servers commit concurrent writes
+// together.
+const maxConcurrentRequests = 64
 
-// together calls do for each of n schedules, several at the same time, until one fails.
-func together(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
+// forEachConcurrently calls do for each index in [0, n) concurrently, and stops at the first error.
+func forEachConcurrently(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
 	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(callsAtOnce)
+	calls.SetLimit(maxConcurrentRequests)
 	for i := 0; i < n && ctx.Err() == nil; i++ {
 		calls.Go(func() error { return do(ctx, i) })
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestDefinitionIsReadAgain: what 'schedule export' writes is what 'schedule apply' puts, whatever bytes the payload has.
-func TestDefinitionIsReadAgain(t *testing.T) {
+// TestDefinitionRoundTrip checks that 'schedule apply' reads the output of 'schedule export' unchanged, for any payload.
+func TestDefinitionRoundTrip(t *testing.T) {
 	priority := uint32(0)
 	for _, payload := range []string{
 		"", `{"id":9007199254740993,"a":"<b>"}`, `"{{nominal_time}}"`, `{"at":{{nominal_unix}}}`, `"e30="`, "\x00\xff",
@@ -25,7 +25,7 @@ func TestDefinitionIsReadAgain(t *testing.T) {
 			Name: "nightly", Spec: &rowlockv1.ScheduleSpec{Expression: "0 22 L * *\n@daily", JitterSeconds: 3}, HistoryTicks: 9, MaxRuns: 2, Paused: true,
 			Misfire: &rowlockv1.Misfire{Policy: rowlockv1.Misfire_catch_up, CatchUpTicks: 3, GraceSeconds: 60}, Overlap: rowlockv1.Overlap_cancel,
 			Task: &rowlockv1.NewTask{Queue: "q", Priority: &priority, Payload: []byte(payload), Labels: map[string]string{"a": "b"}},
-			// what became of it isn't in the file
+			// Runtime state is not exported.
 			Revision: 7, LiveTasks: 3,
 		}
 		d, err := define(s)
@@ -45,14 +45,14 @@ func TestDefinitionIsReadAgain(t *testing.T) {
 			Name: put.GetName(), Spec: put.GetSpec(), Task: put.GetTask(), Misfire: put.GetMisfire(), Overlap: put.GetOverlap(),
 			HistoryTicks: put.GetHistoryTicks(), MaxRuns: put.GetMaxRuns(), Paused: put.GetPaused(), Revision: 7, LiveTasks: 3,
 		}
-		if !proto.Equal(got.GetSpec(), s.GetSpec()) || !proto.Equal(got.GetMisfire(), s.GetMisfire()) || !same(got, s) {
+		if !proto.Equal(got.GetSpec(), s.GetSpec()) || !proto.Equal(got.GetMisfire(), s.GetMisfire()) || !sameDefinition(got, s) {
 			t.Errorf("%s\nis read as %v", text, got)
 		}
 	}
 }
 
-// TestGroupsAreReadAgain: the same holds for the workflows and batches that schedules make.
-func TestGroupsAreReadAgain(t *testing.T) {
+// TestGroupRoundTrip is like TestDefinitionRoundTrip for scheduled workflows and batches.
+func TestGroupRoundTrip(t *testing.T) {
 	priority := uint32(5)
 	task := func(ref, payload string, after ...string) *rowlockv1.NewTask {
 		n := &rowlockv1.NewTask{Queue: "q", Ref: ref, Priority: &priority, Payload: []byte(payload)}
@@ -79,20 +79,20 @@ func TestGroupsAreReadAgain(t *testing.T) {
 			t.Fatalf("%s: %v", text, err)
 		}
 		got := &rowlockv1.Schedule{Name: name, Spec: puts[0].GetSpec(), Workflow: puts[0].GetWorkflow(), Batch: puts[0].GetBatch()}
-		if !same(got, s) || len(got.GetWorkflow().GetTasks())+len(got.GetBatch().GetTasks()) != 2 {
+		if !sameDefinition(got, s) || len(got.GetWorkflow().GetTasks())+len(got.GetBatch().GetTasks()) != 2 {
 			t.Errorf("%s\nis read as %v", text, got)
 		}
 	}
 }
 
-// TestSchedulesAreSentTogether: no call waits for the answer to another.
-func TestSchedulesAreSentTogether(t *testing.T) {
+// TestSchedulesAreSentConcurrently checks that requests do not wait for each other, and that the first error is returned.
+func TestSchedulesAreSentConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var arrived sync.WaitGroup
-		arrived.Add(callsAtOnce)
-		err := together(t.Context(), callsAtOnce, func(context.Context, int) error {
+		arrived.Add(maxConcurrentRequests)
+		err := forEachConcurrently(t.Context(), maxConcurrentRequests, func(context.Context, int) error {
 			arrived.Done()
-			arrived.Wait() // a deadlock, if they came one by one
+			arrived.Wait() // This deadlocks if the calls are sequential.
 			return nil
 		})
 		if err != nil {
@@ -100,13 +100,13 @@ func TestSchedulesAreSentTogether(t *testing.T) {
 		}
 	})
 	refused := errors.New("refused")
-	if err := together(t.Context(), 1000, func(ctx context.Context, i int) error {
+	if err := forEachConcurrently(t.Context(), 1000, func(ctx context.Context, i int) error {
 		if i == 3 {
 			return refused
 		}
 		<-ctx.Done()
 		return ctx.Err()
 	}); !errors.Is(err, refused) {
-		t.Errorf("%v: want what was refused first", err)
+		t.Errorf("got %v, want the first error", err)
 	}
 }

@@ -77,7 +77,7 @@ In both cases, omit QUEUE, because the file specifies it. The run finishes when 
 			if err != nil {
 				return err
 			}
-			if stored.GetRevision() <= 1 { // one that is put again keeps its beginning
+			if stored.GetRevision() <= 1 { // Warn only for a new schedule.
 				p.TellPast("start", request.GetSpec().GetStartAt(), "the schedule starts now")
 			}
 			return printSchedule(p, out, stored)
@@ -86,7 +86,7 @@ In both cases, omit QUEUE, because the file specifies it. The run finishes when 
 	return cmd
 }
 
-// putArgs also recognizes an expression without quotes, of which --cron got the first field.
+// putArgs validates the arguments of 'schedule put'. It detects an unquoted cron expression, whose remaining fields become extra arguments.
 func putArgs(cmd *cobra.Command, args []string) error {
 	if err := cli.Args(1, -1)(cmd, args); err != nil {
 		return err
@@ -99,7 +99,7 @@ func putArgs(cmd *cobra.Command, args []string) error {
 	return cli.Args(1, 2)(cmd, args)
 }
 
-// schedulePut are the flags of 'schedule put'.
+// schedulePut contains the flags of 'schedule put' and 'schedule set'.
 type schedulePut struct {
 	task    cli.TaskFlags
 	cron    []string
@@ -119,8 +119,8 @@ type schedulePut struct {
 	failed  uint32
 	paused  bool
 	dryRun  bool
-	graph   string         // a file
-	tasks   *pflag.FlagSet // those of a single task
+	graph   string         // path of the workflow file
+	tasks   *pflag.FlagSet // flags that describe a single task
 }
 
 func (s *schedulePut) add(flags *pflag.FlagSet) {
@@ -147,13 +147,13 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 	batch := s.tasks.Lookup("batch")
 	batch.Usage = "batch file to submit on each tick, or - for stdin"
 	flags.AddFlagSet(s.tasks)
-	for _, name := range notOfSchedules {
+	for _, name := range unsupportedTaskFlags {
 		_ = flags.MarkHidden(name)
 	}
 }
 
-// made reads what a tick makes: the file of --workflow or --batch, or a task for the queue that was named.
-func (s *schedulePut) made(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string) (err error) {
+// readTemplate sets what each tick enqueues, from the file of --workflow or --batch, or else from the task flags and the queue argument.
+func (s *schedulePut) readTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, queue []string) (err error) {
 	flag := ""
 	for _, name := range []string{"workflow", "batch"} {
 		if flags.Changed(name) {
@@ -170,7 +170,7 @@ func (s *schedulePut) made(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.S
 	if len(queue) > 0 {
 		return cli.Usagef("omit the queue %s: the --%s file specifies the queues", queue[0], flag)
 	}
-	if other := s.ofTask(flag); other != "" {
+	if other := s.changedTaskFlag(flag); other != "" {
 		return cli.Usagef("--%s applies only to single-task schedules: set task options in the --%s file", other, flag)
 	}
 	path := flags.Lookup(flag).Value.String()
@@ -190,8 +190,8 @@ func (s *schedulePut) made(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.S
 	return nil
 }
 
-// ofTask is a flag that was given and describes a single task, other than one; empty: there is none.
-func (s *schedulePut) ofTask(but string) (name string) {
+// changedTaskFlag returns the name of a single-task flag that was set, other than but. It returns "" if there is none.
+func (s *schedulePut) changedTaskFlag(but string) (name string) {
 	s.tasks.VisitAll(func(f *pflag.Flag) {
 		if name == "" && f.Changed && f.Name != but {
 			name = f.Name
@@ -200,13 +200,13 @@ func (s *schedulePut) ofTask(but string) (name string) {
 	return name
 }
 
-// notOfSchedules are flags of 'enqueue' that make no sense for what a schedule makes, again and again.
-var notOfSchedules = []string{"at", "depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure"}
+// unsupportedTaskFlags are the flags of 'enqueue' that do not apply to a recurring task.
+var unsupportedTaskFlags = []string{"at", "depends-on", "depends-on-failure", "depends-on-end", "cancel-on-parent-failure"}
 
-// request is a schedule that has only what the flags say.
+// request builds a complete schedule from the flags.
 func (s *schedulePut) request(p *cli.Program, flags *pflag.FlagSet, name string, queue []string) (*rowlockv1.PutScheduleRequest, error) {
 	for flag, want := range map[string]string{"history": "1 to 1000", "catch-up": "1 to 1000", "max-runs": "1 or more", "max-failures": "1 or more"} {
-		if f := flags.Lookup(flag); f.Changed && f.Value.String() == "0" { // it would quietly be the default
+		if f := flags.Lookup(flag); f.Changed && f.Value.String() == "0" { // Zero would silently select the default.
 			return nil, cli.Usagef("--%s 0: want %s; omit it for the default", flag, want)
 		}
 	}
@@ -217,13 +217,13 @@ func (s *schedulePut) request(p *cli.Program, flags *pflag.FlagSet, name string,
 	if to.GetSpec().GetExpression() == "" {
 		return nil, cli.Usagef("--cron or --every is required")
 	}
-	if err := s.made(p, flags, to, queue); err != nil {
+	if err := s.readTemplate(p, flags, to, queue); err != nil {
 		return nil, err
 	}
 	return s.put(to), nil
 }
 
-// put is the call that stores a schedule.
+// put returns the request that stores a schedule.
 func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest {
 	return &rowlockv1.PutScheduleRequest{
 		Name: to.GetName(), Spec: to.GetSpec(), Task: to.GetTask(), Workflow: to.GetWorkflow(), Batch: to.GetBatch(), Misfire: to.GetMisfire(),
@@ -232,14 +232,14 @@ func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest 
 	}
 }
 
-// change gives a schedule what the flags say of when it fires; all else stays.
+// change applies the timing and policy flags that were set to a schedule, and leaves the other fields unchanged.
 func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
 	for _, pair := range [][2]string{{"cron", "every"}, {"workflow", "batch"}} {
 		if err := cli.AtMostOne(flags, pair[0], pair[1]); err != nil {
 			return err
 		}
 	}
-	for _, flag := range notOfSchedules {
+	for _, flag := range unsupportedTaskFlags {
 		if flags.Changed(flag) {
 			return cli.Usagef("--%s does not apply to schedules: each tick creates a separate task", flag)
 		}
@@ -278,7 +278,7 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 	return s.policies(flags, to)
 }
 
-// times reads when a schedule fires.
+// times applies the flags for the expression, time zone, start and end.
 func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) (err error) {
 	if every := s.every.length; flags.Changed("every") && every < time.Second || every%time.Second != 0 {
 		return cli.Usagef("--every %s: want whole seconds, at least 1s", every)
@@ -300,7 +300,7 @@ func (s *schedulePut) times(flags *pflag.FlagSet, spec *rowlockv1.ScheduleSpec) 
 	return err
 }
 
-// policies reads --misfire and --overlap, whose words have hyphens where the API's have underscores.
+// policies applies --misfire and --overlap. Their values use hyphens where the API uses underscores.
 func (s *schedulePut) policies(flags *pflag.FlagSet, to *rowlockv1.Schedule) error {
 	word := func(value string) string { return strings.ReplaceAll(strings.ToLower(value), "-", "_") }
 	if s.misfire == "" && flags.Changed("catch-up") {

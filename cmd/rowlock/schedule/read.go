@@ -21,13 +21,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxFile is how large a file of schedules may be.
+// maxFile is the maximum size of a schedule file, in bytes.
 const maxFile = 64 << 20
 
-// entry is a schedule of a file.
+// entry is a schedule that was read from a file.
 type entry struct {
 	*rowlockv1.PutScheduleRequest
-	// abridged is set for an API response without payloads that may come from a list, and listed if it certainly does.
+	// abridged is set if the entry is an API response without payloads, which may have come from a list. listed is set if it certainly came
+	// from a list.
 	abridged, listed bool
 	// morePages is set if it comes from a list that continues on another page.
 	morePages bool
@@ -135,13 +136,13 @@ func given(value []byte) bool {
 	return !slices.Contains([]string{"", "null", `""`, "[]", "false"}, string(bytes.Join(bytes.Fields(value), nil)))
 }
 
-// rawTask has the members of a task that tell a file's format from the API's.
+// rawTask has the task fields that distinguish the file format from the API's format.
 type rawTask struct {
 	Payload json.RawMessage `json:"payload"`
 	BatchID json.RawMessage `json:"batch_id"`
 }
 
-// rawTasks returns the tasks of a schedule. The readers report what is malformed.
+// rawTasks returns the tasks of a schedule. It ignores errors, which are reported when the schedule is parsed.
 func rawTasks(text []byte) []rawTask {
 	var s struct {
 		Task            rawTask
@@ -208,15 +209,15 @@ func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
 	case len(templates(made)) == 0:
 		return e, errors.New("one of task, workflow or batch is required")
 	case made.GetSpec() != nil:
-		made.Spec.Expression = usualIntervals(made.GetSpec().GetExpression())
+		made.Spec.Expression = normalizeIntervals(made.GetSpec().GetExpression())
 	}
 	e.PutScheduleRequest = made
 	e.abridged = e.abridged && !slices.ContainsFunc(templates(made), hasPayload)
 	return e, nil
 }
 
-// usualIntervals rewrites the durations of @every that only the flags accept, such as 5min.
-func usualIntervals(expression string) string {
+// normalizeIntervals rewrites @every durations that only the flags accept, such as 5min.
+func normalizeIntervals(expression string) string {
 	lines := strings.Split(expression, "\n")
 	for i, line := range lines {
 		if every, ok := cutInterval(line); ok {

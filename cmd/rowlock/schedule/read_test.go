@@ -38,7 +38,7 @@ func TestMalformedFilesAreRefused(t *testing.T) {
 	}
 }
 
-func TestUsualSpellings(t *testing.T) {
+func TestAlternativeSpellingsAreAccepted(t *testing.T) {
 	entries, err := read(`{"name":"a","task":{"queue":"q","payload":"text"},"batch":null,"overlap":"Queue-One","max_runs":"3",
 		"spec":{"expression":"@every 5min\n@every 90s","start_at":"2035-01-05 08:00 +0100","jitter_seconds":"2m"}}`)
 	if err != nil {
@@ -52,7 +52,7 @@ func TestUsualSpellings(t *testing.T) {
 	}
 }
 
-// TestResponsesAreRead: payloads survive in each form that the API's JSON can take.
+// TestResponsesAreRead checks that payloads are preserved in each JSON form of an API response.
 func TestResponsesAreRead(t *testing.T) {
 	for _, payload := range []string{`{"a":1}`, `"text"`, "\x00\xff"} {
 		task := &rowlockv1.NewTask{Queue: "q", Payload: []byte(payload)}

@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock schedule'.
+// Command returns the 'rowlock schedule' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "schedule",
@@ -34,7 +34,7 @@ func printSchedule(p *cli.Program, out *cli.Output, s *rowlockv1.Schedule) error
 	return out.Print(schedule, func(table *render.Table) { schedule.Table(table, p.Now()) })
 }
 
-// scheduleChange makes a command that changes a schedule, and prints it.
+// scheduleChange completes a command that changes a schedule and prints it.
 func scheduleChange(p *cli.Program, cmd *cobra.Command, change func(ctx context.Context, c *cli.Connection, name string) error) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
@@ -44,11 +44,11 @@ func scheduleChange(p *cli.Program, cmd *cobra.Command, change func(ctx context.
 			if err := change(ctx, c, args[0]); err != nil {
 				return err
 			}
-			answer, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
+			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			return printSchedule(p, out, answer.GetSchedule())
+			return printSchedule(p, out, resp.GetSchedule())
 		})
 	}
 	return cmd
@@ -66,12 +66,12 @@ func getCommand(p *cli.Program) *cobra.Command {
 	stale := cli.StaleFlag(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0], Stale: *stale})
+			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0], Stale: *stale})
 			if err != nil {
 				return err
 			}
-			p.Lag(answer.GetLag())
-			return printSchedule(p, out, answer.GetSchedule())
+			p.Lag(resp.GetLag())
+			return printSchedule(p, out, resp.GetSchedule())
 		})
 	}
 	return cmd
@@ -90,10 +90,10 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Schedules(p.Now()), "No schedules: "+
 				"create one with 'rowlock schedule put'.", func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
-				answer, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
+				resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
 					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix,
 				})
-				return render.NewSchedules(answer.GetSchedules()), answer, err
+				return render.NewSchedules(resp.GetSchedules()), resp, err
 			})
 		})
 	}
@@ -111,37 +111,37 @@ func historyCommand(p *cli.Program) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Ticks, "No ticks yet.", func(limit uint32, cursor string) ([]render.Tick, cli.PageAnswer, error) {
-				answer, err := c.ScheduleAPI.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{
+				resp, err := c.ScheduleAPI.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{
 					Name: args[0], Limit: limit, Cursor: cursor, Stale: page.Stale,
 				})
 				if err != nil {
-					return nil, answer, err
+					return nil, resp, err
 				}
-				ticks := render.NewTicks(answer.GetTicks())
-				return ticks, answer, together(ctx, len(ticks), func(ctx context.Context, i int) error { return became(ctx, c, &ticks[i], page.Stale) })
+				ticks := render.NewTicks(resp.GetTicks())
+				return ticks, resp, forEachConcurrently(ctx, len(ticks), func(ctx context.Context, i int) error { return fillTickResult(ctx, c, &ticks[i], page.Stale) })
 			})
 		})
 	}
 	return cmd
 }
 
-// became finds out what became of the task, workflow or batch that a tick made. Of one that is no longer kept, or that the caller mustn't
-// read, nothing is said.
-func became(ctx context.Context, c *cli.Connection, t *render.Tick, stale bool) (err error) {
+// fillTickResult adds the state of the task, workflow or batch that a tick created. It adds nothing if that object is no longer retained or
+// the caller may not read it.
+func fillTickResult(ctx context.Context, c *cli.Connection, t *render.Tick, stale bool) (err error) {
 	switch {
-	case t.Outcome != render.Fired: // what it names was in the way
+	case t.Outcome != render.Fired: // Any ID belongs to the run that blocked this tick.
 	case t.TaskID != "":
-		var answer *rowlockv1.GetTaskResponse
-		answer, err = c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: t.TaskID, OmitPayload: true, Stale: stale})
-		t.TaskEnded(answer.GetTask())
+		var resp *rowlockv1.GetTaskResponse
+		resp, err = c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: t.TaskID, OmitPayload: true, Stale: stale})
+		t.TaskEnded(resp.GetTask())
 	case t.WorkflowID != "":
-		var answer *rowlockv1.GetWorkflowResponse
-		answer, err = c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.WorkflowID, Stale: stale})
-		t.WorkflowEnded(answer.GetWorkflow())
+		var resp *rowlockv1.GetWorkflowResponse
+		resp, err = c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.WorkflowID, Stale: stale})
+		t.WorkflowEnded(resp.GetWorkflow())
 	case t.BatchID != "":
-		var answer *rowlockv1.GetBatchResponse
-		answer, err = c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: t.BatchID, Stale: stale})
-		t.BatchEnded(answer.GetBatch())
+		var resp *rowlockv1.GetBatchResponse
+		resp, err = c.BatchAPI.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: t.BatchID, Stale: stale})
+		t.BatchEnded(resp.GetBatch())
 	}
 	if code := status.Code(err); code == codes.NotFound || code == codes.PermissionDenied {
 		return nil
@@ -171,11 +171,11 @@ func resumeCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-// triggered is what a trigger did.
+// triggered is the output of 'rowlock schedule trigger'.
 type triggered struct {
 	TaskID string `json:"task_id,omitempty"`
 	Queued bool   `json:"queued"`
-	// One of these is there in place of the task.
+	// WorkflowID or BatchID is set instead of TaskID if the schedule submits a workflow or a batch.
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`
 }
@@ -195,20 +195,20 @@ func triggerCommand(p *cli.Program) *cobra.Command {
 			id = cli.NewRequestID()
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ScheduleAPI.TriggerSchedule(ctx, &rowlockv1.TriggerScheduleRequest{Name: args[0], RequestId: id})
+			resp, err := c.ScheduleAPI.TriggerSchedule(ctx, &rowlockv1.TriggerScheduleRequest{Name: args[0], RequestId: id})
 			if err != nil {
 				return err
 			}
 			if !out.People() {
 				return out.Print(triggered{
-					TaskID: answer.GetTaskId(), Queued: answer.GetQueued(), WorkflowID: answer.GetWorkflowId(), BatchID: answer.GetBatchId(),
+					TaskID: resp.GetTaskId(), Queued: resp.GetQueued(), WorkflowID: resp.GetWorkflowId(), BatchID: resp.GetBatchId(),
 				}, nil)
 			}
-			if answer.GetQueued() {
+			if resp.GetQueued() {
 				fmt.Fprintln(p.Stderr, "Queued: the task is enqueued when the previous run finishes.")
 				return nil
 			}
-			_, err = fmt.Fprintln(p.Stdout, cmp.Or(answer.GetTaskId(), answer.GetWorkflowId(), answer.GetBatchId()))
+			_, err = fmt.Fprintln(p.Stdout, cmp.Or(resp.GetTaskId(), resp.GetWorkflowId(), resp.GetBatchId()))
 			return err
 		})
 	}

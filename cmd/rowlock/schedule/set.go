@@ -30,7 +30,7 @@ the excluded dates.`,
 	var put schedulePut
 	put.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !put.says(cmd.Flags()) && len(args) == 1 {
+		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
 			return cli.Usagef("nothing to change; 'rowlock schedule set --help' lists the flags")
 		}
 		part, err := put.task.Part(p, cmd.Flags())
@@ -38,15 +38,15 @@ the excluded dates.`,
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
+			resp, err := c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			to := answer.GetSchedule()
+			to := resp.GetSchedule()
 			if err := put.change(cmd.Flags(), to); err != nil {
 				return err
 			}
-			if err := put.remake(p, cmd.Flags(), to, part, args[1:]); err != nil {
+			if err := put.updateTemplate(p, cmd.Flags(), to, part, args[1:]); err != nil {
 				return err
 			}
 			stored, err := send(ctx, p, c, put.put(to))
@@ -62,20 +62,21 @@ the excluded dates.`,
 	return cmd
 }
 
-// says reports whether a flag of the schedule was given.
-func (s *schedulePut) says(flags *pflag.FlagSet) (given bool) {
+// anyChanged reports whether any schedule flag other than --dry-run was set.
+func (s *schedulePut) anyChanged(flags *pflag.FlagSet) (given bool) {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(schedulePut).add(own)
 	own.VisitAll(func(f *pflag.Flag) { given = given || f.Name != "dry-run" && flags.Changed(f.Name) })
 	return given
 }
 
-// remake changes what a tick makes: to the file of --workflow or --batch, or what the flags say of the one task.
-func (s *schedulePut) remake(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string) error {
+// updateTemplate changes what each tick enqueues. --workflow and --batch replace the template, and task flags are merged into the existing
+// task.
+func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1.Schedule, part *rowlockv1.NewTask, queue []string) error {
 	if flags.Changed("workflow") || flags.Changed("batch") {
-		return s.made(p, flags, to, queue)
+		return s.readTemplate(p, flags, to, queue)
 	}
-	switch flag := s.ofTask(""); {
+	switch flag := s.changedTaskFlag(""); {
 	case to.GetTask() != nil:
 	case flag != "":
 		return cli.Usagef("--%s applies only to single-task schedules: change this schedule's tasks with --workflow or --batch", flag)
@@ -85,7 +86,7 @@ func (s *schedulePut) remake(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1
 		return nil
 	}
 	t := to.GetTask()
-	for flag, reset := range map[string]func(){ // what would be added to, or can be set to nothing
+	for flag, reset := range map[string]func(){ // proto.Merge would add to these maps and ignore zero values.
 		"label":         func() { t.Labels = nil },
 		"require":       func() { t.Require = nil },
 		"delay":         func() { t.DelaySeconds = 0 },
@@ -98,7 +99,7 @@ func (s *schedulePut) remake(p *cli.Program, flags *pflag.FlagSet, to *rowlockv1
 		}
 	}
 	if b := part.GetBackoff(); b != nil && (flags.Changed("retry-delays") || len(t.GetBackoff().GetDelaysSeconds()) > 0) {
-		t.Backoff = nil // one kind of it excludes the other
+		t.Backoff = nil // Fixed delays and exponential backoff are mutually exclusive.
 	}
 	proto.Merge(t, part)
 	if len(queue) > 0 {

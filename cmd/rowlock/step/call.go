@@ -22,7 +22,7 @@ import (
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
-// Exit codes of shells.
+// Exit codes that follow shell conventions.
 const (
 	exitCannotRun = 126
 	exitNotFound  = 127
@@ -54,7 +54,7 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 	}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	resp, err := exchange(req)
-	stop() // at a shutdown, the command gets the signal too, and may still finish
+	stop() // At shutdown, the command also receives the signal, and may still finish.
 	if err == nil && resp.Run && len(command) > 0 {
 		resp, err = exchange(run(p, command, req.Name, resp.Key))
 	}
@@ -114,7 +114,7 @@ func runWithStderr(cmd *exec.Cmd, stderr io.Writer) error {
 	return err
 }
 
-// limitedBuffer keeps one byte more than a step may record, which is enough for the worker to refuse it.
+// limitedBuffer keeps at most one byte more than a step may record, which is enough for the worker to reject the output.
 type limitedBuffer []byte
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {
@@ -122,7 +122,7 @@ func (b *limitedBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// tail keeps the end of what is written to it.
+// tail keeps the last 1 KiB that was written to it.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {

@@ -1,4 +1,4 @@
-// Package step is 'rowlock step': durable steps for the scripts that 'rowlock worker --exec' runs.
+// Package step implements 'rowlock step', which provides durable steps to the scripts that 'rowlock worker --exec' runs.
 package step
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/internal/stepsocket"
 )
 
-// Command is 'rowlock step'.
+// Command returns the 'rowlock step' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "step",
@@ -145,7 +145,7 @@ func checkpointCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// timeCommand is 'step sleep' or 'step timer'.
+// timeCommand returns the 'step sleep' or 'step timer' command.
 func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
 	return &cobra.Command{
 		Use:     string(op) + " NAME DURATION",
@@ -162,7 +162,7 @@ func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command 
 	}
 }
 
-// signalCommand is 'step wait' or 'step signal'.
+// signalCommand returns the 'step wait' or 'step signal' command.
 func signalCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     string(op) + " NAME",
@@ -205,7 +205,7 @@ cancels them.`,
 			return err
 		}
 		if len(args) == 1 {
-			child.Queue = "" // the worker fills in the parent's
+			child.Queue = "" // The worker fills in the parent's queue.
 		}
 		encoded, err := proto.Marshal(child)
 		if err != nil {

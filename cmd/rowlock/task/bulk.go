@@ -11,24 +11,25 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// bulk is a change of many tasks, each with a result of its own.
+// bulk is a change to tasks that are given by ID. Each task has its own result.
 type bulk struct {
-	// done is the word for a success, such as "cancelled".
+	// done describes a successful result, such as "cancelled".
 	done string
 	call func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error)
 }
 
-// run changes the tasks in calls of at most IDsPerCall, prints what became of each, and fails with the first refusal.
+// run changes the tasks in requests of at most cli.IDsPerCall IDs, and prints each result. If any task was rejected, it returns an error
+// for the first one.
 func (b bulk) run(ctx context.Context, out *cli.Output, ids []string) error {
 	results := cli.NewList(out, render.Results(b.done))
 	var refusals refusals
 	for chunk := range slices.Chunk(ids, cli.IDsPerCall) {
-		answer, err := b.call(ctx, chunk, cli.NewRequestID())
+		resp, err := b.call(ctx, chunk, cli.NewRequestID())
 		if err != nil {
 			return err
 		}
-		refusals.count(answer)
-		if err := results.Page(render.NewResults(answer)); err != nil {
+		refusals.count(resp)
+		if err := results.Page(render.NewResults(resp)); err != nil {
 			return err
 		}
 	}
@@ -38,7 +39,7 @@ func (b bulk) run(ctx context.Context, out *cli.Output, ids []string) error {
 	return refusals.err(len(ids))
 }
 
-// refusals counts the parts of calls that were refused.
+// refusals counts the rejected tasks across requests, and keeps the first.
 type refusals struct {
 	refused int
 	first   *rowlockv1.TaskResult
@@ -55,7 +56,7 @@ func (r *refusals) count(results []*rowlockv1.TaskResult) {
 	}
 }
 
-// err is nil, or has the first refusal's exit code.
+// err returns an error with the exit code of the first rejected task, or nil if there is none.
 func (r *refusals) err(total int) error {
 	if r.refused == 0 {
 		return nil

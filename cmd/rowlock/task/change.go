@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// taskChange is a command that changes tasks: those with the IDs that it is given, or all that its flags select.
+// taskChange implements a command that changes either the tasks given by ID or all tasks that its flags select.
 type taskChange struct {
 	operation.Runner
 	queue  string
@@ -27,19 +27,19 @@ type taskChange struct {
 	all    bool
 }
 
-// add gives a command the flags that select tasks.
+// add registers the selection and operation flags.
 func (t *taskChange) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&t.where, "where", "", `filter expression, such as 'error.contains("timeout")'; see `+manual.Filters)
 	flags.StringVar(&t.queue, "queue", "", "select tasks in this queue")
 	flags.StringVar(&t.kind, "kind", "", "filter by task kind")
-	flags.StringSliceVar(&t.states, "state", nil, "filter by state: "+strings.Join(t.covered(), ", "))
+	flags.StringSliceVar(&t.states, "state", nil, "filter by state: "+strings.Join(t.eligibleStates(), ", "))
 	flags.BoolVar(&t.all, "all", false, "select tasks in all queues")
 	t.Runner.Add(cmd)
 }
 
-// covered are the states whose tasks the action may change, as the API has them.
-func (t *taskChange) covered() []string {
+// eligibleStates returns the API names of the task states that the action applies to.
+func (t *taskChange) eligibleStates() []string {
 	switch t.Action {
 	case client.CancelAction:
 		return []string{"scheduled", "blocked", "pending", "running", "dead_letter"}
@@ -53,7 +53,7 @@ func (t *taskChange) selects() bool {
 	return t.all || t.queue != "" || t.kind != "" || t.where != "" || len(t.states) > 0
 }
 
-// runE is the command. direct changes tasks by their IDs.
+// runE returns the command's RunE function. It calls direct if tasks are given by ID, and starts a bulk operation otherwise.
 func (t *taskChange) runE(connect *cli.ClientFlags, out *cli.Output, direct func(ctx context.Context, c *cli.Connection, ids []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -91,7 +91,7 @@ func (t *taskChange) change(ctx context.Context, cmd *cobra.Command, c *cli.Conn
 	if t.where != "" || t.kind != "" || len(t.states) > 0 {
 		in += " that match"
 	}
-	if t.Action == client.RetryAction { // applied here, not by failed_only, which an older server would ignore
+	if t.Action == client.RetryAction { // Use a filter, because an older server would ignore failed_only.
 		sel.Where = filter.FailedOnly(t.where, len(t.states) > 0)
 	}
 	return t.Run(ctx, cmd, c, out, sel, in)
@@ -121,11 +121,11 @@ command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.`,
 	return cmd
 }
 
-// cancelTasks is the call behind the command.
+// cancelTasks returns a bulk change that cancels tasks.
 func cancelTasks(c *cli.Connection) bulk {
 	return bulk{done: "cancelled", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: requestID})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, RequestId: requestID})
+		return resp.GetResults(), err
 	}}
 }
 
@@ -169,7 +169,7 @@ dead letters. Received signals are kept, except the named one, which must be sen
 	cmd.Flags().Lookup("queue").Usage = "select the tasks of this queue; with IDs, move the tasks to this queue"
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		queue := ""
-		if len(args) > 0 && cmd.Flags().Changed("queue") { // it selects nothing
+		if len(args) > 0 && cmd.Flags().Changed("queue") { // With IDs, --queue is the destination.
 			queue, change.queue = change.queue, ""
 			if !taskfile.QueueName(queue) {
 				return cli.Usagef("--queue %q: a queue name is up to 128 letters, digits, '.', '_' and '-', "+
@@ -212,11 +212,11 @@ dead letters. Received signals are kept, except the named one, which must be sen
 	return cmd
 }
 
-// retryTasks is the call behind the command.
+// retryTasks returns a bulk change that retries tasks.
 func retryTasks(c *cli.Connection) bulk {
 	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: requestID})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.RetryTasks(ctx, &rowlockv1.RetryTasksRequest{Ids: ids, RequestId: requestID})
+		return resp.GetResults(), err
 	}}
 }
 
@@ -248,10 +248,10 @@ By default, a selection covers live tasks. Use --state completed,cancelled for f
 	return cmd
 }
 
-// deleteTasks is the call behind the command; with a state it leaves tasks alone that are in another by then.
+// deleteTasks returns a bulk change that deletes tasks. If only is specified, tasks in any other state are not deleted.
 func deleteTasks(c *cli.Connection, only rowlockv1.Task_State) bulk {
 	return bulk{done: "deleted", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: requestID, OnlyState: only})
+		return resp.GetResults(), err
 	}}
 }

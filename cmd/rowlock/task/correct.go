@@ -36,7 +36,7 @@ func (c *correction) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&c.timeout, "timeout", 0, "new attempt timeout; 0 uses the queue's")
 }
 
-// value is what the flags change; nil: nothing.
+// value returns the correction that the flags describe, or nil if they change nothing.
 func (c *correction) value(p *cli.Program, flags *pflag.FlagSet, queue string) (*rowlockv1.Correction, error) {
 	out := &rowlockv1.Correction{Queue: queue}
 	if flags.Changed("payload") {
@@ -56,16 +56,16 @@ func (c *correction) value(p *cli.Program, flags *pflag.FlagSet, queue string) (
 		out.TimeoutSeconds = new(c.timeout.Seconds())
 	}
 	if queue == "" && out.Payload == nil && out.Priority == nil && out.TimeoutSeconds == nil {
-		return nil, nil // nothing is corrected, and nothing is wrong
+		return nil, nil // There is no correction.
 	}
 	return out, nil
 }
 
-// retryCorrected is the call behind 'task retry ID --payload'.
+// retryCorrected returns a bulk change that corrects and retries tasks, as in 'task retry ID --payload'.
 func retryCorrected(c *cli.Connection, with *rowlockv1.Correction) bulk {
 	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: corrections(ids, with), RequestId: requestID})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: corrections(ids, with), RequestId: requestID})
+		return resp.GetResults(), err
 	}}
 }
 
@@ -80,7 +80,7 @@ func corrections(ids []string, with *rowlockv1.Correction) []*rowlockv1.Correcti
 	return list
 }
 
-// edit is 'dlq retry --edit': each dead letter runs again with what an expression makes of its payload.
+// edit implements 'dlq retry --edit', which transforms each dead letter's payload with a jq expression and retries the task.
 type edit struct {
 	change *deadLetterChange
 	text   string
@@ -88,7 +88,7 @@ type edit struct {
 	code   *gojq.Code
 }
 
-// runE is the command, with --edit.
+// runE runs 'dlq retry' when --edit is set.
 func (e *edit) runE(cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, args []string) error {
 	if err := e.change.dead.check(args); err != nil {
 		return err
@@ -124,10 +124,11 @@ func (e *edit) compile() error {
 	return nil
 }
 
-// errSkipped is for a task of which the expression makes nothing.
+// errSkipped means that the expression produced no value, so the task is skipped.
 var errSkipped = errors.New("the expression returned no value")
 
-// apply returns what the expression makes of a payload: that itself, byte by byte, if it is the same value. Numbers stay exact.
+// apply returns the result of the expression for a payload, preserving the precision of numbers. If the value is unchanged, it returns the
+// original bytes and same is true.
 func (e *edit) apply(ctx context.Context, payload []byte) (edited []byte, same bool, err error) {
 	var value any
 	in := json.NewDecoder(bytes.NewReader(payload))
@@ -152,7 +153,7 @@ func (e *edit) apply(ctx context.Context, payload []byte) (edited []byte, same b
 	return edited, false, err
 }
 
-// result is the one value that the expression makes of another.
+// result runs the expression, which must produce exactly one value.
 func (e *edit) result(ctx context.Context, value any) (any, error) {
 	results := e.code.RunWithContext(ctx, value)
 	first, ok := results.Next()
@@ -171,7 +172,8 @@ func (e *edit) result(ctx context.Context, value any) (any, error) {
 	return first, nil
 }
 
-// run edits the dead letters with the IDs, or without any those that the flags select now: one that dies again isn't edited twice.
+// run edits and retries the dead letters with the given IDs. Without IDs, it first lists the selected dead letters, so that a task that
+// fails again during the run is not edited twice.
 func (e *edit) run(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string) error {
 	selected := len(ids) == 0
 	if selected {
@@ -188,7 +190,7 @@ func (e *edit) run(ctx context.Context, c *cli.Connection, out *cli.Output, ids 
 			return err
 		}
 	}
-	call := editing{edit: e, c: c, selected: selected, results: cli.NewList(out, render.Results("retried"))}
+	call := editBatch{edit: e, c: c, selected: selected, results: cli.NewList(out, render.Results("retried"))}
 	for _, id := range ids {
 		if err := call.add(ctx, id); err != nil {
 			return err
@@ -221,29 +223,29 @@ func (e *edit) selected(ctx context.Context, c *cli.Connection) (ids []string, e
 	request := e.change.dead.request()
 	request.Limit = cli.PageSize
 	for {
-		answer, err := c.TaskAPI.ListTasks(ctx, request)
+		resp, err := c.TaskAPI.ListTasks(ctx, request)
 		if err != nil {
 			return nil, err
 		}
-		for _, t := range answer.GetTasks() {
+		for _, t := range resp.GetTasks() {
 			ids = append(ids, t.GetId())
 		}
-		if request.Cursor = answer.GetNextCursor(); request.GetCursor() == "" {
+		if request.Cursor = resp.GetNextCursor(); request.GetCursor() == "" {
 			return ids, nil
 		}
 	}
 }
 
-// Edited is what an expression would make of a dead letter's payload.
+// Edited is the result of a dry run of --edit for one dead letter.
 type Edited struct {
 	ID      string          `json:"id"`
 	Payload json.RawMessage `json:"payload,omitempty"`
-	// Unchanged says that this is the payload that it has: it would run again as it is.
+	// Unchanged reports that the expression did not change the payload, so the task would be retried as it is.
 	Unchanged bool   `json:"unchanged,omitempty"`
 	Error     string `json:"error,omitempty"`
 }
 
-// show prints what the expression would make of each, and changes nothing.
+// show prints the edited payloads for --dry-run.
 func (e *edit) show(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string) error {
 	list := cli.NewList(out, func(t *render.Table, page []Edited) {
 		t.Head("id", "new payload")
@@ -271,33 +273,33 @@ func (e *edit) show(ctx context.Context, c *cli.Connection, out *cli.Output, ids
 	return list.Close("No dead letters.")
 }
 
-// Bounds of one call that corrects many.
+// Limits on the number of tasks and the payload bytes in one CorrectTasks request.
 const (
 	editTasks = 500
 	editBytes = 1 << 20
 )
 
-// editing gathers edited dead letters for one call after the other.
-type editing struct {
+// editBatch collects edited dead letters and sends them in requests of limited size.
+type editBatch struct {
 	*edit
 	c        *cli.Connection
 	next     []*rowlockv1.Correction
 	bytes    int
-	selected bool // by flags, and not by their IDs
+	selected bool // the tasks were selected by flags rather than by ID
 	skipped  int
-	same     int // they run again as they were
-	waiting  int // they never ran
+	same     int // tasks retried with an unchanged payload
+	waiting  int // tasks skipped because a dependency failed
 	results  *render.List[render.Result]
 	refusals refusals
 }
 
-// add edits a dead letter. What can't be edited stays one, and is told of.
-func (w *editing) add(ctx context.Context, id string) error {
+// add edits a dead letter and adds it to the batch. If the expression fails, the error is printed and the task remains a dead letter.
+func (w *editBatch) add(ctx context.Context, id string) error {
 	t, err := getDeadLetter(ctx, w.c, id, false)
 	var other *cli.ExitError
 	switch {
 	case w.selected && (errors.Is(err, client.ErrNotFound) || errors.As(err, &other)):
-		return nil // another call has changed it meanwhile: it isn't what was asked for any more
+		return nil // The task was retried or deleted after it was listed.
 	case err != nil:
 		return err
 	case w.selected && t.GetReason() == task.ReasonDependency.String():
@@ -325,20 +327,20 @@ func (w *editing) add(ctx context.Context, id string) error {
 	return w.send(ctx)
 }
 
-// send has the servers retry what was gathered.
-func (w *editing) send(ctx context.Context) error {
+// send submits the collected corrections and prints the results.
+func (w *editBatch) send(ctx context.Context) error {
 	if len(w.next) == 0 {
 		return nil
 	}
-	answer, err := w.c.TaskAPI.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: w.next, RequestId: cli.NewRequestID()})
+	resp, err := w.c.TaskAPI.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{Corrections: w.next, RequestId: cli.NewRequestID()})
 	if err != nil {
 		return err
 	}
 	w.next, w.bytes = nil, 0
-	return w.print(answer.GetResults())
+	return w.print(resp.GetResults())
 }
 
-func (w *editing) print(results []*rowlockv1.TaskResult) error {
+func (w *editBatch) print(results []*rowlockv1.TaskResult) error {
 	w.refusals.count(results)
 	return w.results.Page(render.NewResults(results))
 }

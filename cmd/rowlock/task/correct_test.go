@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestEdit: what an expression leaves as it is stays the same payload, byte by byte, and is told from what it changes.
-func TestEdit(t *testing.T) {
+// TestEditKeepsUnchangedPayloads checks that a payload that the expression does not change keeps its bytes and is reported as unchanged.
+func TestEditKeepsUnchangedPayloads(t *testing.T) {
 	for _, c := range []struct {
 		payload, edit, want string
 		same                bool
@@ -22,7 +22,7 @@ func TestEdit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, same, err := e.apply(t.Context(), []byte(c.payload)); err != nil || string(got) != c.want || same != c.same {
-			t.Errorf("%s of %s: %s, the same: %v, %v", c.edit, c.payload, got, same, err)
+			t.Errorf("%s of %s: got %s, %v, %v, want %s, %v", c.edit, c.payload, got, same, err, c.want, c.same)
 		}
 	}
 	e := &edit{text: "select(.to) | .to = 1"}
@@ -30,6 +30,6 @@ func TestEdit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := e.apply(t.Context(), []byte(`{}`)); !errors.Is(err, errSkipped) {
-		t.Errorf("of what it gives nothing for: %v", err)
+		t.Errorf("expression without a result: got %v, want errSkipped", err)
 	}
 }

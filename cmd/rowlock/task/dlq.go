@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// DLQCommand is 'rowlock dlq'.
+// DLQCommand returns the 'rowlock dlq' command.
 func DLQCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "dlq",
@@ -29,7 +29,7 @@ func DLQCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// deadLetters selects dead letters: by their IDs, of a queue, of a group, by a filter, or all.
+// deadLetters contains the flags that select dead letters.
 type deadLetters struct {
 	queue string
 	kind  string
@@ -46,7 +46,7 @@ func (d *deadLetters) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&d.all, "all", false, "select dead letters in all queues")
 }
 
-// check refuses a selection that is empty or contradicts itself.
+// check rejects an empty or contradictory selection.
 func (d *deadLetters) check(ids []string) error {
 	switch {
 	case len(ids) > 0 && (d.all || d.queue != "" || d.kind != "" || d.where != "" || d.group != ""):
@@ -69,7 +69,7 @@ func (d *deadLetters) checkGroup() error {
 	return nil
 }
 
-// filter is what all that is given comes down to.
+// filter combines --group and --where into one filter expression.
 func (d *deadLetters) filter() string {
 	switch {
 	case d.group == "":
@@ -84,7 +84,7 @@ func (d *deadLetters) selection() client.Selection {
 	return client.Selection{Queue: d.queue, Kind: d.kind, States: []client.State{client.DeadLetter}, Where: d.filter()}
 }
 
-// describe says which ones, behind "the 12 dead letters".
+// describe returns the selection as a phrase that follows a count such as "the 12 dead letters".
 func (d *deadLetters) describe() string {
 	text := " in all queues"
 	if d.queue != "" {
@@ -108,13 +108,13 @@ func (d *deadLetters) request() *rowlockv1.ListTasksRequest {
 	}
 }
 
-// deadLetterChange is what dlq retry and dlq purge do.
+// deadLetterChange implements 'dlq retry' and 'dlq purge'.
 type deadLetterChange struct {
 	operation.Runner
 	dead deadLetters
 }
 
-// runE is the command. change changes dead letters by their IDs.
+// runE returns the command's RunE function. It uses change if dead letters are given by ID, and starts a bulk operation otherwise.
 func (d *deadLetterChange) runE(connect *cli.ClientFlags, out *cli.Output, change func(c *cli.Connection) bulk) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := d.dead.check(args); err != nil {
@@ -136,14 +136,14 @@ func (d *deadLetterChange) runE(connect *cli.ClientFlags, out *cli.Output, chang
 	}
 }
 
-// direct changes the dead letters with these IDs.
+// direct checks that all the tasks are dead letters, and then changes them.
 func (d *deadLetterChange) direct(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string, change bulk) error {
 	for _, id := range ids {
 		if _, err := getDeadLetter(ctx, c, id, true); err != nil {
 			return err
 		}
 	}
-	// Whoever names dead letters to retry has chosen them.
+	// A retry of explicitly named tasks needs no confirmation.
 	if d.Destroys {
 		if err := d.Confirm.Ask(true, "%s %s", d.Verb, render.Count(len(ids), "dead letter")); err != nil {
 			return err
@@ -175,19 +175,19 @@ func dlqListCommand(p *cli.Program) *cobra.Command {
 			if err := listTasks(ctx, p, c, out, page, dead.request(), render.Tasks(p.Now())); err != nil || dead.queue == "" || !out.People() {
 				return err
 			}
-			return deadElsewhere(ctx, p, c, dead.queue)
+			return noteDeadLetterQueue(ctx, p, c, dead.queue)
 		})
 	}
 	return cmd
 }
 
-// deadElsewhere tells people where the dead letters of a queue are, if they aren't in it.
-func deadElsewhere(ctx context.Context, p *cli.Program, c *cli.Connection, queue string) error {
-	answer, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue})
+// noteDeadLetterQueue prints a note if a queue moves its dead letters to another queue.
+func noteDeadLetterQueue(ctx context.Context, p *cli.Program, c *cli.Connection, queue string) error {
+	resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
 	}
-	if other := answer.GetQueue().GetSettings().GetDeadLetterQueue(); other != "" {
+	if other := resp.GetQueue().GetSettings().GetDeadLetterQueue(); other != "" {
 		fmt.Fprintf(p.Stderr, "Dead letters from queue %s are moved to queue %s: see 'rowlock dlq list --queue %s'.\n", queue, other, other)
 	}
 	return err
@@ -215,22 +215,22 @@ FINGERPRINT to 'rowlock dlq retry' or 'rowlock dlq purge'.`,
 			return cli.Usagef("--limit %d: want 1 to %d", *limit, cli.PageSize)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.DeadLetterGroups(ctx, sel, *limit)
+			resp, err := c.DeadLetterGroups(ctx, sel, *limit)
 			if err != nil {
 				return err
 			}
-			if err := cli.PrintList(out, render.Groups(p.Now()), answer.Groups, "No dead letters."); err != nil {
+			if err := cli.PrintList(out, render.Groups(p.Now()), resp.Groups, "No dead letters."); err != nil {
 				return err
 			}
-			sayTotals(p, answer)
+			printGroupTotals(p, resp)
 			return nil
 		})
 	}
 	return cmd
 }
 
-// sayTotals tells on stderr what the list leaves out.
-func sayTotals(p *cli.Program, a *client.DeadLetterGroups) {
+// printGroupTotals reports on stderr if the list of groups is truncated or the scan timed out.
+func printGroupTotals(p *cli.Program, a *client.DeadLetterGroups) {
 	if n := uint64(len(a.Groups)); n < a.GroupsTotal {
 		fmt.Fprintf(p.Stderr, "Showing the largest %d "+
 			"of %s; %s in total.\n", n, render.Count(a.GroupsTotal, "group"), render.Count(a.TasksTotal, "dead letter"))
@@ -265,16 +265,16 @@ func dlqGetCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// getDeadLetter returns a task that is in the dead letter queue, and refuses any other.
+// getDeadLetter returns a task, or an error if it is not a dead letter.
 func getDeadLetter(ctx context.Context, c *cli.Connection, id string, omitPayload bool) (*rowlockv1.Task, error) {
-	answer, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, OmitPayload: omitPayload})
+	resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, OmitPayload: omitPayload})
 	if err != nil {
 		return nil, cli.AboutTask(id, err)
 	}
-	if state := answer.GetTask().GetState(); state != rowlockv1.Task_dead_letter {
+	if state := resp.GetTask().GetState(); state != rowlockv1.Task_dead_letter {
 		return nil, cli.Exitf(cli.ExitRefused, "task %s is %s, not in the dead letter queue; see 'rowlock task get %s'", id, state, id)
 	}
-	return answer.GetTask(), nil
+	return resp.GetTask(), nil
 }
 
 func dlqRetryCommand(p *cli.Program) *cobra.Command {

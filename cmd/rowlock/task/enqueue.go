@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// EnqueueCommand is 'rowlock enqueue'.
+// EnqueueCommand returns the 'rowlock enqueue' command.
 func EnqueueCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "enqueue QUEUE",
@@ -94,7 +94,7 @@ command with the same --request-id.`,
 		if err != nil {
 			return err
 		}
-		if newTask.GetTraceContext() == "" { // a task's program that enqueues another goes on with its trace
+		if newTask.GetTraceContext() == "" { // Continue the trace of the task that runs this command.
 			newTask.TraceContext = p.Getenv("TRACEPARENT")
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
@@ -107,13 +107,13 @@ command with the same --request-id.`,
 	return cmd
 }
 
-// enqueueOne enqueues one task, prints its ID, and waits for its end where that is asked.
+// enqueueOne enqueues one task and prints its ID. With --wait, it also waits for the task to finish.
 func enqueueOne(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, call *cli.CallFlags, t *rowlockv1.NewTask) error {
-	answer, err := c.TaskAPI.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: call.RequestID})
+	resp, err := c.TaskAPI.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: call.RequestID})
 	if err != nil {
 		return call.Unsure(err)
 	}
-	result := answer.GetResults()[0]
+	result := resp.GetResults()[0]
 	if status := result.GetError(); status.GetCode() != 0 {
 		return cli.Exitf(cli.ExitCode(status.GetCode()), "%s", refusal(result))
 	}
@@ -139,7 +139,7 @@ func enqueueOne(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 	return nil
 }
 
-// refusal says why a task wasn't accepted.
+// refusal returns the message for a rejected task, including the ID of any conflicting task.
 func refusal(result *rowlockv1.EnqueueResult) string {
 	text := result.GetError().GetMessage()
 	if id := result.GetTaskId(); id != "" && !strings.Contains(text, id) {
@@ -148,8 +148,7 @@ func refusal(result *rowlockv1.EnqueueResult) string {
 	return text
 }
 
-// awaitTask waits until a task has ended, or for timeout unless that is 0, and prints it. One that didn't complete is an
-// error.
+// awaitTask waits for a task to finish, and prints it. A timeout of 0 means no limit. It returns an error unless the task completed.
 func awaitTask(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

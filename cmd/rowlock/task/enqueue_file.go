@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// enqueueFile sends a file of tasks in batches. All of it is checked before any of it is sent.
+// enqueueFile enqueues a file of tasks in batches. It validates the whole file before it sends any task.
 func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, call *cli.CallFlags,
 	task *cli.TaskFlags, csv *tableFlags, queue string,
 ) (err error) {
@@ -48,7 +48,7 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 	})
 }
 
-// fileDefaults is what the flags say of the tasks that don't say otherwise; nil: nothing.
+// fileDefaults returns the task flags as defaults for the tasks in the file, or nil if no task flag is set.
 func fileDefaults(p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task *cli.TaskFlags) (*rowlockv1.NewTask, error) {
 	described := false
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -63,7 +63,7 @@ func fileDefaults(p *cli.Program, cmd *cobra.Command, call *cli.CallFlags, task 
 	return task.Part(p, cmd.Flags())
 }
 
-// fileSender sends batches and keeps count.
+// fileSender sends the batches of a file and counts the results.
 type fileSender struct {
 	p     *cli.Program
 	call  *cli.CallFlags
@@ -76,28 +76,29 @@ type fileSender struct {
 	accepted int
 	refused  int
 	replayed int   // tasks in batches whose response was replayed
-	first    error // why the first refused task was refused
+	first    error // error of the first rejected task
 }
 
-// fileResult is what became of one line.
+// fileResult is the result of enqueueing one task from a file.
 type fileResult struct {
 	Line int `json:"line"`
 	render.Enqueued
 	Error *render.Status `json:"error,omitempty"`
 }
 
-// send sends one batch under a request ID of its own, which is the same when the file is sent again.
+// send enqueues one batch. Its request ID is derived from --request-id and the batch number, so repeating the command creates no
+// duplicates.
 func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
-	answer, err := s.tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", s.call.RequestID, s.batches)})
+	resp, err := s.tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", s.call.RequestID, s.batches)})
 	if err != nil {
 		return cli.InLine(err, b.Lines)
 	}
 	s.batches++
-	if answer.GetReplayed() {
+	if resp.GetReplayed() {
 		s.replayed += len(b.Tasks)
 	}
-	page := make([]fileResult, len(answer.GetResults()))
-	for i, result := range answer.GetResults() {
+	page := make([]fileResult, len(resp.GetResults()))
+	for i, result := range resp.GetResults() {
 		page[i] = fileResult{
 			Line: b.Lines[i], Error: render.NewStatus(result.GetError()),
 			Enqueued: render.Enqueued{TaskID: result.GetTaskId(), Existing: result.GetExisting()},
@@ -115,7 +116,7 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 	return s.out.Page(page)
 }
 
-// table prints the IDs of the accepted tasks, one a line, for people and pipes.
+// table prints the IDs of the accepted tasks, one per line.
 func (s *fileSender) table(t *render.Table, page []fileResult) {
 	for _, result := range page {
 		if result.Error == nil {
@@ -124,7 +125,7 @@ func (s *fileSender) table(t *render.Table, page []fileResult) {
 	}
 }
 
-// outcome says what happened, and how to go on after an error.
+// outcome prints a summary and returns the command's error. If err is not nil, it adds advice on how to resume.
 func (s *fileSender) outcome(err error) error {
 	if err != nil {
 		code, text := cli.Explain(context.Background(), err)

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/input/table"
 )
 
-// tableFlags say how --from-file reads CSV and TSV. Any of them marks the file as a table.
+// tableFlags configure how --from-file reads CSV and TSV. Setting any of them marks the file as a table.
 type tableFlags struct {
 	delimiter  string
 	headerLine int
@@ -39,7 +39,7 @@ func (*tableFlags) given(flags *pflag.FlagSet) string {
 	return ""
 }
 
-// configure makes file a table if the flags or its content say so.
+// configure sets file to be read as a table if a table flag is set or the content looks like a table.
 func (t *tableFlags) configure(p *cli.Program, flags *pflag.FlagSet, file *taskfile.File) error {
 	if t.given(flags) == "" {
 		if is, err := file.LooksLikeTable(); err != nil {
@@ -93,7 +93,7 @@ func (t *tableFlags) options(flags *pflag.FlagSet) (options table.Options, err e
 	return options, nil
 }
 
-// tableAdvice says how to resolve an error in a table, or returns "".
+// tableAdvice returns a hint to append to an error in a table, or "" if there is none.
 func tableAdvice(err error) string {
 	switch {
 	case errors.Is(err, table.ErrDelimiter):

@@ -55,15 +55,15 @@ last. Tasks are read in pages, so the export is not a point-in-time snapshot. An
 	return cmd
 }
 
-// run writes the live tasks, then the finished ones.
+// run exports the live tasks, and then the finished tasks.
 func (e *export) run(cmd *cobra.Command, connect *cli.ClientFlags) error {
 	if err := e.begin(); err != nil {
 		return err
 	}
 	err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-		for ; e.at < len(e.passes); e.at++ {
-			if err := e.pass(ctx, c, e.passes[e.at].states); err != nil {
-				return e.resumable(ctx, err)
+		for ; e.passIndex < len(e.passes); e.passIndex++ {
+			if err := e.pass(ctx, c, e.passes[e.passIndex].states); err != nil {
+				return e.withResumeHint(ctx, err)
 			}
 			e.cursor = ""
 		}
@@ -77,25 +77,26 @@ func (e *export) pass(ctx context.Context, c *cli.Connection, states []rowlockv1
 	e.request.States, e.request.Limit = states, cli.PageSize
 	for {
 		e.request.Cursor = e.cursor
-		answer, err := c.TaskAPI.ListTasks(ctx, &e.request)
+		resp, err := c.TaskAPI.ListTasks(ctx, &e.request)
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(answer.GetTasks(), (*rowlockv1.Task).GetRedacted) {
+		if slices.ContainsFunc(resp.GetTasks(), (*rowlockv1.Task).GetRedacted) {
 			return cli.Exitf(cli.ExitRefused, "an export includes payloads, which this token may not read: use the reader role, or 'task list'")
 		}
-		written, err := e.write(ctx, c, answer.GetTasks())
+		written, err := e.write(ctx, c, resp.GetTasks())
 		if err != nil {
 			return err
 		}
 		e.bar.Add(written)
-		if e.cursor = answer.GetNextCursor(); e.cursor == "" {
+		if e.cursor = resp.GetNextCursor(); e.cursor == "" {
 			return nil
 		}
 	}
 }
 
-// write writes a page of tasks with their whole journals, and returns their number. It skips a task that is deleted meanwhile.
+// write writes a page of tasks with their complete journals, and returns the number written. It skips a task that is deleted before its
+// journal has been read.
 func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1.Task) (int, error) {
 	whole := page[:0]
 	for _, t := range page {
@@ -109,8 +110,9 @@ func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1
 	return len(whole), e.lines.Write(whole)
 }
 
-// resumable adds to an error how to go on behind what was written. What can't be written can't be gone on with.
-func (e *export) resumable(ctx context.Context, err error) error {
+// withResumeHint keeps the unfinished file and adds the cursor for resuming to err. It returns err unchanged if it is a write or usage
+// error, or if the export has made no progress.
+func (e *export) withResumeHint(ctx context.Context, err error) error {
 	var writing *cli.WriteError
 	code, text := cli.Explain(ctx, err)
 	if errors.As(err, &writing) || code == cli.ExitUsage || e.lines.Count == 0 && e.cursor == "" {
@@ -122,26 +124,26 @@ func (e *export) resumable(ctx context.Context, err error) error {
 		how = "repeat the command with"
 	}
 	return cli.Exitf(code, "%s; %s written; to continue, %s --cursor %s:%d:%s",
-		text, render.Count(e.lines.Count, "task"), how, e.passes[e.at].name, e.lines.Bytes, e.cursor)
+		text, render.Count(e.lines.Count, "task"), how, e.passes[e.passIndex].name, e.lines.Bytes, e.cursor)
 }
 
-// export writes the tasks that a request selects as JSON lines. Live and finished tasks are listed one after the other.
+// export writes the selected tasks as JSON lines. It lists live and finished tasks in separate passes.
 type export struct {
 	p       *cli.Program
 	request rowlockv1.ListTasksRequest
 	to      string
 	from    string // --cursor
 
-	passes  []exportPass
-	at      int
-	cursor  string
-	written int64 // bytes, before --cursor
-	lines   *cli.TaskWriter
-	bar     *cli.Progress
+	passes    []exportPass
+	passIndex int
+	cursor    string
+	written   int64 // bytes written by the interrupted export
+	lines     *cli.TaskWriter
+	bar       *cli.Progress
 }
 
 type exportPass struct {
-	name   string // in a cursor
+	name   string // identifies the pass in --cursor
 	states []rowlockv1.Task_State
 }
 
@@ -152,7 +154,7 @@ func (e *export) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&e.request.Stale, "stale", false, "read the member's local state, which may lag behind the leader")
 }
 
-// setStates splits the states that were asked for; none are all live ones.
+// setStates divides the requested states into passes. An empty list selects all live tasks.
 func (e *export) setStates(states []rowlockv1.Task_State) {
 	live, finished := exportPass{name: "live"}, exportPass{name: "finished"}
 	for _, s := range states {
@@ -170,10 +172,10 @@ func (e *export) setStates(states []rowlockv1.Task_State) {
 	}
 }
 
-// begin finds the place of --cursor, and opens the file.
+// begin parses --cursor and opens the output.
 func (e *export) begin() error {
 	if e.from != "" {
-		if err := e.goOn(); err != nil {
+		if err := e.parseCursor(); err != nil {
 			return err
 		}
 	}
@@ -183,25 +185,26 @@ func (e *export) begin() error {
 	return err
 }
 
-// goOn reads --cursor: which pass, how many bytes the output has, and where the pass goes on.
-func (e *export) goOn() error {
+// parseCursor parses --cursor, which has the form PASS:BYTES:CURSOR. BYTES is the size of the output so far, and CURSOR is the API's cursor
+// within the pass.
+func (e *export) parseCursor() error {
 	bad := cli.Usagef("--cursor %q: use the cursor that the interrupted export printed, with the same --state", e.from)
 	parts := strings.SplitN(e.from, ":", 3)
 	if len(parts) != 3 {
 		return bad
 	}
-	for e.at < len(e.passes) && e.passes[e.at].name != parts[0] {
-		e.at++
+	for e.passIndex < len(e.passes) && e.passes[e.passIndex].name != parts[0] {
+		e.passIndex++
 	}
 	bytes, err := strconv.ParseInt(parts[1], 10, 64)
-	if err != nil || bytes <= 0 || e.at == len(e.passes) {
+	if err != nil || bytes <= 0 || e.passIndex == len(e.passes) {
 		return bad
 	}
 	e.written, e.cursor = bytes, parts[2]
 	return nil
 }
 
-// end says how many tasks there were, unless an error says it.
+// end finishes the output and, on success, prints the number of exported tasks.
 func (e *export) end(failed error) error {
 	e.bar.Stop()
 	err := e.lines.End(failed)

@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestExportCursor reads --cursor.
+// TestExportCursor checks which values of --cursor are accepted.
 func TestExportCursor(t *testing.T) {
 	states := []rowlockv1.Task_State{rowlockv1.Task_pending, rowlockv1.Task_completed}
 	for cursor, ok := range map[string]bool{
@@ -15,8 +15,8 @@ func TestExportCursor(t *testing.T) {
 	} {
 		e := &export{from: cursor}
 		e.setStates(states)
-		if err := e.goOn(); (err == nil) != ok {
-			t.Errorf("%q: %v", cursor, err)
+		if err := e.parseCursor(); (err == nil) != ok {
+			t.Errorf("%q: got %v, want valid = %t", cursor, err, ok)
 		}
 	}
 }

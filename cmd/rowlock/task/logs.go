@@ -50,7 +50,7 @@ With -o json, each line is an object with text, or data_base64 if it is not vali
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			l := &logs{p: p, out: out, query: query}
 			err := l.print(ctx, c.Client)
-			if ctx.Err() != nil && query.Follow { // that is how it ends
+			if ctx.Err() != nil && query.Follow { // Ctrl-C is the normal way to stop.
 				return nil
 			}
 			return cli.AboutTask(query.TaskID, err)
@@ -59,17 +59,17 @@ With -o json, each line is an object with text, or data_base64 if it is not vali
 	return cmd
 }
 
-// logs prints what a task wrote.
+// logs prints a task's output.
 type logs struct {
 	p     *cli.Program
 	out   *cli.Output
 	query client.OutputQuery
 
-	to     io.Writer
-	last   client.Output // that was printed
-	some   bool
-	open   bool   // the last line has no end yet
-	locked string // the key without which something can't be read
+	to           io.Writer
+	last         client.Output // the most recent chunk
+	printed      bool
+	midLine      bool   // the last line has no newline yet
+	missingKeyID string // ID of the key needed to decrypt the output, once reported
 }
 
 func (l *logs) print(ctx context.Context, c *client.Client) (err error) {
@@ -79,10 +79,10 @@ func (l *logs) print(ctx context.Context, c *client.Client) (err error) {
 		defer func() { err = errors.Join(err, terminal.Close()) }()
 		l.to = terminal
 	}
-	told := ""
+	reported := ""
 	l.query.OnMissing = func(members []string) {
-		if names := strings.Join(members, ", "); names != told {
-			told = names
+		if names := strings.Join(members, ", "); names != reported {
+			reported = names
 			fmt.Fprintf(l.p.Stderr, "Output may be incomplete: no response from %s.\n", names)
 		}
 	}
@@ -90,15 +90,15 @@ func (l *logs) print(ctx context.Context, c *client.Client) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := l.piece(o); err != nil {
+		if err := l.printChunk(o); err != nil {
 			return err
 		}
 	}
 	return l.end()
 }
 
-// piece is a piece of output for programs.
-type piece struct {
+// outputChunk is the machine-readable form of a chunk of task output.
+type outputChunk struct {
 	At           time.Time `json:"at"`
 	Attempt      int       `json:"attempt"`
 	Token        uint64    `json:"token"`
@@ -107,16 +107,16 @@ type piece struct {
 	DataBase64   []byte    `json:"data_base64,omitempty"`
 }
 
-func (l *logs) piece(o *client.Output) error {
+func (l *logs) printChunk(o *client.Output) error {
 	before := l.last
 	l.last = *o
-	if id := keyring.KeyID(o.Data); id != "" && l.locked == "" {
-		l.locked = id
+	if id := keyring.KeyID(o.Data); id != "" && l.missingKeyID == "" {
+		l.missingKeyID = id
 		fmt.Fprintf(l.p.Stderr, "The output is encrypted with key %s: to read it, pass the key file with --payload-keys.\n", id)
 	}
 	if !l.out.People() {
-		l.some = true
-		x := piece{At: o.At, Attempt: o.Attempt, Token: o.Token, DroppedBytes: o.DroppedBytes}
+		l.printed = true
+		x := outputChunk{At: o.At, Attempt: o.Attempt, Token: o.Token, DroppedBytes: o.DroppedBytes}
 		if utf8.Valid(o.Data) {
 			x.Text = string(o.Data)
 		} else {
@@ -130,7 +130,7 @@ func (l *logs) piece(o *client.Output) error {
 		}
 		fmt.Fprintf(l.p.Stderr, "Attempt %d, %s:\n", o.Attempt, o.At.UTC().Format(time.RFC3339))
 	}
-	l.some = true
+	l.printed = true
 	if o.DroppedBytes > 0 {
 		if err := l.breakLine(); err != nil {
 			return err
@@ -142,24 +142,24 @@ func (l *logs) piece(o *client.Output) error {
 	if len(o.Data) == 0 || keyring.KeyID(o.Data) != "" {
 		return nil
 	}
-	l.open = o.Data[len(o.Data)-1] != '\n'
+	l.midLine = o.Data[len(o.Data)-1] != '\n'
 	_, err := l.to.Write(o.Data)
 	return err
 }
 
-// breakLine ends a line that has none, before words of the command's own.
+// breakLine ends an unterminated line of output, so that the command's own message starts on a new line.
 func (l *logs) breakLine() error {
-	if !l.open {
+	if !l.midLine {
 		return nil
 	}
-	l.open = false
+	l.midLine = false
 	_, err := io.WriteString(l.to, "\n")
 	return err
 }
 
 func (l *logs) end() error {
 	switch {
-	case l.some || !l.out.People():
+	case l.printed || !l.out.People():
 	case l.query.Attempt > 0:
 		fmt.Fprintf(l.p.Stderr, "No output is stored for attempt %d of task %s. "+
 			"Omit --attempt to see all attempts.\n", l.query.Attempt, l.query.TaskID)
@@ -167,7 +167,7 @@ func (l *logs) end() error {
 		fmt.Fprintf(l.p.Stderr, "No output is stored for task %s. For its result, "+
 			"run 'rowlock task get %s'.\n", l.query.TaskID, l.query.TaskID)
 	}
-	if l.to != l.p.Stdout { // a terminal's prompt begins on a new line
+	if l.to != l.p.Stdout { // Start the shell prompt on a new line.
 		return l.breakLine()
 	}
 	return nil

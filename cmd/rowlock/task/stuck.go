@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// StuckCommand is 'rowlock stuck'.
+// StuckCommand returns the 'rowlock stuck' command.
 func StuckCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "stuck",
@@ -24,7 +24,7 @@ func StuckCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// stuckFlags select running tasks without a sign of progress.
+// stuckFlags select running tasks that have not reported progress.
 type stuckFlags struct {
 	queue     string
 	worker    string
@@ -113,19 +113,19 @@ attempt. The worker is told to stop the task, and its outcome is rejected.`,
 	return cmd
 }
 
-// resetTasks is the call behind the command. With olderThan a task that has shown progress since it was listed, or runs anew, stays
-// with its worker.
+// resetTasks returns a bulk change that requeues running tasks. If olderThan is positive, a task that has reported progress or started a
+// new attempt since it was listed is not reset.
 func resetTasks(c *cli.Connection, olderThan time.Duration) bulk {
 	return bulk{done: "reset", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.ResetTasks(ctx, &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: requestID, OlderThanSeconds: olderThan.Seconds()})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.ResetTasks(ctx, &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: requestID, OlderThanSeconds: olderThan.Seconds()})
+		return resp.GetResults(), err
 	}}
 }
 
-// sweep changes all tasks that a list gives, page by page, and returns how many it changed. Lists go by ascending ID, so
-// that each task is met once: also one that is back on the list after its change. total is for the progress bar alone.
+// sweep applies a change to all listed tasks, page by page, and returns the number changed. Tasks are listed in ascending ID order, so each
+// is visited once, even if it matches the request again after the change. total is used only for the progress bar.
 //
-// A task that another call changed meanwhile no longer is what was asked for: its refusal is no failure.
+// A rejected task is not an error. It means that another request changed the task, which therefore no longer matches.
 func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowlockv1.ListTasksRequest, change bulk, total int64) (done int, err error) {
 	bar := p.Progress(total, change.done, "tasks")
 	defer bar.Stop()
@@ -133,7 +133,7 @@ func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowl
 	for {
 		page, err := c.TaskAPI.ListTasks(ctx, request)
 		if err != nil {
-			return done, stopped(change.done, done, err)
+			return done, withProgress(change.done, done, err)
 		}
 		ids := make([]string, len(page.GetTasks()))
 		for i, t := range page.GetTasks() {
@@ -142,7 +142,7 @@ func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowl
 		if len(ids) > 0 {
 			results, err := change.call(ctx, ids, cli.NewRequestID())
 			if err != nil {
-				return done, stopped(change.done, done, err)
+				return done, withProgress(change.done, done, err)
 			}
 			for _, result := range results {
 				if result.GetError().GetCode() == 0 {
@@ -158,8 +158,8 @@ func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowl
 	}
 }
 
-// stopped says how far an operation came that can be called again.
-func stopped(word string, done int, err error) error {
+// withProgress adds to err the number of tasks that were changed before the failure.
+func withProgress(word string, done int, err error) error {
 	if done == 0 {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock task'.
+// Command returns the 'rowlock task' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "task",
@@ -52,15 +52,15 @@ func getCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, Stale: *stale})
+			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, Stale: *stale})
 			if err != nil {
 				return cli.AboutTask(id, err)
 			}
-			p.Lag(answer.GetLag())
+			p.Lag(resp.GetLag())
 			if *tree {
-				return printTaskTree(ctx, p, c, out, answer.GetTask(), *stale)
+				return printTaskTree(ctx, p, c, out, resp.GetTask(), *stale)
 			}
-			return printTask(p, out, answer.GetTask())
+			return printTask(p, out, resp.GetTask())
 		})
 	}
 	return cmd
@@ -68,22 +68,23 @@ func getCommand(p *cli.Program) *cobra.Command {
 
 func printTask(p *cli.Program, out *cli.Output, t *rowlockv1.Task) error {
 	task := render.NewTask(t)
-	if id := cmp.Or(keyring.KeyID(t.GetPayload()), keyring.KeyID(t.GetResult())); id != "" && !out.People() { // who see it in its place
+	// The table shows the key ID itself.
+	if id := cmp.Or(keyring.KeyID(t.GetPayload()), keyring.KeyID(t.GetResult())); id != "" && !out.People() {
 		fmt.Fprintf(p.Stderr, "Task %s is encrypted with key %s: to read it, pass the key file with --payload-keys.\n", t.GetId(), id)
 	}
 	return out.Print(task, func(table *render.Table) { task.Table(table, p.Now()) })
 }
 
-// printTaskTree draws what a task depends on, and what depends on it, in its workflow.
+// printTaskTree prints a task's dependencies and dependents in its workflow.
 func printTaskTree(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, t *rowlockv1.Task, stale bool) error {
 	if t.GetWorkflowId() == "" {
 		return cli.Usagef("task %s is not in a workflow: --tree requires a task from 'rowlock workflow submit'", t.GetId())
 	}
-	answer, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.GetWorkflowId(), WithTasks: true, Stale: stale})
+	resp, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: t.GetWorkflowId(), WithTasks: true, Stale: stale})
 	if err != nil {
 		return err
 	}
-	tree := render.NewTree(answer.GetTasks()).Around(t.GetId())
+	tree := render.NewTree(resp.GetTasks()).Around(t.GetId())
 	if !out.People() {
 		return out.Print(tree, nil)
 	}
@@ -129,7 +130,8 @@ exits with code 5. --all searches to the end.`,
 	return cmd
 }
 
-// warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. The list is still useful if the batch can't be read.
+// warnOfDroppedResults warns if a list of a batch's finished tasks is incomplete. It ignores errors, because the list is still useful
+// without the warning.
 func warnOfDroppedResults(ctx context.Context, p *cli.Program, c *cli.Connection, r *rowlockv1.ListTasksRequest) {
 	finished := slices.Contains(r.GetStates(), rowlockv1.Task_completed) || slices.Contains(r.GetStates(), rowlockv1.Task_cancelled)
 	if r.GetBatchId() == "" || !finished {
@@ -142,7 +144,7 @@ func warnOfDroppedResults(ctx context.Context, p *cli.Program, c *cli.Connection
 	}
 }
 
-// noTasks says why a list is empty: its queue's name may be mistyped, and finished tasks are in another list.
+// noTasks returns the message for an empty list. It points out a queue that does not exist, and that finished tasks are listed separately.
 func noTasks(ctx context.Context, c *cli.Connection, r *rowlockv1.ListTasksRequest) string {
 	if queue := r.GetQueue(); queue != "" {
 		if _, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: queue}); errors.Is(err, client.ErrNotFound) {
@@ -151,35 +153,35 @@ func noTasks(ctx context.Context, c *cli.Connection, r *rowlockv1.ListTasksReque
 	}
 	switch {
 	case len(r.GetStates()) > 0:
-		return none
+		return noTasksMessage
 	case r.GetWhere() != "" || r.GetKind() != "" || r.GetWorkerId() != "" || r.GetBatchId() != "":
 		return "No live tasks match; use --state completed to list finished tasks."
 	}
 	return noLiveTasks(ctx, c, r.GetQueue())
 }
 
-// none is what an empty list says.
-const none = "No tasks."
+// noTasksMessage is the default message for an empty list.
+const noTasksMessage = "No tasks."
 
-// noLiveTasks says where the tasks are that a list of live ones lacks.
+// noLiveTasks returns the message for an empty list of live tasks. It refers to the completed tasks if there are any.
 func noLiveTasks(ctx context.Context, c *cli.Connection, queue string) string {
 	var completed, kept uint64
 	for cursor := ""; ; {
-		answer, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor})
-		if err != nil { // the list itself was right
-			return none
+		resp, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Cursor: cursor})
+		if err != nil { // The hint is optional.
+			return noTasksMessage
 		}
-		for _, q := range answer.GetQueues() {
+		for _, q := range resp.GetQueues() {
 			if queue == "" || q.GetName() == queue {
 				completed, kept = completed+q.GetCompletedTotal(), kept+q.GetHistoryTasks()
 			}
 		}
-		if cursor = answer.GetNextCursor(); cursor == "" {
+		if cursor = resp.GetNextCursor(); cursor == "" {
 			break
 		}
 	}
 	if completed == 0 || kept == 0 {
-		return none
+		return noTasksMessage
 	}
 	where := ""
 	if queue != "" {
@@ -202,11 +204,11 @@ func explainCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})
+			resp, err := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})
 			if err != nil {
 				return cli.AboutTask(id, err)
 			}
-			explanation := render.NewExplanation(answer)
+			explanation := render.NewExplanation(resp)
 			if !out.People() {
 				return out.Print(explanation, nil)
 			}
@@ -239,11 +241,11 @@ func moveCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// moveTasks is the call behind the command.
+// moveTasks returns a bulk change that moves tasks to a queue.
 func moveTasks(c *cli.Connection, queue string) bulk {
 	return bulk{done: "moved", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		answer, err := c.TaskAPI.MoveTasks(ctx, &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: requestID})
-		return answer.GetResults(), err
+		resp, err := c.TaskAPI.MoveTasks(ctx, &rowlockv1.MoveTasksRequest{Ids: ids, Queue: queue, RequestId: requestID})
+		return resp.GetResults(), err
 	}}
 }
 
@@ -289,11 +291,11 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 				return cli.AboutTask(id, err)
 			}
 			p.TellPast("at", request.GetRunAt(), "the task runs immediately")
-			answer, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
+			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
 			if err != nil {
 				return err
 			}
-			return printTask(p, out, answer.GetTask())
+			return printTask(p, out, resp.GetTask())
 		})
 	}
 	return cmd
@@ -305,7 +307,7 @@ func listTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.
 	request.OmitPayload = out.People()
 	return cli.List(p, l, out, table, "No tasks.", func(limit uint32, cursor string) ([]render.Task, cli.PageAnswer, error) {
 		request.Limit, request.Cursor = limit, cursor
-		answer, err := c.TaskAPI.ListTasks(ctx, request)
-		return render.NewTasks(answer.GetTasks()), answer, err
+		resp, err := c.TaskAPI.ListTasks(ctx, request)
+		return render.NewTasks(resp.GetTasks()), resp, err
 	})
 }

@@ -41,7 +41,7 @@ code is 1 unless all of them completed.`,
 	return cmd
 }
 
-// waitForTasks waits for one task after the other, and prints each; several for programs are one list.
+// waitForTasks waits for each task in turn and prints it. Several tasks are printed as one list.
 func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, ids []string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -73,54 +73,55 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 	return errors.Join(page.Close("No tasks."), failed)
 }
 
-// awaitEnd waits until a task has ended, and returns it. People learn meanwhile what it waits for.
+// awaitEnd waits for a task to finish and returns it. With table output, it reports why the task is waiting in the meantime.
 func awaitEnd(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string) (*rowlockv1.Task, error) {
 	waiting, stop := context.WithCancel(ctx)
-	told := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(told)
+		defer close(done)
 		if out.People() {
-			tellWhy(waiting, p, c, id)
+			printWaitReasons(waiting, p, c, id)
 		}
 	}()
 	_, err := c.Wait(ctx, id)
 	stop()
-	<-told
+	<-done
 	if err != nil {
 		return nil, cli.AboutTask(id, err)
 	}
-	answer, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
+	resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil, fmt.Errorf("task %s has finished and is no longer kept: %w", id, err)
 	}
-	return answer.GetTask(), err
+	return resp.GetTask(), err
 }
 
-// whyAfter is how long somebody waits for a task before it is worth saying why it hasn't ended, and until the next look.
-const whyAfter = 2 * time.Second
+// explainInterval is the delay before the first explanation of why a task has not finished, and the interval between checks.
+const explainInterval = 2 * time.Second
 
-// tellWhy says on stderr why a task hasn't ended, as 'rowlock task explain' does, and again when another reason comes first.
-func tellWhy(ctx context.Context, p *cli.Program, c *cli.Connection, id string) {
-	tick := time.NewTicker(whyAfter)
+// printWaitReasons prints on stderr why a task has not finished, like 'rowlock task explain'. It prints again whenever the main reason
+// changes, until ctx is cancelled.
+func printWaitReasons(ctx context.Context, p *cli.Program, c *cli.Connection, id string) {
+	tick := time.NewTicker(explainInterval)
 	defer tick.Stop()
-	for said := ""; ; {
+	for lastCode := ""; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		answer, err := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})
-		if err != nil || len(answer.GetReasons()) == 0 { // whoever waits hears of an error that matters
+		resp, err := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})
+		if err != nil || len(resp.GetReasons()) == 0 { // The wait itself reports any error that matters.
 			continue
 		}
-		if code := answer.GetReasons()[0].GetCode(); code != said {
-			said = code
-			fmt.Fprintln(p.Stderr, render.NewExplanation(answer).Summary)
+		if code := resp.GetReasons()[0].GetCode(); code != lastCode {
+			lastCode = code
+			fmt.Fprintln(p.Stderr, render.NewExplanation(resp).Summary)
 		}
 	}
 }
 
-// failure is the error of a task that ended without completing.
+// failure returns an error unless the finished task completed.
 func failure(t *rowlockv1.Task) error {
 	if t.GetState() == rowlockv1.Task_completed {
 		return nil

@@ -56,12 +56,12 @@ the oldest event that the member has retained.`,
 	return cmd
 }
 
-// watchTasks prints events until count of them came, unless that is 0, or the user has seen enough.
+// watchTasks prints events until ctx is cancelled or, if count is positive, until it has printed count events.
 func watchTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, query client.WatchQuery, count int) error {
 	n := 0
 	for event, err := range c.Watch(ctx, query) {
 		if ctx.Err() != nil {
-			return nil // that is how it ends
+			return nil // Ctrl-C is the normal way to stop.
 		}
 		if err != nil {
 			return err
@@ -84,7 +84,7 @@ func printEvent(p *cli.Program, out *cli.Output, e *client.Event) error {
 	return err
 }
 
-// eventText tells an event in a few words.
+// eventText returns a short description of an event.
 func eventText(e *client.Event) string {
 	var words []string
 	add := func(ok bool, format string, args ...any) {

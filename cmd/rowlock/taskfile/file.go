@@ -12,14 +12,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// MaxPayloadBytes is the bound on a task's payload.
+// MaxPayloadBytes is the size limit of a task's payload.
 const MaxPayloadBytes = 1 << 20
 
 const (
-	// batchTasks and batchBytes bound a batch: below the API's 10,000 tasks and 4 MiB.
+	// batchTasks and batchBytes limit a batch. They are below the API's limits of 10,000 tasks and 4 MiB.
 	batchTasks = 5_000
 	batchBytes = 3 << 20
-	// maxLineBytes leaves room for a payload in base64 and all else.
+	// maxLineBytes is enough for a base64-encoded payload and the other fields.
 	maxLineBytes = 2 * MaxPayloadBytes
 )
 
@@ -27,14 +27,14 @@ const (
 type File struct {
 	name         string // as given; path differs for a temporary copy
 	path         string
-	table        *Table // nil: the file is JSON
+	table        *Table // nil for a JSON file
 	temporary    bool
 	defaultQueue string
-	defaults     *rowlockv1.NewTask // nil: none
+	defaults     *rowlockv1.NewTask // may be nil
 }
 
-// Open prepares a file; "-" is stdin, which is copied aside so that it can be checked before it is sent. The caller
-// closes the File. Tasks that name no queue go to defaultQueue.
+// Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that the tasks can be validated before they
+// are sent. Tasks without a queue go to defaultQueue. The caller must close the File.
 func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 	f := &File{name: path, path: path, defaultQueue: defaultQueue}
 	source := stdin
@@ -59,10 +59,10 @@ func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 	return f, f.spool(source)
 }
 
-// Default has the tasks take from t what they don't say themselves.
+// Default sets the values for the fields that a task in the file omits.
 func (f *File) Default(t *rowlockv1.NewTask) { f.defaults = t }
 
-// spool copies a source that can be read only once.
+// spool copies a source that can be read only once to a temporary file.
 func (f *File) spool(source io.Reader) error {
 	temp, err := os.CreateTemp("", "rowlock-tasks-*.jsonl")
 	if err != nil {
@@ -76,7 +76,7 @@ func (f *File) spool(source io.Reader) error {
 	return nil
 }
 
-// Close removes what Open made.
+// Close removes the temporary file, if there is one.
 func (f *File) Close() error {
 	if f.temporary {
 		return os.Remove(f.path)
@@ -84,15 +84,15 @@ func (f *File) Close() error {
 	return nil
 }
 
-// Batch is a run of tasks for one call. A file is always cut in the same way, so that a batch can be sent again under
-// the same request ID.
+// Batch is the tasks of one request. A file is always divided into the same batches, so that a batch can be sent again with the same
+// request ID.
 type Batch struct {
 	Tasks []*rowlockv1.NewTask
-	// Lines has the line of each task.
+	// Lines has the line number of each task.
 	Lines []int
 }
 
-// Check reads the whole file and returns the number of its tasks, or what is wrong with the first bad line.
+// Check validates the whole file. It returns the number of tasks, or the error of the first invalid line.
 func (f *File) Check() (tasks int, err error) {
 	err = f.lines(func(int, *rowlockv1.NewTask) error {
 		tasks++
@@ -101,12 +101,12 @@ func (f *File) Check() (tasks int, err error) {
 	return tasks, err
 }
 
-// Batches calls fn with each batch in turn, and stops with fn's error.
+// Batches calls fn for each batch in order, and stops at the first error.
 func (f *File) Batches(fn func(Batch) error) error {
 	var b Batch
 	bytes := 0
 	err := f.lines(func(number int, t *rowlockv1.NewTask) error {
-		size := proto.Size(t) + 8 // its place in the message
+		size := proto.Size(t) + 8 // 8 bytes cover the field's tag and length.
 		if len(b.Tasks) == batchTasks || (len(b.Tasks) > 0 && bytes+size > batchBytes) {
 			if err := fn(b); err != nil {
 				return err
@@ -123,10 +123,10 @@ func (f *File) Batches(fn func(Batch) error) error {
 	return fn(b)
 }
 
-// LineError is what is wrong with the task that begins in a line.
+// LineError is an error in the task that starts on a given line.
 type LineError = input.LineError
 
-// lines calls fn with each task and the line in which it begins.
+// lines calls fn with each task and the line on which it starts.
 func (f *File) lines(fn func(number int, t *rowlockv1.NewTask) error) error {
 	return f.scan(maxLineBytes, func(number int, text []byte) error {
 		t, err := parseOver(text, f.defaults, f.defaultQueue)

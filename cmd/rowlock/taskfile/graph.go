@@ -12,25 +12,27 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ParseGraph reads a graph: a name, a queue for the tasks that name none, and the tasks with the fields of a line and a ref.
+// ParseGraph parses a workflow file. It is a JSON object with a name, a default queue and a list of tasks. Each task has the fields of a
+// task file, and a ref.
 func ParseGraph(text []byte) (*rowlockv1.EnqueueGraphRequest, error) {
-	graph, words, err := group(text)
+	graph, words, err := parseGroup(text)
 	if err != nil {
 		return nil, err
 	}
 	req := &rowlockv1.EnqueueGraphRequest{Name: words["name"]}
-	req.Tasks, err = members(graph["tasks"], words["queue"])
+	req.Tasks, err = parseTasks(graph["tasks"], words["queue"])
 	return req, err
 }
 
-// ParseBatch reads a batch with its tasks: a name, a queue for the tasks that name none, the tasks with the fields of a line, and the callbacks.
+// ParseBatch parses a batch file. It is a JSON object with a name, a default queue, a list of tasks in the format of a task file, and the
+// callbacks.
 func ParseBatch(text []byte) (*rowlockv1.ScheduledBatch, error) {
-	batch, words, err := group(text, "on_success", "on_death", "on_complete")
+	batch, words, err := parseGroup(text, "on_success", "on_death", "on_complete")
 	if err != nil {
 		return nil, err
 	}
 	out := &rowlockv1.ScheduledBatch{Name: words["name"]}
-	if out.Tasks, err = members(batch["tasks"], words["queue"]); err != nil {
+	if out.Tasks, err = parseTasks(batch["tasks"], words["queue"]); err != nil {
 		return nil, err
 	}
 	for _, c := range []struct {
@@ -46,13 +48,14 @@ func ParseBatch(text []byte) (*rowlockv1.ScheduledBatch, error) {
 	return out, nil
 }
 
-// group reads an object with tasks, and the words in it.
-func group(text []byte, more ...string) (object map[string][]byte, words map[string]string, err error) {
+// parseGroup parses the object of a workflow or batch file, which may also have the fields in more. It returns the raw fields, and the
+// decoded name and queue in words.
+func parseGroup(text []byte, more ...string) (object map[string][]byte, words map[string]string, err error) {
 	if text, err = input.Text(text); err != nil {
 		return nil, nil, err
 	}
 	if object, err = fields.Object(text, append(more, "name", "queue", "tasks")...); err != nil {
-		return nil, nil, inFile(err)
+		return nil, nil, explainFieldError(err)
 	}
 	words = map[string]string{}
 	for _, name := range []string{"name", "queue"} {
@@ -65,22 +68,22 @@ func group(text []byte, more ...string) (object map[string][]byte, words map[str
 	return object, words, nil
 }
 
-func members(list []byte, queue string) (tasks []*rowlockv1.NewTask, err error) {
+func parseTasks(list []byte, queue string) (tasks []*rowlockv1.NewTask, err error) {
 	if list == nil || string(list) == "null" {
 		return nil, nil
 	}
 	return tasks, fields.Elements(list, func(i int, text []byte) error {
 		t, err := parse(text, queue)
 		if err != nil {
-			return fmt.Errorf("tasks[%d]%s: %w", i, named(text), err)
+			return fmt.Errorf("tasks[%d]%s: %w", i, refSuffix(text), err)
 		}
 		tasks = append(tasks, t)
 		return nil
 	})
 }
 
-// named is the ref of a task that may be wrong otherwise.
-func named(text []byte) string {
+// refSuffix returns a task's ref in parentheses for an error message, or "" if it has none. The task need not be valid.
+func refSuffix(text []byte) string {
 	var t struct {
 		Ref string `json:"ref"`
 	}
@@ -90,10 +93,10 @@ func named(text []byte) string {
 	return fmt.Sprintf(" (%s)", t.Ref)
 }
 
-// maxGraphFile is more than any graph takes that the servers accept.
+// maxGraphFile is the size limit of a workflow or batch file. It is larger than any graph that the servers accept.
 const maxGraphFile = 8 << 20
 
-// ReadWhole reads a file with a graph or batch; - is stdin.
+// ReadWhole reads a workflow or batch file, or stdin for "-".
 func ReadWhole(path string, stdin io.Reader) ([]byte, error) {
 	source := stdin
 	if path != "-" {

@@ -15,27 +15,28 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// reader knows the names of a file: a payload is JSON there, and other bytes have a field of their own.
+// reader maps the field names of a task file to the API's. In a file, "payload" is a JSON value, and "payload_base64" holds arbitrary
+// bytes.
 var reader = fields.Reader{
 	Names: map[string]string{"payload": "payload_json", "payload_base64": "payload"},
 	Short: map[protoreflect.Name]protoreflect.Name{"Dependency": "ref"},
 }
 
-// parse reads one task. One that names no queue goes to defaultQueue.
+// parse parses and validates one task. A task without a queue goes to defaultQueue.
 func parse(text []byte, defaultQueue string) (*rowlockv1.NewTask, error) {
 	return parseOver(text, nil, defaultQueue)
 }
 
-// parseOver reads a task that takes from defaults what it doesn't say itself; nil: from nowhere.
+// parseOver is like parse, but takes omitted fields from defaults, which may be nil.
 func parseOver(text []byte, defaults *rowlockv1.NewTask, defaultQueue string) (*rowlockv1.NewTask, error) {
 	t, read := &rowlockv1.NewTask{}, reader.Read
 	if defaults != nil {
 		t, read = proto.CloneOf(defaults), reader.ReadOver
 	}
 	if err := read(text, t); err != nil {
-		return nil, inFile(err)
+		return nil, explainFieldError(err)
 	}
-	if defaults != nil && t.GetRunAt() != nil && t.GetDelaySeconds() != 0 { // they exclude each other: the task's own counts
+	if defaults != nil && t.GetRunAt() != nil && t.GetDelaySeconds() != 0 { // Only one is allowed, so drop the default.
 		if proto.Equal(t.GetRunAt(), defaults.GetRunAt()) {
 			t.RunAt = nil
 		} else if t.GetDelaySeconds() == defaults.GetDelaySeconds() {
@@ -48,7 +49,7 @@ func parseOver(text []byte, defaults *rowlockv1.NewTask, defaultQueue string) (*
 	return t, Check(t)
 }
 
-// Parse reads one task that stands alone.
+// Parse parses and validates a single task, which must name its queue.
 func Parse(text []byte) (*rowlockv1.NewTask, error) {
 	text, err := input.Text(text)
 	if err != nil {
@@ -57,8 +58,8 @@ func Parse(text []byte) (*rowlockv1.NewTask, error) {
 	return parse(text, "")
 }
 
-// inFile says of a field that isn't one which was meant.
-func inFile(err error) error {
+// explainFieldError adds a suggestion to an error about an unknown field.
+func explainFieldError(err error) error {
 	var unknown *fields.UnknownError
 	if errors.As(err, &unknown) {
 		return unknownField(unknown)
@@ -66,7 +67,7 @@ func inFile(err error) error {
 	return err
 }
 
-// flagFields are the fields of those flags of 'rowlock enqueue' whose names differ from them by more than a hyphen.
+// flagFields maps flags of 'rowlock enqueue' to their fields, if the names differ by more than hyphens and underscores.
 var flagFields = map[string]string{
 	"delay": "delay_seconds", "at": "run_at", "timeout": "timeout_seconds", "ttl": "ttl_seconds",
 	"unique_window": "unique_window_seconds", "debounce_max": "debounce_max_seconds", "label": "labels", "raw": "payload_base64", "batch": "batch_id",
@@ -76,7 +77,7 @@ var flagFields = map[string]string{
 	"retry_delays":       `"backoff": {"delays_seconds": […]}`,
 }
 
-// unknownField names a field that isn't one, and the one that was meant if it is the name of a flag.
+// unknownField returns an error for an unknown field. If the name is that of a flag, the error suggests the corresponding field.
 func unknownField(unknown *fields.UnknownError) error {
 	written := unknown.Name
 	name := strings.ReplaceAll(written, "-", "_")
@@ -92,7 +93,7 @@ func unknownField(unknown *fields.UnknownError) error {
 	return fmt.Errorf(`unknown field %q: put the handler's input in "payload"`, written)
 }
 
-// UniqueMode reads the name of a mode; "" is the default.
+// UniqueMode parses the name of a unique mode. An empty name selects the default.
 func UniqueMode(name string) (rowlockv1.UniqueMode, error) {
 	if name == "" {
 		return rowlockv1.UniqueMode_unique_default, nil
@@ -106,14 +107,14 @@ func UniqueMode(name string) (rowlockv1.UniqueMode, error) {
 
 var queueName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-// QueueName reports whether a queue may have the name.
+// QueueName reports whether name is a valid queue name.
 func QueueName(name string) bool { return queueName.MatchString(name) }
 
-// maxPriority is the priority that is leased first.
+// maxPriority is the highest task priority.
 const maxPriority = 9
 
-// Check finds what the servers would refuse in a task whatever their state, so that a file is refused as a whole before
-// any of it was accepted. The servers have the last word.
+// Check performs the servers' validation that does not depend on their state, so that an invalid file is rejected before any of its tasks
+// is enqueued. The servers can still reject a task that passes.
 func Check(t *rowlockv1.NewTask) error {
 	switch {
 	case t.GetQueue() == "":

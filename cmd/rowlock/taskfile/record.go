@@ -12,10 +12,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxRecordBytes leaves room for the JSON form of any task that fits in a request of 4 MiB.
+// maxRecordBytes is enough for the JSON form of any task that fits in a request of 4 MiB.
 const maxRecordBytes = 16 << 20
 
-// Records calls fn with each task of a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops with fn's error.
+// Records calls fn for each task in a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops at the first error.
 func (f *File) Records(fn func(line int, t *rowlockv1.Task) error) error {
 	return f.scan(maxRecordBytes, func(number int, text []byte) error {
 		t, err := parseRecord(text)
@@ -26,7 +26,7 @@ func (f *File) Records(fn func(line int, t *rowlockv1.Task) error) error {
 	})
 }
 
-// parseRecord reads one line: a task with its ID, its state and what had become of it.
+// parseRecord parses one exported task, including its ID, state and history.
 func parseRecord(text []byte) (*rowlockv1.Task, error) {
 	if err := input.CheckJSON(text); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func parseRecord(text []byte) (*rowlockv1.Task, error) {
 	return t.Proto()
 }
 
-// recordError says in the words of the file what encoding/json says in Go's.
+// recordError rewrites an encoding/json error in terms of the file format instead of Go types.
 func recordError(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {

@@ -88,8 +88,8 @@ func TestPayloadStaysAsWritten(t *testing.T) {
 	}
 }
 
-// TestForms has one file in the forms in which people save and write it: the tasks are the same.
-func TestForms(t *testing.T) {
+// TestEquivalentFileFormats checks that different encodings and layouts of a file produce the same tasks.
+func TestEquivalentFileFormats(t *testing.T) {
 	const lines = `{"queue":"a","kind":"Größe","payload":{"id":9007199254740993},"priority":7,"max_attempts":3,"run_at":"2030-01-31T08:00:00Z"}
 {"queue":"b"}
 `
@@ -129,7 +129,7 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// tasksOf writes the tasks of a file, one a line.
+// tasksOf parses a task file and returns its tasks as text, one per line.
 func tasksOf(t *testing.T, text string) string {
 	t.Helper()
 	var out strings.Builder
@@ -167,7 +167,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-func TestStdinIsCopiedAside(t *testing.T) {
+func TestStdinIsSpooled(t *testing.T) {
 	f, err := Open("-", strings.NewReader("{}\n{}\n"), "default")
 	if err != nil {
 		t.Fatal(err)
@@ -202,9 +202,10 @@ type greeting struct {
 
 func (greeting) Kind() string { return "greeting" }
 
-// TestTasksOfClients: what a program can enqueue, it can write into a file, or an outbox. The two tasks have every field there is.
-func TestTasksOfClients(t *testing.T) {
-	seen := map[protoreflect.Name]bool{"payload_json": true, "ref": true, "added_by": true} // the payload; for graphs; a lease
+// TestClientTasksRoundTrip checks that any task of the Go client can be written to a file or an outbox and parsed again. Together, the
+// tasks set every field.
+func TestClientTasksRoundTrip(t *testing.T) {
+	seen := map[protoreflect.Name]bool{"payload_json": true, "ref": true, "added_by": true} // not set by options
 	for _, task := range []client.NewTask{
 		{Args: greeting{"<Ada> \\ é"}, Options: []client.Option{
 			client.Queue("mail"), client.Priority(0), client.Delay(1500 * time.Millisecond), client.MaxAttempts(3), client.MaxWorkerDeaths(2),
@@ -216,7 +217,7 @@ func TestTasksOfClients(t *testing.T) {
 		{Args: client.Raw("bytes", []byte{0, 255}), Options: []client.Option{
 			client.RunAt(time.Unix(1_900_000_000, 123_456_000)), client.Unique("u"), client.UniqueMode(client.Return), client.UniqueFor(time.Hour), client.Sticky("y"),
 		}},
-		{Args: client.Raw("json", []byte(`{"b": 1.50, "a": 1}`))}, // might be signed
+		{Args: client.Raw("json", []byte(`{"b": 1.50, "a": 1}`))}, // The bytes may be signed.
 		{Args: greeting{"zero \x00"}},
 	} {
 		line, err := json.Marshal(task)
@@ -232,7 +233,7 @@ func TestTasksOfClients(t *testing.T) {
 			o(want)
 		}
 		if !proto.Equal(got, want) {
-			t.Errorf("%s\nis    %s\nwants %s", line, got, want)
+			t.Errorf("%s\ngot  %s\nwant %s", line, got, want)
 		}
 		switch args := task.Args.(type) {
 		case greeting:
@@ -242,7 +243,7 @@ func TestTasksOfClients(t *testing.T) {
 			}
 		default:
 			if !bytes.Contains(line, []byte(base64.StdEncoding.EncodeToString(got.GetPayload()))) {
-				t.Errorf("the payload isn't there byte by byte: %s", line)
+				t.Errorf("the line does not contain the exact payload: %s", line)
 			}
 		}
 		got.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
@@ -253,10 +254,10 @@ func TestTasksOfClients(t *testing.T) {
 	fields := (&rowlockv1.NewTask{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		if name := fields.Get(i).Name(); !seen[name] {
-			t.Errorf("no task here has %s", name)
+			t.Errorf("no task in this test sets the field %s", name)
 		}
 	}
 	if _, err := json.Marshal(client.NewTask{}); err == nil {
-		t.Error("a task without Args is written")
+		t.Error("a task without Args was marshaled, want an error")
 	}
 }

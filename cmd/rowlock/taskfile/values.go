@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// inLine says in which line of the file something is wrong with a value that begins in the line number.
+// inLine wraps an error in a LineError for a value that starts on the given line. A syntax error in a multi-line value gets the line on
+// which it occurs.
 func inLine(number int, err error) error {
 	var syntax *input.JSONError
 	if errors.As(err, &syntax) && syntax.Line > 0 {
@@ -29,11 +30,11 @@ func Values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 	})
 }
 
-// values calls fn with each JSON value of a file, and the line in which it begins. They stand one a line, over several lines each, or
-// in a list as a whole; there may be commas between them. What is returned is a LineError where it is the file's fault.
+// values calls fn with each JSON value of a file and the line on which it starts. The values can be one per line, span several lines, or be
+// the elements of a single array, and can be separated by commas. Errors in the file's syntax are LineErrors.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
-	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), 64<<10), line: 1, longest: longest}
-	list, closed := 0, false // the line in which a list begins that has all values
+	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), 64<<10), line: 1, maxBytes: longest}
+	list, closed := 0, false // list is the line on which the enclosing array starts, or 0.
 	for first := true; ; first = false {
 		c, err := s.skip()
 		switch {
@@ -65,15 +66,15 @@ func values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 	}
 }
 
-// splitter finds where values begin and end, and leaves all else to who reads them.
+// splitter finds the boundaries of JSON values without validating them.
 type splitter struct {
-	in      *bufio.Reader
-	line    int // of what was read last
-	longest int
-	text    []byte
+	in       *bufio.Reader
+	line     int // current line number
+	maxBytes int
+	text     []byte
 }
 
-// skip returns the next byte that isn't space.
+// skip returns the next byte that is not white space.
 func (s *splitter) skip() (byte, error) {
 	for {
 		c, err := s.in.ReadByte()
@@ -86,14 +87,15 @@ func (s *splitter) skip() (byte, error) {
 	}
 }
 
-// value reads the value that begins with a byte. A new object where none can be means that the line before was cut off.
+// value reads the value that starts with the byte c. If an object starts on a later line at a position where JSON allows no value, the
+// value is reported as truncated.
 func (s *splitter) value(c byte) ([]byte, error) {
 	begin := s.line
 	s.text = append(s.text[:0], c)
 	if c != '{' && c != '[' {
-		return s.word()
+		return s.scalar()
 	}
-	last := c // that isn't space
+	last := c // the last byte that was not white space
 	for depth, quoted := 1, false; depth > 0; {
 		c, err := s.in.ReadByte()
 		switch {
@@ -101,8 +103,8 @@ func (s *splitter) value(c byte) ([]byte, error) {
 			return nil, &LineError{Line: begin, Err: input.ErrCutOff}
 		case err != nil:
 			return nil, err
-		case len(s.text) == s.longest:
-			return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.longest)}
+		case len(s.text) == s.maxBytes:
+			return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
 		}
 		s.text = append(s.text, c)
 		switch {
@@ -127,9 +129,9 @@ func (s *splitter) value(c byte) ([]byte, error) {
 	return s.text, nil
 }
 
-// word reads on to the end of the line, or to what may follow a value in a list.
-func (s *splitter) word() ([]byte, error) {
-	for len(s.text) < s.longest {
+// scalar reads a value that is not an object or array, up to the next newline, comma or closing bracket.
+func (s *splitter) scalar() ([]byte, error) {
+	for len(s.text) < s.maxBytes {
 		c, err := s.in.ReadByte()
 		if errors.Is(err, io.EOF) {
 			break

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// workflowPoll is how often a workflow is looked at that is waited for.
+// workflowPoll is the polling interval of 'workflow submit --wait'.
 const workflowPoll = 250 * time.Millisecond
 
 func submitCommand(p *cli.Program) *cobra.Command {
@@ -67,11 +67,11 @@ Up to 1,000 tasks and 1 MiB of payloads.`,
 }
 
 func submit(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, call *cli.CallFlags, req *rowlockv1.EnqueueGraphRequest) error {
-	answer, err := c.WorkflowAPI.EnqueueGraph(ctx, req)
+	resp, err := c.WorkflowAPI.EnqueueGraph(ctx, req)
 	if err != nil {
 		return call.Unsure(err)
 	}
-	submitted := render.Submitted{WorkflowID: answer.GetWorkflowId(), TaskIDs: answer.GetTaskIds()}
+	submitted := render.Submitted{WorkflowID: resp.GetWorkflowId(), TaskIDs: resp.GetTaskIds()}
 	if call.Wait {
 		return awaitWorkflow(ctx, p, c, out, submitted.WorkflowID, call.WaitTimeout)
 	}
@@ -83,8 +83,8 @@ func submit(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Out
 	return nil
 }
 
-// awaitWorkflow waits until all tasks of a workflow have ended, or for timeout unless that is 0, and prints it. One that didn't
-// complete is an error.
+// awaitWorkflow waits for all tasks of a workflow to finish, and prints it. A timeout of 0 means no limit. It returns an error unless the
+// workflow completed.
 func awaitWorkflow(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -113,8 +113,8 @@ func pollWorkflow(ctx context.Context, c *cli.Connection, id string) error {
 	tick := time.NewTicker(workflowPoll)
 	defer tick.Stop()
 	for {
-		answer, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: id})
-		if err != nil || answer.GetWorkflow().GetState() != rowlockv1.Workflow_running {
+		resp, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: id})
+		if err != nil || resp.GetWorkflow().GetState() != rowlockv1.Workflow_running {
 			return err
 		}
 		select {

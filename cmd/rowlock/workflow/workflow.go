@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock workflow'.
+// Command returns the 'rowlock workflow' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "workflow",
@@ -22,27 +22,27 @@ func Command(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// printWorkflow prints a workflow and draws its tasks.
+// printWorkflow fetches and prints a workflow and its task graph.
 func printWorkflow(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, stale bool) (*rowlockv1.Workflow, error) {
-	answer, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: id, WithTasks: true, Stale: stale})
+	resp, err := c.WorkflowAPI.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: id, WithTasks: true, Stale: stale})
 	if err != nil {
 		return nil, err
 	}
-	p.Lag(answer.GetLag())
-	w, tree := render.NewWorkflow(answer.GetWorkflow()), render.NewTree(answer.GetTasks())
+	p.Lag(resp.GetLag())
+	w, tree := render.NewWorkflow(resp.GetWorkflow()), render.NewTree(resp.GetTasks())
 	if !out.People() {
-		return answer.GetWorkflow(), out.Print(render.WorkflowTree{Workflow: w, Tree: tree}, nil)
+		return resp.GetWorkflow(), out.Print(render.WorkflowTree{Workflow: w, Tree: tree}, nil)
 	}
 	if err := out.Print(w, func(t *render.Table) { w.Table(t, p.Now()) }); err != nil {
 		return nil, err
 	}
 	if len(tree.Nodes) == 0 {
-		return answer.GetWorkflow(), nil
+		return resp.GetWorkflow(), nil
 	}
 	if _, err := fmt.Fprintln(p.Stdout); err != nil {
 		return nil, err
 	}
-	return answer.GetWorkflow(), tree.Write(p.Stdout, "")
+	return resp.GetWorkflow(), tree.Write(p.Stdout, "")
 }
 
 func getCommand(p *cli.Program) *cobra.Command {
@@ -82,8 +82,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Workflows(p.Now()), "No workflows: create one with 'rowlock "+
 				"workflow submit FILE'.", func(limit uint32, cursor string) ([]render.Workflow, cli.PageAnswer, error) {
-				answer, err := c.WorkflowAPI.ListWorkflows(ctx, &rowlockv1.ListWorkflowsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
-				return render.NewWorkflows(answer.GetWorkflows()), answer, err
+				resp, err := c.WorkflowAPI.ListWorkflows(ctx, &rowlockv1.ListWorkflowsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+				return render.NewWorkflows(resp.GetWorkflows()), resp, err
 			})
 		})
 	}
@@ -104,11 +104,11 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.WorkflowAPI.CancelWorkflow(ctx, &rowlockv1.CancelWorkflowRequest{Id: id, RequestId: cli.NewRequestID()})
+			resp, err := c.WorkflowAPI.CancelWorkflow(ctx, &rowlockv1.CancelWorkflowRequest{Id: id, RequestId: cli.NewRequestID()})
 			if err != nil {
 				return err
 			}
-			return p.PrintCount(out, "cancelled", int(answer.GetTasks()))
+			return p.PrintCount(out, "cancelled", int(resp.GetTasks()))
 		})
 	}
 	return cmd

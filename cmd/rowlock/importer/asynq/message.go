@@ -7,45 +7,45 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Message is what asynq's clients and servers write of a task.
+// Message contains the fields of asynq's task message that the import uses.
 type Message struct {
 	Kind         string
 	Payload      []byte
 	Headers      map[string]string
-	Retry        int // failures that it may have
-	Retried      int // and had
+	Retry        int // maximum number of retries
+	Retried      int // number of retries so far
 	Error        string
-	LastFailedAt time.Time     // zero: never
-	Timeout      time.Duration // 0: none
-	Deadline     time.Time     // zero: none
+	LastFailedAt time.Time     // zero if the task has never failed
+	Timeout      time.Duration // 0 if there is no timeout
+	Deadline     time.Time     // zero if there is no deadline
 }
 
 var errMessage = errors.New("not a valid asynq message")
 
-// decode reads a message; fields that it doesn't know are later versions', or of no use here.
+// decode parses asynq's protobuf task message. It ignores unknown and unused fields.
 func decode(data []byte) (*Message, error) {
 	m := &Message{Headers: map[string]string{}}
-	err := fieldsOf(data, func(number protowire.Number, text []byte, n uint64) error {
+	err := forEachField(data, func(number protowire.Number, text []byte, n uint64) error {
 		switch number {
 		case 1:
 			m.Kind = string(text)
 		case 2:
 			m.Payload = text
 		case 5:
-			m.Retry = int(int32(n)) // as it was written
+			m.Retry = int(int32(n))
 		case 6:
-			m.Retried = int(int32(n)) // as it was written
+			m.Retried = int(int32(n))
 		case 7:
 			m.Error = string(text)
 		case 8:
-			m.Timeout = time.Duration(n) * time.Second // as it was written
+			m.Timeout = time.Duration(n) * time.Second
 		case 9:
-			m.Deadline = moment(n)
+			m.Deadline = unixTime(n)
 		case 11:
-			m.LastFailedAt = moment(n)
+			m.LastFailedAt = unixTime(n)
 		case 15:
 			var pair [3]string
-			if err := fieldsOf(text, func(number protowire.Number, text []byte, _ uint64) error {
+			if err := forEachField(text, func(number protowire.Number, text []byte, _ uint64) error {
 				if number < 3 {
 					pair[number] = string(text)
 				}
@@ -60,16 +60,16 @@ func decode(data []byte) (*Message, error) {
 	return m, err
 }
 
-// moment is a time in Unix seconds, of which 0 is none.
-func moment(n uint64) time.Time {
+// unixTime converts Unix seconds to a time. It returns the zero time for 0.
+func unixTime(n uint64) time.Time {
 	if n == 0 {
 		return time.Time{}
 	}
-	return time.Unix(int64(n), 0) // as it was written
+	return time.Unix(int64(n), 0)
 }
 
-// fieldsOf calls fn with each field of a message in protobuf: with its bytes, or its number.
-func fieldsOf(data []byte, fn func(number protowire.Number, text []byte, n uint64) error) error {
+// forEachField calls fn for each field of a protobuf message. text is set for length-delimited fields, and n for varints.
+func forEachField(data []byte, fn func(number protowire.Number, text []byte, n uint64) error) error {
 	for len(data) > 0 {
 		number, kind, size := protowire.ConsumeTag(data)
 		if size < 0 {

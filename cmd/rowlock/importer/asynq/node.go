@@ -11,31 +11,31 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// maxMoves is how often the nodes of a cluster may send one on: while keys move they don't agree at once.
-const maxMoves = 5
+// maxRedirects limits how many MOVED redirects are followed. Redis Cluster nodes can disagree while keys are migrating.
+const maxRedirects = 5
 
-// awayError says that a node of the cluster has keys, and can't be reached.
-type awayError struct {
+// unreachableNodeError means that the Redis Cluster node that owns a key cannot be reached.
+type unreachableNodeError struct {
 	address string
 	err     error
 }
 
-func (e *awayError) Error() string {
+func (e *unreachableNodeError) Error() string {
 	return fmt.Sprintf("%s of this Redis Cluster is unreachable: %s", e.address, e.err)
 }
 
-func (e *awayError) Unwrap() error { return e.err }
+func (e *unreachableNodeError) Unwrap() error { return e.err }
 
-// node returns a connection to the server that has a key.
+// node returns a connection to the server that owns a key.
 func (r *Redis) node(ctx context.Context, key string) (redis.Conn, error) {
 	conn, at := r.conn, ""
-	for range maxMoves {
+	for range maxRedirects {
 		_, err := redis.DoContext(conn, ctx, "EXISTS", key)
 		next, moved := movedTo(err)
 		if !moved {
-			return conn, explained(ctx, conn, err)
+			return conn, explainError(ctx, conn, err)
 		}
-		if host, port, _ := net.SplitHostPort(next); host == "" { // that of the node that says so
+		if host, port, _ := net.SplitHostPort(next); host == "" { // An empty host means the host of the node that sent the redirect.
 			if at == "" {
 				if given, err := url.Parse(r.url); err == nil {
 					at = given.Host
@@ -47,14 +47,14 @@ func (r *Redis) node(ctx context.Context, key string) (redis.Conn, error) {
 			next = net.JoinHostPort(host, port)
 		}
 		if conn, err = r.dialNode(ctx, next); err != nil {
-			return nil, &awayError{next, err}
+			return nil, &unreachableNodeError{next, err}
 		}
 		at = next
 	}
 	return nil, fmt.Errorf("the Redis Cluster nodes do not yet agree on the owner of %s: run the command again", key)
 }
 
-// dialNode connects to another node as to the first.
+// dialNode returns a cached or new connection to another cluster node, with the credentials and options of the original URL.
 func (r *Redis) dialNode(ctx context.Context, address string) (redis.Conn, error) {
 	if conn := r.nodes[address]; conn != nil && conn.Err() == nil {
 		return conn, nil
@@ -72,14 +72,14 @@ func (r *Redis) dialNode(ctx context.Context, address string) (redis.Conn, error
 	return conn, nil
 }
 
-// movedTo is the node to which a server sends whoever asks for a key: "MOVED 3999 10.0.0.7:6379". Its host may be missing, and an IPv6 address
-// has no brackets.
+// movedTo returns the address in a redirect such as "MOVED 3999 10.0.0.7:6379". Redis may omit the host, and writes IPv6 addresses without
+// brackets.
 func movedTo(err error) (address string, moved bool) {
-	var said redis.Error
-	if !errors.As(err, &said) || !strings.HasPrefix(string(said), "MOVED ") {
+	var redisErr redis.Error
+	if !errors.As(err, &redisErr) || !strings.HasPrefix(string(redisErr), "MOVED ") {
 		return "", false
 	}
-	address = string(said)[strings.LastIndexByte(string(said), ' ')+1:]
+	address = string(redisErr)[strings.LastIndexByte(string(redisErr), ' ')+1:]
 	colon := strings.LastIndexByte(address, ':')
 	if colon < 0 {
 		return "", false
@@ -87,13 +87,13 @@ func movedTo(err error) (address string, moved bool) {
 	return net.JoinHostPort(strings.Trim(address[:colon], "?[]"), address[colon+1:]), true
 }
 
-// explained says what to do about an error of a server.
-func explained(ctx context.Context, conn redis.Conn, err error) error {
-	var said redis.Error
-	if !errors.As(err, &said) {
+// explainError adds advice to the errors caused by a cluster migration, a read-only replica or a Sentinel.
+func explainError(ctx context.Context, conn redis.Conn, err error) error {
+	var redisErr redis.Error
+	if !errors.As(err, &redisErr) {
 		return err
 	}
-	code, _, _ := strings.Cut(string(said), " ")
+	code, _, _ := strings.Cut(string(redisErr), " ")
 	switch code {
 	case "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN":
 		return fmt.Errorf("the Redis Cluster is migrating these keys: run the command again when it has finished (%w)", err)
@@ -103,14 +103,14 @@ func explained(ctx context.Context, conn redis.Conn, err error) error {
 		}
 	case "ERR":
 		if master, problem := redis.Values(redis.DoContext(conn, ctx, "SENTINEL", "MASTERS")); problem == nil {
-			return fmt.Errorf("this server is a Sentinel and stores no tasks: use the master that it monitors%s", addresses(master))
+			return fmt.Errorf("this server is a Sentinel and stores no tasks: use the master that it monitors%s", masterAddresses(master))
 		}
 	}
 	return err
 }
 
-// addresses are those of the masters that a Sentinel watches.
-func addresses(masters []any) (text string) {
+// masterAddresses formats the addresses in a SENTINEL MASTERS response, each preceded by ", ".
+func masterAddresses(masters []any) (text string) {
 	for _, m := range masters {
 		if fields, err := redis.StringMap(m, nil); err == nil && fields["ip"] != "" {
 			text += ", " + net.JoinHostPort(fields["ip"], fields["port"])

@@ -2,7 +2,7 @@ package asynq
 
 import (
 	"context"
-	"crypto/sha1" // what Redis has, to compare
+	"crypto/sha1" // for comparison with redis.sha1hex
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -16,10 +16,10 @@ import (
 	"github.com/rowlock/rowlock/internal/outbound"
 )
 
-// State is where a task is in asynq.
+// State is the state of a task in asynq.
 type State string
 
-// The states of tasks that can be moved. What asynq runs, collects for a group or has completed stays with it.
+// States from which a task can be imported. Active, aggregating and completed tasks stay in asynq.
 const (
 	Scheduled State = "scheduled"
 	Retry     State = "retry"
@@ -27,37 +27,37 @@ const (
 	Archived  State = "archived"
 )
 
-// Place is where a task was found.
+// Place identifies a task in Redis.
 type Place struct {
 	Queue, ID string
 	// At is when a scheduled or retried task is due, in Unix seconds.
 	At int64
 }
 
-// Task is a task of asynq.
+// Task is an asynq task.
 type Task struct {
 	Place
 	State State
-	// Before is how many tasks with this ID were moved before it. A program that names its tasks may use a name again once the one that had it
-	// is gone.
+	// Before is the number of earlier tasks with this ID that were imported and removed. An application that chooses its own IDs can reuse
+	// an ID once the previous task is gone.
 	Before int
 	*Message
-	// Problem is why the message can't be read.
+	// Problem is the error from decoding the message, if any.
 	Problem error
 
-	sum [sha1.Size]byte // of the message
+	sum [sha1.Size]byte // SHA-1 of the encoded message
 }
 
-// Redis is a database that asynq uses. In a Redis Cluster all keys of a queue are on one node, as they have its name in braces; which one is
-// asked before each use, since keys move.
+// Redis is a client for a database that asynq uses. In a Redis Cluster, all keys of a queue are on one node, because they contain the
+// queue's name as a hash tag. The node is looked up before each operation, because keys can migrate.
 type Redis struct {
 	url   string
-	conn  redis.Conn            // to the node of the URL
-	nodes map[string]redis.Conn // to others of the cluster, by address
+	conn  redis.Conn            // connection to the node in the URL
+	nodes map[string]redis.Conn // connections to other cluster nodes, by address
 }
 
-// Dial connects to the database of a URL such as redis://:password@host:6379/0, or rediss:// for TLS. Where it has no password,
-// REDISCLI_AUTH may, as for redis-cli.
+// Dial connects to the database at a URL such as redis://:password@host:6379/0, or rediss:// for TLS. If the URL has no password, Dial uses
+// REDISCLI_AUTH, as redis-cli does.
 func Dial(ctx context.Context, url string) (*Redis, error) {
 	conn, err := dial(ctx, url)
 	if err != nil {
@@ -84,7 +84,7 @@ func dial(ctx context.Context, url string, options ...redis.DialOption) (redis.C
 	})
 }
 
-// Close ends the connections.
+// Close closes all connections.
 func (r *Redis) Close() error {
 	err := r.conn.Close()
 	for _, conn := range r.nodes {
@@ -93,20 +93,20 @@ func (r *Redis) Close() error {
 	return err
 }
 
-// Queues returns the names of asynq's queues, or of those that are wanted.
+// Queues returns the names of all asynq queues. If wanted is not empty, it checks that those queues exist and returns them instead.
 func (r *Redis) Queues(ctx context.Context, wanted []string) ([]string, error) {
 	const all = "asynq:queues"
 	conn, err := r.node(ctx, all)
-	var away *awayError
-	if errors.As(err, &away) && len(wanted) > 0 {
-		return wanted, nil // the names can't be checked, and the queues' own nodes may be in reach
+	var unreachable *unreachableNodeError
+	if errors.As(err, &unreachable) && len(wanted) > 0 {
+		return wanted, nil // The names cannot be checked, but the queues' own nodes may be reachable.
 	}
 	if err != nil {
 		return nil, err
 	}
 	names, err := redis.Strings(redis.DoContext(conn, ctx, "SMEMBERS", all))
 	if err != nil {
-		return nil, explained(ctx, conn, err)
+		return nil, explainError(ctx, conn, err)
 	}
 	slices.Sort(names)
 	for _, name := range wanted {
@@ -120,34 +120,34 @@ func (r *Redis) Queues(ctx context.Context, wanted []string) ([]string, error) {
 	return names, nil
 }
 
-// key is a key of a queue.
+// key returns the Redis key with the given name in a queue.
 func key(queue, name string) string { return "asynq:{" + queue + "}:" + name }
 
-// taken is the name of the sorted set with tasks that were taken out of asynq and may not be enqueued yet.
-const taken = "rowlock"
+// takenKey names the sorted set of tasks that were removed from asynq's queues but may not have been enqueued in Rowlock yet.
+const takenKey = "rowlock"
 
-// again is the name of the hash that has how many tasks of an ID were taken out and enqueued, where a program chose the ID. It lasts for
-// againSeconds after the last one, which is longer than their keys are remembered here.
+// reuseCountKey names the hash that counts, for each ID that an application chose, the tasks that were taken and enqueued. The hash expires
+// reuseCountTTLSeconds after its last update, so that it outlives the unique keys of those tasks in Rowlock.
 const (
-	again        = "rowlock:again"
-	againSeconds = 365 * 24 * 3600
+	reuseCountKey        = "rowlock:again"
+	reuseCountTTLSeconds = 365 * 24 * 3600
 )
 
-// random are the IDs that asynq gives to tasks without one.
-var random = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
+// generatedID matches the random UUIDs that asynq assigns to tasks without an explicit ID.
+var generatedID = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
-// Find returns where the tasks of a queue are: those first that had been taken before, then those that are on their way to being pending,
-// so that one that moves on meanwhile is found twice rather than not at all.
+// Find lists the tasks of a queue, starting with those that an interrupted import had taken. It reads scheduled and retry tasks before
+// pending tasks, so a task that becomes pending in between is listed twice rather than missed.
 func (r *Redis) Find(ctx context.Context, queue string) ([]Place, error) {
 	conn, err := r.node(ctx, key(queue, string(Pending)))
 	if err != nil {
 		return nil, err
 	}
 	var places []Place
-	for _, set := range []string{taken, string(Scheduled), string(Retry)} {
+	for _, set := range []string{takenKey, string(Scheduled), string(Retry)} {
 		found, err := redis.Values(redis.DoContext(conn, ctx, "ZRANGE", key(queue, set), 0, -1, "WITHSCORES"))
 		if err != nil {
-			return nil, explained(ctx, conn, err)
+			return nil, explainError(ctx, conn, err)
 		}
 		for len(found) > 0 {
 			var id string
@@ -160,12 +160,12 @@ func (r *Redis) Find(ctx context.Context, queue string) ([]Place, error) {
 	}
 	pending, err := redis.Strings(redis.DoContext(conn, ctx, "LRANGE", key(queue, string(Pending)), 0, -1))
 	if err != nil {
-		return nil, explained(ctx, conn, err)
+		return nil, explainError(ctx, conn, err)
 	}
-	slices.Reverse(pending) // the last is the oldest
+	slices.Reverse(pending) // The oldest task is at the end of the list.
 	archived, err := redis.Strings(redis.DoContext(conn, ctx, "ZRANGE", key(queue, string(Archived)), 0, -1))
 	if err != nil {
-		return nil, explained(ctx, conn, err)
+		return nil, explainError(ctx, conn, err)
 	}
 	for _, id := range append(pending, archived...) {
 		places = append(places, Place{Queue: queue, ID: id})
@@ -173,17 +173,17 @@ func (r *Redis) Find(ctx context.Context, queue string) ([]Place, error) {
 	return places, nil
 }
 
-// Running returns how many tasks of a queue asynq runs at the moment.
+// Running returns the number of tasks in a queue that asynq is running.
 func (r *Redis) Running(ctx context.Context, queue string) (int, error) {
 	conn, err := r.node(ctx, key(queue, "active"))
 	if err != nil {
 		return 0, err
 	}
 	n, err := redis.Int(redis.DoContext(conn, ctx, "LLEN", key(queue, "active")))
-	return n, explained(ctx, conn, err)
+	return n, explainError(ctx, conn, err)
 }
 
-// Read returns the tasks of places in one queue, without those that have gone from there, or that asynq runs by now.
+// Read loads the tasks at places, which must all be in one queue. It omits tasks that have since been deleted or started.
 func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 	if len(places) == 0 {
 		return nil, nil
@@ -193,7 +193,7 @@ func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 		return nil, err
 	}
 	for _, p := range places {
-		if err := errors.Join(conn.Send("HMGET", key(p.Queue, "t:"+p.ID), "state", "msg"), conn.Send("HGET", key(p.Queue, again), p.ID)); err != nil {
+		if err := errors.Join(conn.Send("HMGET", key(p.Queue, "t:"+p.ID), "state", "msg"), conn.Send("HGET", key(p.Queue, reuseCountKey), p.ID)); err != nil {
 			return nil, err
 		}
 	}
@@ -204,11 +204,11 @@ func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 	for _, p := range places {
 		fields, err := redis.ByteSlices(redis.ReceiveContext(conn, ctx))
 		if err != nil {
-			return nil, explained(ctx, conn, err)
+			return nil, explainError(ctx, conn, err)
 		}
 		before, err := redis.Int(redis.ReceiveContext(conn, ctx))
 		if err != nil && !errors.Is(err, redis.ErrNil) {
-			return nil, explained(ctx, conn, err)
+			return nil, explainError(ctx, conn, err)
 		}
 		t := Task{Place: p, State: State(fields[0]), Before: before, sum: sha1.Sum(fields[1])}
 		if !slices.Contains([]State{Scheduled, Retry, Pending, Archived}, t.State) {
@@ -220,9 +220,9 @@ func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 	return tasks, nil
 }
 
-// take moves tasks that are still where they were, and as they were read, into the set of those that were taken. It returns how many of the ID
-// were moved before each; -1: it isn't there.
-var take = redis.NewScript(7, `
+// takeScript atomically moves tasks to the takenKey set, if their state and message have not changed since they were read. For each task,
+// it returns the reuse count of the ID, or -1 if the task was not taken.
+var takeScript = redis.NewScript(7, `
 local taken = {}
 for i = 1, #ARGV, 4 do
   local id, state, at, sum = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
@@ -249,39 +249,40 @@ for i = 1, #ARGV, 4 do
 end
 return taken`)
 
-// Take takes tasks of one queue out of asynq, whose servers don't see them from then on, and returns those that were still there.
+// Take removes tasks of one queue from asynq's lists, so that asynq's servers no longer see them. It returns the tasks that it took, and
+// omits any that have changed or disappeared since they were read.
 func (r *Redis) Take(ctx context.Context, tasks []Task) ([]Task, error) {
 	if len(tasks) == 0 {
 		return nil, nil
 	}
 	queue := tasks[0].Queue
-	conn, err := r.node(ctx, key(queue, taken))
+	conn, err := r.node(ctx, key(queue, takenKey))
 	if err != nil {
 		return nil, err
 	}
 	args := []any{
-		key(queue, taken), key(queue, string(Pending)), key(queue, string(Scheduled)), key(queue, string(Retry)), key(queue, string(Archived)),
-		key(queue, again), key(queue, "t:"),
+		key(queue, takenKey), key(queue, string(Pending)), key(queue, string(Scheduled)), key(queue, string(Retry)), key(queue, string(Archived)),
+		key(queue, reuseCountKey), key(queue, "t:"),
 	}
 	for _, t := range tasks {
 		args = append(args, t.ID, string(t.State), t.At, hex.EncodeToString(t.sum[:]))
 	}
-	there, err := redis.Ints(take.DoContext(ctx, conn, args...))
+	reuseCounts, err := redis.Ints(takeScript.DoContext(ctx, conn, args...))
 	if err != nil {
-		return nil, explained(ctx, conn, err)
+		return nil, explainError(ctx, conn, err)
 	}
-	var mine []Task
+	var taken []Task
 	for i, t := range tasks {
-		if t.Before = there[i]; t.Before >= 0 {
-			mine = append(mine, t)
+		if t.Before = reuseCounts[i]; t.Before >= 0 {
+			taken = append(taken, t)
 		}
 	}
-	return mine, nil
+	return taken, nil
 }
 
-// forget deletes tasks that were taken, with their locks, and counts those whose IDs may come again. One that another command has deleted
-// meanwhile isn't in the set any more: what has its ID by now is a new one.
-var forget = redis.NewScript(3, `
+// forgetScript deletes taken tasks and their uniqueness locks, and increments the reuse count of IDs that an application chose. It skips a
+// task that is no longer in the takenKey set. Another import has then deleted the task, and its ID may now belong to a new task.
+var forgetScript = redis.NewScript(3, `
 for i = 2, #ARGV, 2 do
   local id, chosen = ARGV[i], ARGV[i + 1]
   if redis.call('ZREM', KEYS[1], id) == 1 then
@@ -298,22 +299,22 @@ for i = 2, #ARGV, 2 do
   end
 end`)
 
-// Forget deletes tasks of one queue that were taken and are enqueued.
+// Forget deletes tasks of one queue from Redis after they were taken and enqueued.
 func (r *Redis) Forget(ctx context.Context, tasks []Task) error {
 	if len(tasks) == 0 {
 		return nil
 	}
 	queue := tasks[0].Queue
-	conn, err := r.node(ctx, key(queue, taken))
+	conn, err := r.node(ctx, key(queue, takenKey))
 	if err != nil {
 		return err
 	}
-	args := []any{key(queue, taken), key(queue, "t:"), key(queue, again), againSeconds}
+	args := []any{key(queue, takenKey), key(queue, "t:"), key(queue, reuseCountKey), reuseCountTTLSeconds}
 	for _, t := range tasks {
-		args = append(args, t.ID, !random.MatchString(t.ID)) // true is 1
+		args = append(args, t.ID, !generatedID.MatchString(t.ID)) // redigo sends true as 1.
 	}
-	if _, err := forget.DoContext(ctx, conn, args...); err != nil && !errors.Is(err, redis.ErrNil) {
-		return explained(ctx, conn, err)
+	if _, err := forgetScript.DoContext(ctx, conn, args...); err != nil && !errors.Is(err, redis.ErrNil) {
+		return explainError(ctx, conn, err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type Schedule struct {
 	qualifier string
 }
 
-// Spec is when a schedule fires.
+// Spec defines when a schedule fires.
 type Spec struct {
 	Expression string `json:"expression"`
 	TimeZone   string `json:"time_zone,omitempty"`
@@ -49,18 +49,18 @@ type Misfire struct {
 // Converter collects the schedules of several files.
 type Converter struct {
 	Queue  string
-	Zone   string // for entries that name none
-	Prefix string // of names
+	Zone   string // time zone of entries that do not specify one
+	Prefix string // prefix of the schedule names
 	System bool   // crontab entries have a user before the command
 
 	schedules []Schedule
 	notes     []string
 }
 
-// Format is a kind of file, named for messages.
+// Format is a file format. Its value is the name used in messages.
 type Format string
 
-// The formats.
+// Supported formats.
 const (
 	Crontab  Format = "crontab"
 	Manifest Format = "Kubernetes manifest"
@@ -71,7 +71,7 @@ var (
 	crontabEntry = regexp.MustCompile(`(?m)^[ \t]*(@[a-z]+|[\d*~][^\s"]*([ \t]+[^\s"]+){4})[ \t]+\S`)
 )
 
-// Detect returns the format of a text, or "" if it has neither.
+// Detect returns the format of a text, or "" if it is not recognized.
 func Detect(text []byte) Format {
 	trimmed := bytes.TrimSpace(text)
 	isJSON := bytes.HasPrefix(trimmed, []byte("{")) || bytes.HasPrefix(trimmed, []byte("["))

@@ -64,7 +64,7 @@ A='x y'
 		`report|@daily||{"command":"report","user":"app"}`)
 }
 
-// TestCommandsRunAsInCron gives the converted command to a shell: variables and standard input arrive unchanged.
+// TestCommandsRunAsInCron runs converted commands in a shell, and checks that variables and standard input arrive unchanged.
 func TestCommandsRunAsInCron(t *testing.T) {
 	text := rapid.StringOfN(rapid.RuneFrom([]rune(`a '"$;%#é`+"`")), 0, 8, -1)
 	rapid.Check(t, func(t *rapid.T) {

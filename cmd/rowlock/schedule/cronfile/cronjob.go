@@ -67,7 +67,7 @@ type (
 )
 
 const (
-	// defaultBackoffLimit is how often Kubernetes retries a Job.
+	// defaultBackoffLimit is the number of times that Kubernetes retries a Job by default.
 	defaultBackoffLimit = 6
 	// maxAttempts is the server's limit.
 	maxAttempts = 10_000
@@ -75,7 +75,7 @@ const (
 
 var (
 	overlaps = map[string]string{"": "allow", "Allow": "allow", "Forbid": "skip", "Replace": "terminate"}
-	// irrelevant are fields that the API server fills in, and that do not change what a job does.
+	// irrelevant lists fields that the API server fills in and that do not change what a job does.
 	irrelevant = []string{
 		"restartPolicy", "dnsPolicy", "schedulerName", "terminationGracePeriodSeconds", "terminationMessagePath", "terminationMessagePolicy",
 		"imagePullPolicy",
@@ -167,7 +167,7 @@ func (c *Converter) addCronJob(o *object) error {
 	return c.add(where, cron.Kubernetes, s)
 }
 
-// convertPod returns the first container, and the settings that are not part of it.
+// convertPod converts the pod's first container, and returns the names of the settings that it could not convert.
 func convertPod(pod *podSpec) (out Container, dropped []string) {
 	dropped = droppedFields(pod.Other)
 	if len(pod.Containers) == 0 {
@@ -189,7 +189,7 @@ func convertPod(pod *podSpec) (out Container, dropped []string) {
 	return out, dropped
 }
 
-// droppedFields returns the names of the fields that matter and are not empty.
+// droppedFields returns the sorted names of the non-empty fields that are not in irrelevant.
 func droppedFields(other map[string]any) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(other)), func(name string) bool {
 		fields, isMap := other[name].(map[string]any)

@@ -15,7 +15,7 @@ import (
 
 // Command is the payload of a task from a crontab.
 type Command struct {
-	// Command is for /bin/sh. It includes the crontab's variables, shell and standard input.
+	// Command is a /bin/sh script. It includes the crontab's variables, shell and standard input.
 	Command string `json:"command"`
 	User    string `json:"user,omitempty"`
 }
@@ -25,7 +25,7 @@ var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(.*)$`)
 // variable is an environment variable of a crontab.
 type variable struct{ name, value string }
 
-// crontab is the state of reading one file. Settings apply to the entries below them.
+// crontab is the parser state for one file. Settings apply to the entries below them.
 type crontab struct {
 	*Converter
 	zone, shell string
@@ -112,7 +112,7 @@ func NamesUsers(text []byte) bool {
 	return false
 }
 
-// timeField matches a command that starts with what can only be another time field.
+// timeField matches a command whose first word can only be an extra time field.
 var timeField = regexp.MustCompile(`(?i)^([\d*?][\d*?,/#L-]*|(sun|mon|tue|wed|thu|fri|sat)([,-]\w{3})*)\s`)
 
 func (t *crontab) entry(where, line string) error {
@@ -188,12 +188,12 @@ func quote(word string) string {
 var (
 	commandEnd = regexp.MustCompile(`&&|\|\||[;|]`)
 	notInName  = regexp.MustCompile(`[^a-z0-9_]+`)
-	// launcher matches programs that only start the one that does the work.
+	// launcher matches wrappers and interpreters, which do not identify the job.
 	launcher = regexp.MustCompile(`^(sudo|nice|ionice|nohup|env|exec|timeout|flock|chronic|bundle|` +
 		`(ba|z|da)?sh|php|python|ruby|perl|node)[\d.]*$`)
 )
 
-// maxName leaves room for a prefix and a number.
+// maxName is the maximum length of a derived name. It is short enough for a prefix and a numeric suffix to be added.
 const maxName = 60
 
 // nameOf derives a schedule's name from the program that a command runs.
