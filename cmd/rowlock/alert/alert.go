@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock alert'.
+// Command returns the 'rowlock alert' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alert",
@@ -66,7 +66,7 @@ same id unless the response is 2xx. Redirects are not followed.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		req.Name = args[0]
 		if rate != "" {
-			share, err := share(rate)
+			share, err := parsePercent(rate)
 			if err != nil {
 				return cli.Usagef("--failure-rate %q: want a percentage such as 5%%, from 0%% to less than 100%%", rate)
 			}
@@ -86,19 +86,19 @@ same id unless the response is 2xx. Redirects are not followed.`,
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.AlertAPI.PutAlert(ctx, req)
+			resp, err := c.AlertAPI.PutAlert(ctx, req)
 			if err != nil {
 				return err
 			}
-			a := render.NewAlert(answer.GetAlert())
+			a := render.NewAlert(resp.GetAlert())
 			return out.Print(a, a.Table)
 		})
 	}
 	return cmd
 }
 
-// share reads a percentage.
-func share(text string) (float64, error) {
+// parsePercent converts a percentage such as "5%" to a fraction in [0, 1).
+func parsePercent(text string) (float64, error) {
 	number, ok := strings.CutSuffix(text, "%")
 	percent, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	if err != nil {
@@ -110,7 +110,8 @@ func share(text string) (float64, error) {
 	return percent / 100, nil
 }
 
-// readURL reads the webhook's URL where a file is given. A flag with the URL itself would be in the shell's history.
+// readURL reads the webhook URL from a file, or from stdin for "-". It returns "" if file is empty. There is no flag for the URL itself,
+// because the URL is a secret and would be saved in the shell history.
 func readURL(p *cli.Program, file string) (string, error) {
 	var text []byte
 	var err error
@@ -144,8 +145,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Alerts(p.Now()), "No alerts: create one with "+
 				"'rowlock alert put'.", func(limit uint32, cursor string) ([]render.Alert, cli.PageAnswer, error) {
-				answer, err := c.AlertAPI.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
-				return render.NewAlerts(answer.GetAlerts()), answer, err
+				resp, err := c.AlertAPI.ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+				return render.NewAlerts(resp.GetAlerts()), resp, err
 			})
 		})
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock audit'.
+// Command returns the 'rowlock audit' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit",
@@ -88,7 +88,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// follow calls fn with what is recorded behind a sequence, oldest first. With wait it goes on until ctx ends.
+// follow calls fn for each page of records after the given sequence number, oldest first. If wait is set, it polls for new records until
+// ctx is cancelled.
 func follow(ctx context.Context, c *cli.Connection, after uint64, wait bool, fn func(*rowlockv1.ListAuditResponse) error) error {
 	const every = time.Second
 	for {
@@ -141,7 +142,7 @@ func tailCommand(p *cli.Program) *cobra.Command {
 			err = follow(ctx, c, after, true, func(page *rowlockv1.ListAuditResponse) error {
 				return auditlog.WriteLines(p.Stdout, render.NewAuditRecords(page.GetRecords()))
 			})
-			if errors.Is(err, context.Canceled) { // that is how it ends
+			if errors.Is(err, context.Canceled) { // Ctrl-C is the normal way to stop.
 				return nil
 			}
 			return err

@@ -18,7 +18,7 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// Command is 'rowlock cert'.
+// Command returns the 'rowlock cert' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
@@ -35,7 +35,7 @@ must have the URI ` + cert.MemberURI + ` among its subject alternative names.`,
 	return cmd
 }
 
-// issued is what a command has written.
+// issued is the output of 'rowlock cert init' and 'rowlock cert issue'.
 type issued struct {
 	Certificate string    `json:"certificate"`
 	Key         string    `json:"key"`
@@ -72,7 +72,7 @@ the cluster: members do not need it, and anyone who has it can act as a member.`
 		if err != nil {
 			return err
 		}
-		view, err := place(*dir, "ca", pair, false)
+		view, err := writePair(*dir, "ca", pair, false)
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ their owner and permissions. Servers reload it within 10 seconds, and clients wh
 		if err != nil {
 			return cli.Usagef("%s", err)
 		}
-		view, err := place(*dir, *name, pair, *replace)
+		view, err := writePair(*dir, *name, pair, *replace)
 		if err != nil {
 			return err
 		}
@@ -212,9 +212,9 @@ func openAuthority(dir string) (*cert.Authority, error) {
 	return a, nil
 }
 
-// place writes NAME.pem and NAME.key, the key first: a program that reads both between the two finds that they don't fit, and
-// keeps what it has.
-func place(dir, name string, pair cert.Pair, replace bool) (issued, error) {
+// writePair writes NAME.key and then NAME.pem. A program that reloads the files between the two writes finds that they do not match, and
+// keeps its current pair.
+func writePair(dir, name string, pair cert.Pair, replace bool) (issued, error) {
 	view := issued{Certificate: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
 	certs, err := cert.ParseCerts(pair.Cert)
 	if err != nil {

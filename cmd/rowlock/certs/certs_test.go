@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// TestCertificates makes an authority and certificates as a user would, renews one, and refuses what would do harm.
-func TestCertificates(t *testing.T) {
+// TestIssueAndRenew creates a CA and certificates, renews a certificate, and checks that harmful commands are rejected.
+func TestIssueAndRenew(t *testing.T) {
 	dir := t.TempDir()
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
@@ -35,14 +35,14 @@ func TestCertificates(t *testing.T) {
 		t.Helper()
 		_, err := run(args...)
 		if err == nil {
-			t.Errorf("cert %s was taken", strings.Join(args, " "))
+			t.Errorf("cert %s succeeded, want an error", strings.Join(args, " "))
 		} else if got, text := cli.Explain(t.Context(), err); got != code {
 			t.Errorf("cert %s: exit code %d, want %d: %s", strings.Join(args, " "), got, code, text)
 		}
 	}
 	refused(cli.ExitNotFound, "issue", "--dir", dir, "--name", "a")
 	must("init", "--dir", dir)
-	refused(cli.ExitRefused, "init", "--dir", dir) // it would make all certificates worthless
+	refused(cli.ExitRefused, "init", "--dir", dir) // A new CA would invalidate all certificates.
 	must("issue", "--dir", dir, "--member", "--name", "server", "--host", "n1.example.com, 10.0.0.1")
 	must("issue", "--dir", dir, "--name", "billing", "--valid", "90d")
 	for _, wrong := range [][]string{{"--name", "ca"}, {"--name", "../x"}, {}, {"--name", "a", "--host", "b"}, {"--name", "a", "--valid", "0s"}, {"--name", "a b"}} {
@@ -77,7 +77,7 @@ func TestCertificates(t *testing.T) {
 	}
 	for name, mode := range map[string]os.FileMode{"ca.key": 0o600, "billing.key": 0o600, "server.key": 0o640, "server.pem": 0o644} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != mode {
-			t.Errorf("%s: %v, %v", name, info, err)
+			t.Errorf("%s: got %v, %v, want mode %v", name, info, err, mode)
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// shown is one certificate of a file.
-type shown struct {
+// certView describes one certificate in the output of 'rowlock cert show'.
+type certView struct {
 	File   string    `json:"file"`
-	For    string    `json:"for"` // member, client NAME, authority, or its subject
+	For    string    `json:"for"` // "member", "client NAME", "authority", or else the certificate's subject
 	Hosts  []string  `json:"hosts"`
 	Issuer string    `json:"issuer"`
 	From   time.Time `json:"from"`
@@ -32,7 +32,7 @@ func showCommand(p *cli.Program) *cobra.Command {
 	}
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, files []string) error {
-		var all []shown
+		var all []certView
 		for _, file := range files {
 			text, err := os.ReadFile(file)
 			if err != nil {
@@ -56,8 +56,8 @@ func showCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-func describe(file string, c *x509.Certificate) shown {
-	s := shown{File: file, For: c.Subject.String(), Hosts: append([]string{}, c.DNSNames...), Issuer: c.Issuer.String(), From: c.NotBefore.UTC(), Until: c.NotAfter.UTC()}
+func describe(file string, c *x509.Certificate) certView {
+	s := certView{File: file, For: c.Subject.String(), Hosts: append([]string{}, c.DNSNames...), Issuer: c.Issuer.String(), From: c.NotBefore.UTC(), Until: c.NotAfter.UTC()}
 	for _, ip := range c.IPAddresses {
 		s.Hosts = append(s.Hosts, ip.String())
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// memberChange is what a change of the cluster has done.
+// memberChange is the output of a command that changes the membership or the leader.
 type memberChange struct {
 	ID     string `json:"id,omitempty"`
 	Change string `json:"change"`
 }
 
-// printChange prints a change of the cluster.
+// printChange prints a memberChange.
 func printChange(out *cli.Output, id, change string) error {
 	return out.Print(memberChange{ID: id, Change: change}, func(t *render.Table) { t.Row(id, change) })
 }
@@ -49,7 +49,7 @@ restarted.`,
 	return cmd
 }
 
-// roleCommand makes a command that changes whether a member votes.
+// roleCommand completes a command that promotes or demotes a member.
 func roleCommand(p *cli.Program, cmd *cobra.Command, done string, change func(ctx context.Context, c *cli.Connection, id string) error) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
@@ -107,11 +107,11 @@ func transferCommand(p *cli.Program) *cobra.Command {
 			if _, err := c.ClusterAPI.TransferLeadership(ctx, req); err != nil {
 				return err
 			}
-			answer, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{}) // which only a leader answers
+			resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{}) // waits for the new leader
 			if err != nil {
 				return err
 			}
-			for _, m := range answer.GetMembers() {
+			for _, m := range resp.GetMembers() {
 				if m.GetMember().GetLeader() {
 					return printChange(out, m.GetMember().GetId(), "leads")
 				}
@@ -155,7 +155,7 @@ ADDR is the server's API address. To add a new server, start it with --join inst
 	return cmd
 }
 
-// statusOf asks one server how it is.
+// statusOf returns the status of the server at addr.
 func statusOf(ctx context.Context, flags *cli.ClientFlags, addr string) (_ *rowlockv1.GetStatusResponse, err error) {
 	c, err := flags.Only(ctx, addr)
 	if err != nil {

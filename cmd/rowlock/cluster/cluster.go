@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock cluster'.
+// Command returns the 'rowlock cluster' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cluster",
@@ -35,11 +35,11 @@ func statusCommand(p *cli.Program) *cobra.Command {
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+			resp, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 			if err != nil {
 				return err
 			}
-			cluster := render.NewCluster(answer)
+			cluster := render.NewCluster(resp)
 			return out.Print(cluster, func(t *render.Table) { cluster.Table(t, p.Now()) })
 		})
 	}
@@ -60,11 +60,11 @@ while there are fewer than --max-voters voters, unless they were demoted.`,
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+			resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 			if err != nil {
 				return err
 			}
-			members := render.NewMembers(answer.GetMembers())
+			members := render.NewMembers(resp.GetMembers())
 			slices.SortStableFunc(members, func(a, b render.MemberState) int { return cmp.Compare(a.ID, b.ID) })
 			return out.Print(members, func(t *render.Table) { render.Members(t, members) })
 		})
@@ -72,7 +72,7 @@ while there are fewer than --max-voters voters, unless they were demoted.`,
 	return cmd
 }
 
-// resumption is what 'rowlock cluster resume' has done.
+// resumption is the output of 'rowlock cluster resume'.
 type resumption struct {
 	Change   string `json:"change"`
 	Timeline string `json:"timeline"`
@@ -103,11 +103,11 @@ the cluster is not suspended.`,
 				"%s dispatch its %s", status.GetClusterId(), render.Count(status.GetLiveTasks(), "live task")); err != nil {
 				return err
 			}
-			answer, err := c.ClusterAPI.ResumeCluster(ctx, &rowlockv1.ResumeClusterRequest{})
+			resp, err := c.ClusterAPI.ResumeCluster(ctx, &rowlockv1.ResumeClusterRequest{})
 			if err != nil {
 				return err
 			}
-			if answer.GetResumed() {
+			if resp.GetResumed() {
 				done.Change = "resumed"
 			}
 			return out.Print(done, func(t *render.Table) { t.Row("cluster", done.Change) })

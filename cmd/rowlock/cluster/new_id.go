@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/offline"
 )
 
-// renamed is what 'rowlock cluster new-id' has done.
+// renamed is the output of 'rowlock cluster new-id'.
 type renamed struct {
 	ID           string `json:"id"`
 	ClusterID    string `json:"cluster_id"`

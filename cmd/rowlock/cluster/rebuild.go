@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// rebuilt is what 'rowlock cluster rebuild' has done.
+// rebuilt is the output of 'rowlock cluster rebuild'.
 type rebuilt struct {
 	ID        string `json:"id"`
 	ClusterID string `json:"cluster_id"`
@@ -60,7 +60,7 @@ once 'rowlock cluster members' reports it as healthy.`,
 				if err := confirm.Ask(true, "remove %s from the cluster and move its data aside", r.NodeID); err != nil {
 					return err
 				}
-				return leaveGroup(ctx, c, r.NodeID)
+				return removeFromCluster(ctx, c, r.NodeID)
 			})
 			if err != nil {
 				if errors.Is(err, offline.ErrRefused) || errors.Is(err, identity.ErrOtherNode) {
@@ -78,7 +78,8 @@ once 'rowlock cluster members' reports it as healthy.`,
 	return cmd
 }
 
-// canRebuild refuses a data directory in which there is nothing to set aside. A rebuild that died goes on, whatever it has left.
+// canRebuild returns an error if the data directory has no state to move aside. An interrupted rebuild can always be resumed, even if it
+// has already moved the state file.
 func canRebuild(dataDir string) error {
 	begun, err := store.SettingAside(dataDir)
 	if err != nil || begun {
@@ -95,19 +96,20 @@ func canRebuild(dataDir string) error {
 	return refused
 }
 
-// stopTimeout is how long a member that has been stopped may still seem to answer: the leader looks twice a second.
+// stopTimeout is how long a stopped member may still be reported as reachable. The leader polls the members twice a second.
 const stopTimeout = 3 * time.Second
 
-// leaveGroup takes a member out of its cluster, if it is in it. The last member can't be rebuilt from others.
-func leaveGroup(ctx context.Context, c *cli.Connection, id string) error {
-	members, err := stoppedAmong(ctx, c, id)
+// removeFromCluster removes a stopped member from the cluster, unless it has already been removed. It fails if no other voter is reachable,
+// because the member could not then be rebuilt.
+func removeFromCluster(ctx context.Context, c *cli.Connection, id string) error {
+	members, err := waitUntilStopped(ctx, c, id)
 	if err != nil {
 		return err
 	}
-	others, there := 0, false
+	others, isMember := 0, false
 	for _, m := range members {
 		if m.GetMember().GetId() == id {
-			there = true
+			isMember = true
 			continue
 		}
 		if m.GetMember().GetRole() == "voter" && m.GetReachable() {
@@ -117,7 +119,7 @@ func leaveGroup(ctx context.Context, c *cli.Connection, id string) error {
 	if others == 0 {
 		return cli.Exitf(cli.ExitRefused, "no other voter is reachable to provide the state for %s: restore a backup", id)
 	}
-	if !there {
+	if !isMember {
 		return nil
 	}
 	_, err = c.ClusterAPI.RemoveMember(ctx, &rowlockv1.RemoveMemberRequest{Id: id})
@@ -127,19 +129,20 @@ func leaveGroup(ctx context.Context, c *cli.Connection, id string) error {
 	return err
 }
 
-// stoppedAmong returns the members once the one with the ID, if it is among them, answers no more; one that goes on to is refused.
-func stoppedAmong(ctx context.Context, c *cli.Connection, id string) ([]*rowlockv1.MemberState, error) {
+// waitUntilStopped waits until the given member is unreachable or no longer a member, and returns all members. It fails if the member is
+// still reachable after stopTimeout.
+func waitUntilStopped(ctx context.Context, c *cli.Connection, id string) ([]*rowlockv1.MemberState, error) {
 	for start := time.Now(); ; {
-		answer, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+		resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 		if err != nil {
 			return nil, err
 		}
-		answers := slices.ContainsFunc(answer.GetMembers(), func(m *rowlockv1.MemberState) bool {
+		reachable := slices.ContainsFunc(resp.GetMembers(), func(m *rowlockv1.MemberState) bool {
 			return m.GetMember().GetId() == id && m.GetReachable()
 		})
 		switch {
-		case !answers:
-			return answer.GetMembers(), nil
+		case !reachable:
+			return resp.GetMembers(), nil
 		case time.Since(start) > stopTimeout:
 			return nil, cli.Exitf(cli.ExitRefused, "member %s is running: stop it first, or check that this is its data directory", id)
 		}

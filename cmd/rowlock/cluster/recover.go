@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/offline"
 )
 
-// recovery is what 'rowlock cluster recover' has done.
+// recovery is the output of 'rowlock cluster recover'.
 type recovery struct {
 	ID           string `json:"id"`
 	ClusterID    string `json:"cluster_id"`
@@ -67,7 +67,7 @@ delete their data directories and start them with --join.`,
 			}
 			done = recovery{ID: r.NodeID, ClusterID: r.NewClusterID, OldClusterID: r.ClusterID, LastIndex: r.LastIndex, LiveTasks: r.LiveTasks}
 			fmt.Fprintf(p.Stderr, "%s has the log up to entry %d of term %d. Entries stored only on other members will be lost: %s.\n",
-				r.NodeID, r.LastIndex, r.LastTerm, orNobody(others))
+				r.NodeID, r.LastIndex, r.LastTerm, describeOthers(others))
 			return confirm.Ask(true, "make %s the only member of a new cluster", r.NodeID)
 		})
 		if err != nil {
@@ -85,7 +85,7 @@ delete their data directories and start them with --join.`,
 	return cmd
 }
 
-func orNobody(names []string) string {
+func describeOthers(names []string) string {
 	if len(names) == 0 {
 		return "there are no other members"
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/store/scratch"
 )
 
-// Command is 'rowlock key'.
+// Command returns the 'rowlock key' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "key",
@@ -125,7 +125,8 @@ func showCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// changeCommand makes a command that changes a file's keys and prints them. id, where there is one, is that of a key of the file.
+// changeCommand completes a command that modifies the keys in a file and prints them. If the command has an ID argument, change receives it
+// after a check that the file has that key.
 func changeCommand(p *cli.Program, cmd *cobra.Command, change func(keys []*keyring.Key, id string) ([]*keyring.Key, error)) *cobra.Command {
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -138,7 +139,7 @@ func changeCommand(p *cli.Program, cmd *cobra.Command, change func(keys []*keyri
 			return err
 		}
 		defer dir.Close()
-		if held, err := scratch.Hold(dir); err == nil && !held { // its change, or ours, would be lost
+		if held, err := scratch.Hold(dir); err == nil && !held { // Concurrent changes would overwrite each other.
 			return cli.Exitf(cli.ExitRefused, "another process is changing keys in %s", dir.Name())
 		}
 		keys, err := open(path)
@@ -178,17 +179,17 @@ func open(path string) ([]*keyring.Key, error) {
 	return k.Keys(), nil
 }
 
-// shown is a key without its secret.
-type shown struct {
+// keyView describes a key without its secret.
+type keyView struct {
 	ID       string    `json:"id"`
 	Created  time.Time `json:"created"`
 	Encrypts bool      `json:"encrypts"`
 }
 
 func show(out *cli.Output, keys []*keyring.Key) error {
-	list := make([]shown, len(keys))
+	list := make([]keyView, len(keys))
 	for i, k := range keys {
-		list[i] = shown{ID: k.ID(), Created: k.Created(), Encrypts: i == 0}
+		list[i] = keyView{ID: k.ID(), Created: k.Created(), Encrypts: i == 0}
 	}
 	return out.Print(list, func(t *render.Table) {
 		t.Head("ID", "CREATED", "USE")

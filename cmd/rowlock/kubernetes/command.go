@@ -18,7 +18,7 @@ const (
 	apiTimeout     = 15 * time.Second
 )
 
-// Command is 'rowlock kubernetes'.
+// Command returns the 'rowlock kubernetes' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kubernetes",

@@ -18,22 +18,22 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// checked is what a check of one member found.
-type checked struct {
+// checkResult is the result of checking one member.
+type checkResult struct {
 	Member     string         `json:"member,omitempty"`
 	Index      uint64         `json:"index"`
 	Hash       string         `json:"hash"`
 	LiveTasks  uint64         `json:"live_tasks"`
 	Records    uint64         `json:"records"`
 	LogEntries uint64         `json:"log_entries"`
-	LaterTasks uint64         `json:"later_tasks,omitempty"` // of a stopped member: enqueued behind Index, and executed when it starts
+	LaterTasks uint64         `json:"later_tasks,omitempty"` // tasks that a stopped member's log enqueues after Index
 	Total      int            `json:"total"`
 	Findings   []checkFinding `json:"findings"`
 
-	hashes map[uint64]string // that it took lately, by index
+	hashes map[uint64]string // the member's recent state hashes, by log index
 }
 
-// checkFinding is something that is wrong, with what to do about it.
+// checkFinding is a problem and its suggested fix.
 type checkFinding struct {
 	File  string   `json:"file"`
 	Part  string   `json:"part"`
@@ -42,15 +42,15 @@ type checkFinding struct {
 	Mend  string   `json:"mend"`
 }
 
-// What to do about a finding.
+// Suggested fixes for findings.
 const (
-	mendMember = "stop this member and rebuild it from the others: rowlock cluster rebuild --data-dir DIR"
-	mendLast   = "rebuild this member from the others: rowlock cluster rebuild --data-dir %[1]s; " +
+	fixMember        = "stop this member and rebuild it from the others: rowlock cluster rebuild --data-dir DIR"
+	fixStoppedMember = "rebuild this member from the others: rowlock cluster rebuild --data-dir %[1]s; " +
 		"only if there is no other member and no backup: rowlock check --repair --data-dir %[1]s"
-	mendTasks = "some tasks are damaged and cannot be read; restore them from the other members: rowlock cluster rebuild --data-dir DIR"
+	fixTasks = "some tasks are damaged and cannot be read; restore them from the other members: rowlock cluster rebuild --data-dir DIR"
 )
 
-// CheckCommand is 'rowlock check'.
+// CheckCommand returns the 'rowlock check' command.
 func CheckCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -72,7 +72,7 @@ The exit code is 1 if a problem is found.`,
   rowlock check --data-dir /var/lib/rowlock`,
 		Args: cli.Args(0, 0),
 	}
-	var members memberChoice
+	var members memberSelector
 	var dataDir string
 	var fix repairFlags
 	flags := cmd.Flags()
@@ -94,10 +94,10 @@ The exit code is 1 if a problem is found.`,
 			if err != nil {
 				return err
 			}
-			return printChecks(p, out, []*checked{r})
+			return printChecks(p, out, []*checkResult{r})
 		}
 		members.all = members.member == ""
-		var all []*checked
+		var all []*checkResult
 		err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return members.each(ctx, connect, c, func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error {
 				r, err := checkMember(ctx, p, id, s)
@@ -116,15 +116,15 @@ The exit code is 1 if a problem is found.`,
 	return cmd
 }
 
-// checkMember has a member check itself.
-func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.MaintenanceServiceClient) (*checked, error) {
+// checkMember asks a running member to check its data, and collects the results.
+func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.MaintenanceServiceClient) (*checkResult, error) {
 	stream, err := s.CheckMember(ctx, &rowlockv1.CheckMemberRequest{Member: id})
 	if err != nil {
 		return nil, err
 	}
 	show := p.Phases("tasks")
 	defer show.Stop()
-	r := &checked{Member: id, Findings: []checkFinding{}, hashes: map[uint64]string{}}
+	r := &checkResult{Member: id, Findings: []checkFinding{}, hashes: map[uint64]string{}}
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -134,11 +134,11 @@ func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.Mai
 			return nil, err
 		}
 		if f := m.GetFinding(); f != nil {
-			mend := mendTasks
+			fix := fixTasks
 			if f.GetGrave() {
-				mend = mendMember
+				fix = fixMember
 			}
-			r.Findings = append(r.Findings, checkFinding{File: f.GetFile(), Part: f.GetPart(), Tasks: f.GetTaskIds(), Text: f.GetText(), Mend: mend})
+			r.Findings = append(r.Findings, checkFinding{File: f.GetFile(), Part: f.GetPart(), Tasks: f.GetTaskIds(), Text: f.GetText(), Mend: fix})
 		}
 		if sum := m.GetSummary(); sum != nil {
 			r.Member, r.Index, r.Hash, r.LiveTasks = sum.GetMember(), sum.GetIndex(), sum.GetHash(), sum.GetLiveTasks()
@@ -152,8 +152,8 @@ func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.Mai
 	}
 }
 
-// compareHashes holds the members' hashes against each other where they have taken them after the same entry.
-func compareHashes(all []*checked) {
+// compareHashes adds a finding for each pair of members that have different state hashes at the same log index.
+func compareHashes(all []*checkResult) {
 	for i, a := range all {
 		for _, b := range all[:i] {
 			for index, hash := range a.hashes {
@@ -172,8 +172,8 @@ func compareHashes(all []*checked) {
 	}
 }
 
-// printChecks prints what was found, and fails if anything was.
-func printChecks(p *cli.Program, out *cli.Output, all []*checked) error {
+// printChecks prints the results, and returns an error if there are any findings.
+func printChecks(p *cli.Program, out *cli.Output, all []*checkResult) error {
 	total, first := 0, ""
 	for _, r := range all {
 		total += r.Total
@@ -189,7 +189,7 @@ func printChecks(p *cli.Program, out *cli.Output, all []*checked) error {
 	})
 	if out.People() {
 		for _, r := range all {
-			if r.LaterTasks > 0 && r.Total == 0 { // otherwise the member may not start
+			if r.LaterTasks > 0 && r.Total == 0 { // A member with findings may not start.
 				fmt.Fprintf(p.Stderr, "The task counts are from the state file, as of entry %d. The log has %s more, "+
 					"which the member applies at startup.\n",
 					r.Index, render.Count(int(r.LaterTasks), "task"))
@@ -213,7 +213,7 @@ func printChecks(p *cli.Program, out *cli.Output, all []*checked) error {
 }
 
 // checkStopped checks the files of a stopped member.
-func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checked, error) {
+func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checkResult, error) {
 	if err := cli.HasState(dataDir); err != nil {
 		return nil, err
 	}
@@ -224,8 +224,8 @@ func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checked
 	if err != nil {
 		return nil, cli.DataDirError(dataDir, err)
 	}
-	id, _, _ := store.LoadIdentity(dataDir) // what is wrong with it is in the report
-	r := &checked{
+	id, _, _ := store.LoadIdentity(dataDir) // The report includes any problem with the identity file.
+	r := &checkResult{
 		Member: id.NodeID, Index: report.Position.Index, LiveTasks: report.LiveTasks, Records: report.Records, LogEntries: report.LogEntries, LaterTasks: report.LaterTasks,
 		Total: report.Total, Findings: []checkFinding{},
 	}
@@ -234,7 +234,7 @@ func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checked
 	}
 	for i := range report.Findings {
 		f := &report.Findings[i]
-		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Mend: fmt.Sprintf(mendLast, dataDir)}
+		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Mend: fmt.Sprintf(fixStoppedMember, dataDir)}
 		if f.Part == store.PartReplay && panicked != nil {
 			x.Mend = setaside.Remedy
 		}

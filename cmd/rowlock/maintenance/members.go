@@ -12,39 +12,39 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// memberChoice says which members a command is for.
-type memberChoice struct {
+// memberSelector selects the members that a command applies to.
+type memberSelector struct {
 	member string
 	all    bool
 }
 
-func (m *memberChoice) add(cmd *cobra.Command, verb string) {
+func (m *memberSelector) add(cmd *cobra.Command, verb string) {
 	cmd.Flags().StringVar(&m.member, "member", "", verb+" the member with this node ID")
 	cmd.Flags().BoolVar(&m.all, "all", false, verb+" all members, one at a time")
 }
 
-func (m *memberChoice) check() error {
+func (m *memberSelector) check() error {
 	if m.all && m.member != "" {
 		return cli.Usagef("--all and --member are mutually exclusive")
 	}
 	return nil
 }
 
-// reachedMember is a member and where its API is.
-type reachedMember struct{ id, addr string }
+// memberAddr is a member's ID and API address. The zero value stands for the member at --addr.
+type memberAddr struct{ id, addr string }
 
-// choose finds the members that are meant: without a flag the one at --addr.
-func (m *memberChoice) choose(ctx context.Context, c *cli.Connection) ([]reachedMember, error) {
+// choose returns the selected members. Without --member or --all, it selects the member at --addr.
+func (m *memberSelector) choose(ctx context.Context, c *cli.Connection) ([]memberAddr, error) {
 	if !m.all && m.member == "" {
-		return []reachedMember{{}}, nil
+		return []memberAddr{{}}, nil
 	}
-	answer, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+	resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 	if err != nil {
 		return nil, err
 	}
-	var chosen []reachedMember
+	var chosen []memberAddr
 	var names []string
-	for _, s := range answer.GetMembers() {
+	for _, s := range resp.GetMembers() {
 		id := s.GetMember().GetId()
 		names = append(names, id)
 		if !m.all && m.member != id && m.member != s.GetMember().GetServerId() {
@@ -54,7 +54,7 @@ func (m *memberChoice) choose(ctx context.Context, c *cli.Connection) ([]reached
 			return nil, cli.Exitf(cli.ExitUnavailable,
 				"member %s does not respond (%s), so its API address is unknown; see 'rowlock cluster members'", id, s.GetProblem())
 		}
-		chosen = append(chosen, reachedMember{id: id, addr: s.GetApiAddress()})
+		chosen = append(chosen, memberAddr{id: id, addr: s.GetApiAddress()})
 	}
 	if len(chosen) == 0 {
 		return nil, cli.Exitf(cli.ExitNotFound, "no member %q: the members are %s", m.member, strings.Join(names, ", "))
@@ -62,9 +62,8 @@ func (m *memberChoice) choose(ctx context.Context, c *cli.Connection) ([]reached
 	return chosen, nil
 }
 
-// each runs fn for the members that are meant, one after the other, with the stub of the API of each. It stops at the first
-// error.
-func (m *memberChoice) each(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, fn func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error) error {
+// each calls fn for each selected member in turn, with a client for that member. It stops at the first error.
+func (m *memberSelector) each(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, fn func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error) error {
 	members, err := m.choose(ctx, c)
 	if err != nil {
 		return err
@@ -80,8 +79,8 @@ func (m *memberChoice) each(ctx context.Context, flags *cli.ClientFlags, c *cli.
 	return nil
 }
 
-// atMember runs fn with one member's API.
-func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m reachedMember, fn func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error) (err error) {
+// atMember calls fn with a client for one member.
+func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m memberAddr, fn func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error) (err error) {
 	if m.addr == "" {
 		return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// repairFlags are those of 'rowlock check --repair'.
+// repairFlags are the flags of 'rowlock check --repair'.
 type repairFlags struct {
 	repair  bool
 	nodeID  string
@@ -26,14 +26,14 @@ func (f *repairFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.address, "advertise-raft", "", "with --repair, the new Raft address, host:port (default: unchanged)")
 }
 
-// repaired is what 'rowlock check --repair' has done.
+// repaired is the output of 'rowlock check --repair'.
 type repaired struct {
 	ID        string `json:"id"`
 	ClusterID string `json:"cluster_id"`
 	*store.RepairReport
 }
 
-// repair repairs a stopped member's files.
+// repair salvages the readable data of a stopped member, and makes it the only member of a new cluster.
 func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags, log *cli.LogFlags, out *cli.Output, confirm *cli.Confirmation) error {
 	if err := cli.HasState(dataDir); err != nil {
 		return err

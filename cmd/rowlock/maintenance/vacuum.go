@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// vacuumed is what a vacuum did to a file.
+// vacuumed is the result of vacuuming one file.
 type vacuumed struct {
 	Member string  `json:"member,omitempty"`
 	File   string  `json:"file"`
@@ -25,9 +25,9 @@ type vacuumed struct {
 	HeldMS float64 `json:"held_ms"`
 }
 
-// vacuumFlags say what to vacuum, and how.
+// vacuumFlags are the flags of 'rowlock vacuum'.
 type vacuumFlags struct {
-	members    memberChoice
+	members    memberSelector
 	state, log bool
 	rate       cli.ByteSize
 	dataDir    string
@@ -43,7 +43,7 @@ func (v *vacuumFlags) files() []string {
 	return []string{"log"}
 }
 
-// VacuumCommand is 'rowlock vacuum'.
+// VacuumCommand returns the 'rowlock vacuum' command.
 func VacuumCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "vacuum",
@@ -92,10 +92,10 @@ automatically when half of a file is free (see the server's --vacuum-free).`,
 	return cmd
 }
 
-// mebibytes shows a file's size.
+// mebibytes formats a size in MiB.
 func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// vacuum runs the vacuums, and tells of each that is done.
+// vacuum vacuums the selected files, and calls note after each file.
 func vacuum(p *cli.Program, cmd *cobra.Command, v *vacuumFlags, connect *cli.ClientFlags, note func(vacuumed)) error {
 	if v.dataDir != "" {
 		if v.members.all || v.members.member != "" {
@@ -127,7 +127,7 @@ func vacuumMember(ctx context.Context, p *cli.Program, v *vacuumFlags, id string
 			return err
 		}
 		if m.GetDone() {
-			if id == "" { // whichever answered
+			if id == "" { // No member was named, so use the ID of the member that responded.
 				id = m.GetMember()
 			}
 			note(vacuumed{
@@ -155,7 +155,7 @@ func vacuumStopped(ctx context.Context, p *cli.Program, v *vacuumFlags, note fun
 		}
 		rate := int64(v.rate)
 		if rate == 0 {
-			rate = 1 << 40 // nobody else is at work
+			rate = 1 << 40 // A stopped member has no other work, so do not throttle.
 		}
 		r, err := run(ctx, store.VacuumOptions{BytesPerSecond: rate, MinFree: 1, Progress: func(at store.VacuumProgress) {
 			show.Show(file, at.Copied, at.Total)

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// Command is 'rowlock man'. date is that of the program's source, and may be empty.
+// Command returns the 'rowlock man' command. date is the date of the program's source, and may be empty.
 func Command(p *cli.Program, date string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "man --dir DIR",
@@ -40,13 +40,13 @@ rowlock-task-get'. The Debian package includes them.`,
 	return cmd
 }
 
-// writeAll writes the pages of a command and of those below it, and returns how many they are.
+// writeAll writes the pages of a command and all its subcommands, and returns the number of pages.
 func writeAll(dir string, cmd *cobra.Command, version, date string) (int, error) {
 	if err := cli.ReplaceFile(filepath.Join(dir, name(cmd)+".1"), page(cmd, version, date), 0o644); err != nil {
 		return 0, err
 	}
 	n := 1
-	for _, sub := range below(cmd) {
+	for _, sub := range subcommands(cmd) {
 		more, err := writeAll(dir, sub, version, date)
 		if err != nil {
 			return 0, err

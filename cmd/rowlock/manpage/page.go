@@ -9,11 +9,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// name is that of a command's page.
+// name returns the name of a command's page, such as rowlock-task-list.
 func name(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// below are the commands one level down that people call.
-func below(cmd *cobra.Command) (subs []*cobra.Command) {
+// subcommands returns the visible subcommands of cmd, except help.
+func subcommands(cmd *cobra.Command) (subs []*cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() && sub.Name() != "help" {
 			subs = append(subs, sub)
@@ -22,18 +22,18 @@ func below(cmd *cobra.Command) (subs []*cobra.Command) {
 	return subs
 }
 
-// page is the manual page of a command, in the language of man(7).
+// page returns the manual page of a command in man(7) format.
 func page(cmd *cobra.Command, version, date string) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, ".TH %q 1 %q %q \"Rowlock\"\n", strings.ToUpper(name(cmd)), date, "rowlock "+version)
-	b.WriteString(".nh\n.ad l\n") // names of flags aren't broken, and lines not stretched
+	b.WriteString(".nh\n.ad l\n") // Disable hyphenation, which would split flag names, and justification.
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", escape(name(cmd)), escape(cmd.Short))
 	fmt.Fprintf(&b, ".SH SYNOPSIS\n.nf\n%s\n.fi\n", escape(cmd.UseLine()))
 	if cmd.Long != "" {
 		b.WriteString(".SH DESCRIPTION\n")
 		text(&b, cmd.Long)
 	}
-	if subs := below(cmd); len(subs) > 0 {
+	if subs := subcommands(cmd); len(subs) > 0 {
 		b.WriteString(".SH COMMANDS\n")
 		for _, sub := range subs {
 			fmt.Fprintf(&b, ".TP\n.BR %s (1)\n%s\n", escape(name(sub)), escape(sub.Short))
@@ -51,8 +51,8 @@ func page(cmd *cobra.Command, version, date string) []byte {
 	return b.Bytes()
 }
 
-// text writes a help text. Its lines are filled to the width of the reader's terminal, but for those that begin with a space: they are
-// commands and tables, and stay as they are.
+// text writes a help text. Lines are filled to the reader's terminal width, except that indented lines, which are commands and tables, keep
+// their layout.
 func text(b *bytes.Buffer, help string) {
 	asIs := false
 	for line := range strings.Lines(strings.Trim(help, "\n") + "\n") {
@@ -87,22 +87,23 @@ func options(b *bytes.Buffer, title string, flags *pflag.FlagSet) {
 		}
 		alone := pflag.NewFlagSet("", pflag.ContinueOnError)
 		alone.AddFlag(f)
-		// The help's line: the flag, three spaces, what it does with its default.
+		// A line of pflag's help has the flag, three spaces, and the description with the default.
 		spelled, usage, _ := strings.Cut(strings.TrimSpace(alone.FlagUsages()), "   ")
 		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", escape(spelled), escape(strings.Join(strings.Fields(usage), " ")))
 	})
 }
 
-// signs are those that man(7) would take for its own, or print as others that a shell doesn't take, or leave out where there is only ASCII.
-var signs = strings.NewReplacer("…", "...", `\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`)
+// roffEscaper replaces characters that roff would interpret, convert to typographic forms that a shell does not accept, or omit from ASCII
+// output.
+var roffEscaper = strings.NewReplacer("…", "...", `\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`)
 
-// escape returns a line as man(7) prints it unchanged.
+// escape escapes a line so that man prints it unchanged.
 func escape(line string) string {
 	var b strings.Builder
 	if strings.HasPrefix(line, ".") {
-		b.WriteString(`\&`) // it would be a request
+		b.WriteString(`\&`) // A leading dot would start a roff request.
 	}
-	for _, r := range signs.Replace(line) {
+	for _, r := range roffEscaper.Replace(line) {
 		if r < 0x80 {
 			b.WriteRune(r)
 		} else {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestPage: what man(7) would take for its own arrives at the reader as it is written, and what is indented keeps its lines.
-func TestPage(t *testing.T) {
+// TestPageEscapesAndKeepsLayout checks that roff's special characters are escaped, and that indented lines keep their layout.
+func TestPageEscapesAndKeepsLayout(t *testing.T) {
 	cmd := &cobra.Command{
 		Use: "tool", Short: "Does it", Run: func(*cobra.Command, []string) {},
 		Long:    "First line,\nand more.\n\n  a   table\n\n  goes on\n.hidden files aren't requests.",
@@ -31,6 +31,6 @@ func TestPage(t *testing.T) {
 		}
 	}
 	if strings.Contains(got, "secret") {
-		t.Errorf("it tells of a hidden flag:\n%s", got)
+		t.Errorf("the page lists a hidden flag:\n%s", got)
 	}
 }

@@ -2,7 +2,7 @@
 // the docs directory.
 package manual
 
-// Root is the address of the folder docs.
+// Root is the URL of the docs directory.
 const Root = "https://github.com/rowlock/rowlock/blob/main/docs/"
 
 // The pages that the command line refers to.

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestPages: each address is that of a page in this tree, so that a page which is renamed is renamed here.
-func TestPages(t *testing.T) {
+// TestLinkedPagesExist checks that each link refers to a page in the repository, so that renaming a page cannot break it.
+func TestLinkedPagesExist(t *testing.T) {
 	for _, page := range []string{Filters, Servers, TLS, Tokens, Backups, Disaster} {
 		path, ok := strings.CutPrefix(page, Root)
 		path, _, _ = strings.Cut(path, "#")

@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Command is 'rowlock token'.
+// Command returns the 'rowlock token' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
@@ -171,8 +171,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return cli.List(p, page, out, render.Tokens(p.Now()), "No tokens: create one with 'rowlock token create'.",
 				func(limit uint32, cursor string) ([]render.Token, cli.PageAnswer, error) {
-					answer, err := c.AccessAPI.ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
-					return render.NewTokens(answer.GetTokens()), answer, err
+					resp, err := c.AccessAPI.ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: limit, Cursor: cursor, Stale: page.Stale})
+					return render.NewTokens(resp.GetTokens()), resp, err
 				})
 		})
 	}
@@ -196,11 +196,11 @@ func grantCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.AccessAPI.SetGrants(ctx, &rowlockv1.SetGrantsRequest{Name: args[0], Grants: list})
+			resp, err := c.AccessAPI.SetGrants(ctx, &rowlockv1.SetGrantsRequest{Name: args[0], Grants: list})
 			if err != nil {
 				return err
 			}
-			token := render.NewToken(answer.GetToken())
+			token := render.NewToken(resp.GetToken())
 			return out.Print(token, token.Table)
 		})
 	}
@@ -278,11 +278,11 @@ func whoamiCommand(p *cli.Program) *cobra.Command {
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
+			resp, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 			if err != nil {
 				return err
 			}
-			caller := render.NewCaller(answer)
+			caller := render.NewCaller(resp)
 			return out.Print(caller, caller.Table)
 		})
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock top'.
+// Command returns the 'rowlock top' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
@@ -41,10 +41,10 @@ token for some queues shows only those queues.`,
 		case !*once && (!cli.IsTerminal(p.Stdin) || !cli.IsTerminal(p.Stdout)):
 			return cli.Usagef("stdout is not a terminal: use --once to print the overview")
 		}
-		l := look{colours: cli.IsTerminal(p.Stdout) && p.Getenv("NO_COLOR") == "" && p.Getenv("TERM") != "dumb", blocks: speaksUnicode(p)}
+		l := terminal{colours: cli.IsTerminal(p.Stdout) && p.Getenv("NO_COLOR") == "" && p.Getenv("TERM") != "dumb", blocks: localeIsUTF8(p)}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			activity := rowlockv1.NewActivityServiceClient(c.Conn())
-			load := func(ctx context.Context) (*overview, error) { return ask(ctx, p, c, activity) }
+			load := func(ctx context.Context) (*overview, error) { return fetchOverview(ctx, p, c, activity) }
 			if !*once {
 				return show(ctx, in, screen, l, *every, load)
 			}
@@ -63,8 +63,8 @@ token for some queues shows only those queues.`,
 	return cmd
 }
 
-// speaksUnicode reports whether the terminal's characters are those of UTF-8, by the first variable that is set.
-func speaksUnicode(p *cli.Program) bool {
+// localeIsUTF8 reports whether the first locale variable that is set specifies UTF-8.
+func localeIsUTF8(p *cli.Program) bool {
 	for _, name := range []string{"LC_ALL", "LC_CTYPE", "LANG"} {
 		if value := strings.ToLower(p.Getenv(name)); value != "" {
 			return strings.Contains(value, "utf-8") || strings.Contains(value, "utf8")
@@ -73,8 +73,8 @@ func speaksUnicode(p *cli.Program) bool {
 	return false
 }
 
-// ask asks for all that the overview has.
-func ask(ctx context.Context, p *cli.Program, c *cli.Connection, activity rowlockv1.ActivityServiceClient) (*overview, error) {
+// fetchOverview fetches the activity, status and queues, and computes the overview.
+func fetchOverview(ctx context.Context, p *cli.Program, c *cli.Connection, activity rowlockv1.ActivityServiceClient) (*overview, error) {
 	recent, err := activity.GetActivity(ctx, &rowlockv1.GetActivityRequest{})
 	if err != nil {
 		return nil, err

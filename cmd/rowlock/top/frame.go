@@ -12,14 +12,14 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// look is what a terminal can show.
-type look struct {
-	width, height int // 0: any number
+// terminal describes a terminal's size and capabilities, and renders text for it.
+type terminal struct {
+	width, height int // 0 means unlimited
 	colours       bool
-	blocks        bool // characters beside ASCII
+	blocks        bool // Unicode block characters are available
 }
 
-// The colours, as the terminal has them.
+// ANSI SGR codes for colors and text styles.
 const (
 	bold   = "1"
 	faint  = "2"
@@ -28,20 +28,20 @@ const (
 	yellow = "33"
 )
 
-// paint colours a text; empty stays empty.
-func (l look) paint(colour, text string) string {
+// paint applies a color to text, if colors are enabled and neither argument is empty.
+func (l terminal) paint(colour, text string) string {
 	if !l.colours || colour == "" || text == "" {
 		return text
 	}
 	return "\x1b[" + colour + "m" + text + "\x1b[0m"
 }
 
-// figure is a line of the overview.
+// figure is one summary line of the overview.
 type figure struct {
 	name, value string
-	steps       []float64 // of its little chart
+	steps       []float64 // data points of the sparkline
 	note        string
-	colour      string // of the value
+	colour      string // color of the value
 }
 
 const (
@@ -50,23 +50,24 @@ const (
 	chartWidth = 30
 )
 
-// reading is how somebody wants to see the queues.
-type reading struct {
-	name  string // has to be in theirs
-	order int    // the column that they are sorted by; the one behind the last is their name
-	from  int    // the first that is seen
+// queueView is the user's filter, sort order and scroll position in the queue table.
+type queueView struct {
+	name  string // substring that queue names must contain
+	order int    // index of the sort column; len(columns) sorts by name
+	from  int    // index of the first visible queue
 }
 
-// frame draws an overview as it is printed.
-func frame(o *overview, l look) string {
-	return l.join(append(l.top(o, ""), l.table(o.Queues, reading{}, len(o.Queues))...))
+// frame renders an overview for --once.
+func frame(o *overview, l terminal) string {
+	return l.join(append(l.top(o, ""), l.table(o.Queues, queueView{}, len(o.Queues))...))
 }
 
-// screen fills the terminal with an overview. trouble says why it isn't the latest (empty: it is), keys what can be pressed.
-func (l look) screen(o *overview, trouble string, r reading, keys string) string {
-	lines := l.top(o, trouble)
-	room := max(l.height-len(lines)-2, 1)
-	lines = append(lines, l.table(r.queues(o), r, room)...)
+// screen renders an overview that fills the terminal. staleReason explains why the data is out of date, and is empty if it is current. keys
+// is the help line at the bottom.
+func (l terminal) screen(o *overview, staleReason string, r queueView, keys string) string {
+	lines := l.top(o, staleReason)
+	maxRows := max(l.height-len(lines)-2, 1)
+	lines = append(lines, l.table(r.queues(o), r, maxRows)...)
 	if l.height > len(lines) {
 		lines = append(lines, make([]string, l.height-len(lines)-1)...)
 		lines = append(lines, l.paint(faint, l.cut(keys)))
@@ -74,18 +75,18 @@ func (l look) screen(o *overview, trouble string, r reading, keys string) string
 	return l.join(lines[:min(len(lines), l.height)])
 }
 
-func (l look) join(lines []string) string {
+func (l terminal) join(lines []string) string {
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " ")
 	}
 	return strings.Join(lines, "\n")
 }
 
-// top is what stands above the queues.
-func (l look) top(o *overview, trouble string) []string {
+// top renders the lines above the queue table.
+func (l terminal) top(o *overview, staleReason string) []string {
 	lines := []string{l.head(o)}
-	if trouble != "" {
-		lines = append(lines, l.paint(red, l.cut(trouble)))
+	if staleReason != "" {
+		lines = append(lines, l.paint(red, l.cut(staleReason)))
 	}
 	lines = append(lines, "")
 	for _, f := range figures(o) {
@@ -94,7 +95,7 @@ func (l look) top(o *overview, trouble string) []string {
 	return append(lines, "")
 }
 
-func (l look) head(o *overview) string {
+func (l terminal) head(o *overview) string {
 	leader := "no leader"
 	if o.Leader != "" {
 		leader = o.Leader + " leads"
@@ -110,7 +111,7 @@ func figures(o *overview) []figure {
 	a := o.activity
 	waiting := "no backlog"
 	if o.Pending > 0 {
-		waiting = fmt.Sprintf("oldest %s, %s", span(o.OldestPendingSeconds), drain(o))
+		waiting = fmt.Sprintf("oldest %s, %s", span(o.OldestPendingSeconds), backlogTrend(o))
 	}
 	running := ""
 	if o.Ended > 0 {
@@ -139,11 +140,11 @@ func warn(yes bool, colour string) string {
 	return ""
 }
 
-// drain says when the backlog is gone, if things go on as in the last minute. Its length tells that, and not what is enqueued and completed:
-// tasks also fail, or wait for their time.
-func drain(o *overview) string {
+// backlogTrend describes the backlog's trend over the last minute, and estimates when a shrinking backlog will be gone. It uses the
+// backlog's length rather than the enqueue and completion rates, because tasks can also fail or be scheduled for later.
+func backlogTrend(o *overview) string {
 	a := o.activity
-	if pace(a, a.GetStarted()) == 0 {
+	if ratePerSecond(a, a.GetStarted()) == 0 {
 		return "no tasks are starting"
 	}
 	pending := floats(a.GetPending())
@@ -161,28 +162,28 @@ func drain(o *overview) string {
 	return "done in " + span(float64(o.Pending)/(before-now)*float64(steps)*a.GetStepSeconds())
 }
 
-func (l look) figure(f figure) string {
+func (l terminal) figure(f figure) string {
 	text := fmt.Sprintf("%-*s%*s", nameWidth, f.name, valueWidth, f.value)
 	if l.width > 0 && len(text) > l.width {
 		return l.cut(text)
 	}
 	line := fmt.Sprintf("%-*s%s", nameWidth, f.name, l.paint(f.colour, fmt.Sprintf("%*s", valueWidth, f.value)))
-	room := l.width - len(text) - 2
+	available := l.width - len(text) - 2
 	if l.width == 0 {
-		room = chartWidth + 2 + len(f.note)
+		available = chartWidth + 2 + len(f.note)
 	}
-	if wide := min(room, chartWidth); wide >= chartWidth/3 {
+	if wide := min(available, chartWidth); wide >= chartWidth/3 {
 		line += "  " + l.chart(f.steps, wide)
-		room -= wide + 2
+		available -= wide + 2
 	}
-	if room >= len(f.note) && f.note != "" {
+	if available >= len(f.note) && f.note != "" {
 		line += "  " + l.paint(faint, f.note)
 	}
 	return line
 }
 
-// chart draws the last steps, as high as the highest.
-func (l look) chart(steps []float64, width int) string {
+// chart renders the last width values as a sparkline, scaled to the largest of them.
+func (l terminal) chart(steps []float64, width int) string {
 	levels := []rune(" .:-=+*#")
 	if l.blocks {
 		levels = []rune("▁▂▃▄▅▆▇█")
@@ -207,12 +208,12 @@ func (l look) chart(steps []float64, width int) string {
 	return b.String()
 }
 
-// column is one of the queues' table.
+// column is a column of the queue table.
 type column struct {
 	head  string
 	width int
 	cell  func(*queue) string
-	by    func(*queue) float64 // what it is sorted by, the most first
+	by    func(*queue) float64 // sort key, in descending order
 }
 
 var columns = []column{
@@ -229,19 +230,19 @@ var columns = []column{
 	{"scheduled", 11, func(q *queue) string { return number(q.Scheduled) }, func(q *queue) float64 { return float64(q.Scheduled) }},
 }
 
-// sort takes the next column, or the one before.
-func (r *reading) sort(by int) { r.order = (r.order + by + len(columns) + 1) % (len(columns) + 1) }
+// sort selects the next sort column if by is 1, or the previous column if by is -1.
+func (r *queueView) sort(by int) { r.order = (r.order + by + len(columns) + 1) % (len(columns) + 1) }
 
-// sorted names the column that the queues are sorted by.
-func (r reading) sorted() string {
+// sorted returns the name of the sort column.
+func (r queueView) sorted() string {
 	if r.order == len(columns) {
 		return "name"
 	}
 	return columns[r.order].head
 }
 
-// queues are those that are asked for, in the order that is asked for. Equals stay in the overview's.
-func (r reading) queues(o *overview) []queue {
+// queues returns the queues that match the filter, in the selected order. Ties keep the order of the overview.
+func (r queueView) queues(o *overview) []queue {
 	var found []queue
 	for i := range o.Queues {
 		if strings.Contains(strings.ToLower(o.Queues[i].Name), strings.ToLower(r.name)) {
@@ -258,8 +259,8 @@ func (r reading) queues(o *overview) []queue {
 	return found
 }
 
-// table has so many of the queues, from the first that is asked for on.
-func (l look) table(queues []queue, r reading, room int) []string {
+// table renders the header and up to maxRows queues, starting at r.from.
+func (l terminal) table(queues []queue, r queueView, maxRows int) []string {
 	if len(queues) == 0 {
 		if r.name != "" {
 			return []string{l.cut("No queues match.")}
@@ -288,7 +289,7 @@ func (l look) table(queues []queue, r reading, room int) []string {
 		head += l.paint(l.heading(r.order == i), fmt.Sprintf("%*s", c.width, strings.ToUpper(c.head)))
 	}
 	lines := []string{l.cut(head)}
-	for _, q := range queues[r.from:min(r.from+room, len(queues))] {
+	for _, q := range queues[r.from:min(r.from+maxRows, len(queues))] {
 		line := fmt.Sprintf("%-*s", name, ansi.Truncate(q.title(), name, ""))
 		for _, c := range shown {
 			line += fmt.Sprintf("%*s", c.width, c.cell(&q))
@@ -302,8 +303,8 @@ func (l look) table(queues []queue, r reading, room int) []string {
 	return lines
 }
 
-// heading is the colour of a column's head.
-func (l look) heading(sorted bool) string {
+// heading returns the style of a column heading.
+func (l terminal) heading(sorted bool) string {
 	if sorted {
 		return bold
 	}
@@ -317,8 +318,8 @@ func (q *queue) title() string {
 	return q.Name
 }
 
-// cut shortens a text to the terminal's width.
-func (l look) cut(text string) string {
+// cut truncates text to the terminal's width.
+func (l terminal) cut(text string) string {
 	if l.width <= 0 {
 		return text
 	}
@@ -342,7 +343,7 @@ func rate(perSecond float64) string {
 	return number(uint64(perSecond*60+0.5)) + "/min"
 }
 
-// number writes up to 9,999 in full, then 12.3k, 4.56M.
+// number formats n in full up to 9999, and abbreviates larger values, as in 12.3k and 4.56M.
 func number(n uint64) string {
 	switch {
 	case n < 10_000:

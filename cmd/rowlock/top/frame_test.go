@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// busy is a cluster at work: for ten minutes, 60 tasks have been enqueued in each step of 10 s, and 50 completed.
+// busy returns the overview of an active cluster. For ten minutes, 60 tasks were enqueued and 50 completed in each 10-second step.
 func busy() *overview {
 	now := time.Date(2030, 1, 31, 8, 0, 0, 0, time.UTC)
 	a := &rowlockv1.GetActivityResponse{StepSeconds: 10}
@@ -30,9 +30,9 @@ func busy() *overview {
 	})
 }
 
-// TestFrame: the figures of a wide terminal, in the order of what needs somebody.
-func TestFrame(t *testing.T) {
-	text := frame(busy(), look{width: 100})
+// TestFrameShowsFiguresAndQueues checks the output for a wide terminal, with the largest backlog first.
+func TestFrameShowsFiguresAndQueues(t *testing.T) {
+	text := frame(busy(), terminal{width: 100})
 	for _, want := range []string{
 		`^Rowlock  3 members, n1 leads  08:00:00 UTC\n`,
 		`\nCompleted  +300/min  [.:=+*#-]{30}  360/min enqueued\n`,
@@ -48,36 +48,36 @@ func TestFrame(t *testing.T) {
 		}
 	}
 	if strings.Contains(text, "\x1b") {
-		t.Error("there are colours")
+		t.Error("the output contains escape sequences")
 	}
 }
 
-// TestDrain: what the backlog does is told by its length.
-func TestDrain(t *testing.T) {
+// TestBacklogTrend checks that the trend depends on the backlog's length, not on the rates.
+func TestBacklogTrend(t *testing.T) {
 	for want, change := range map[string]func(i uint32) uint32{
 		"growing": func(i uint32) uint32 { return 10 * i }, "steady": func(i uint32) uint32 { return 9 + i%2 }, "done in 2m0s": func(i uint32) uint32 { return 1770 - 10*i },
 	} {
-		o := busy() // more is enqueued than completed
+		o := busy() // More tasks are enqueued than completed.
 		for i := range o.activity.Pending {
 			o.activity.Pending[i] = change(uint32(i))
 		}
-		if o.Pending = 120; drain(o) != want {
-			t.Errorf("%s, want %s", drain(o), want)
+		if o.Pending = 120; backlogTrend(o) != want {
+			t.Errorf("%s, want %s", backlogTrend(o), want)
 		}
 	}
 	o := busy()
-	if clear(o.activity.Started); drain(o) != "no tasks are starting" {
-		t.Error(drain(o))
+	if clear(o.activity.Started); backlogTrend(o) != "no tasks are starting" {
+		t.Error(backlogTrend(o))
 	}
 }
 
-// TestFrameFits: no line is wider than the terminal, and no frame higher, down to the smallest; colours change no width.
-func TestFrameFits(t *testing.T) {
+// TestFrameFitsTerminal checks that the screen never exceeds the terminal's width or height, with or without colors.
+func TestFrameFitsTerminal(t *testing.T) {
 	colour := regexp.MustCompile("\x1b\\[[0-9;]*m")
 	for width := 1; width <= 130; width++ {
 		for _, height := range []int{1, 5, 9, 12, 40} {
-			for _, l := range []look{{width: width, height: height}, {width: width, height: height, colours: true, blocks: true}} {
-				text := l.screen(busy(), "Not updated: the server can't be reached", reading{}, "q quit   / find a queue")
+			for _, l := range []terminal{{width: width, height: height}, {width: width, height: height, colours: true, blocks: true}} {
+				text := l.screen(busy(), "Not updated: the server can't be reached", queueView{}, "q quit   / find a queue")
 				lines := strings.Split(text, "\n")
 				if len(lines) > height {
 					t.Fatalf("%d lines for %d", len(lines), height)
@@ -92,10 +92,10 @@ func TestFrameFits(t *testing.T) {
 	}
 }
 
-// TestNothingYet: a new cluster has an overview too.
-func TestNothingYet(t *testing.T) {
-	text := frame(newOverview(time.Now(), &rowlockv1.GetStatusResponse{}, &rowlockv1.GetActivityResponse{}, nil), look{})
+// TestFrameOfEmptyCluster checks the overview of a cluster without a leader or tasks.
+func TestFrameOfEmptyCluster(t *testing.T) {
+	text := frame(newOverview(time.Now(), &rowlockv1.GetStatusResponse{}, &rowlockv1.GetActivityResponse{}, nil), terminal{})
 	if !strings.Contains(text, "no leader") || !strings.Contains(text, "No tasks yet.") || strings.Contains(text, "NaN") {
-		t.Errorf("it is\n%s", text)
+		t.Errorf("want no leader, no tasks and no NaN, got\n%s", text)
 	}
 }

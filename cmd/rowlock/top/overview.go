@@ -8,12 +8,12 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// overview is how a cluster does, for programs too.
+// overview summarizes a cluster's activity. It is also the JSON and YAML output.
 type overview struct {
 	At      time.Time `json:"at"`
 	Leader  string    `json:"leader"`
 	Members int       `json:"members"`
-	// Of the last minute.
+	// The rates cover the last minute.
 	EnqueuedPerSecond  float64 `json:"enqueued_per_second"`
 	CompletedPerSecond float64 `json:"completed_per_second"`
 
@@ -22,7 +22,7 @@ type overview struct {
 	Running              uint64  `json:"running"`
 	Scheduled            uint64  `json:"scheduled"`
 	DeadLetters          uint64  `json:"dead_letters"`
-	// Of the last hour: attempts that ended, and those of them that failed. The times are those of the last attempts.
+	// The counts cover the last hour, and Failed is a subset of Ended. The durations come from the most recent step that had any attempts.
 	Ended            uint64  `json:"ended_attempts"`
 	Failed           uint64  `json:"failed_attempts"`
 	NewDeadLetters   uint64  `json:"new_dead_letters"`
@@ -34,7 +34,7 @@ type overview struct {
 	activity *rowlockv1.GetActivityResponse // for the charts
 }
 
-// queue is a line of the table.
+// queue is a row of the queue table.
 type queue struct {
 	Name                 string  `json:"name"`
 	Pending              uint64  `json:"pending"`
@@ -46,11 +46,11 @@ type queue struct {
 	Paused               bool    `json:"paused,omitempty"`
 }
 
-// newOverview works out the figures, as the dashboard does.
+// newOverview computes the overview in the same way as the dashboard.
 func newOverview(now time.Time, status *rowlockv1.GetStatusResponse, a *rowlockv1.GetActivityResponse, queues []*rowlockv1.Queue) *overview {
 	o := &overview{
 		At: now.UTC().Truncate(time.Millisecond), Leader: status.GetLeaderId(), Members: len(status.GetMembers()), activity: a,
-		EnqueuedPerSecond: pace(a, a.GetEnqueued()), CompletedPerSecond: pace(a, a.GetCompleted()),
+		EnqueuedPerSecond: ratePerSecond(a, a.GetEnqueued()), CompletedPerSecond: ratePerSecond(a, a.GetCompleted()),
 		Ended: sum(a.GetEnded()), Failed: sum(a.GetFailedAttempts()), NewDeadLetters: sum(a.GetDeadLettered()), Queues: []queue{},
 	}
 	o.WaitedP95Seconds = latest(a.GetWaitedP95Seconds(), a.GetStarted())
@@ -80,8 +80,8 @@ func sum(values []uint32) (total uint64) {
 	return total
 }
 
-// pace is what the steps of the last minute make in a second.
-func pace(a *rowlockv1.GetActivityResponse, values []uint32) float64 {
+// ratePerSecond returns the mean rate of a series over the last minute.
+func ratePerSecond(a *rowlockv1.GetActivityResponse, values []uint32) float64 {
 	if len(values) == 0 || a.GetStepSeconds() <= 0 {
 		return 0
 	}
@@ -89,12 +89,12 @@ func pace(a *rowlockv1.GetActivityResponse, values []uint32) float64 {
 	return float64(sum(values[len(values)-steps:])) / (float64(steps) * a.GetStepSeconds())
 }
 
-// lastMinute is how many of the steps, of which there are so many, make a minute.
+// lastMinute returns the number of activity steps in a minute, but no more than of.
 func lastMinute(a *rowlockv1.GetActivityResponse, of int) int {
 	return min(max(int(60/a.GetStepSeconds()), 1), of)
 }
 
-// latest is the value of the last step in which there was anything to measure.
+// latest returns the value for the most recent step whose sample count in of is not zero.
 func latest(values []float64, of []uint32) float64 {
 	for i := min(len(values), len(of)) - 1; i >= 0; i-- {
 		if of[i] > 0 {

@@ -10,97 +10,97 @@ import (
 	tea "charm.land/bubbletea/v2"
 )
 
-// screen is the overview in a terminal, and what somebody made of it with keys. Bubble Tea calls it for each key and each answer.
+// screen is the Bubble Tea model of the interactive overview.
 type screen struct {
-	look  look
-	every time.Duration
-	load  func() (*overview, error)
+	terminal terminal
+	every    time.Duration
+	load     func() (*overview, error)
 
-	last    *overview
-	trouble string // why the last one isn't new
-	reading reading
-	typing  bool // what is typed belongs to the name that is looked for
-	asked   int  // counts the questions
+	last        *overview
+	staleReason string // why last is out of date; empty if it is current
+	view        queueView
+	typing      bool // keys edit the queue filter
+	requests    int  // number of the current refresh
 }
 
 type (
-	answered struct {
+	refreshedMsg struct {
 		overview *overview
 		err      error
 	}
-	paused int // the pause before a question is over
-	late   int // a question has had no answer for as long
+	refreshDueMsg  int // the refresh with this number is due
+	refreshLateMsg int // one interval has passed since the refresh with this number started
 )
 
-// show keeps an overview on the screen until somebody quits, or ctx ends.
-func show(ctx context.Context, in io.Reader, out io.Writer, l look, every time.Duration, load func(context.Context) (*overview, error)) error {
+// show displays and refreshes the overview until the user quits or ctx is cancelled.
+func show(ctx context.Context, in io.Reader, out io.Writer, l terminal, every time.Duration, load func(context.Context) (*overview, error)) error {
 	first, err := load(ctx)
 	if err != nil {
 		return err
 	}
-	s := &screen{look: l, every: every, load: func() (*overview, error) { return load(ctx) }, last: first}
+	s := &screen{terminal: l, every: every, load: func() (*overview, error) { return load(ctx) }, last: first}
 	_, err = tea.NewProgram(s, tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out), tea.WithoutSignalHandler()).Run()
 	if ctx.Err() == nil {
 		return err
 	}
-	return nil // a signal ended it
+	return nil // A signal stopped the program.
 }
 
 func (s *screen) Init() tea.Cmd { return s.pause() }
 
-// pause waits until the next overview is due.
+// pause schedules the next refresh.
 func (s *screen) pause() tea.Cmd {
-	s.asked++
-	number := s.asked
-	return tea.Tick(s.every, func(time.Time) tea.Msg { return paused(number) })
+	s.requests++
+	number := s.requests
+	return tea.Tick(s.every, func(time.Time) tea.Msg { return refreshDueMsg(number) })
 }
 
-// stale says that the figures on the screen are old, and why.
+// stale marks the displayed overview as out of date.
 func (s *screen) stale(why string) {
-	s.trouble = fmt.Sprintf("Not updated since %s; %s", s.last.At.Format("15:04:05"), why)
+	s.staleReason = fmt.Sprintf("Not updated since %s; %s", s.last.At.Format("15:04:05"), why)
 }
 
-func (s *screen) ask() tea.Msg {
+func (s *screen) refresh() tea.Msg {
 	o, err := s.load()
-	return answered{overview: o, err: err}
+	return refreshedMsg{overview: o, err: err}
 }
 
 func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	var next tea.Cmd
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
-		s.look.width, s.look.height = msg.Width, msg.Height
-	case paused:
-		next = tea.Batch(s.ask, tea.Tick(s.every, func(time.Time) tea.Msg { return late(msg) }))
-	case late:
-		if int(msg) == s.asked && s.trouble == "" {
+		s.terminal.width, s.terminal.height = msg.Width, msg.Height
+	case refreshDueMsg:
+		next = tea.Batch(s.refresh, tea.Tick(s.every, func(time.Time) tea.Msg { return refreshLateMsg(msg) }))
+	case refreshLateMsg:
+		if int(msg) == s.requests && s.staleReason == "" {
 			s.stale("no server has responded yet")
 		}
-	case answered:
+	case refreshedMsg:
 		if msg.err != nil {
 			s.stale("retrying: " + msg.err.Error())
 		} else {
-			s.last, s.trouble = msg.overview, ""
+			s.last, s.staleReason = msg.overview, ""
 		}
 		next = s.pause()
 	case tea.PasteMsg:
 		if s.typing {
-			s.find(msg.Content)
+			s.appendToSearch(msg.Content)
 		}
 	case tea.KeyPressMsg:
 		if s.typing {
-			next = s.typed(msg)
+			next = s.handleSearchKey(msg)
 		} else {
-			next = s.pressed(msg)
+			next = s.handleKey(msg)
 		}
 	}
-	s.reading.from = max(0, min(s.reading.from, len(s.reading.queues(s.last))-s.room()))
+	s.view.from = max(0, min(s.view.from, len(s.view.queues(s.last))-s.pageSize()))
 	return s, next
 }
 
-// pressed is what a key does.
-func (s *screen) pressed(key tea.KeyPressMsg) tea.Cmd {
-	r := &s.reading
+// handleKey handles a key press in normal mode.
+func (s *screen) handleKey(key tea.KeyPressMsg) tea.Cmd {
+	r := &s.view
 	switch key.String() {
 	case "q", "Q", "ctrl+c", "ctrl+d":
 		return tea.Quit
@@ -122,9 +122,9 @@ func (s *screen) pressed(key tea.KeyPressMsg) tea.Cmd {
 	case "up", "k":
 		r.from--
 	case "pgdown", "space", "ctrl+f":
-		r.from += s.room()
+		r.from += s.pageSize()
 	case "pgup", "ctrl+b":
-		r.from -= s.room()
+		r.from -= s.pageSize()
 	case "home", "g":
 		r.from = 0
 	case "end", "G":
@@ -133,48 +133,50 @@ func (s *screen) pressed(key tea.KeyPressMsg) tea.Cmd {
 	return nil
 }
 
-// typed is what a key does while somebody looks for a name.
-func (s *screen) typed(key tea.KeyPressMsg) tea.Cmd {
+// handleSearchKey handles a key press while the user types a queue filter.
+func (s *screen) handleSearchKey(key tea.KeyPressMsg) tea.Cmd {
 	switch key.String() {
 	case "ctrl+c":
 		return tea.Quit
 	case "enter":
 		s.typing = false
 	case "esc":
-		s.typing, s.reading.name = false, ""
+		s.typing, s.view.name = false, ""
 	case "backspace":
-		if name := []rune(s.reading.name); len(name) > 0 {
-			s.reading.name = string(name[:len(name)-1])
+		if name := []rune(s.view.name); len(name) > 0 {
+			s.view.name = string(name[:len(name)-1])
 		}
 	case "ctrl+u":
-		s.reading.name = ""
+		s.view.name = ""
 	default:
-		s.find(key.Text)
+		s.appendToSearch(key.Text)
 	}
 	return nil
 }
 
-// find looks for a longer name.
-func (s *screen) find(text string) {
+// appendToSearch appends the printable characters of text to the queue filter.
+func (s *screen) appendToSearch(text string) {
 	for _, r := range text {
 		if unicode.IsPrint(r) {
-			s.reading.name += string(r)
+			s.view.name += string(r)
 		}
 	}
 }
 
-// room is how many queues are seen at a time.
-func (s *screen) room() int { return max(s.look.height-len(s.look.top(s.last, s.trouble))-2, 1) }
+// pageSize returns the number of queues that fit on the screen.
+func (s *screen) pageSize() int {
+	return max(s.terminal.height-len(s.terminal.top(s.last, s.staleReason))-2, 1)
+}
 
 func (s *screen) View() tea.View {
-	keys := "q quit   / find a queue   s sorted by " + s.reading.sorted() + "   arrows scroll"
+	keys := "q quit   / find a queue   s sorted by " + s.view.sorted() + "   arrows scroll"
 	switch {
 	case s.typing:
-		keys = "Queues with: " + s.reading.name + "_"
-	case s.reading.name != "":
-		keys = "Queues with: " + s.reading.name + "   esc all queues"
+		keys = "Queues with: " + s.view.name + "_"
+	case s.view.name != "":
+		keys = "Queues with: " + s.view.name + "   esc all queues"
 	}
-	view := tea.NewView(s.look.screen(s.last, s.trouble, s.reading, keys))
+	view := tea.NewView(s.terminal.screen(s.last, s.staleReason, s.view, keys))
 	view.AltScreen = true
 	view.WindowTitle = "rowlock top"
 	return view

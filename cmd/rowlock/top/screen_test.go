@@ -13,7 +13,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 )
 
-// press types keys as a terminal reports them, and returns what is on the screen, and whether the last one quits.
+// press sends key presses to the screen. It returns the screen's content and whether the last key quits.
 func press(t *testing.T, s *screen, keys ...tea.KeyPressMsg) (text string, quits bool) {
 	t.Helper()
 	for _, key := range keys {
@@ -23,7 +23,7 @@ func press(t *testing.T, s *screen, keys ...tea.KeyPressMsg) (text string, quits
 	return s.View().Content, quits
 }
 
-// letters are keys with which a text is typed.
+// letters returns the key presses that type text.
 func letters(text string) (keys []tea.KeyPressMsg) {
 	for _, r := range text {
 		keys = append(keys, tea.KeyPressMsg{Code: r, Text: string(r)})
@@ -42,7 +42,7 @@ func newScreen(height int) *screen {
 	return s
 }
 
-// first is the queue in the table's first line.
+// first returns the name of the queue in the table's first row.
 func first(t *testing.T, text string) string {
 	t.Helper()
 	found := regexp.MustCompile(`\nQUEUE [^\n]*\n(\S+)`).FindStringSubmatch(text)
@@ -52,7 +52,7 @@ func first(t *testing.T, text string) string {
 	return found[1]
 }
 
-func TestKeys(t *testing.T) {
+func TestKeysSortFilterAndQuit(t *testing.T) {
 	s := newScreen(30)
 	for _, step := range []struct{ key, first, says string }{
 		{"", "reports-of-a-tenant-with-quite-a-", "sorted by waiting"},
@@ -60,7 +60,7 @@ func TestKeys(t *testing.T) {
 		{"s", "mail", "sorted by running"},
 		{"SSS", "mail", "sorted by name"},
 		{"s", "reports-of-a-tenant-with-quite-a-", "sorted by waiting"},
-		{"/SLq", "", "No queues match."}, // q is a letter here
+		{"/SLq", "", "No queues match."}, // q does not quit during a search.
 	} {
 		text, quits := press(t, s, letters(step.key)...)
 		if step.first != "" && first(t, text) != step.first || !strings.Contains(text, step.says) || quits {
@@ -68,10 +68,10 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	if text, quits := press(t, s, tea.KeyPressMsg{Code: tea.KeyBackspace}, enter); first(t, text) != "slow" || strings.Contains(text, "mail") || quits {
-		t.Errorf("looked for \"SL\", it shows\n%s", text)
+		t.Errorf("search for \"SL\": want only the queue slow, got\n%s", text)
 	}
 	if text, quits := press(t, s, escape); !strings.Contains(text, "mail") || quits {
-		t.Errorf("Esc shows all queues, not\n%s", text)
+		t.Errorf("after Esc: want all queues, got\n%s", text)
 	}
 	for _, key := range []tea.KeyPressMsg{escape, letters("q")[0], {Code: 'c', Mod: tea.ModCtrl}} {
 		if _, quits := press(t, s, key); !quits {
@@ -80,9 +80,9 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestScroll: one can reach the last queue in a low terminal, and not get lost behind it.
-func TestScroll(t *testing.T) {
-	s := newScreen(11) // one queue is seen
+// TestScrollStopsAtLastQueue checks that a short terminal can scroll to the last queue, but not past it.
+func TestScrollStopsAtLastQueue(t *testing.T) {
+	s := newScreen(11) // One queue is visible.
 	down, up := tea.KeyPressMsg{Code: tea.KeyDown}, tea.KeyPressMsg{Code: tea.KeyUp}
 	for _, step := range []struct {
 		key   tea.KeyPressMsg
@@ -94,51 +94,51 @@ func TestScroll(t *testing.T) {
 	}
 	s.Update(tea.WindowSizeMsg{Width: 100, Height: 30})
 	if text := s.View().Content; !strings.Contains(text, "reports-") {
-		t.Errorf("a higher terminal shows all queues, not\n%s", text)
+		t.Errorf("taller terminal: want all queues, got\n%s", text)
 	}
 }
 
-// TestOutage: the last figures stay on the screen with the reason, and the next answer takes it away.
-func TestOutage(t *testing.T) {
+// TestOutageKeepsLastOverview checks that a failed refresh keeps the previous data and shows the reason, until a refresh succeeds.
+func TestOutageKeepsLastOverview(t *testing.T) {
 	s := newScreen(30)
-	_, next := s.Update(answered{err: errors.New("no server answers")})
+	_, next := s.Update(refreshedMsg{err: errors.New("no server answers")})
 	if text := s.View().Content; !strings.Contains(text, "Not updated since 08:00:00; retrying: no server answers") || !strings.Contains(text, "mail") {
-		t.Errorf("it shows\n%s", text)
+		t.Errorf("unexpected screen:\n%s", text)
 	}
 	if next == nil {
-		t.Fatal("it doesn't try again")
+		t.Fatal("no retry was scheduled")
 	}
-	s.Update(s.ask())
+	s.Update(s.refresh())
 	if text := s.View().Content; strings.Contains(text, "Not updated") {
-		t.Errorf("it shows\n%s", text)
+		t.Errorf("unexpected screen:\n%s", text)
 	}
-	s.Update(late(s.asked - 1)) // of a question that has its answer
+	s.Update(refreshLateMsg(s.requests - 1)) // This refresh has already completed.
 	if text := s.View().Content; strings.Contains(text, "Not updated") {
-		t.Errorf("it shows\n%s", text)
+		t.Errorf("unexpected screen:\n%s", text)
 	}
-	s.Update(late(s.asked))
+	s.Update(refreshLateMsg(s.requests))
 	if text := s.View().Content; !strings.Contains(text, "Not updated since 08:00:00; no server has responded yet") {
-		t.Errorf("it shows\n%s", text)
+		t.Errorf("unexpected screen:\n%s", text)
 	}
 }
 
-// TestShow runs the program as in a terminal.
-func TestShow(t *testing.T) {
+// TestShowExits checks that show returns when the user quits, when ctx is cancelled, and when the first load fails.
+func TestShowExits(t *testing.T) {
 	load := func(context.Context) (*overview, error) { return busy(), nil }
 	in, keys := io.Pipe()
 	go func() { _, _ = io.WriteString(keys, "q") }()
 	var out bytes.Buffer
-	if err := show(t.Context(), in, &out, look{width: 100, height: 30}, time.Hour, load); err != nil {
+	if err := show(t.Context(), in, &out, terminal{width: 100, height: 30}, time.Hour, load); err != nil {
 		t.Error(err)
 	}
 	ctx, end := context.WithCancel(t.Context())
 	end()
-	if err := show(ctx, in, &out, look{}, time.Hour, load); err != nil {
-		t.Errorf("a signal ends it with %v", err)
+	if err := show(ctx, in, &out, terminal{}, time.Hour, load); err != nil {
+		t.Errorf("cancelled context: got %v, want no error", err)
 	}
 	refused := errors.New("refused")
-	err := show(t.Context(), in, &out, look{}, time.Hour, func(context.Context) (*overview, error) { return nil, refused })
+	err := show(t.Context(), in, &out, terminal{}, time.Hour, func(context.Context) (*overview, error) { return nil, refused })
 	if !errors.Is(err, refused) {
-		t.Errorf("want the reason why there is nothing to show, not %v", err)
+		t.Errorf("got %v, want the error of the first load", err)
 	}
 }

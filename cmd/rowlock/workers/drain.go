@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// drainPoll is how often a waiting drain looks.
+	// drainPoll is the polling interval of 'workers drain --wait'.
 	drainPoll = 250 * time.Millisecond
-	// drainLinger is how long a worker that runs nothing any more may take to leave before nobody waits for that.
+	// drainLinger is how long the command waits for an idle worker to disconnect.
 	drainLinger = 5 * time.Second
 )
 
@@ -44,11 +44,11 @@ reset ID' or 'rowlock workers evict'.`,
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.WorkerAPI.DrainWorker(ctx, &rowlockv1.DrainWorkerRequest{Worker: args[0]})
+			resp, err := c.WorkerAPI.DrainWorker(ctx, &rowlockv1.DrainWorkerRequest{Worker: args[0]})
 			if err != nil {
 				return err
 			}
-			w := answer.GetWorker()
+			w := resp.GetWorker()
 			if !*wait {
 				return printWorker(p, out, w, fmt.Sprintf("accepts no new tasks, %s to finish", render.Count(int(w.GetRunning()), "task")))
 			}
@@ -58,8 +58,8 @@ reset ID' or 'rowlock workers evict'.`,
 	return cmd
 }
 
-// waitForDrain waits until a session has ended. One that stays open although it runs nothing is drained as well: its worker
-// doesn't know what that means.
+// waitForDrain waits until a worker's session ends. A session that stays open without tasks for drainLinger also counts as drained, because
+// some workers do not exit when they are drained.
 func waitForDrain(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, w *rowlockv1.Worker, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -68,7 +68,7 @@ func waitForDrain(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 	defer tick.Stop()
 	idle := time.Time{}
 	for {
-		answer, err := c.WorkerAPI.GetWorker(waiting, &rowlockv1.GetWorkerRequest{Worker: id})
+		resp, err := c.WorkerAPI.GetWorker(waiting, &rowlockv1.GetWorkerRequest{Worker: id})
 		switch {
 		case errors.Is(err, client.ErrNotFound):
 			w.Running = 0
@@ -80,7 +80,7 @@ func waitForDrain(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 		case err != nil:
 			return err
 		}
-		if w = answer.GetWorker(); w.GetRunning() > 0 {
+		if w = resp.GetWorker(); w.GetRunning() > 0 {
 			idle = time.Time{}
 		} else if idle.IsZero() {
 			idle = p.Now()

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Command is 'rowlock workers'.
+// Command returns the 'rowlock workers' command.
 func Command(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "workers",
@@ -37,7 +37,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
+			resp, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 				none = "No workers are visible."
 				defer fmt.Fprintln(p.Stderr, "Your access is limited to some queues. Workers that also serve other queues are hidden.")
 			}
-			return cli.PrintList(out, render.Workers(p.Now()), render.NewWorkers(answer.GetWorkers()), none)
+			return cli.PrintList(out, render.Workers(p.Now()), render.NewWorkers(resp.GetWorkers()), none)
 		})
 	}
 	return cmd
@@ -77,25 +77,25 @@ Specify the session ID, or the worker_id if it is unique.`,
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
+			resp, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
 			if err != nil {
 				return err
 			}
-			worker := &render.BusyWorker{Worker: render.NewWorker(answer.GetWorker()), Tasks: render.NewTasks(answer.GetTasks())}
+			worker := &render.BusyWorker{Worker: render.NewWorker(resp.GetWorker()), Tasks: render.NewTasks(resp.GetTasks())}
 			return out.Print(worker, func(t *render.Table) { worker.Table(t, p.Now()) })
 		})
 	}
 	return cmd
 }
 
-// printWorker prints a worker as a call left it, and for people what became of it.
-func printWorker(p *cli.Program, out *cli.Output, w *rowlockv1.Worker, became string) error {
+// printWorker prints a worker after a change. Table output shows only its name and the outcome.
+func printWorker(p *cli.Program, out *cli.Output, w *rowlockv1.Worker, outcome string) error {
 	worker := render.NewWorker(w)
-	return out.Print(worker, func(t *render.Table) { t.Row(worker.Title() + ": " + became) })
+	return out.Print(worker, func(t *render.Table) { t.Row(worker.Title() + ": " + outcome) })
 }
 
-// ago is how long ago a worker was heard of, in words.
-func ago(p *cli.Program, w *rowlockv1.Worker) string {
+// heartbeatAge describes the time since a worker's last heartbeat.
+func heartbeatAge(p *cli.Program, w *rowlockv1.Worker) string {
 	if w.GetHeartbeatAt() == nil {
 		return "no heartbeat since the leader changed"
 	}
@@ -119,21 +119,22 @@ stop a healthy worker, use 'rowlock workers drain'.`,
 	connect, out, confirm := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), p.YesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			answer, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
+			resp, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
 			if err != nil {
 				return err
 			}
-			w := answer.GetWorker()
+			w := resp.GetWorker()
 			if err := confirm.Ask(true, "close session %d of worker %s (%s), and requeue its %s",
-				w.GetSessionId(), w.GetInfo().GetWorkerId(), ago(p, w), render.Count(int(w.GetRunning()), "task")); err != nil {
+				w.GetSessionId(), w.GetInfo().GetWorkerId(), heartbeatAge(p, w), render.Count(int(w.GetRunning()), "task")); err != nil {
 				return err
 			}
-			// By its ID, so that what is evicted is what was shown, and not a session that it opened since.
+			// Evict by session ID, so that a session that the worker opened after the prompt is not affected.
 			gone, err := c.WorkerAPI.EvictWorker(ctx, &rowlockv1.EvictWorkerRequest{Worker: strconv.FormatUint(w.GetSessionId(), 10)})
 			switch {
 			case err == nil:
 				w = gone.GetWorker()
-			case !errors.Is(err, client.ErrNotFound): // it has ended meanwhile, by itself or by a try whose answer was lost
+			// NotFound means that the session has already ended, possibly by an attempt whose response was lost.
+			case !errors.Is(err, client.ErrNotFound):
 				return err
 			}
 			return printWorker(p, out, w, fmt.Sprintf("evicted, %s requeued", render.Count(int(w.GetRunning()), "task")))
