@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// call runs a command and returns its exit code and what it printed.
+// call runs a command and returns its exit code and output.
 func call(addr string, args ...string) (code int, stdout, stderr string) {
 	var out, err bytes.Buffer
 	code = Main(context.Background(), args, strings.NewReader(""), &out, &err, []string{"ROWLOCK_ADDR=" + addr})
 	return code, out.String(), err.String()
 }
 
-// TestExtractAndImport deletes a dead letter by mistake, finds it in a backup, puts it back and retries it.
+// TestExtractAndImport deletes a dead letter, extracts it from a backup, imports it and retries it.
 func TestExtractAndImport(t *testing.T) {
 	data, backups := t.TempDir(), t.TempDir()
 	server, err := boot("dev", "--data-dir", data)
@@ -42,7 +42,7 @@ func TestExtractAndImport(t *testing.T) {
 	id := strings.TrimSpace(want(0, "enqueue", "mail", "--payload", `{"to":"ada"}`, "--label", "customer=17", "--ttl", "1ms"))
 	other := strings.TrimSpace(want(0, "enqueue", "mail", "--payload", "7"))
 	want(0, "enqueue", "mail", "--unique-key", "k")
-	for deadline := time.Now().Add(time.Minute); ; { // it expires
+	for deadline := time.Now().Add(time.Minute); ; { // Wait for the task to expire.
 		if _, out, _ := call(server.API, "dlq", "list"); strings.Contains(out, id) {
 			break
 		} else if time.Now().After(deadline) {

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// TestRestoreIntoClusterWithSameDestination: a replacement cluster does not back itself up before it is restored, but does afterwards.
+// TestRestoreIntoClusterWithSameDestination checks that a replacement cluster starts its backups only after it has been restored.
 func TestRestoreIntoClusterWithSameDestination(t *testing.T) {
 	dir := t.TempDir()
 	to := filepath.Join(dir, "backups")

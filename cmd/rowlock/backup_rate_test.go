@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// TestBackupRates: a rate that no backup could live with is refused before anything is done, and one that can be kept is kept to.
-func TestBackupRates(t *testing.T) {
+// TestBackupRateMinimum checks that a rate below the minimum is rejected before any file is created, and that valid rates are accepted.
+func TestBackupRateMinimum(t *testing.T) {
 	dir := t.TempDir()
 	for flag, args := range map[string][]string{
 		"--backup-rate 1000": {"server", "--data-dir", filepath.Join(dir, "data"), "--bootstrap-expect", "1", "--backup-rate", "1000"},
@@ -21,7 +21,7 @@ func TestBackupRates(t *testing.T) {
 		}
 	}
 	if left, err := filepath.Glob(filepath.Join(dir, "*")); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("got files %v, %v, want none", left, err)
 	}
 	server := started(t, "server", "--data-dir", filepath.Join(dir, "data"), "--node-id", "a", "--bootstrap-expect", "1", "--backup-rate", "1MiB")
 	defer server.stop()

@@ -71,14 +71,14 @@ address, TLS files and token file are read only from the command line.`,
 	return cmd
 }
 
-// benchFlags belong to one measurement: none of them is a setting, lest ROWLOCK_ADDR or ROWLOCK_DATA_DIR send the load
-// where it does harm.
+// benchFlags are the flags of one benchmark run. None of them is a setting, because ROWLOCK_ADDR or ROWLOCK_DATA_DIR could otherwise direct
+// the load at a production cluster or its data directory.
 type benchFlags struct {
 	load    loadgen.Config
 	mode    string
 	addrs   []string
 	dataDir string
-	args    []string // of the started servers
+	args    []string // extra arguments for the started servers
 
 	credentials *cli.TargetFlags
 	secure      bool
@@ -129,20 +129,20 @@ func (b *benchFlags) server(cmd *cobra.Command, p *cli.Program, mode loadgen.Mod
 	}
 	node := loadgen.NodeConfig{Binary: binary, DataDir: dir, Args: b.args}
 	if b.secure {
-		if err := secure(p, &node); err != nil {
+		if err := addBenchCredentials(p, &node); err != nil {
 			return nil, errors.Join(err, os.RemoveAll(dir))
 		}
 	}
 	return loadgen.StartNode(cmd.Context(), node)
 }
 
-// secure makes credentials for a server and its clients within its data directory.
-func secure(p *cli.Program, node *loadgen.NodeConfig) error {
-	authority, ca, err := cert.NewAuthority("rowlock bench", time.Now(), benchCredentials)
+// addBenchCredentials creates credentials for a server and its clients in the server's data directory, and configures both to use them.
+func addBenchCredentials(p *cli.Program, node *loadgen.NodeConfig) error {
+	authority, ca, err := cert.NewAuthority("rowlock bench", time.Now(), benchCredentialLifetime)
 	if err != nil {
 		return err
 	}
-	member, err := authority.Issue(cert.Request{Identity: cert.Identity{Member: true}, Hosts: []string{"127.0.0.1"}, Valid: benchCredentials}, time.Now())
+	member, err := authority.Issue(cert.Request{Identity: cert.Identity{Member: true}, Hosts: []string{"127.0.0.1"}, Valid: benchCredentialLifetime}, time.Now())
 	if err != nil {
 		return err
 	}
@@ -159,14 +159,14 @@ func secure(p *cli.Program, node *loadgen.NodeConfig) error {
 		}
 	}
 	node.Args = append([]string{"--credentials-dir", dir}, node.Args...)
-	node.Client.Addrs = []string{"127.0.0.1"} // the port comes later
+	node.Client.Addrs = []string{"127.0.0.1"} // The port is not known until the server starts.
 	return p.Credentials(&node.Client, dir)
 }
 
-// benchCredentials is how long the credentials of a measurement are good.
-const benchCredentials = 7 * 24 * time.Hour
+// benchCredentialLifetime is how long the certificates of a benchmark run are valid.
+const benchCredentialLifetime = 7 * 24 * time.Hour
 
-// benchTable shows what was measured to people.
+// benchTable formats a benchmark report as a table.
 func benchTable(t *render.Table, r *loadgen.Report) {
 	perSecond := func(name string, n float64) {
 		if n > 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// TestBusyFor: behind --busy-for a URL that is busy has failed an attempt.
-func TestBusyFor(t *testing.T) {
+// TestBusyURLFailsAttemptAfterBusyFor checks that a 503 response counts as a failed attempt once the task is older than --busy-for.
+func TestBusyURLFailsAttemptAfterBusyFor(t *testing.T) {
 	server := started(t, "dev")
 	defer server.stop()
 	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
@@ -24,6 +24,6 @@ func TestBusyFor(t *testing.T) {
 		}
 	}
 	if _, stdout, stderr := run(t, server.API, "dlq", "list", "--queue", "hooks"); !strings.Contains(stdout, "503 Service Unavailable") {
-		t.Errorf("the dead letters are %q, %s", stdout, stderr)
+		t.Errorf("got dead letters %q, want one with status 503; stderr: %s", stdout, stderr)
 	}
 }

@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// wallClock is what the program takes for the time.
+// wallClock returns the current time.
 func wallClock() time.Time { return time.Now() }

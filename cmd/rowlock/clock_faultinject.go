@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// testClockVariable has a binary for tests begin at another time, RFC 3339: what was stored long ago isn't old then.
+// testClockVariable names the environment variable that sets the start time of a test binary's clock, in RFC 3339 format. It lets tests
+// load old data without the data appearing to have aged.
 const testClockVariable = "ROWLOCK_TEST_CLOCK"
 
 var clockStart = time.Now()
 
-// wallClock is what the program takes for the time.
+// wallClock returns the current time, or the time in testClockVariable plus the time since the process started.
 func wallClock() time.Time {
 	text, ok := os.LookupEnv(testClockVariable)
 	if !ok {

@@ -12,22 +12,22 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// completionTimeout is how long a shell that completes a word waits for the servers: a person has pressed Tab.
+// completionTimeout limits how long shell completion waits for the servers. It is short because the user is waiting.
 const completionTimeout = time.Second
 
-// namer knows the names that a word may be completed to.
-type namer func(ctx context.Context, c *cli.Connection) ([]string, error)
+// nameLister fetches completion candidates from the servers.
+type nameLister func(ctx context.Context, c *cli.Connection) ([]string, error)
 
-// completion teaches the shell what the words of the commands may be: names that the servers know, and those of a fixed set.
-func completion(p *cli.Program, root *cobra.Command) {
-	words := map[string]namer{"QUEUE": queueNames, "SESSION|WORKER": workerNames}
-	flags := map[string]namer{"queue": queueNames, "queues": queueNames, "dead-letter-queue": queueNames, "worker": workerNames}
+// registerCompletions sets up shell completion of arguments and flag values, from names that the servers list and from fixed sets.
+func registerCompletions(p *cli.Program, root *cobra.Command) {
+	words := map[string]nameLister{"QUEUE": queueNames, "SESSION|WORKER": workerNames}
+	flags := map[string]nameLister{"queue": queueNames, "queues": queueNames, "dead-letter-queue": queueNames, "worker": workerNames}
 	fixed := map[string][]string{
 		"state": cli.StateNames(), "output": {"table", "json", "yaml"}, "log-level": {"debug", "info", "warn", "error"}, "log-format": {"auto", "text", "json"},
 		"unique-mode": {"reject", "return", "replace", "debounce"},
 	}
-	var teach func(*cobra.Command)
-	teach = func(cmd *cobra.Command) {
+	var register func(*cobra.Command)
+	register = func(cmd *cobra.Command) {
 		if usage := strings.Fields(cmd.Use)[1:]; cmd.Runnable() && !cmd.HasSubCommands() && cmd.ValidArgsFunction == nil {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 				if len(args) >= len(usage) {
@@ -41,44 +41,44 @@ func completion(p *cli.Program, root *cobra.Command) {
 				if names == nil {
 					return nil, cobra.ShellCompDirectiveDefault
 				}
-				return ask(p, cmd, names, typed)
+				return completeFromServer(p, cmd, names, typed)
 			}
 		}
 		for name, names := range flags {
 			if cmd.LocalFlags().Lookup(name) != nil {
 				must(cmd.RegisterFlagCompletionFunc(name, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-					return ask(p, cmd, names, typed)
+					return completeFromServer(p, cmd, names, typed)
 				}))
 			}
 		}
 		for name, values := range fixed {
 			if cmd.LocalFlags().Lookup(name) != nil {
 				must(cmd.RegisterFlagCompletionFunc(name, func(_ *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-					return begun(values, typed), cobra.ShellCompDirectiveNoFileComp
+					return matchPrefix(values, typed), cobra.ShellCompDirectiveNoFileComp
 				}))
 			}
 		}
 		for _, sub := range cmd.Commands() {
-			teach(sub)
+			register(sub)
 		}
 	}
-	teach(root)
+	register(root)
 	if move, _, err := root.Find([]string{"task", "move"}); err == nil {
 		must(move.RegisterFlagCompletionFunc("to", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return ask(p, cmd, queueNames, typed)
+			return completeFromServer(p, cmd, queueNames, typed)
 		}))
 	}
 }
 
-// must is for what only a mistake in this program makes fail.
+// must panics if err is not nil. It is for errors that only a programming mistake can cause.
 func must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// ask completes what was typed to names that the servers know. Without an answer there is nothing to complete.
-func ask(p *cli.Program, cmd *cobra.Command, names namer, typed string) ([]string, cobra.ShellCompDirective) {
+// completeFromServer returns the names from the servers that start with typed. If the request fails, it returns no candidates.
+func completeFromServer(p *cli.Program, cmd *cobra.Command, names nameLister, typed string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	var known []string
@@ -90,11 +90,11 @@ func ask(p *cli.Program, cmd *cobra.Command, names namer, typed string) ([]strin
 		cobra.CompDebugln(err.Error(), false)
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return begun(known, typed), cobra.ShellCompDirectiveNoFileComp
+	return matchPrefix(known, typed), cobra.ShellCompDirectiveNoFileComp
 }
 
-// begun are the names that begin as typed. In a list it is the last item that counts.
-func begun(names []string, typed string) []string {
+// matchPrefix returns the names that start with typed. If typed is a comma-separated list, it completes the last item.
+func matchPrefix(names []string, typed string) []string {
 	before, last := "", typed
 	if i := strings.LastIndexByte(typed, ','); i >= 0 {
 		before, last = typed[:i+1], typed[i+1:]
@@ -109,24 +109,24 @@ func begun(names []string, typed string) []string {
 }
 
 func queueNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
-	answer, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Stale: true})
-	for _, q := range answer.GetQueues() {
+	resp, err := c.QueueAPI.ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: cli.PageSize, Stale: true})
+	for _, q := range resp.GetQueues() {
 		names = append(names, q.GetName())
 	}
 	return names, err
 }
 
 func scheduleNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
-	answer, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Limit: cli.PageSize, Stale: true})
-	for _, s := range answer.GetSchedules() {
+	resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Limit: cli.PageSize, Stale: true})
+	for _, s := range resp.GetSchedules() {
 		names = append(names, s.GetName())
 	}
 	return names, err
 }
 
 func workerNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
-	answer, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
-	for _, w := range answer.GetWorkers() {
+	resp, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
+	for _, w := range resp.GetWorkers() {
 		names = append(names, w.GetInfo().GetWorkerId())
 	}
 	slices.Sort(names)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestCompletionNeverHangs: the shell gets its answer although the server gives none, or there is no server.
+// TestCompletionNeverHangs checks that shell completion returns if the server is unresponsive or absent.
 func TestCompletionNeverHangs(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -17,12 +17,13 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-var update = flag.Bool("update", false, "write the tables of docs/configuration.md anew")
+var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md and docs/METRICS.md")
 
-// generated is where the tables of the page begin: what is above is written by people.
+// generated marks the start of the generated tables. The text above it is written by hand.
 const generated = "<!-- Below, everything is generated from the program's flags: make generate. -->\n"
 
-// TestConfigurationPage: docs/configuration.md has each setting with its flag, variable and default. -update writes it.
+// TestConfigurationPage checks that docs/configuration.md lists each setting with its flag, variable and default. -update regenerates the
+// tables.
 func TestConfigurationPage(t *testing.T) {
 	page := filepath.Join("..", "..", "docs", "configuration.md")
 	text, err := os.ReadFile(page)
@@ -66,7 +67,7 @@ func firstDifference(have, want string) string {
 	return "it has more lines than there are settings"
 }
 
-// reference is the generated part of the page: a server's settings by subject, a worker's, and what is left.
+// reference returns the generated part of the page, with the settings of the server, the worker and the other commands.
 func reference(root *cobra.Command) string {
 	var b strings.Builder
 	listed := map[string]bool{}
@@ -112,7 +113,7 @@ func row(flag *pflag.Flag) string {
 	return fmt.Sprintf("| `--%s` | `%s` | %s | %s |\n", flag.Name, cli.EnvName(flag.Name), defaultText(flag), strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(meaning))
 }
 
-// defaultText is a flag's default as somebody would type it. That of a switch or a list that is empty goes without saying.
+// defaultText formats a flag's default as a user would type it. It returns "" for a zero value.
 func defaultText(flag *pflag.Flag) string {
 	value := strings.Trim(flag.DefValue, "[]")
 	value = strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(value)

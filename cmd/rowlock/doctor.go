@@ -49,19 +49,19 @@ The exit code is 1 if any finding is rated bad. Warnings do not affect it.`,
 	return cmd
 }
 
-// printFindings prints all, and for people the mends behind them. It fails if anything is bad.
+// printFindings prints the findings, followed in table output by the suggested fixes. It returns an error if any finding is bad.
 func printFindings(p *cli.Program, out *cli.Output, d *doctor.Doctor) error {
 	if err := out.Print(d.Findings, func(t *render.Table) {
 		t.Head("grade", "check", "subject", "found")
 		for _, f := range d.Findings {
-			t.Row(string(f.Grade), spoken(f.Check), spoken(f.Subject), f.Found)
+			t.Row(string(f.Grade), displayName(f.Check), displayName(f.Subject), f.Found)
 		}
 	}); err != nil {
 		return err
 	}
 	bad, warnings := d.Count(doctor.Bad), d.Count(doctor.Warning)
 	if out.People() {
-		printMends(p.Stdout, d.Findings)
+		printFixes(p.Stdout, d.Findings)
 		fmt.Fprintf(p.Stdout, "\n%s, %s, %s\n", render.Count(len(d.Findings), "finding"), render.Count(warnings, "warning"), fmt.Sprintf("%d bad", bad))
 	}
 	if bad > 0 {
@@ -70,8 +70,8 @@ func printFindings(p *cli.Program, out *cli.Output, d *doctor.Doctor) error {
 	return nil
 }
 
-// printMends says what to do, once for all members of which the same was found.
-func printMends(w io.Writer, findings []doctor.Finding) {
+// printFixes prints the suggested fixes. A finding that several members share is printed once.
+func printFixes(w io.Writer, findings []doctor.Finding) {
 	same := map[doctor.Finding][]string{}
 	var order []doctor.Finding
 	for _, f := range findings {
@@ -86,27 +86,27 @@ func printMends(w io.Writer, findings []doctor.Finding) {
 		same[f] = append(same[f], subject)
 	}
 	for _, f := range order {
-		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, title(f.Check, same[f]), f.Found, f.Mend)
+		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, findingTitle(f.Check, same[f]), f.Found, f.Mend)
 	}
 }
 
-// spoken is a word of a finding as people read it. Programs go on to find the cluster by its first name.
-func spoken(word string) string {
+// displayName returns the name to show for a check or subject. JSON and YAML output keep "group" instead of "cluster", for compatibility.
+func displayName(word string) string {
 	if word == "group" {
 		return "cluster"
 	}
 	return word
 }
 
-// title says in words what was examined, and of whom.
-func title(check string, subjects []string) string {
-	of := spoken(strings.Join(subjects, ", "))
+// findingTitle returns a phrase that names a check and its subjects.
+func findingTitle(check string, subjects []string) string {
+	of := displayName(strings.Join(subjects, ", "))
 	switch {
-	case check == "group", slices.Contains([]string{"proof", "log", "history"}, of): // quorum of the cluster, log of the archive
-		return of + " of the " + spoken(check)
+	case check == "group", slices.Contains([]string{"proof", "log", "history"}, of): // such as "quorum of the cluster"
+		return of + " of the " + displayName(check)
 	case of == "cluster":
 		return check + " of the cluster"
-	case check == "member", check == "port": // port API n1:7300
+	case check == "member", check == "port": // such as "port API n1:7300"
 		return check + " " + of
 	case check == "degraded":
 		return "member " + of

@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// searched is where services and shells have the environment of programs, and people their notes.
-var searched = []string{
+// defaultSearchPaths are the usual locations of service environments, shell profiles and shell histories, where tokens may have leaked.
+var defaultSearchPaths = []string{
 	"/etc/rowlock", "/etc/default/rowlock*", "/etc/sysconfig/rowlock*", "/etc/environment", "/etc/profile.d", "/etc/systemd/system/rowlock*",
 	"~/.profile", "~/.bashrc", "~/.bash_profile", "~/.zshrc", "~/.bash_history", "~/.zsh_history",
 	".env", ".envrc", "compose.y*ml", "docker-compose.y*ml",
@@ -41,7 +41,7 @@ is rated bad. Warnings do not affect it.`,
 			return err
 		}
 		home := p.Getenv("HOME")
-		for _, place := range searched {
+		for _, place := range defaultSearchPaths {
 			if rest, ok := strings.CutPrefix(place, "~/"); ok {
 				place = filepath.Join(home, rest)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/doctor"
 )
 
-// TestDoctorSecurity examines a server on which tokens and TLS are being turned on, as an admin, and as somebody without a token.
+// TestDoctorSecurity examines a server during and after the rollout of tokens and TLS, with an admin token, a worker's token and no token.
 func TestDoctorSecurity(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -63,7 +63,7 @@ func TestDoctorSecurity(t *testing.T) {
 		"token": doctor.Warning, "files": doctor.Good,
 	})
 	if f := found["access"]; !strings.Contains(f.Found, ": 0 requests") {
-		t.Errorf("the doctor counts itself among those without a token: %+v", f)
+		t.Errorf("the doctor's own probes were counted as anonymous requests: %+v", f)
 	}
 
 	s.stop()

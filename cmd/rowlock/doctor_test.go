@@ -18,10 +18,10 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/doctor"
 )
 
-// patience is how long a test waits for what must come, on however busy a machine.
-const patience = time.Minute
+// waitTimeout limits the wait for an expected condition. It is long enough for a heavily loaded machine.
+const waitTimeout = time.Minute
 
-// findings are what the doctor finds that isn't good.
+// findings runs the doctor and returns the findings that are not Good.
 func findings(t *testing.T, addr string, flags ...string) (list []doctor.Finding) {
 	t.Helper()
 	code, out, stderr := run(t, addr, append([]string{"doctor", "-o", "json"}, flags...)...)
@@ -37,46 +37,46 @@ func findings(t *testing.T, addr string, flags ...string) (list []doctor.Finding
 	return list
 }
 
-// named waits until the doctor finds a cause, and returns its mend.
-func named(t *testing.T, addr, cause, mend string, flags ...string) string {
+// awaitFinding waits until the doctor reports a finding that contains cause and fix, and returns the finding's complete fix.
+func awaitFinding(t *testing.T, addr, cause, fix string, flags ...string) string {
 	t.Helper()
 	var list []doctor.Finding
-	for end := time.Now().Add(patience); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
 		list = findings(t, addr, flags...)
 		for _, f := range list {
-			if strings.Contains(f.Found, cause) && strings.Contains(f.Mend, mend) {
+			if strings.Contains(f.Found, cause) && strings.Contains(f.Mend, fix) {
 				return f.Mend
 			}
 		}
 	}
-	t.Fatalf("nothing about %q with the mend %q in %+v", cause, mend, list)
+	t.Fatalf("want a finding %q with the fix %q, got %+v", cause, fix, list)
 	return ""
 }
 
-// foundAlone waits until a cause is all that the doctor finds: on a slow machine it may miss an answer, and say that.
-func foundAlone(t *testing.T, addr, cause, mend string, flags ...string) {
+// awaitOnlyFinding waits until the doctor reports only the expected finding. On a slow machine, it can also report transient timeouts.
+func awaitOnlyFinding(t *testing.T, addr, cause, fix string, flags ...string) {
 	t.Helper()
 	var list []doctor.Finding
-	for end := time.Now().Add(patience); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
 		list = findings(t, addr, flags...)
-		if len(list) == 1 && strings.Contains(list[0].Found, cause) && strings.Contains(list[0].Mend, mend) {
+		if len(list) == 1 && strings.Contains(list[0].Found, cause) && strings.Contains(list[0].Mend, fix) {
 			return
 		}
 	}
-	t.Errorf("want %q alone, with the mend %q: %+v", cause, mend, list)
+	t.Errorf("want only the finding %q with the fix %q, got %+v", cause, fix, list)
 }
 
-// TestDoctorOfPorts: a member's other ports are told from its API's.
-func TestDoctorOfPorts(t *testing.T) {
+// TestDoctorIdentifiesWrongPort checks that the doctor recognizes a member's HTTP and Raft ports.
+func TestDoctorIdentifiesWrongPort(t *testing.T) {
 	s := started(t, "server", "--data-dir", filepath.Join(t.TempDir(), "data"), "--node-id", "n1", "--bootstrap-expect", "1")
 	defer s.stop()
-	named(t, s.HTTP, "the HTTP port of member n1", "--addr "+s.API)
-	foundAlone(t, s.Raft, "the Raft port of a member", "", "--client-only")
+	awaitFinding(t, s.HTTP, "the HTTP port of member n1", "--addr "+s.API)
+	awaitOnlyFinding(t, s.Raft, "the Raft port of a member", "", "--client-only")
 }
 
-// TestDoctorOfAFormingGroup asks a server that waits for two others.
-func TestDoctorOfAFormingGroup(t *testing.T) {
-	other, err := net.Listen("tcp", "127.0.0.1:0") // a server that doesn't answer yet
+// TestDoctorReportsFormingCluster examines a server that is waiting for two others to bootstrap a cluster.
+func TestDoctorReportsFormingCluster(t *testing.T) {
+	other, err := net.Listen("tcp", "127.0.0.1:0") // a server that does not respond yet
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,39 +87,40 @@ func TestDoctorOfAFormingGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.stop()
-	foundAlone(t, s.API, "is waiting to join a cluster", "--bootstrap-expect")
+	awaitOnlyFinding(t, s.API, "is waiting to join a cluster", "--bootstrap-expect")
 }
 
-// TestDoctorOfAGroup takes a group apart, and puts it together as the doctor says.
-func TestDoctorOfAGroup(t *testing.T) {
+// TestDoctorDiagnosesMemberFailures stops the members of a cluster one by one, and then repairs the cluster by following the doctor's
+// advice.
+func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 	dir := t.TempDir()
 	args := func(id string, more ...string) []string {
 		return append([]string{"server", "--data-dir", filepath.Join(dir, id), "--node-id", id}, more...)
 	}
-	at := reserve(t, 6) // they come back where they were
+	at := reserve(t, 6) // The members must restart on the same ports.
 	a := started(t, args("n1", "--bootstrap-expect", "1", "--api-addr", at[0], "--http-addr", at[1], "--raft-addr", at[2])...)
 	b := started(t, args("n2", "--join", a.API, "--api-addr", at[3], "--http-addr", at[4], "--raft-addr", at[5])...)
 	cut := newRaftCut(t)
-	c := started(t, args("n3", "--join", a.API, "--raft-addr", cut.behind, "--advertise-host", cut.host, "--api-addr", cut.host+":0", "--http-addr", cut.host+":0")...)
-	for end := time.Now().Add(patience); ; <-time.After(50 * time.Millisecond) {
+	c := started(t, args("n3", "--join", a.API, "--raft-addr", cut.backend, "--advertise-host", cut.host, "--api-addr", cut.host+":0", "--http-addr", cut.host+":0")...)
+	for end := time.Now().Add(waitTimeout); ; <-time.After(50 * time.Millisecond) {
 		_, out, _ := run(t, a.API, "cluster", "members", "-o", "json")
 		if strings.Count(out, `"role": "voter"`) == 3 && strings.Count(out, `"healthy": true`) == 3 {
 			break
 		}
 		if time.Now().After(end) {
-			t.Fatalf("the group isn't complete: %s", out)
+			t.Fatalf("want 3 healthy voters, got %s", out)
 		}
 	}
 
 	if !testing.Short() {
 		cut.close()
-		named(t, a.API, "has no contact with the leader", "from its Raft port")
+		awaitFinding(t, a.API, "has no contact with the leader", "from its Raft port")
 	}
 	c.stop()
 	cut.end()
-	remove := named(t, a.API, "has not responded to the leader", "rowlock cluster remove n3 --yes")
+	remove := awaitFinding(t, a.API, "has not responded to the leader", "rowlock cluster remove n3 --yes")
 	b.stop()
-	named(t, a.API, "1 of 3 voters respond, and quorum is 2", "start n2, n3: quorum needs 1 more")
+	awaitFinding(t, a.API, "1 of 3 voters respond, and quorum is 2", "start n2, n3: quorum needs 1 more")
 
 	a.stop()
 	again := func(old *booted, until, id, raft string) *booted {
@@ -129,9 +130,9 @@ func TestDoctorOfAGroup(t *testing.T) {
 		}
 		return s
 	}
-	if !testing.Short() { // both come back elsewhere, and neither can learn that
+	if !testing.Short() { // Both restart on new Raft ports, which neither can learn without a leader.
 		one, other := again(a, "state loaded", "n1", "127.0.0.1:0"), again(b, "state loaded", "n2", "127.0.0.1:0")
-		named(t, a.API+","+b.API, "unreachable for n1 ("+a.Raft+"), n2 ("+b.Raft+")", "--raft-addr")
+		awaitFinding(t, a.API+","+b.API, "unreachable for n1 ("+a.Raft+"), n2 ("+b.Raft+")", "--raft-addr")
 		one.stop()
 		other.stop()
 	}
@@ -144,7 +145,7 @@ func TestDoctorOfAGroup(t *testing.T) {
 		t.Fatalf("%s: exit code %d: %s", command, code, stderr)
 	}
 	var left []doctor.Finding
-	for end := time.Now().Add(patience); ; <-time.After(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; <-time.After(50 * time.Millisecond) {
 		left = slices.DeleteFunc(findings(t, a.API), func(f doctor.Finding) bool {
 			return f.Subject != "n3" && f.Check != "port" && f.Subject != "leader"
 		})
@@ -152,13 +153,13 @@ func TestDoctorOfAGroup(t *testing.T) {
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatalf("when all is mended: %+v", left)
+			t.Fatalf("findings remain after the repair: %+v", left)
 		}
 	}
 }
 
-// reserve returns addresses that nobody else gets until the test ends: their ports are none that the system gives out by itself, and a UDP
-// socket reserves each among tests.
+// reserve returns n addresses that stay available until the test ends. The ports are outside the system's ephemeral range, and a UDP socket
+// on each keeps other tests from choosing it.
 func reserve(t *testing.T, n int) (addrs []string) {
 	t.Helper()
 	for range 1000 {
@@ -180,18 +181,18 @@ func reserve(t *testing.T, n int) (addrs []string) {
 	return nil
 }
 
-// raftCut stands before a member's Raft port and can cut off Raft, but not the questions that members ask each other.
+// raftCut is a proxy for a member's Raft port. It can block Raft traffic while it still forwards the members' gRPC requests.
 type raftCut struct {
-	host, behind string // the host to advertise, and where the member listens
-	end          func()
-	closed       atomic.Bool
-	raft         chan net.Conn // those that carry Raft
+	host, backend string // the host to advertise, and the member's real address
+	end           func()
+	closed        atomic.Bool
+	raft          chan net.Conn // connections that carry Raft traffic
 }
 
 func newRaftCut(t *testing.T) *raftCut {
 	t.Helper()
-	c := &raftCut{host: "127.0.0.2", behind: reserve(t, 1)[0], raft: make(chan net.Conn, 1000)}
-	_, port, err := net.SplitHostPort(c.behind)
+	c := &raftCut{host: "127.0.0.2", backend: reserve(t, 1)[0], raft: make(chan net.Conn, 1000)}
+	_, port, err := net.SplitHostPort(c.backend)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +226,7 @@ func (c *raftCut) pass(from net.Conn) {
 			return
 		}
 	}
-	to, err := net.Dial("tcp", c.behind)
+	to, err := net.Dial("tcp", c.backend)
 	if err != nil {
 		return
 	}
@@ -234,7 +235,7 @@ func (c *raftCut) pass(from net.Conn) {
 		return
 	}
 	go func() {
-		_, _ = io.Copy(to, from) // until one side ends
+		_, _ = io.Copy(to, from) // Copy until either side closes.
 		_ = to.Close()
 	}()
 	_, _ = io.Copy(from, to)
@@ -247,22 +248,22 @@ func (c *raftCut) close() {
 	}
 }
 
-// TestTitles: a finding's line is English, whatever was examined.
-func TestTitles(t *testing.T) {
+// TestFindingTitles checks that the title of each kind of finding is a natural phrase.
+func TestFindingTitles(t *testing.T) {
 	for want, f := range map[string][2]string{
 		"quorum of the cluster": {"group", "quorum"}, "backup of the cluster": {"backup", "group"}, "log of the archive": {"archive", "log"},
 		"proof of the backup": {"backup", "proof"}, "member n2": {"member", "n2"}, "port API n1:7300": {"port", "API n1:7300"}, "clock of members": {"clock", "members"},
 	} {
-		if got := title(f[0], []string{f[1]}); got != want {
+		if got := findingTitle(f[0], []string{f[1]}); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
 
-// TestMendsOnce: what is wrong with all members in the same way is said once.
-func TestMendsOnce(t *testing.T) {
+// TestSharedFixIsPrintedOnce checks that a finding that several members share is printed once.
+func TestSharedFixIsPrintedOnce(t *testing.T) {
 	var b strings.Builder
-	printMends(&b, []doctor.Finding{
+	printFixes(&b, []doctor.Finding{
 		{Grade: doctor.Warning, Check: "backup", Subject: "n1", Found: "there is none", Mend: "set --backup-to"},
 		{Grade: doctor.Good, Check: "disk", Subject: "n1", Found: "half full"},
 		{Grade: doctor.Bad, Check: "disk", Subject: "n2", Found: "full", Mend: "make room"},
@@ -270,6 +271,6 @@ func TestMendsOnce(t *testing.T) {
 	})
 	const want = "\nwarning: backup of n1, n2: there is none\n  fix: set --backup-to\n\nbad: disk of n2: full\n  fix: make room\n"
 	if b.String() != want {
-		t.Errorf("%s", b.String())
+		t.Errorf("got %q, want %q", b.String(), want)
 	}
 }

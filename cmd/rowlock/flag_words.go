@@ -12,10 +12,10 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// fieldFlags are the flags, or arguments in capitals, that fill the API's fields. Of several the one counts that the command has, and of
-// those one that was given. A field is found by its name without what holds it (fieldHolders).
+// fieldFlags maps API field names, without the prefixes in fieldPrefixes, to the flags that set them. Names in capitals are positional
+// arguments. If a field has several candidates, flagForField prefers a flag that was set, and then the first that the command has.
 var fieldFlags = map[string][]string{
-	// of tasks
+	// Tasks.
 	"queue": {"queue", "QUEUE"}, "kind": {"kind"}, "payload": {"payload"}, "payload_json": {"payload"}, "priority": {"priority"},
 	"delay_seconds": {"delay"}, "run_at": {"at"}, "max_attempts": {"max-attempts"}, "max_worker_deaths": {"max-worker-deaths"},
 	"timeout_seconds": {"timeout"}, "ttl_seconds": {"ttl"}, "unique_key": {"unique-key"}, "unique_mode": {"unique-mode"},
@@ -25,39 +25,39 @@ var fieldFlags = map[string][]string{
 	"on_parent_failure": {"cancel-on-parent-failure"}, "batch_id": {"batch"},
 	"backoff.initial_seconds": {"backoff-initial"}, "initial_seconds": {"backoff-initial"}, "backoff.maximum_seconds": {"backoff-maximum"},
 	"backoff.multiplier": {"backoff-multiplier"}, "backoff.delays_seconds": {"retry-delays"},
-	// of queues
+	// Queues.
 	"retention_seconds": {"retention"}, "retention_bytes": {"retention-bytes"}, "retention_tasks": {"retention-tasks"},
 	"max_tasks": {"max-tasks"}, "max_bytes": {"max-bytes"}, "dead_letter_queue": {"dead-letter-queue"}, "max_running": {"max-running"},
 	"key_max_running": {"key-max-running"}, "rate": {"rate"}, "rate.tasks": {"rate"}, "rate.per_seconds": {"rate"}, "rate.burst": {"rate-burst"},
 	"key_rate": {"key-rate"}, "key_rate.tasks": {"key-rate"}, "key_rate.per_seconds": {"key-rate"}, "key_rate.burst": {"key-rate-burst"},
 	"fair_weights": {"fair-weight"}, "priority_aging_seconds": {"priority-aging"}, "sticky_wait_seconds": {"sticky-wait"},
-	// of schedules
+	// Schedules.
 	"expression": {"cron", "every"}, "time_zone": {"zone"}, "jitter_seconds": {"jitter"}, "start_at": {"start"}, "end_at": {"end"},
 	"misfire.policy": {"misfire"}, "misfire.catch_up_ticks": {"catch-up"}, "misfire.grace_seconds": {"grace"}, "overlap": {"overlap"},
 	"workflow": {"workflow"}, "batch": {"batch"}, "history_ticks": {"history"}, "max_runs": {"max-runs"}, "max_failures": {"max-failures"}, "from": {"from"}, "to": {"to"}, "max_ticks": {"max"},
-	// of lists, selections and operations
+	// Lists, selections and operations.
 	"where": {"where"}, "states": {"state"}, "worker_id": {"worker"}, "limit": {"limit"}, "cursor": {"cursor"}, "after": {"after"},
 	"older_than_seconds": {"older-than"}, "canary": {"canary"}, "canary.wait_seconds": {"canary-wait"},
 	"canary.max_failed_percent": {"canary-max-failed"},
-	// of batches, members and all
+	// Batches, members and common fields.
 	"on_success": {"on-success"}, "on_death": {"on-death"}, "on_complete": {"on-complete"}, "idle_timeout_seconds": {"idle-timeout"},
 	"request_id": {"request-id"}, "bytes_per_second": {"rate"}, "name": {"NAME", "QUEUE", "name"}, "id": {"ID", "BATCH", "MEMBER"}, "ids": {"ID"},
 	"worker": {"WORKER"},
 }
 
-// whenAny is how the API says that a dependency only has to end.
+// whenAny is the API's notation, in error messages, for a dependency that accepts any outcome.
 const whenAny = "(when: any)"
 
-// fieldHolders stand before the names of fields.
-var fieldHolders = []string{"tasks.", "task.", "spec.", "settings.", "selection."}
+// fieldPrefixes are the names of enclosing messages, which are removed from a field path before it is looked up.
+var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection."}
 
 var (
 	fieldName  = regexp.MustCompile(`[a-z]+(?:_[a-z]+)*(?:\[\d+\])?(?:\.[a-z]+(?:_[a-z]+)*(?:\[\d+\])?)*`)
 	fieldIndex = regexp.MustCompile(`\[\d+\]`)
 )
 
-// inFlags puts the flags of a command in the place of the API's fields in an error of the API's. What comes from a file has the
-// fields' names there too, and keeps them.
+// inFlags replaces API field names in an error with the corresponding flags of cmd. It keeps the field names if the input came from
+// --from-file, because task files use the same names.
 func inFlags(cmd *cobra.Command, err error) error {
 	var usage *cli.UsageError
 	if err == nil || cmd == nil || errors.As(err, &usage) {
@@ -73,13 +73,14 @@ func inFlags(cmd *cobra.Command, err error) error {
 	if file := cmd.Flags().Lookup("from-file"); file != nil && file.Changed {
 		return err
 	}
-	return cli.Exitf(code, "%s", flagWords(cmd, text))
+	return cli.Exitf(code, "%s", replaceFieldNames(cmd, text))
 }
 
-// flagWords translates a text. Words that are as good as English are fields only at its beginning; what is quoted is the caller's.
-func flagWords(cmd *cobra.Command, text string) string {
-	if flag, rest, ok := strings.Cut(text, ": "); ok && strings.HasSuffix(flag, "where") { // a filter has words of its own
-		return flagWords(cmd, flag) + ": " + rest
+// replaceFieldNames replaces field names in text with flags. A name that could be an ordinary word, such as "queue", is replaced only at
+// the start of the text. Quoted text is user input and is left unchanged.
+func replaceFieldNames(cmd *cobra.Command, text string) string {
+	if flag, rest, ok := strings.Cut(text, ": "); ok && strings.HasSuffix(flag, "where") { // Filters have their own field names.
+		return replaceFieldNames(cmd, flag) + ": " + rest
 	}
 	parts := strings.Split(text, `"`)
 	for i := 0; i < len(parts); i += 2 {
@@ -88,9 +89,9 @@ func flagWords(cmd *cobra.Command, text string) string {
 		for _, at := range fieldName.FindAllStringIndex(parts[i], -1) {
 			word := parts[i][at[0]:at[1]]
 			first := i == 0 && at[0] == 0
-			if flag := flagOf(cmd, word); flag != "" && (first || strings.ContainsAny(word, "_.[")) && !partOfWord(parts[i], at) {
+			if flag := flagForField(cmd, word); flag != "" && (first || strings.ContainsAny(word, "_.[")) && !partOfWord(parts[i], at) {
 				between := parts[i][end:at[0]]
-				if !strings.HasSuffix(between, flag+", ") { // else the text names both
+				if !strings.HasSuffix(between, flag+", ") { // Do not name the same flag twice in a row.
 					between += flag
 				} else {
 					between = strings.TrimSuffix(between, ", ")
@@ -104,16 +105,16 @@ func flagWords(cmd *cobra.Command, text string) string {
 	return strings.Join(parts, `"`)
 }
 
-// partOfWord reports whether a match is a piece of something longer, such as a flag or a path.
+// partOfWord reports whether a match is part of a longer word, such as a flag or a path.
 func partOfWord(text string, at []int) bool {
 	const joins = "-/_@"
 	return at[0] > 0 && strings.ContainsRune(joins, rune(text[at[0]-1])) || at[1] < len(text) && strings.ContainsRune(joins, rune(text[at[1]]))
 }
 
-// flagOf is the flag or argument of a command that fills a field; empty: none.
-func flagOf(cmd *cobra.Command, field string) string {
+// flagForField returns the flag or argument of cmd that sets an API field, or "" if there is none.
+func flagForField(cmd *cobra.Command, field string) string {
 	field = fieldIndex.ReplaceAllString(field, "")
-	for _, holder := range fieldHolders {
+	for _, holder := range fieldPrefixes {
 		field = strings.TrimPrefix(field, holder)
 	}
 	for _, callback := range []string{"on_success", "on_death", "on_complete"} {

@@ -29,7 +29,7 @@ func find(t *testing.T, line string) *cobra.Command {
 	return cmd
 }
 
-// TestErrorsNameFlags: what the API says of its fields is said of the flags that fill them.
+// TestErrorsNameFlags checks that API field names in errors are replaced with the corresponding flags.
 func TestErrorsNameFlags(t *testing.T) {
 	for _, c := range []struct{ line, says, want string }{
 		{"schedule put s q --cron x", `spec.expression "x": want 5 fields`, `--cron "x": want 5 fields`},
@@ -60,8 +60,8 @@ func TestErrorsNameFlags(t *testing.T) {
 	}
 }
 
-// TestDependencyHasItsFlag: what helps against a parent that failed is said in the command line's words where it can be done.
-func TestDependencyHasItsFlag(t *testing.T) {
+// TestDependencyErrorNamesFlag checks that the error for a failed parent suggests --depends-on-end if the command has that flag.
+func TestDependencyErrorNamesFlag(t *testing.T) {
 	err := &client.Error{Code: codes.FailedPrecondition, Message: (&fault.Task{Code: task.DependencyFailed}).Error()}
 	for line, want := range map[string]string{"enqueue mail": "(--depends-on-end)", "retry 1": whenAny} {
 		if code, text := cli.Explain(t.Context(), inFlags(find(t, line), err)); code != cli.ExitRefused || !strings.HasSuffix(text, want) {
@@ -70,12 +70,12 @@ func TestDependencyHasItsFlag(t *testing.T) {
 	}
 }
 
-// TestFieldsHaveFlags: no field that a command fills is without its flag, and no flag is made up.
+// TestFieldsHaveFlags checks that fieldFlags covers every field that a command sets, and names only existing flags.
 func TestFieldsHaveFlags(t *testing.T) {
 	for _, c := range []struct {
 		line    string
 		message proto.Message
-		not     string // the fields that the command doesn't fill
+		not     string // fields that the command does not set
 	}{
 		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff added_by"},
 		{"schedule put s q", &rowlockv1.ScheduleSpec{}, ""},
@@ -89,7 +89,7 @@ func TestFieldsHaveFlags(t *testing.T) {
 		fields := c.message.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {
 			name := string(fields.Get(i).Name())
-			if flagOf(cmd, name) == "" && !strings.Contains(" "+c.not+" ", " "+name+" ") {
+			if flagForField(cmd, name) == "" && !strings.Contains(" "+c.not+" ", " "+name+" ") {
 				t.Errorf("%s: no flag fills %s.%s", c.line, c.message.ProtoReflect().Descriptor().Name(), name)
 			}
 		}

@@ -33,8 +33,8 @@ func TestDoctorWarnsOfNearLimits(t *testing.T) {
 	write(t, file, lines.String())
 	must("enqueue", "--from-file", file)
 	must("queue", "set", "q999", "--max-tasks", "1") // on the last page of the list
-	named(t, addr, "8000 of at most 10000 queues", "rowlock queue delete")
-	named(t, addr, "1 of at most 1 tasks", "rowlock queue set q999 --max-tasks")
+	awaitFinding(t, addr, "8000 of at most 10000 queues", "rowlock queue delete")
+	awaitFinding(t, addr, "1 of at most 1 tasks", "rowlock queue set q999 --max-tasks")
 }
 
 func TestListOfBatchKeepsResultsOrWarns(t *testing.T) {

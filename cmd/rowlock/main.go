@@ -19,19 +19,18 @@ func main() {
 	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine uses gRPC.
 	experimental.SetDefaultBufferPool(grpcBuffers())
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal asks for an orderly stop; then signals do what they do by default: a second one ends the
-	// process at once.
+	// The first signal starts a graceful shutdown and restores the default signal handling, so a second signal ends the process at once.
 	context.AfterFunc(ctx, stop)
 	os.Exit(Main(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
 }
 
-// Main runs one command and returns the exit code. When ctx ends, a server or worker stops in an orderly way and
-// anything else is given up.
+// Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts down gracefully, and any other command
+// is aborted.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
 	p := &cli.Program{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: env, Now: wallClock, Version: version().Version}
 	root := rootCommand(p)
 	if args == nil {
-		args = []string{} // nil would make cobra take the process's own
+		args = []string{} // With nil, cobra would read os.Args.
 	}
 	root.SetArgs(args)
 	root.SetIn(stdin)

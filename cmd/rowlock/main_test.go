@@ -59,12 +59,12 @@ func TestOffline(t *testing.T) {
 	})
 }
 
-// endAtOnce keeps the race detector from waiting for a second at the end of each command.
+// endAtOnce disables the race detector's one-second delay at the exit of each command.
 const endAtOnce = "GORACE=atexit_sleep_ms=0"
 
-// TestServer runs the transcripts against a dev server each, which is booted in this process.
+// TestServer runs each transcript against its own in-process dev server.
 func TestServer(t *testing.T) {
-	// grpc-gateway keeps its query parser in a global variable, which each server sets: one at a time.
+	// Start one server at a time, because each sets grpc-gateway's global query parser.
 	var booting sync.Mutex
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/server", Cmds: scriptCommands, RequireExplicitExec: true,
@@ -100,18 +100,18 @@ type booted struct {
 	cancel   context.CancelFunc
 	code     chan int
 	followed chan struct{}
-	log      strings.Builder // readable when followed is closed
+	log      strings.Builder // safe to read after followed is closed
 }
 
-// boot runs Main until it is ready.
+// boot starts a server with Main and waits until it is ready.
 func boot(args ...string) (*booted, error) { return bootUntil("ready", args...) }
 
-// bootUntil runs Main until it has logged a message. The system picks the addresses that args don't give.
+// bootUntil starts a server with Main and waits until it logs message. Listen addresses that are not in args use free ports.
 func bootUntil(message string, args ...string) (*booted, error) {
 	return launch(message, slices.Concat(args[:1], []string{"--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}, args[1:]))
 }
 
-// launch runs Main until it has logged a message.
+// launch runs Main in the background and waits until it logs message.
 func launch(message string, args []string) (*booted, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &booted{cancel: cancel, code: make(chan int, 1), followed: make(chan struct{})}
@@ -149,7 +149,7 @@ func (b *booted) follow(log io.Reader, message string, ready chan<- struct{}) {
 	}
 }
 
-// stop stops the server in an orderly way and returns its exit code.
+// stop shuts the server down gracefully and returns its exit code.
 func (b *booted) stop() int {
 	b.cancel()
 	code := <-b.code
@@ -157,7 +157,7 @@ func (b *booted) stop() int {
 	return code
 }
 
-// scriptCommands are commands of the transcripts besides testscript's own.
+// scriptCommands are the custom testscript commands of the transcripts.
 var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args []string){
 	"code":    codeCommand,
 	"capture": captureCommand,
@@ -165,7 +165,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"oneline": oneLineCommand,
 }
 
-// 'code N program args…' runs a program that must exit with code N.
+// codeCommand implements 'code N program args…', which runs a program that must exit with code N.
 func codeCommand(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -182,12 +182,13 @@ func codeCommand(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// 'capture NAME' keeps what the last program printed as a variable.
+// captureCommand implements 'capture NAME', which stores the last program's stdout in a variable.
 func captureCommand(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
 }
 
-// 'await REGEXP program args…' runs a program again and again until its output matches. Only the last run is in the log.
+// awaitCommand implements 'await REGEXP program args…', which runs a program repeatedly until its output matches. Only the last run is
+// logged.
 func awaitCommand(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := regexp.Compile(args[0])
 	ts.Check(err)
@@ -199,7 +200,7 @@ func awaitCommand(ts *testscript.TestScript, _ bool, args []string) {
 		cmd.Args[0] = "rowlock"
 		cmd.Dir = ts.MkAbs(".")
 		cmd.Env = []string{"PATH=" + ts.Getenv("PATH"), "ROWLOCK_ADDR=" + ts.Getenv("ROWLOCK_ADDR"), endAtOnce}
-		out, _ = cmd.CombinedOutput() // a program that fails doesn't match
+		out, _ = cmd.CombinedOutput() // A failed run is retried like any mismatch.
 		if want.Match(out) && ts.Exec(args[1], args[2:]...) == nil && want.MatchString(ts.ReadFile("stdout")) {
 			return
 		}
@@ -207,7 +208,8 @@ func awaitCommand(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Fatalf("no match for %s in: %s", args[0], out)
 }
 
-// 'oneline REGEXP' wants one line on stderr, which begins with "rowlock: " and matches, and nothing on stdout.
+// oneLineCommand implements 'oneline REGEXP'. It checks that stdout is empty, and that stderr is one matching line that starts with
+// "rowlock: ".
 func oneLineCommand(ts *testscript.TestScript, _ bool, args []string) {
 	stderr := ts.ReadFile("stderr")
 	if strings.Count(stderr, "\n") != 1 || !strings.HasPrefix(stderr, "rowlock: ") || !regexp.MustCompile(args[0]).MatchString(stderr) {

@@ -23,10 +23,10 @@ import (
 	"github.com/rowlock/rowlock/worker/metrics"
 )
 
-// generatedMetrics is where the tables of the page begin: what is above is written by people.
+// generatedMetrics marks the start of the generated tables. The text above it is written by hand.
 const generatedMetrics = "<!-- Below, everything is generated from what a server and a worker export: make generate. -->\n"
 
-// metricSections take the metrics in this order: each is in the first that fits.
+// metricSections are the sections of the page. Each metric belongs to the first section that matches.
 var metricSections = []struct {
 	title string
 	names *regexp.Regexp
@@ -39,7 +39,7 @@ var metricSections = []struct {
 	{"Cluster", regexp.MustCompile(`^rowlock_`)},
 }
 
-// TestMetricsPage: docs/METRICS.md has each metric as a server, or a worker, exports it. -update writes it.
+// TestMetricsPage checks that docs/METRICS.md lists each metric that a server or worker exports. -update regenerates the tables.
 func TestMetricsPage(t *testing.T) {
 	page := filepath.Join("..", "..", "docs", "METRICS.md")
 	text, err := os.ReadFile(page)
@@ -61,30 +61,30 @@ func TestMetricsPage(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	if code, _, _ := run(t, server.API, "task", "get", "0000000000ZZZ"); code != cli.ExitNotFound {
-		t.Fatalf("a call that fails ends with exit code %d", code)
+		t.Fatalf("got exit code %d for a missing task, want ExitNotFound", code)
 	}
-	of := exported(t, server.HTTP)
-	for deadline := time.Now().Add(time.Minute); of["rowlock_backup_last_success_timestamp_seconds"] == nil; of = exported(t, server.HTTP) {
+	families := exported(t, server.HTTP)
+	for deadline := time.Now().Add(time.Minute); families["rowlock_backup_last_success_timestamp_seconds"] == nil; families = exported(t, server.HTTP) {
 		if time.Now().After(deadline) {
-			t.Fatal("the server doesn't tell of its backups")
+			t.Fatal("the server does not export its backup metrics")
 		}
 		<-time.After(20 * time.Millisecond)
 	}
 	var want strings.Builder
 	for _, section := range metricSections {
 		var rows []*dto.MetricFamily
-		for name, family := range of {
+		for name, family := range families {
 			if section.names.MatchString(name) {
 				rows = append(rows, family)
-				delete(of, name)
+				delete(families, name)
 			}
 		}
 		metricTable(&want, section.title, rows)
 	}
-	for name := range of {
+	for name := range families {
 		t.Errorf("%s has no section", name)
 	}
-	metricTable(&want, "Workers with --metrics-addr", ofWorker(t, server.API))
+	metricTable(&want, "Workers with --metrics-addr", workerMetrics(t, server.API))
 	if *update {
 		write(t, page, written+generatedMetrics+want.String())
 	} else if listed != want.String() {
@@ -92,7 +92,7 @@ func TestMetricsPage(t *testing.T) {
 	}
 }
 
-// exported are a server's metrics, but for those that every Go program has.
+// exported returns the metrics served at addr, except those of the Go runtime and the process.
 func exported(t *testing.T, addr string) map[string]*dto.MetricFamily {
 	t.Helper()
 	response, err := http.Get("http://" + addr + "/metrics")
@@ -113,8 +113,8 @@ func exported(t *testing.T, addr string) map[string]*dto.MetricFamily {
 	return families
 }
 
-// ofWorker are those that a worker has besides.
-func ofWorker(t *testing.T, addr string) []*dto.MetricFamily {
+// workerMetrics returns the metrics that only a worker exports.
+func workerMetrics(t *testing.T, addr string) []*dto.MetricFamily {
 	t.Helper()
 	c, err := client.New(client.Config{Addrs: []string{addr}})
 	if err != nil {
@@ -136,7 +136,7 @@ func ofWorker(t *testing.T, addr string) []*dto.MetricFamily {
 	return families
 }
 
-// leaderOnly ends the help of what only the leader exports.
+// leaderOnly is the suffix of the help text of metrics that only the leader exports.
 const leaderOnly = " Leader only."
 
 func metricTable(b *strings.Builder, title string, families []*dto.MetricFamily) {
@@ -158,7 +158,7 @@ func metricTable(b *strings.Builder, title string, families []*dto.MetricFamily)
 	}
 }
 
-// TestWorkerMetrics: a worker serves its own metrics while it works.
+// TestWorkerMetrics checks that a running worker serves metrics that count its attempts by outcome.
 func TestWorkerMetrics(t *testing.T) {
 	server := started(t, "dev")
 	defer server.stop()
@@ -177,7 +177,7 @@ func TestWorkerMetrics(t *testing.T) {
 	var have map[string]uint64
 	for deadline := time.Now().Add(time.Minute); have["completed"] < 3 || have["failed"] < 2 || have["snoozed"] < 1; <-time.After(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("the worker tells of %v", have)
+			t.Fatalf("got attempts %v, want 3 completed, 2 failed and 1 snoozed", have)
 		}
 		have = map[string]uint64{}
 		for _, m := range exported(t, w.HTTP)["rowlock_worker_attempt_seconds"].GetMetric() {
@@ -185,6 +185,6 @@ func TestWorkerMetrics(t *testing.T) {
 		}
 	}
 	if have["completed"] != 3 || have["failed"] != 2 || have["snoozed"] != 1 {
-		t.Errorf("the worker tells of %v", have)
+		t.Errorf("got attempts %v, want 3 completed, 2 failed and 1 snoozed", have)
 	}
 }

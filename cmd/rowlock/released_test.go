@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// commandLine lists all commands, their aliases and their flags, a line each.
+// commandLine lists all commands, aliases and flags, one per line.
 func commandLine(root *cobra.Command) (lines []string) {
 	commands(root, func(cmd *cobra.Command) {
 		for _, name := range append([]string{cmd.Name()}, cmd.Aliases...) {
@@ -32,8 +32,8 @@ func commandLine(root *cobra.Command) (lines []string) {
 	return lines
 }
 
-// TestReleasedCommandLine: each command and flag of the released version is there. A release writes the
-// list anew: ROWLOCK_TEST_RELEASE=1.
+// TestReleasedCommandLine checks that every command and flag of the released version still exists. Set ROWLOCK_TEST_RELEASE=1 to rewrite
+// the list for a release.
 func TestReleasedCommandLine(t *testing.T) {
 	path := filepath.Join("testdata", "released-commands.txt")
 	today := commandLine(rootCommand(testProgram()))
@@ -52,7 +52,7 @@ func TestReleasedCommandLine(t *testing.T) {
 	}
 	for _, line := range released {
 		if _, there := slices.BinarySearch(today, line); !there {
-			t.Errorf("what the released version took is gone: %s", line)
+			t.Errorf("a released command or flag no longer exists: %s", line)
 		}
 	}
 }

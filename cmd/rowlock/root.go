@@ -58,10 +58,10 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 	root.CompletionOptions.HiddenDefaultCmd = false
 	root.SetFlagErrorFunc(flagError)
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		for i := range args { // the command gets the same slice
+		for i := range args { // RunE receives the same slice.
 			args[i] = input.Trim(args[i])
 		}
-		if err := refuseEmpty(cmd.Flags()); err != nil {
+		if err := rejectEmptyFlags(cmd.Flags()); err != nil {
 			return err
 		}
 		return p.ResolveSettings(cmd)
@@ -87,24 +87,24 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 			root.AddCommand(cmd)
 		}
 	}
-	// They exist before the others are looked through, so that a missing or unknown name is answered in the same way.
+	// Create cobra's built-in commands now, so that the code below configures them like the other commands.
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	mendOwn(root)
-	branch(root)
+	configureBuiltins(root)
+	requireSubcommand(root)
 	for _, cmd := range root.Commands() {
-		if cmd.HasSubCommands() && !cmd.Runnable() { // 'rowlock doctor' does something itself
-			branch(cmd)
+		if cmd.HasSubCommands() && !cmd.Runnable() { // 'rowlock doctor' has subcommands but is also runnable.
+			requireSubcommand(cmd)
 		}
 	}
 	p.WrapHelp(root)
 	cli.ReadAsTyped(root)
-	completion(p, root)
+	registerCompletions(p, root)
 	return root
 }
 
-// mendOwn gives cobra's own commands examples, and makes 'rowlock help' refuse what isn't a command.
-func mendOwn(root *cobra.Command) {
+// configureBuiltins adds examples to cobra's help and completion commands, and makes 'rowlock help' reject an unknown command.
+func configureBuiltins(root *cobra.Command) {
 	for _, own := range root.Commands() {
 		switch own.Name() {
 		case "help":
@@ -126,8 +126,9 @@ func mendOwn(root *cobra.Command) {
 	}
 }
 
-// branch makes a command that only holds others answer a missing or unknown one with one clear line.
-func branch(cmd *cobra.Command) {
+// requireSubcommand makes a command group report a missing or unknown subcommand with a one-line usage error. The root command prints its
+// help if the subcommand is missing.
+func requireSubcommand(cmd *cobra.Command) {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
@@ -146,9 +147,9 @@ func branch(cmd *cobra.Command) {
 	}
 }
 
-// deeper are the commands of that name one level further down, of which the first three will do: 'rowlock list' may mean 'rowlock task
-// list'.
-func deeper(cmd *cobra.Command, name string) (paths []string) {
+// nestedCommands returns the quoted paths of up to three commands with the given name that are two levels below cmd. For example, it
+// suggests 'rowlock task list' for 'rowlock list'.
+func nestedCommands(cmd *cobra.Command, name string) (paths []string) {
 	for _, sub := range cmd.Commands() {
 		for _, leaf := range sub.Commands() {
 			if leaf.Name() == name && sub.IsAvailableCommand() {
@@ -156,13 +157,13 @@ func deeper(cmd *cobra.Command, name string) (paths []string) {
 			}
 		}
 	}
-	slices.SortStableFunc(paths, func(a, b string) int { // most are looking for tasks
+	slices.SortStableFunc(paths, func(a, b string) int { // Task commands are the most likely, so they come first.
 		return strings.Index(b, " task ") - strings.Index(a, " task ")
 	})
 	return paths[:min(len(paths), 3)]
 }
 
-// synonyms are what other programs call these commands; the first that there is will be meant.
+// synonyms maps command names from other programs to Rowlock's names. The first name that exists is suggested.
 var synonyms = map[string][]string{
 	"ls": {"list"}, "show": {"get"}, "describe": {"get"}, "info": {"get"}, "status": {"get"},
 	"rm": {"delete", "remove", "purge"}, "remove": {"delete", "purge"}, "del": {"delete", "purge"},
@@ -183,7 +184,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 			return cli.Usagef("%s: did you mean %q?", what, meant)
 		}
 	}
-	if below := deeper(cmd, name); len(below) > 0 {
+	if below := nestedCommands(cmd, name); len(below) > 0 {
 		return cli.Usagef("%s: did you mean %s?", what, strings.Join(below, " or "))
 	}
 	if near := input.Nearest(name, names); near != "" {
@@ -192,21 +193,24 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return cli.Usagef("%s; '%s --help' lists the commands", what, cmd.CommandPath())
 }
 
-// mayBeEmpty are flags of a call that say something by an empty value: no queue for dead letters, the beginning of a list for a loop
-// that pages through it, and no trace where nobody traces. Any other empty value comes from a variable that a script forgot to set, and would quietly mean all, now, the
-// latest or none: 'stuck reset --queue "$Q"' would reset the tasks of all queues, 'task reschedule --at "$T"' run the task at once.
+// mayBeEmpty lists the non-setting flags for which an empty value is meaningful: no dead-letter queue, the first page of a list, or no
+// trace context.
+//
+// Any other empty value probably comes from an unset shell variable, and would silently select a default such as "all" or "now". For
+// example, 'stuck reset --queue "$Q"' would reset the tasks of all queues, and 'task reschedule --at "$T"' would run the task at once.
 var mayBeEmpty = []string{"after", "cursor", "dead-letter-queue", "trace-context", "why"}
 
-// neverEmpty are settings of which that is true too: 'backup verify --verify-key "$KEY"' would take what nobody has signed, and 'enqueue
-// --payload-keys "$KEYS"' send plain text. Any other is
-// emptied to go without what the environment or the config file has.
+// neverEmpty lists the settings for which an empty value is dangerous. For example, 'backup verify --verify-key "$KEY"' would accept an
+// unsigned backup, and 'enqueue --payload-keys "$KEYS"' would send plain text. Other settings may be set to "" to override the environment
+// or the config file.
 var neverEmpty = []string{"from", "identity", "payload-keys", "recipient", "recipients-file", "sign-key", "verify-key"}
 
-// refuseEmpty refuses an empty value on the command line. In the environment it is as good as none.
-func refuseEmpty(flags *pflag.FlagSet) (err error) {
+// rejectEmptyFlags rejects empty values on the command line, as described at mayBeEmpty and neverEmpty. An empty environment variable is
+// treated as unset instead.
+func rejectEmptyFlags(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(flag *pflag.Flag) {
 		empty := flag.Value.String() == "" || flag.Value.String() == "[]"
-		if err != nil || !flag.Changed || !empty || flag.Value.Type() == "bytes" { // whose zero is written so
+		if err != nil || !flag.Changed || !empty || flag.Value.Type() == "bytes" { // A ByteSize of 0 prints as "".
 			return
 		}
 		refused := !slices.Contains(mayBeEmpty, flag.Name)
@@ -223,12 +227,12 @@ func refuseEmpty(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// flagError says what is wrong with a flag and how to mend it.
+// flagError converts a flag parsing error to a usage error that suggests a correction.
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
 	}
-	// 'rowlock typo --flag' is a wrong command, not a wrong flag.
+	// For 'rowlock typo --flag', report the unknown command rather than the unknown flag.
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return unknownCommand(cmd, args[0])
 	}
@@ -246,8 +250,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	return cli.Usagef("%s", err)
 }
 
-// flagSynonyms are what other programs call these flags, each followed by what is to be typed: the first word that is a flag of the
-// command is meant.
+// flagSynonyms maps flag names from other programs to suggestions. Each suggestion starts with a Rowlock flag name, and the first one that
+// the command has is used.
 var flagSynonyms = map[string][]string{
 	"payload-file": {"payload @FILE"}, "data": {"payload"}, "data-file": {"payload @FILE"}, "body": {"payload"}, "args": {"payload"}, "json": {"payload", "output json"},
 	"retries": {"max-attempts"}, "max-retries": {"max-attempts"}, "retry": {"max-attempts"}, "timezone": {"zone"}, "tz": {"zone"},
@@ -255,14 +259,15 @@ var flagSynonyms = map[string][]string{
 	"interval": {"every"}, "schedule": {"cron"}, "file": {"from-file", "from"}, "command": {"exec"}, "cmd": {"exec"}, "url": {"http"},
 }
 
-// meantFlag is what other programs, or the API, call the name of a flag of this command; empty: nothing.
-func meantFlag(cmd *cobra.Command, name string) string {
+// suggestFlag returns the flag or argument of cmd that corresponds to name, which is a flag of another program or an API field. It returns
+// "" if there is none.
+func suggestFlag(cmd *cobra.Command, name string) string {
 	for _, typed := range flagSynonyms[name] {
 		if flag := cmd.Flags().Lookup(strings.Fields(typed)[0]); flag != nil && !flag.Hidden {
 			return "--" + typed
 		}
 	}
-	meant := flagOf(cmd, strings.ReplaceAll(name, "-", "_"))
+	meant := flagForField(cmd, strings.ReplaceAll(name, "-", "_"))
 	if flag := cmd.Flags().Lookup(strings.TrimPrefix(meant, "--")); flag != nil && flag.Hidden {
 		return ""
 	}
@@ -276,7 +281,7 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if err.GetSpecifiedShortnames() != "" {
 		return cli.Usagef("unknown flag -%s; '%s --help' lists the flags", err.GetSpecifiedName(), cmd.CommandPath())
 	}
-	if meant := meantFlag(cmd, err.GetSpecifiedName()); meant != "" {
+	if meant := suggestFlag(cmd, err.GetSpecifiedName()); meant != "" {
 		return cli.Usagef("unknown flag --%s: did you mean %s?", err.GetSpecifiedName(), meant)
 	}
 	var names []string

@@ -34,7 +34,7 @@ func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
 	})
 }
 
-func TestCommandsAreThere(t *testing.T) {
+func TestCommandsExist(t *testing.T) {
 	root := rootCommand(testProgram())
 	for _, path := range []string{
 		"dev", "server", "worker", "enqueue",
@@ -45,7 +45,7 @@ func TestCommandsAreThere(t *testing.T) {
 	} {
 		cmd, rest, err := root.Find(strings.Fields(path))
 		if err != nil || len(rest) > 0 || cmd.CommandPath() != "rowlock "+path {
-			t.Errorf("%s: not there", path)
+			t.Errorf("command %q does not exist", path)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func run(t *testing.T, addr string, args ...string) (code int, stdout, stderr st
 	return code, out.String(), err.String()
 }
 
-// started boots a server that the test stops by itself, or its end does.
+// started boots a server, or fails the test. The caller should stop the server.
 func started(t *testing.T, args ...string) *booted {
 	t.Helper()
 	server, err := boot(args...)
@@ -39,7 +39,7 @@ func TestServerKeepsItsData(t *testing.T) {
 	if code != cli.ExitDone {
 		t.Fatal(stderr)
 	}
-	// The directory has one owner.
+	// A second server cannot use the directory.
 	var log bytes.Buffer
 	if code := Main(context.Background(), []string{"server", "--data-dir", dir, "--node-id", "a", "--raft-addr", "127.0.0.1:0"}, nil, nil, &log, nil); code != cli.ExitRefused {
 		t.Errorf("a second server on the directory: exit code %d, want %d: %s", code, cli.ExitRefused, log.String())
@@ -51,7 +51,7 @@ func TestServerKeepsItsData(t *testing.T) {
 	if code := server.stop(); code != cli.ExitDone {
 		t.Fatalf("stopped with exit code %d: %s", code, server.log.String())
 	}
-	// A start is nothing to warn of, and durations have a unit.
+	// A normal start logs no election warning, and durations are logged with a unit.
 	if log := server.log.String(); strings.Contains(log, "starting election") || !regexp.MustCompile(`"after":"[0-9.]+[µm]?s"`).MatchString(log) {
 		t.Errorf("the server logged %s", log)
 	}
@@ -85,12 +85,12 @@ func TestServerRefusesToStart(t *testing.T) {
 		{"a file", []string{"server", "--data-dir", file}, cli.ExitUsage, "a file, not a directory"},
 		{"no state", []string{"server", "--data-dir", t.TempDir()}, cli.ExitRefused, "--bootstrap-expect 1"},
 		{"an unfinished restore", append([]string{"server", "--data-dir", unfinished}, ports...), cli.ExitRefused, "run 'rowlock backup restore' again"},
-		{"a group of three", []string{"server", "--data-dir", t.TempDir(), "--bootstrap-expect", "3"}, cli.ExitUsage, "--bootstrap-expect 3"},
+		{"three servers without --join", []string{"server", "--data-dir", t.TempDir(), "--bootstrap-expect", "3"}, cli.ExitUsage, "--bootstrap-expect 3"},
 		{"a bad node ID", []string{"server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1", "--node-id", "a b"}, cli.ExitUsage, `"a b"`},
 		{"a bad address", append([]string{"dev"}, "--api-addr", "nowhere"), cli.ExitUsage, `--api-addr "nowhere": want host:port`},
 		{"a taken port", append(append([]string{"dev"}, ports...), "--api-addr", taken.Addr().String()), cli.ExitFailed, "address already in use): choose another address with --api-addr"},
 		{"a taken Raft port", append(append([]string{"dev"}, ports...), "--raft-addr", taken.Addr().String()), cli.ExitFailed, "address already in use): choose another address with --raft-addr"},
-		{"too eager a collector", []string{"dev", "--gc-percent", "1"}, cli.ExitUsage, "--gc-percent 1"},
+		{"a low GC percentage", []string{"dev", "--gc-percent", "1"}, cli.ExitUsage, "--gc-percent 1"},
 		{"no size", []string{"dev", "--min-free", "much"}, cli.ExitUsage, "want a number of bytes such as"},
 		{"a short TTL", []string{"dev", "--session-ttl", "10ms"}, cli.ExitUsage, "--session-ttl 10ms"},
 	} {
@@ -119,7 +119,7 @@ func TestDevLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestDevWorksItself(t *testing.T) {
+func TestDevRunsEmbeddedWorker(t *testing.T) {
 	server := started(t, "dev", "--exec", "tr a-z A-Z", "--queues", "hello", "--name", "inside")
 	code, out, stderr := run(t, server.API, "enqueue", "hello", "--payload", `"ada"`, "--wait", "-o", "json")
 	var task struct {

@@ -18,14 +18,14 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// spawned is this test binary, run as rowlock.
+// spawned is a rowlock server that runs in a child process.
 type spawned struct {
 	*exec.Cmd
 	stderr    io.ReadCloser
 	api, http string
 }
 
-// spawn runs a server until it is ready.
+// spawn starts a server in a child process and waits until it is ready.
 func spawn(t *testing.T, args ...string) *spawned {
 	t.Helper()
 	path, err := exec.LookPath("rowlock")
@@ -41,22 +41,22 @@ func spawn(t *testing.T, args ...string) *spawned {
 	if err := s.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // unless it has ended; its files go next
+	t.Cleanup(func() { // Stop the process before its files are removed.
 		_ = s.Process.Kill()
 		_ = s.Wait()
 	})
 	late := time.AfterFunc(time.Minute, func() { _ = s.Process.Kill() })
 	defer late.Stop()
-	lines, said := bufio.NewScanner(s.stderr), ""
+	lines, output := bufio.NewScanner(s.stderr), ""
 	for lines.Scan() {
-		said += lines.Text() + "\n"
+		output += lines.Text() + "\n"
 		var line struct{ Msg, API, HTTP string }
 		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Msg == "ready" {
 			s.api, s.http = line.API, line.HTTP
 			return s
 		}
 	}
-	t.Fatalf("it isn't ready: %s", said)
+	t.Fatalf("the server did not become ready: %s", output)
 	return nil
 }
 
@@ -69,7 +69,7 @@ func (s *spawned) signal(t *testing.T, signals ...os.Signal) {
 	}
 }
 
-// ready is what the readiness probe says.
+// ready returns the status code of the readiness probe.
 func (s *spawned) ready(t *testing.T) int {
 	t.Helper()
 	resp, err := http.Get("http://" + s.http + "/readyz")
@@ -80,11 +80,11 @@ func (s *spawned) ready(t *testing.T) int {
 	return resp.StatusCode
 }
 
-// TestServerOutlivesSignals: neither signals that mean something else end a server, nor the end of whoever reads its log. SIGTERM does, and
-// until the listeners close it answers, but isn't ready.
+// TestServerOutlivesSignals checks that a server survives unrelated signals and the exit of its log's reader. After SIGTERM, it must keep
+// serving during the shutdown delay while it reports that it is not ready.
 func TestServerOutlivesSignals(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	harassed := func(delay string) *spawned {
+	startAndSignal := func(delay string) *spawned {
 		s := spawn(t, "server", "--data-dir", dir, "--bootstrap-expect", "1", "--shutdown-delay", delay, "--log-level", "debug")
 		if err := s.stderr.Close(); err != nil {
 			t.Fatal(err)
@@ -92,32 +92,32 @@ func TestServerOutlivesSignals(t *testing.T) {
 		s.signal(t, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGPIPE, syscall.SIGALRM)
 		return s
 	}
-	s := harassed("1h")
+	s := startAndSignal("1h")
 	if code, _, stderr := run(t, s.api, "enqueue", "q"); code != cli.ExitDone {
 		t.Fatalf("exit code %d: %s", code, stderr)
 	}
 	if code := s.ready(t); code != http.StatusOK {
-		t.Errorf("ready: %d", code)
+		t.Errorf("readiness probe: got %d, want 200", code)
 	}
 	s.signal(t, syscall.SIGTERM)
-	for s.ready(t) == http.StatusOK { // a connection that is refused fails the test
+	for s.ready(t) == http.StatusOK { // A refused connection fails the test.
 		<-time.After(time.Millisecond)
 	}
 	if code, _, stderr := run(t, s.api, "enqueue", "q"); code != cli.ExitDone {
-		t.Errorf("while it says that it isn't ready: exit code %d: %s", code, stderr)
+		t.Errorf("enqueue during the shutdown delay: exit code %d: %s", code, stderr)
 	}
-	s.signal(t, syscall.SIGTERM) // a second one ends it at once
+	s.signal(t, syscall.SIGTERM) // A second signal ends the process at once.
 	if err := s.Wait(); err == nil {
-		t.Error("it didn't wait for its delay")
+		t.Error("got a clean exit, want termination by the second SIGTERM")
 	}
-	s = harassed("100ms")
+	s = startAndSignal("100ms")
 	s.signal(t, syscall.SIGTERM)
-	if err := s.Wait(); err != nil { // it has logged that it stops
-		t.Errorf("it ended with %v", err)
+	if err := s.Wait(); err != nil { // Logging the shutdown must not kill it with SIGPIPE.
+		t.Errorf("got %v, want a clean exit", err)
 	}
 }
 
-// TestHangupEndsDev in an orderly way: its terminal was closed.
+// TestHangupEndsDev checks that 'rowlock dev' shuts down gracefully when its terminal is closed.
 func TestHangupEndsDev(t *testing.T) {
 	s := spawn(t, "dev")
 	s.signal(t, syscall.SIGHUP)
@@ -125,12 +125,12 @@ func TestHangupEndsDev(t *testing.T) {
 		t.Error(err)
 	}
 	if err := s.Wait(); err != nil {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("got %v, want a clean exit", err)
 	}
 }
 
-// TestService: systemd starts servers and workers again for as long as it takes, and the program takes what the units give it.
-func TestService(t *testing.T) {
+// TestSystemdUnits checks that the units restart servers and workers indefinitely, and use only existing commands and flags.
+func TestSystemdUnits(t *testing.T) {
 	for _, unit := range []string{"rowlock.service", "rowlock-worker@.service"} {
 		text, err := os.ReadFile("../../deploy/" + unit)
 		if err != nil {
@@ -146,7 +146,7 @@ func TestService(t *testing.T) {
 			}
 		}
 		for key, want := range map[string]string{
-			"[Service]Restart": "always", "[Unit]StartLimitIntervalSec": "0", // which systemd ignores in another section
+			"[Service]Restart": "always", "[Unit]StartLimitIntervalSec": "0", // systemd ignores it in other sections.
 		} {
 			if settings[key] != want {
 				t.Errorf("%s: %s is %q, want %s", unit, key, settings[key], want)

@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// TestTraces: a trace goes from who enqueues a task through the worker, which exports its part, to the program that runs it.
-func TestTraces(t *testing.T) {
+// TestTracePropagatesThroughWorker checks that a producer's trace continues in the worker's program, and that the worker exports its span.
+func TestTracePropagatesThroughWorker(t *testing.T) {
 	var mu sync.Mutex // guards got
 	got := map[string]string{}
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -40,7 +40,7 @@ func TestTraces(t *testing.T) {
 	id = strings.TrimSpace(id)
 	_, task, _ := run(t, server.API, "task", "get", id)
 	if !strings.Contains(task, "00-"+trace+"-") || strings.Count(task, "b7ad6b7169203331") > 1 {
-		t.Errorf("the program goes on with another trace, or not with the attempt's span:\n%s", task)
+		t.Errorf("want the producer's trace with the attempt's span in TRACEPARENT, got:\n%s", task)
 	}
 	binary, err := hex.DecodeString(trace)
 	if err != nil {

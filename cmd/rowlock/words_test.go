@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestWordsForNumbers: a word works where there is a number for it. Else the error says what does.
+// TestWordsForNumbers checks that a numeric flag accepts a word that has a numeric equivalent, and otherwise describes its valid values.
 func TestWordsForNumbers(t *testing.T) {
 	for _, c := range []struct{ line, flag, want string }{
 		{"queue set q --timeout none", "timeout", "0s"},

@@ -6,11 +6,11 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
 )
 
-// lateProof is how old the last backup that was proven may be: daily ones of which one failed, and some time.
-const lateProof = 50 * time.Hour
+// maxVerifiedAge is the age at which the last verified backup is reported. It allows one daily backup to fail, plus a margin.
+const maxVerifiedAge = 50 * time.Hour
 
-// newest is the highest value that a member tells of a metric; false: none does.
-func (d *Doctor) newest(name string) (value float64, known bool) {
+// maxGauge returns the highest value of a gauge among the members. known is false if no member exports it.
+func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 	for _, m := range d.members {
 		if v, ok := m.values.gauge(name); ok {
 			value, known = max(value, v), true
@@ -19,16 +19,15 @@ func (d *Doctor) newest(name string) (value float64, known bool) {
 	return value, known
 }
 
-// proofs tells backups that lie at the destination from those that a trial restore has shown to restore, and judges how far the log is
-// proved.
-func (d *Doctor) proofs() {
-	verified, known := d.newest("rowlock_backup_last_verified_timestamp_seconds")
-	restores, tells := d.newest("rowlock_backup_trial_restores")
+// checkVerification checks that a recent backup has passed a test restore, and that the recent archived log has been verified.
+func (d *Doctor) checkVerification() {
+	verified, known := d.maxGauge("rowlock_backup_last_verified_timestamp_seconds")
+	restores, reported := d.maxGauge("rowlock_backup_trial_restores")
 	switch {
 	case !known:
-	case !d.late(verified):
+	case !d.verificationOverdue(verified):
 		d.good("backup", "proof", "a test restore of the backup from %s ago succeeded", span(d.since(verified)))
-	case tells && restores == 0:
+	case reported && restores == 0:
 		d.add(Warning, "backup", "proof", "set --backup-identity on the servers, "+
 			"or run 'rowlock backup verify --from DESTINATION --identity FILE' daily on a host that has the key",
 			"the servers cannot decrypt the backups, and no external test restore has been recorded in two days")
@@ -36,20 +35,22 @@ func (d *Doctor) proofs() {
 		d.add(Warning, "backup", "proof", "check the leader's log, and run: rowlock backup verify --from DESTINATION", "no backup from "+
 			"the last two days has passed a test restore")
 	}
-	if log, known := d.newest("rowlock_backup_log_verified_timestamp_seconds"); known && d.late(log) && restores != 0 {
+	if log, known := d.maxGauge("rowlock_backup_log_verified_timestamp_seconds"); known && d.verificationOverdue(log) && restores != 0 {
 		d.add(Warning, "backup", "log", "find the missing entries: rowlock backup verify --log --from DESTINATION",
 			"the archived log of the last two days has not been verified: point-in-time recovery may fail")
 	}
 }
 
-// late reports whether a time is too long ago, or was never.
-func (d *Doctor) late(unix float64) bool { return unix == 0 || d.since(unix) > lateProof }
+// verificationOverdue reports whether a Unix time is unset or older than maxVerifiedAge.
+func (d *Doctor) verificationOverdue(unix float64) bool {
+	return unix == 0 || d.since(unix) > maxVerifiedAge
+}
 
 func (d *Doctor) since(unix float64) time.Duration {
 	return max(0, d.Now().Sub(time.Unix(int64(unix), 0)))
 }
 
-// backups judges by the members' metrics how old the last good backup is, and how far the archive of the log is behind.
+// backups uses the members' metrics to check the age of the last valid backup and the lag of the log archive.
 func (d *Doctor) backups() {
 	var known bool
 	var last, lag, failing, foreign float64
@@ -78,15 +79,15 @@ func (d *Doctor) backups() {
 	}
 	d.backupAge(known, last)
 	if last > 0 {
-		d.proofs()
+		d.checkVerification()
 	}
 	behind := time.Duration(lag * float64(time.Second))
-	const mend = "check the leader's log: the destination may be full, missing or rejecting the credentials"
+	const fix = "check the leader's log: the destination may be full, missing or rejecting the credentials"
 	switch {
 	case failing > 0:
-		d.add(Bad, "archive", "log", mend, "the last attempt failed; the oldest unarchived change is %s old", span(behind))
-	case behind > lateArchive:
-		d.add(Bad, "archive", "log", mend, "the oldest unarchived change is %s old", span(behind))
+		d.add(Bad, "archive", "log", fix, "the last attempt failed; the oldest unarchived change is %s old", span(behind))
+	case behind > maxArchiveLag:
+		d.add(Bad, "archive", "log", fix, "the oldest unarchived change is %s old", span(behind))
 	}
 }
 
@@ -97,7 +98,7 @@ func (d *Doctor) backupAge(known bool, last float64) {
 	}
 	if last == 0 {
 		// The leader has no backup metrics until it has listed the destination.
-		if configured, _ := d.newest("rowlock_backup_configured"); known || configured > 0 {
+		if configured, _ := d.maxGauge("rowlock_backup_configured"); known || configured > 0 {
 			d.add(Warning, "backup", "group", "check the leader's log: the destination may be missing or rejecting the credentials; "+
 				"a new cluster saves its first backup once it is in use", "scheduled backups are enabled, but no valid backup was found")
 		} else {
@@ -106,7 +107,7 @@ func (d *Doctor) backupAge(known bool, last float64) {
 		return
 	}
 	age := d.Now().Sub(time.Unix(int64(last), 0))
-	if age > lateBackup {
+	if age > maxBackupAge {
 		d.add(Bad, "backup", "group", "check the leader's log for backup failures, and create a backup now: "+
 			"rowlock backup save", "the last valid backup is %s old", span(age))
 		return

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// gauges are a member's metrics.
+// gauges returns a member with the given gauge values.
 func gauges(values map[string]float64) *member {
 	m := &member{values: metrics{}}
 	for name, v := range values {
@@ -18,44 +18,44 @@ func gauges(values map[string]float64) *member {
 	return m
 }
 
-// What is stored isn't taken for what is proven.
-func TestProofs(t *testing.T) {
+// TestBackupVerificationFindings checks that a backup is graded Good only if it recently passed a test restore.
+func TestBackupVerificationFindings(t *testing.T) {
 	const verified, restores, log = "rowlock_backup_last_verified_timestamp_seconds", "rowlock_backup_trial_restores", "rowlock_backup_log_verified_timestamp_seconds"
 	ago := func(d time.Duration) float64 { return float64(noon.Add(-d).Unix()) }
 	for name, c := range map[string]struct {
 		values map[string]float64
 		want   []Grade
-		mend   string
+		fix    string
 	}{
-		"proven":                    {map[string]float64{verified: ago(time.Hour), restores: 1}, []Grade{Good}, ""},
-		"proven, with the log":      {map[string]float64{verified: ago(time.Hour), restores: 1, log: ago(time.Hour)}, []Grade{Good}, ""},
-		"not proven any more":       {map[string]float64{verified: ago(51 * time.Hour), restores: 1}, []Grade{Warning}, "check the leader's log"},
-		"stored only":               {map[string]float64{verified: 0, restores: 0, log: 0}, []Grade{Warning}, "--backup-identity"},
-		"proven somewhere else":     {map[string]float64{verified: ago(time.Hour), restores: 0}, []Grade{Good}, ""},
-		"a log that isn't proven":   {map[string]float64{verified: ago(time.Hour), restores: 1, log: ago(60 * time.Hour)}, []Grade{Good, Warning}, "verify --log"},
-		"a log that never was":      {map[string]float64{verified: ago(time.Hour), restores: 1, log: 0}, []Grade{Good, Warning}, "verify --log"},
-		"of a version of before":    {map[string]float64{verified: ago(60 * time.Hour)}, []Grade{Warning}, "check the leader's log"},
-		"of one that tells nothing": {nil, nil, ""},
+		"verified":                 {map[string]float64{verified: ago(time.Hour), restores: 1}, []Grade{Good}, ""},
+		"backup and log verified":  {map[string]float64{verified: ago(time.Hour), restores: 1, log: ago(time.Hour)}, []Grade{Good}, ""},
+		"verification overdue":     {map[string]float64{verified: ago(51 * time.Hour), restores: 1}, []Grade{Warning}, "check the leader's log"},
+		"stored only":              {map[string]float64{verified: 0, restores: 0, log: 0}, []Grade{Warning}, "--backup-identity"},
+		"verified externally":      {map[string]float64{verified: ago(time.Hour), restores: 0}, []Grade{Good}, ""},
+		"log verification overdue": {map[string]float64{verified: ago(time.Hour), restores: 1, log: ago(60 * time.Hour)}, []Grade{Good, Warning}, "verify --log"},
+		"log never verified":       {map[string]float64{verified: ago(time.Hour), restores: 1, log: 0}, []Grade{Good, Warning}, "verify --log"},
+		"older server version":     {map[string]float64{verified: ago(60 * time.Hour)}, []Grade{Warning}, "check the leader's log"},
+		"no metrics":               {nil, nil, ""},
 	} {
 		d := newDoctor()
-		d.members = []*member{gauges(nil), gauges(c.values)} // the leader tells
-		d.proofs()
-		var mends []string
+		d.members = []*member{gauges(nil), gauges(c.values)} // Only the leader exports the metrics.
+		d.checkVerification()
+		var fixes []string
 		for i, f := range d.Findings {
 			if i >= len(c.want) || f.Grade != c.want[i] {
-				t.Errorf("%s: %+v", name, d.Findings)
+				t.Errorf("%s: got %+v, want grades %v and fix %q", name, d.Findings, c.want, c.fix)
 				break
 			}
-			mends = append(mends, f.Mend)
+			fixes = append(fixes, f.Mend)
 		}
-		if len(d.Findings) != len(c.want) || !strings.Contains(strings.Join(mends, " "), c.mend) {
-			t.Errorf("%s: %+v", name, d.Findings)
+		if len(d.Findings) != len(c.want) || !strings.Contains(strings.Join(fixes, " "), c.fix) {
+			t.Errorf("%s: got %+v, want grades %v and fix %q", name, d.Findings, c.want, c.fix)
 		}
 	}
 }
 
-// A destination that belongs to another history is named, with what to do.
-func TestOtherHistory(t *testing.T) {
+// TestForeignHistoryIsReported checks the finding for a destination that has backups of a different history.
+func TestForeignHistoryIsReported(t *testing.T) {
 	for _, name := range []string{"rowlock_archive_other_history", "rowlock_backup_other_history"} {
 		d := newDoctor()
 		d.members = []*member{gauges(nil), gauges(map[string]float64{name: 1, "rowlock_archive_failing": 1})}
@@ -66,8 +66,8 @@ func TestOtherHistory(t *testing.T) {
 	}
 }
 
-// A cluster that cannot reach its destination is not told to enable backups.
-func TestNoBackup(t *testing.T) {
+// TestMissingBackupAdvice checks that the doctor advises enabling backups only if they are not configured.
+func TestMissingBackupAdvice(t *testing.T) {
 	const configured, success = "rowlock_backup_configured", "rowlock_backup_last_success_timestamp_seconds"
 	for name, c := range map[string]struct {
 		leader map[string]float64

@@ -16,7 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// findMembers asks one member for all, and examines those too.
+// findMembers fetches the member list from the leader, and examines the members that are not in d.Addrs.
 func (d *Doctor) findMembers(ctx context.Context) {
 	if len(d.members) == 0 {
 		if !d.explained {
@@ -26,11 +26,11 @@ func (d *Doctor) findMembers(ctx context.Context) {
 	}
 	at := slices.IndexFunc(d.members, func(m *member) bool { return m.status.GetLeaderId() != "" })
 	if at < 0 {
-		d.leaderless(ctx)
+		d.diagnoseNoLeader(ctx)
 		return
 	}
-	list, err := d.settled(ctx, d.members[at].addr)
-	if refused := (*refusal)(nil); errors.As(err, &refused) && refused.denied { // as in a worker's pod
+	list, err := d.listSettled(ctx, d.members[at].addr)
+	if refused := (*requestError)(nil); errors.As(err, &refused) && refused.denied { // typical in a worker's pod
 		d.add(Unknown, "group", "members", "retry with a viewer token: --token-file", "this token cannot list the members: %s", err)
 		return
 	}
@@ -41,18 +41,18 @@ func (d *Doctor) findMembers(ctx context.Context) {
 		return
 	}
 	for _, m := range list {
-		id, self := m.GetMember().GetId(), d.named(m.GetMember().GetId())
+		id, self := m.GetMember().GetId(), d.memberByID(m.GetMember().GetId())
 		reached := m.GetMember().GetAddress()
 		if self != nil {
 			reached = self.addr
 		}
 		api := withPort(m.GetApiAddress(), reached)
 		if api != "" && self == nil && !d.ClientOnly {
-			d.ask(ctx, api)
-			self = d.named(id)
+			d.examineMember(ctx, api)
+			self = d.memberByID(id)
 		}
 		if !d.ClientOnly {
-			d.port(ctx, "Raft", m.GetMember().GetAddress())
+			d.checkPort(ctx, "Raft", m.GetMember().GetAddress())
 		}
 		switch {
 		case m.GetHealthy():
@@ -62,58 +62,59 @@ func (d *Doctor) findMembers(ctx context.Context) {
 				"has not responded to "+
 					"the leader for %s: %s", span(time.Duration(m.GetSilentSeconds()*float64(time.Second))), m.GetProblem())
 		default:
-			d.unwell(m)
+			d.diagnoseUnhealthy(m)
 		}
 	}
 	d.listing = list
 }
 
-// patience is how long a leader that has just begun may take to find its members well, and patiencePause lies between looks.
-const patience, patiencePause = 2 * time.Second, 250 * time.Millisecond
+// settleTimeout is how long a new leader may take to report its members as healthy. settleInterval is the polling interval.
+const settleTimeout, settleInterval = 2 * time.Second, 250 * time.Millisecond
 
-// settled asks again while the leader finds a member unwell: it may have begun a moment ago.
-func (d *Doctor) settled(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
-	unwell := func(m *rowlockv1.MemberState) bool {
-		return !m.GetHealthy() && m.GetSilentSeconds() < patience.Seconds()
+// listSettled is like listMembers, but retries for up to settleTimeout while a member that responded recently is reported as unhealthy,
+// because the leader may have just been elected.
+func (d *Doctor) listSettled(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
+	unhealthy := func(m *rowlockv1.MemberState) bool {
+		return !m.GetHealthy() && m.GetSilentSeconds() < settleTimeout.Seconds()
 	}
-	for end := d.Now().Add(patience); ; {
-		list, err := d.list(ctx, addr)
-		if err != nil || !slices.ContainsFunc(list, unwell) || d.Now().After(end) {
+	for end := d.Now().Add(settleTimeout); ; {
+		list, err := d.listMembers(ctx, addr)
+		if err != nil || !slices.ContainsFunc(list, unhealthy) || d.Now().After(end) {
 			return list, err
 		}
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(patiencePause):
+		case <-time.After(settleInterval):
 		}
 	}
 }
 
-// list asks for the members as the leader sees them.
-func (d *Doctor) list(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
+// listMembers returns the members as the leader sees them.
+func (d *Doctor) listMembers(ctx context.Context, addr string) ([]*rowlockv1.MemberState, error) {
 	conn, err := d.dial(addr)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTime)
+	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
 	defer cancel()
-	answer, err := rowlockv1.NewClusterServiceClient(conn).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+	resp, err := rowlockv1.NewClusterServiceClient(conn).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 	if err != nil {
-		return nil, &refusal{text: status.Convert(err).Message(), denied: status.Code(err) == codes.PermissionDenied}
+		return nil, &requestError{text: status.Convert(err).Message(), denied: status.Code(err) == codes.PermissionDenied}
 	}
-	return answer.GetMembers(), nil
+	return resp.GetMembers(), nil
 }
 
-// refusal is what a server said.
-type refusal struct {
+// requestError is an error response from a server.
+type requestError struct {
 	text   string
 	denied bool // the token lacks the role
 }
 
-func (r *refusal) Error() string { return r.text }
+func (r *requestError) Error() string { return r.text }
 
-func (d *Doctor) named(id string) *member {
+func (d *Doctor) memberByID(id string) *member {
 	i := slices.IndexFunc(d.members, func(m *member) bool { return m.status.GetNodeId() == id })
 	if i < 0 {
 		return nil
@@ -121,7 +122,7 @@ func (d *Doctor) named(id string) *member {
 	return d.members[i]
 }
 
-// compare holds the members against each other.
+// compare checks that the members agree on the cluster, the leader and the version, and checks the quorum and the clocks.
 func (d *Doctor) compare() {
 	if len(d.members) == 0 {
 		return
@@ -137,11 +138,11 @@ func (d *Doctor) compare() {
 			"for example from a wiped data directory", "the members belong to %d clusters: %s", len(all), strings.Join(all, ", "))
 	}
 	switch all := distinct(leaders); {
-	case len(all) == 1 && all[0] == "": // leaderless has said why
+	case len(all) == 1 && all[0] == "": // diagnoseNoLeader has already reported this.
 	case len(all) > 1:
 		d.add(Warning, "group", "leader", "retry in a few seconds, as an election may be in progress; if the problem persists, "+
 			"check the network between the members",
-			"the members disagree about the leader: %s", strings.Join(named(all), ", "))
+			"the members disagree about the leader: %s", strings.Join(labelNoLeader(all), ", "))
 	default:
 		d.good("group", "leader", "%s", all[0])
 	}
@@ -150,41 +151,41 @@ func (d *Doctor) compare() {
 			"run different versions: %s", strings.Join(all, ", "))
 	}
 	d.quorum()
-	d.spread()
+	d.checkClockSpread()
 }
 
-// quorum says how many more voters may fail.
+// quorum reports how many more voters can fail without the loss of quorum.
 func (d *Doctor) quorum() {
-	voters, well := 0, 0
+	voters, healthy := 0, 0
 	for _, m := range d.listing {
 		if m.GetMember().GetRole() == "voter" {
 			voters++
 			if m.GetHealthy() {
-				well++
+				healthy++
 			}
 		}
 	}
 	if voters == 0 {
 		return
 	}
-	spare := well - (voters/2 + 1)
+	spare := healthy - (voters/2 + 1)
 	switch {
 	case voters == 1:
 		d.add(Warning, "group", "quorum", "run at least three members: see "+manual.Servers, "there is one voter: "+
 			"no tasks are accepted while it is down, and losing its disk loses all tasks")
 	case spare <= 0:
 		d.add(Bad, "group", "quorum", "restart the missing members, or remove any that are gone permanently", "%d of %d voters "+
-			"are healthy: one more failure loses quorum", well, voters)
+			"are healthy: one more failure loses quorum", healthy, voters)
 	default:
-		d.good("group", "quorum", "%d of %d voters are healthy: %d may fail", well, voters, spare)
+		d.good("group", "quorum", "%d of %d voters are healthy: %d may fail", healthy, voters, spare)
 	}
 }
 
-// spread judges the members' clocks against each other.
-func (d *Doctor) spread() {
+// checkClockSpread checks the largest difference between the members' clocks.
+func (d *Doctor) checkClockSpread() {
 	var offsets []time.Duration
 	for _, m := range d.members {
-		if m.clocked {
+		if m.hasOffset {
 			offsets = append(offsets, m.offset)
 		}
 	}
@@ -192,8 +193,8 @@ func (d *Doctor) spread() {
 		return
 	}
 	apart := slices.Max(offsets) - slices.Min(offsets)
-	grade, mend := judgeClock(apart)
-	d.add(grade, "clock", "members", mend, "at most %s apart", span(apart))
+	grade, fix := gradeClock(apart)
+	d.add(grade, "clock", "members", fix, "at most %s apart", span(apart))
 }
 
 func distinct(list []string) []string {
@@ -201,18 +202,19 @@ func distinct(list []string) []string {
 	return slices.Compact(list)
 }
 
-// named says where there is no name.
-func named(list []string) []string {
+// labelNoLeader replaces the empty leader ID in a sorted list with a label for display.
+func labelNoLeader(list []string) []string {
 	if list[0] == "" {
 		list[0] = "nobody"
 	}
 	return list
 }
 
-// leaderless says why nobody leads: by whom the members that answer know as voters, and by who of these is where the others look for it.
-func (d *Doctor) leaderless(ctx context.Context) {
+// diagnoseNoLeader reports why the cluster has no leader. It collects the voters that the responding members know, and checks which of them
+// are reachable at their recorded Raft addresses.
+func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	d.explained = true
-	voters := map[string]string{} // Raft addresses by name
+	voters := map[string]string{} // Raft addresses by node ID
 	for _, m := range d.members {
 		for _, v := range m.status.GetMembers() {
 			if v.GetRole() == "voter" {
@@ -220,14 +222,14 @@ func (d *Doctor) leaderless(ctx context.Context) {
 			}
 		}
 	}
-	there := 0
+	reachable := 0
 	var gone, moved []string
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
-		answers := d.named(id) != nil
+		responds := d.memberByID(id) != nil
 		switch {
-		case d.ClientOnly && answers, !d.ClientOnly && d.port(ctx, "Raft", voters[id]):
-			there++
-		case answers:
+		case d.ClientOnly && responds, !d.ClientOnly && d.checkPort(ctx, "Raft", voters[id]):
+			reachable++
+		case responds:
 			moved = append(moved, fmt.Sprintf("%s (%s)", id, voters[id]))
 		default:
 			gone = append(gone, id)
@@ -239,18 +241,18 @@ func (d *Doctor) leaderless(ctx context.Context) {
 		d.add(Bad, "group", "leader", "start the other members, "+
 			"and check that they can reach each other's Raft ports", "no leader, and the "+
 			"reachable members do not know any voters yet")
-	case there < need && there+len(moved) >= need:
+	case reachable < need && reachable+len(moved) >= need:
 		d.add(Bad, "group", "leader", "restart them with their previous --raft-addr and --advertise-host, "+
 			"or point those names at them: addresses cannot be updated without a leader",
 			"no leader: the members are running, but the recorded address is unreachable for %s", strings.Join(moved, ", "))
-	case there < need:
+	case reachable < need:
 		d.add(Bad, "group", "leader", fmt.Sprintf("start %s: quorum needs %d more. "+
-			"Only if their disks are permanently lost: %s", strings.Join(gone, ", "), need-there, manual.Disaster),
-			"no leader: %d of %d voters respond, and quorum is %d", there, len(voters), need)
+			"Only if their disks are permanently lost: %s", strings.Join(gone, ", "), need-reachable, manual.Disaster),
+			"no leader: %d of %d voters respond, and quorum is %d", reachable, len(voters), need)
 	default:
 		d.add(Bad, "group", "leader", "retry in ten seconds, as an election may be in progress. If the problem persists, "+
 			"the members cannot reach each other's Raft ports: run the doctor on each member's host, "+
 			"and check firewalls and network policies", "no leader, although %d "+
-			"of %d voters respond", there, len(voters))
+			"of %d voters respond", reachable, len(voters))
 	}
 }

@@ -16,52 +16,52 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Doctor examines. Set the fields, then call Examine once.
+// Doctor diagnoses a cluster. Set the exported fields, and then call Examine or ExamineSecurity once.
 type Doctor struct {
 	Report
 	// Addrs are API addresses of some or all members, host:port.
 	Addrs []string
-	// TLS is how to speak to the API; nil: plain.
+	// TLS configures the connections to the members. If it is nil, they use plaintext.
 	TLS *tls.Config
-	// Credentials go with each call; nil: none.
+	// Credentials are sent with each request. They may be nil.
 	Credentials credentials.PerRPCCredentials
 	// Own is the version of this program.
 	Own string
-	// DataDir is a data directory on this machine; empty: none.
+	// DataDir is a local data directory to check. It may be empty.
 	DataDir string
-	// Files are those that only their owner may read, such as keys and tokens.
+	// Files are local files that only their owner should be able to read, such as keys and tokens.
 	Files []string
-	// Certificates are PEM files to see the end of.
+	// Certificates are local PEM files whose expiry is checked.
 	Certificates []string
-	// ClientOnly leaves out what only the members' own network reaches: the ports of Raft and HTTP.
+	// ClientOnly skips the checks of the Raft and HTTP ports, which may be reachable only from the members' own network.
 	ClientOnly bool
-	// Search are files and directories on this machine, or patterns of them, in which no secret should be for everybody to read.
+	// Search lists local files, directories and glob patterns to search for world-readable secrets.
 	Search []string
 	Now    func() time.Time
 
-	resolved map[string]bool // names that were looked up
-	asked    map[string]bool // members, by API address
-	members  []*member       // that answered
+	resolved map[string]bool // host names that were resolved
+	examined map[string]bool // API addresses that were examined
+	members  []*member       // members that responded
 	listing  []*rowlockv1.MemberState
 
-	shown  []shown           // certificates
-	doors  map[string]door   // of members, by API address
-	owners map[string]string // names of tokens by their IDs; nil: not known
+	certificates []seenCertificate    // certificates seen so far
+	probes       map[string]authProbe // by API address
+	owners       map[string]string    // token names by ID; nil if the tokens were not listed
 
-	explained bool // why a member that answers can't be examined, or why nobody leads
+	explained bool // a finding already explains why no member is usable or why there is no leader
 }
 
-// Examine makes all findings.
+// Examine runs the health checks and adds their findings to the report.
 func (d *Doctor) Examine(ctx context.Context) {
-	d.resolved, d.asked = map[string]bool{}, map[string]bool{}
+	d.resolved, d.examined = map[string]bool{}, map[string]bool{}
 	for _, addr := range d.Addrs {
-		d.ask(ctx, addr)
+		d.examineMember(ctx, addr)
 	}
 	d.findMembers(ctx)
 	d.compare()
 	if !d.ClientOnly {
 		for _, m := range d.members {
-			d.observe(ctx, m)
+			d.checkMetrics(ctx, m)
 			d.memory(m)
 		}
 		d.backups()
@@ -73,7 +73,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 	}
 }
 
-// dial makes a connection for a few calls.
+// dial returns a gRPC connection to addr, which the caller must close.
 func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	transport := insecure.NewCredentials()
 	if d.TLS != nil {
@@ -86,12 +86,12 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+addr, options...)
 }
 
-// http returns the client for what members say over HTTP, and the scheme of its addresses.
+// http returns a client and the URL scheme for the members' HTTP ports.
 func (d *Doctor) http() (*http.Client, string) {
 	if d.TLS == nil {
-		return &http.Client{Timeout: dialTime}, "http"
+		return &http.Client{Timeout: dialTimeout}, "http"
 	}
-	return &http.Client{Timeout: dialTime, Transport: &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}}, "https"
+	return &http.Client{Timeout: dialTimeout, Transport: &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}}, "https"
 }
 
 func span(d time.Duration) string {
@@ -101,8 +101,8 @@ func span(d time.Duration) string {
 	return render.Span(d)
 }
 
-// withPort is an address with a host that others can reach: one that a member gives of itself may be that of any interface,
-// and then its host is where it was reached.
+// withPort returns a dialable form of an address that a member reports for itself. If the host is empty or a wildcard such as 0.0.0.0, it
+// is replaced with the host of reached, the address at which the member was contacted.
 func withPort(addr, reached string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -116,38 +116,38 @@ func withPort(addr, reached string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Grade is how bad a finding is.
+// Grade is the severity of a finding.
 type Grade string
 
-// The grades.
+// Grades of findings.
 const (
 	Good    Grade = "ok"
-	Warning Grade = "warning" // it works, and won't always
-	Bad     Grade = "bad"     // it doesn't work, or a promise is at risk
-	Unknown Grade = "unknown" // it couldn't be found out, and nothing says that it is bad
+	Warning Grade = "warning" // works now, but may cause a failure later
+	Bad     Grade = "bad"     // does not work, or puts a guarantee at risk
+	Unknown Grade = "unknown" // could not be checked, with no sign of a problem
 )
 
-// Finding is the result of one examination.
+// Finding is the result of one check.
 type Finding struct {
 	Grade   Grade  `json:"grade"`
-	Check   string `json:"check"`   // what was examined: dns, port, tls, health, version, clock, disk, …
-	Subject string `json:"subject"` // of whom: an address, a member, a file
+	Check   string `json:"check"`   // name of the check, such as dns, port, tls, health, version, clock or disk
+	Subject string `json:"subject"` // the checked address, member or file
 	Found   string `json:"found"`
 	Mend    string `json:"mend,omitempty"`
 }
 
-// Report gathers findings in the order in which they were made.
+// Report collects findings in the order of the checks.
 type Report struct{ Findings []Finding }
 
-func (r *Report) add(g Grade, check, subject, mend, format string, args ...any) {
-	r.Findings = append(r.Findings, Finding{Grade: g, Check: check, Subject: subject, Found: fmt.Sprintf(format, args...), Mend: mend})
+func (r *Report) add(g Grade, check, subject, fix, format string, args ...any) {
+	r.Findings = append(r.Findings, Finding{Grade: g, Check: check, Subject: subject, Found: fmt.Sprintf(format, args...), Mend: fix})
 }
 
 func (r *Report) good(check, subject, format string, args ...any) {
 	r.add(Good, check, subject, "", format, args...)
 }
 
-// Count is how many findings have a grade.
+// Count returns the number of findings with grade g.
 func (r *Report) Count(g Grade) (n int) {
 	for i := range r.Findings {
 		if r.Findings[i].Grade == g {

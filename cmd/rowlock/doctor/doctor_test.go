@@ -29,30 +29,30 @@ import (
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func newDoctor() *Doctor {
-	return &Doctor{Now: func() time.Time { return noon }, resolved: map[string]bool{}, asked: map[string]bool{}}
+	return &Doctor{Now: func() time.Time { return noon }, resolved: map[string]bool{}, examined: map[string]bool{}}
 }
 
-// only returns the one finding there is.
+// only checks that there is exactly one finding, and returns it.
 func (d *Doctor) only(t *testing.T) Finding {
 	t.Helper()
 	if len(d.Findings) != 1 {
-		t.Fatalf("findings %+v", d.Findings)
+		t.Fatalf("got findings %+v, want exactly one", d.Findings)
 	}
 	f := d.Findings[0]
 	if (f.Grade == Good) != (f.Mend == "") {
-		t.Errorf("%+v: what isn't good needs a mend, and nothing else does", f)
+		t.Errorf("%+v: want a fix if and only if the grade is not Good", f)
 	}
 	return f
 }
 
-func TestExpiry(t *testing.T) {
+func TestCertificateExpiryGrades(t *testing.T) {
 	for left, want := range map[time.Duration]Grade{-time.Hour: Bad, 2 * 24 * time.Hour: Bad, 20 * 24 * time.Hour: Warning, 90 * 24 * time.Hour: Good} {
 		path := certificate(t, noon.Add(left))
 		d := newDoctor()
 		d.Certificates = []string{path}
 		d.files()
 		if f := d.only(t); f.Grade != want {
-			t.Errorf("a certificate with %s left: %+v", left, f)
+			t.Errorf("a certificate with %s left: got %+v, want %s", left, f, want)
 		}
 	}
 	d := newDoctor()
@@ -86,16 +86,16 @@ func write(t *testing.T, text string) string {
 	return path
 }
 
-func TestJudges(t *testing.T) {
+func TestThresholdGrades(t *testing.T) {
 	const gib = 1 << 30
 	for _, test := range []struct {
 		name  string
-		judge func(*Doctor)
+		check func(*Doctor)
 		want  Grade
 	}{
-		{"a disk with room", func(d *Doctor) { d.room("x", 50*gib, 100*gib) }, Good},
-		{"a disk that fills", func(d *Doctor) { d.room("x", 14*gib, 100*gib) }, Warning},
-		{"a full disk", func(d *Doctor) { d.room("x", gib, 100*gib) }, Bad},
+		{"a half-empty disk", func(d *Doctor) { d.checkDiskUsage("x", 50*gib, 100*gib) }, Good},
+		{"a nearly full disk", func(d *Doctor) { d.checkDiskUsage("x", 14*gib, 100*gib) }, Warning},
+		{"a full disk", func(d *Doctor) { d.checkDiskUsage("x", gib, 100*gib) }, Bad},
 		{"fast writes", func(d *Doctor) { d.fsync("x", "%s", time.Millisecond) }, Good},
 		{"slow writes", func(d *Doctor) { d.fsync("x", "%s", 30*time.Millisecond) }, Warning},
 		{"very slow writes", func(d *Doctor) { d.fsync("x", "%s", time.Second) }, Bad},
@@ -105,14 +105,14 @@ func TestJudges(t *testing.T) {
 		{"no spare voter", func(d *Doctor) { d.listing = voters(true, true, false); d.quorum() }, Bad},
 		{"a spare voter", func(d *Doctor) { d.listing = voters(true, true, true); d.quorum() }, Good},
 		{"one voter", func(d *Doctor) { d.listing = voters(true); d.quorum() }, Warning},
-		{"clocks apart", func(d *Doctor) { d.members = clocks(-time.Second, time.Second); d.spread() }, Warning},
-		{"clocks far apart", func(d *Doctor) { d.members = clocks(-4*time.Second, 4*time.Second); d.spread() }, Bad},
-		{"clocks together", func(d *Doctor) { d.members = clocks(0, time.Millisecond); d.spread() }, Good},
+		{"clocks apart", func(d *Doctor) { d.members = clocks(-time.Second, time.Second); d.checkClockSpread() }, Warning},
+		{"clocks far apart", func(d *Doctor) { d.members = clocks(-4*time.Second, 4*time.Second); d.checkClockSpread() }, Bad},
+		{"clocks together", func(d *Doctor) { d.members = clocks(0, time.Millisecond); d.checkClockSpread() }, Good},
 	} {
 		d := newDoctor()
-		test.judge(d)
+		test.check(d)
 		if f := d.only(t); f.Grade != test.want {
-			t.Errorf("%s: %+v", test.name, f)
+			t.Errorf("%s: got %+v, want %s", test.name, f, test.want)
 		}
 	}
 }
@@ -126,13 +126,13 @@ func voters(healthy ...bool) (list []*rowlockv1.MemberState) {
 
 func clocks(offsets ...time.Duration) (list []*member) {
 	for _, o := range offsets {
-		list = append(list, &member{offset: o, clocked: true})
+		list = append(list, &member{offset: o, hasOffset: true})
 	}
 	return list
 }
 
-// What the doctor writes to time fsync is gone afterwards; a directory that others may read is named.
-func TestDataDir(t *testing.T) {
+// TestDataDirCheck checks that the fsync test leaves no file behind, and that a world-readable or missing directory is reported.
+func TestDataDirCheck(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "state.db"), nil, 0o644); err != nil {
 		t.Fatal(err)
@@ -162,8 +162,8 @@ func TestDataDir(t *testing.T) {
 	}
 }
 
-// TestToken asks a server that takes another token, or wants one.
-func TestToken(t *testing.T) {
+// TestRejectedTokenIsReported checks the findings for a missing token and for an invalid token.
+func TestRejectedTokenIsReported(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -175,15 +175,15 @@ func TestToken(t *testing.T) {
 		return handler(ctx, req)
 	}))
 	healthpb.RegisterHealthServer(server, health.NewServer())
-	go func() { _ = server.Serve(l) }() // until Stop
+	go func() { _ = server.Serve(l) }() // Serve returns after Stop.
 	defer server.Stop()
-	for token, mend := range map[string]string{"": "pass a token with --token-file", "wrong": "invalid, expired or revoked"} {
+	for token, fix := range map[string]string{"": "pass a token with --token-file", "wrong": "invalid, expired or revoked"} {
 		d := &Doctor{Addrs: []string{l.Addr().String()}, Now: time.Now, ClientOnly: true}
 		if token != "" {
 			d.Credentials = client.Token(func() (string, error) { return token, nil }, true)
 		}
 		d.Examine(t.Context())
-		if f := d.Findings[len(d.Findings)-1]; d.Count(Bad) != 1 || f.Check != "token" || !strings.Contains(f.Mend, mend) {
+		if f := d.Findings[len(d.Findings)-1]; d.Count(Bad) != 1 || f.Check != "token" || !strings.Contains(f.Mend, fix) {
 			t.Errorf("with the token %q: %+v", token, d.Findings)
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 )
 
-// maxWalked is how many files of a directory are looked at.
+// maxWalked limits the number of files that are examined in a directory walk.
 const maxWalked = 10_000
 
-// Exposed returns what other users of this machine may read or change: the file itself, or the first such one in the directory. Empty:
-// nothing, or it isn't there. The group may: that is how a service gets a key that isn't its own.
+// Exposed returns path if all local users can read or modify it or, for a directory, the first such file in it. It returns "" if there is
+// none or path does not exist. Group access is allowed, because that is how a service reads a key that it does not own.
 func Exposed(path string) string { return exposed(path, false) }
 
 // ExposedInPod is Exposed for a Kubernetes volume. It ignores the mode of the directory itself: many provisioners set 0777, the pod cannot
@@ -22,17 +22,17 @@ func exposed(path string, volume bool) string {
 	if err == nil {
 		real, err = filepath.EvalSymlinks(real)
 	}
-	if err != nil || !entered(filepath.Dir(real)) {
+	if err != nil || !worldTraversable(filepath.Dir(real)) {
 		return ""
 	}
 	found, walked := "", 0
-	_ = filepath.WalkDir(real, func(name string, e fs.DirEntry, err error) error { // what can't be read here isn't everybody's
+	_ = filepath.WalkDir(real, func(name string, e fs.DirEntry, err error) error { // Unreadable paths are not public.
 		if err != nil {
 			return nil //nolint:nilerr // see above
 		}
 		info, err := e.Info()
 		if err != nil {
-			return nil //nolint:nilerr // it was removed meanwhile
+			return nil //nolint:nilerr // The file was removed during the walk.
 		}
 		if walked++; walked > maxWalked {
 			return filepath.SkipAll
@@ -51,8 +51,8 @@ func exposed(path string, volume bool) string {
 	return found
 }
 
-// entered reports whether everybody may enter a directory, and all those above it.
-func entered(dir string) bool {
+// worldTraversable reports whether all users have search permission on dir and all its parents.
+func worldTraversable(dir string) bool {
 	for {
 		info, err := os.Stat(dir)
 		if err != nil || info.Mode().Perm()&0o001 == 0 {

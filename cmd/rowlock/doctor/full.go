@@ -10,37 +10,37 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// silence is for how long a member may hear nothing of the leader.
-const silence = 2 * time.Second
+// maxLeaderSilence is the longest that a healthy member goes without contact from the leader.
+const maxLeaderSilence = 2 * time.Second
 
-// enlarge is what helps whatever fills a disk.
-const enlarge = "enlarge the volume or remove other files from it: tasks are accepted again as soon as space is available"
+// fixEnlargeDisk is the advice for a full disk, whatever the cause.
+const fixEnlargeDisk = "enlarge the volume or remove other files from it: tasks are accepted again as soon as space is available"
 
-// full says how a member without room for new tasks gets some. It reports whether that is so.
-func (d *Doctor) full(ctx context.Context, conn *grpc.ClientConn, m *member) bool {
+// checkDiskFull reports whether a member lacks disk space for new tasks. If so, it adds a finding that explains how to free space.
+func (d *Doctor) checkDiskFull(ctx context.Context, conn *grpc.ClientConn, m *member) bool {
 	c := m.status.GetCondition()
-	if m.full = c.GetFull(); !m.full {
+	if m.diskFull = c.GetFull(); !m.diskFull {
 		return false
 	}
-	mend := enlarge
+	fix := fixEnlargeDisk
 	if queue, bytes := largestHistory(ctx, conn); bytes > c.GetDiskReserveBytes()/8 {
-		mend = fmt.Sprintf("shorten retention: rowlock queue set %s --retention 1h (its finished tasks use %s). "+
+		fix = fmt.Sprintf("shorten retention: rowlock queue set %s --retention 1h (its finished tasks use %s). "+
 			"The space is reclaimed within a minute. Or %s",
-			queue, mebibytes(bytes), enlarge)
+			queue, mebibytes(bytes), fixEnlargeDisk)
 	}
-	d.add(Bad, "disk", m.status.GetNodeId(), mend, "not enough disk space for new tasks: %s of %s are free, "+
+	d.add(Bad, "disk", m.status.GetNodeId(), fix, "not enough disk space for new tasks: %s of %s are free, "+
 		"and %s are reserved for running work",
 		mebibytes(c.GetDiskFreeBytes()), mebibytes(c.GetDiskSizeBytes()), mebibytes(c.GetDiskReserveBytes()))
 	return true
 }
 
-// largestHistory is the queue whose finished tasks take the most room.
+// largestHistory returns the queue whose finished tasks use the most disk space, among the first 1,000 queues.
 func largestHistory(ctx context.Context, conn *grpc.ClientConn) (queue string, bytes uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTime)
+	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
 	defer cancel()
 	list, err := rowlockv1.NewQueueServiceClient(conn).ListQueues(ctx, &rowlockv1.ListQueuesRequest{Limit: 1000})
 	if err != nil {
-		return "", 0 // the advice is good without
+		return "", 0 // The advice is still useful without a queue.
 	}
 	for _, q := range list.GetQueues() {
 		if q.GetHistoryBytes() > bytes {
@@ -57,15 +57,15 @@ func mebibytes(n uint64) string {
 	return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20))
 }
 
-// unwell says what is wrong with a member that answers, though the leader finds it unwell.
-func (d *Doctor) unwell(m *rowlockv1.MemberState) {
+// diagnoseUnhealthy adds a finding for a member that responds, but that the leader reports as unhealthy.
+func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
 	id, c := m.GetMember().GetId(), m.GetCondition()
 	const again = "restart it so that it catches up. If it falls behind again, check its log and disk, or rebuild it: " +
 		"rowlock cluster rebuild --help"
 	switch contact := m.GetLastContactSeconds(); {
 	case !m.GetReachable():
 		d.add(Bad, "member", id, "check that the leader can reach its Raft port, "+m.GetMember().GetAddress()+", and check its log", "it responds to this host, but not to the leader: %s", m.GetProblem())
-	case contact < 0 || contact > silence.Seconds():
+	case contact < 0 || contact > maxLeaderSilence.Seconds():
 		d.add(Bad, "member", id, "check that no firewall or network policy blocks the leader "+
 			"from its Raft port, "+m.GetMember().GetAddress()+", then restart it",
 			"it responds, but has no contact with the leader and is not replicating")

@@ -10,13 +10,13 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// maxSearched is how much of a file is searched for secrets.
+// maxSearched is the number of bytes of each file that are searched for secrets.
 const maxSearched = 1 << 20
 
-// secret is what tokens and keys look like.
-var secret = regexp.MustCompile(`rowlock_([a-z2-7]{10})_[a-z2-7]{52}|rowlock-payload-key-[A-Za-z0-9_-]{43}|AGE-SECRET-KEY-1[0-9A-Z]{58}`)
+// secretPattern matches access tokens, payload keys and age identities. Its only group captures the ID of a token.
+var secretPattern = regexp.MustCompile(`rowlock_([a-z2-7]{10})_[a-z2-7]{52}|rowlock-payload-key-[A-Za-z0-9_-]{43}|AGE-SECRET-KEY-1[0-9A-Z]{58}`)
 
-// leaks looks for tokens and keys in files that every user of this machine may read: settings of services, profiles of shells.
+// leaks searches the world-readable files in d.Search, such as service settings and shell profiles, for tokens and keys.
 func (d *Doctor) leaks() {
 	searched, before := 0, len(d.Findings)
 	for _, pattern := range d.Search {
@@ -26,13 +26,13 @@ func (d *Doctor) leaks() {
 			continue
 		}
 		for _, place := range places {
-			_ = filepath.WalkDir(place, func(path string, e fs.DirEntry, err error) error { // who can't read it here is no other user's
+			_ = filepath.WalkDir(place, func(path string, e fs.DirEntry, err error) error { // Unreadable paths are not public.
 				if err != nil || searched > maxWalked {
 					return filepath.SkipDir
 				}
 				if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
 					searched++
-					d.leak(path)
+					d.searchFile(path)
 				}
 				return nil
 			})
@@ -43,8 +43,8 @@ func (d *Doctor) leaks() {
 	}
 }
 
-// leak searches a file.
-func (d *Doctor) leak(path string) {
+// searchFile adds a finding for each secret in a file, if the file is world-readable.
+func (d *Doctor) searchFile(path string) {
 	if Exposed(path) == "" {
 		return
 	}
@@ -57,7 +57,7 @@ func (d *Doctor) leak(path string) {
 	if err != nil {
 		return
 	}
-	for _, found := range secret.FindAllSubmatch(text, -1) {
+	for _, found := range secretPattern.FindAllSubmatch(text, -1) {
 		id := string(found[1])
 		switch owner := d.owners[id]; {
 		case id == "":

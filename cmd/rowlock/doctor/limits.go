@@ -105,7 +105,7 @@ func (d *Doctor) queueLimits(ctx context.Context, addr string) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTime)
+	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
 	defer cancel()
 	for request := (&rowlockv1.ListQueuesRequest{Limit: 1000, Stale: true}); ; {
 		page, err := rowlockv1.NewQueueServiceClient(conn).ListQueues(ctx, request)

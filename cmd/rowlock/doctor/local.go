@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// fsyncs is how many are timed; the slowest but one counts.
-const fsyncs = 8
+// fsyncSamples is the number of fsyncs whose duration is averaged.
+const fsyncSamples = 8
 
 // dataDir examines a data directory on this machine.
 func (d *Doctor) dataDir() {
@@ -31,7 +31,7 @@ func (d *Doctor) dataDir() {
 	if free, total, err := disk.Space(dir); err != nil {
 		d.add(Unknown, "disk", dir, "", "%s", err)
 	} else {
-		d.room(dir, free, total)
+		d.checkDiskUsage(dir, free, total)
 	}
 	d.permissions(dir)
 	took, err := timeFsync(dir)
@@ -43,7 +43,7 @@ func (d *Doctor) dataDir() {
 	d.fsync(dir, "takes %s", took)
 }
 
-// timeFsync writes a small file, which it removes, and returns how long a write that lasts takes.
+// timeFsync returns the mean duration of a 4 KiB write and fsync, measured with a temporary file in dir.
 func timeFsync(dir string) (took time.Duration, err error) {
 	f, err := os.CreateTemp(dir, ".doctor-*")
 	if err != nil {
@@ -51,7 +51,7 @@ func timeFsync(dir string) (took time.Duration, err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	block := make([]byte, 4096)
-	for range fsyncs {
+	for range fsyncSamples {
 		start := time.Now()
 		if _, err := f.Write(block); err != nil {
 			return 0, err
@@ -61,10 +61,10 @@ func timeFsync(dir string) (took time.Duration, err error) {
 		}
 		took += time.Since(start)
 	}
-	return took / fsyncs, nil
+	return took / fsyncSamples, nil
 }
 
-// permissions sees to it that nobody else can read the tasks, and that this user's files are this user's.
+// permissions checks that other users cannot read the data directory, and that the current user owns all files in it.
 func (d *Doctor) permissions(dir string) {
 	open, foreign := "", ""
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -72,7 +72,7 @@ func (d *Doctor) permissions(dir string) {
 			return err
 		}
 		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) { // the server has removed it meanwhile
+		if errors.Is(err, fs.ErrNotExist) { // The server removed the file during the walk.
 			return nil
 		} else if err != nil {
 			return err
@@ -84,7 +84,7 @@ func (d *Doctor) permissions(dir string) {
 			foreign = path
 		}
 		if e.IsDir() && info.Mode().Perm()&0o077 == 0 && path == dir {
-			open = "-" // what is inside can't be reached by others
+			open = "-" // Other users cannot reach the directory's contents.
 		}
 		return nil
 	})
@@ -101,14 +101,14 @@ func (d *Doctor) permissions(dir string) {
 	}
 }
 
-// files examines those that hold secrets, and certificates.
+// files checks the permissions of d.Files and the expiry of d.Certificates.
 func (d *Doctor) files() {
 	for _, path := range d.Files {
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
 			d.add(Bad, "files", path, "check that the file exists and that this user can read it", "%s", lastCause(err))
-		case mounted(info):
+		case isMountedSecret(info):
 			d.good("files", path, "readable only by its owner and this user's group")
 		case info.Mode().Perm()&0o077 != 0:
 			d.add(Bad, "files", path, "chmod go= "+path, "other users can read it: its mode is %04o", info.Mode().Perm())
@@ -121,8 +121,9 @@ func (d *Doctor) files() {
 	}
 }
 
-// mounted reports whether it is like a secret that Kubernetes mounts for a container's user: another's, which a group may read.
-func mounted(info fs.FileInfo) bool {
+// isMountedSecret reports whether a file looks like a secret that Kubernetes mounted. Such a file belongs to another user and is readable
+// by its group.
+func isMountedSecret(info fs.FileInfo) bool {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(owner.Uid) != os.Geteuid() && info.Mode().Perm()&0o077 == 0o040
 }
@@ -140,7 +141,7 @@ func (d *Doctor) certificateFile(path string) {
 			continue
 		}
 		found = true
-		d.expiry("certificate", path, cert)
+		d.checkCertificate("certificate", path, cert)
 	}
 	if !found {
 		d.add(Bad, "certificate", path, "specify a PEM file", "contains no certificate")

@@ -14,35 +14,35 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// clockWarning and clockBad are how far a member's clock may be from this machine's, or from another member's.
+// clockWarning and clockBad are the thresholds for a member's clock offset from this machine or from another member.
 const clockWarning, clockBad = 500 * time.Millisecond, 5 * time.Second
 
-// forming reports whether this is what a server says that has no cluster yet. Older versions call it a group.
-func forming(text string) bool {
+// isFormingMessage reports whether text is the response of a server that has not joined a cluster yet. Older versions say "group".
+func isFormingMessage(text string) bool {
 	return strings.Contains(text, "waits for its cluster") || strings.Contains(text, "waits for its group")
 }
 
-// trips is of how many calls the shortest is taken as the round trip, and mostTrips of how many where all have been slow: this machine may
-// have been busy for a moment.
-const trips, mostTrips = 3, 10
+// minRoundTrips is the number of requests of which the fastest gives the round-trip time. If all of them are slow, up to maxRoundTrips
+// requests are sent, because this machine may have been briefly busy.
+const minRoundTrips, maxRoundTrips = 3, 10
 
-// member is one that answered.
+// member is a member that responded.
 type member struct {
-	addr    string // where it was asked
-	status  *rowlockv1.GetStatusResponse
-	offset  time.Duration // of its clock, as seen from here
-	clocked bool
-	values  metrics // nil: not known
-	full    bool    // it has no room for new tasks
+	addr      string // API address at which it was contacted
+	status    *rowlockv1.GetStatusResponse
+	offset    time.Duration // clock offset from this machine, valid if hasOffset is set
+	hasOffset bool
+	values    metrics // nil if the metrics were not read
+	diskFull  bool    // it lacks disk space for new tasks
 }
 
-// ask examines the API of one member.
-func (d *Doctor) ask(ctx context.Context, addr string) {
-	if d.asked[addr] {
+// examineMember checks the API at addr, and adds the member to d.members if it responds.
+func (d *Doctor) examineMember(ctx context.Context, addr string) {
+	if d.examined[addr] {
 		return
 	}
-	d.asked[addr] = true
-	if !d.port(ctx, "API", addr) || !d.secure(ctx, addr) {
+	d.examined[addr] = true
+	if !d.checkPort(ctx, "API", addr) || !d.checkTLS(ctx, addr) {
 		return
 	}
 	conn, err := d.dial(addr)
@@ -69,63 +69,64 @@ func (d *Doctor) ask(ctx context.Context, addr string) {
 	}
 	for _, other := range d.members {
 		if other.status.GetNodeId() == id && other.status.GetClusterId() == m.status.GetClusterId() {
-			return // by another name
+			return // The member was already examined at another address.
 		}
 	}
 	d.members = append(d.members, m)
-	grade, mend := Good, ""
-	if trip > slowTrip {
-		grade, mend = Warning, "latency from this host is high: run workers and producers closer to the servers, "+
+	grade, fix := Good, ""
+	if trip > slowRoundTrip {
+		grade, fix = Warning, "latency from this host is high: run workers and producers closer to the servers, "+
 			"and members close to each other"
 	}
-	d.add(grade, "round trip", addr, mend, "%s to %s", span(trip), id)
+	d.add(grade, "round trip", addr, fix, "%s to %s", span(trip), id)
 	d.version(m)
 	d.clock(m)
-	if reason := m.status.GetDegraded(); !d.full(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
+	if reason := m.status.GetDegraded(); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
 		d.add(Bad, "degraded", id, "check the member's log and disk", "%s", reason)
 	}
 }
 
-// health asks what a load balancer or Kubernetes would.
+// health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the member can be examined further.
 func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	resp, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	switch {
-	case err != nil && (status.Code(err) == codes.Unimplemented || forming(err.Error())): // its status tells more
+	case err != nil && (status.Code(err) == codes.Unimplemented || isFormingMessage(err.Error())): // GetStatus will give details.
 	case err != nil:
-		d.refused(ctx, addr, err)
+		d.diagnoseRequestError(ctx, addr, err)
 		return false
-	case answer.GetStatus() != healthpb.HealthCheckResponse_SERVING:
+	case resp.GetStatus() != healthpb.HealthCheckResponse_SERVING:
 		d.add(Bad, "health", addr, "see the cluster findings below: "+
-			"a member is not ready while it has no leader or is shutting down", "it is not ready: %s", answer.GetStatus())
+			"a member is not ready while it has no leader or is shutting down", "it is not ready: %s", resp.GetStatus())
 	default:
 		d.good("health", addr, "serving")
 	}
 	return true
 }
 
-// measure asks for the member's status a few times, and keeps that of the shortest trip: its clock is known best.
+// measure requests the member's status several times and returns the shortest round trip. It keeps the status from that request, which
+// gives the most accurate clock offset.
 func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
-	for calls := 0; calls < trips || best > slowTrip && calls < mostTrips; calls++ {
-		bounded, cancel := context.WithTimeout(ctx, dialTime)
+	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
+		bounded, cancel := context.WithTimeout(ctx, dialTimeout)
 		sent := d.Now()
-		answer, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
+		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
 		trip := d.Now().Sub(sent)
 		cancel()
 		if err != nil {
 			if m.status == nil {
-				d.refused(ctx, m.addr, err)
+				d.diagnoseRequestError(ctx, m.addr, err)
 			}
 			return best
 		}
 		if m.status != nil && trip >= best {
 			continue
 		}
-		best, m.status = trip, answer
-		if answer.GetWallTime() != nil {
-			m.offset, m.clocked = answer.GetWallTime().AsTime().Sub(sent.Add(trip/2)), true
+		best, m.status = trip, resp
+		if resp.GetWallTime() != nil {
+			m.offset, m.hasOffset = resp.GetWallTime().AsTime().Sub(sent.Add(trip/2)), true
 		}
 	}
 	return best
@@ -142,21 +143,21 @@ func (d *Doctor) version(m *member) {
 
 func (d *Doctor) clock(m *member) {
 	id := m.status.GetNodeId()
-	if !m.clocked {
+	if !m.hasOffset {
 		d.add(Unknown, "clock", id, "", "the member runs an older version that does not report its time")
 		return
 	}
-	grade, mend := judgeClock(m.offset)
-	d.add(grade, "clock", id, mend, "%s%s from the local clock", sign(m.offset), span(m.offset.Abs()))
+	grade, fix := gradeClock(m.offset)
+	d.add(grade, "clock", id, fix, "%s%s from the local clock", sign(m.offset), span(m.offset.Abs()))
 }
 
-func judgeClock(offset time.Duration) (Grade, string) {
-	const mend = "synchronize the clocks with NTP or chrony: scheduled tasks follow the leader's clock"
+func gradeClock(offset time.Duration) (Grade, string) {
+	const fix = "synchronize the clocks with NTP or chrony: scheduled tasks follow the leader's clock"
 	switch offset = offset.Abs(); {
 	case offset > clockBad:
-		return Bad, mend
+		return Bad, fix
 	case offset > clockWarning:
-		return Warning, mend
+		return Warning, fix
 	}
 	return Good, ""
 }

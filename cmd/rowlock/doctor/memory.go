@@ -17,7 +17,7 @@ func (m *member) memoryFull() bool {
 	return s.GetHeapFull() || s.GetClusterBudgetBytes() > 0 && s.GetUsedBytes() >= s.GetClusterBudgetBytes()
 }
 
-// reportsMemory reports whether the memory finding covers all that a degraded member complains about.
+// reportsMemory reports whether the memory check already covers a member's reason for being degraded.
 func (d *Doctor) reportsMemory(degraded string) bool {
 	return !d.ClientOnly && degraded == raftfsm.ErrNoMemory.Error()
 }
@@ -54,7 +54,7 @@ func (d *Doctor) memory(m *member) {
 	}
 }
 
-// memoryRemedy says how to shrink the largest part of the backlog.
+// memoryRemedy returns advice on shrinking the largest part of the backlog.
 func memoryRemedy(part, queue string) string {
 	switch part {
 	case "unique_keys":

@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	// maxMetrics is how many bytes of metrics are read of a member.
+	// maxMetrics is the maximum number of bytes read from a member's metrics endpoint.
 	maxMetrics = 64 << 20
-	// slowFsync and worstFsync judge how long a write to the log takes on average, fsync included.
+	// slowFsync and worstFsync are the thresholds for the mean duration of a log write, including fsync.
 	slowFsync, worstFsync = 20 * time.Millisecond, 100 * time.Millisecond
-	// fullWarning and fullBad are parts of a disk that are in use.
+	// fullWarning and fullBad are the thresholds for the used fraction of a disk.
 	fullWarning, fullBad = 0.85, 0.95
-	// lateBackup is how old the last good backup may be: a daily one that failed once, and some time.
-	lateBackup = 26 * time.Hour
-	// lateArchive is for how long what was executed may wait to be archived.
-	lateArchive = 5 * time.Minute
+	// maxBackupAge is the age at which the last valid backup is reported. It is one day plus a margin.
+	maxBackupAge = 26 * time.Hour
+	// maxArchiveLag is how long an applied entry may wait to be archived.
+	maxArchiveLag = 5 * time.Minute
 )
 
-// metrics are a member's.
+// metrics are the metric families of one member, by name.
 type metrics map[string]*dto.MetricFamily
 
-// gauge returns a metric without labels.
+// gauge returns the value of a gauge or counter that has no labels, and whether it exists.
 func (m metrics) gauge(name string) (float64, bool) {
 	f := m[name]
 	if f == nil || len(f.GetMetric()) == 0 {
@@ -45,7 +45,7 @@ func (m metrics) gauge(name string) (float64, bool) {
 	return x.GetGauge().GetValue(), true
 }
 
-// mean is that of a histogram's series with a label.
+// mean returns the mean of the histogram series with the given label value. It returns false if there are no samples.
 func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 	for _, x := range m[name].GetMetric() {
 		for _, l := range x.GetLabel() {
@@ -58,18 +58,18 @@ func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 	return 0, false
 }
 
-// observe reads a member's metrics and judges them.
-func (d *Doctor) observe(ctx context.Context, m *member) {
+// checkMetrics fetches a member's metrics, and checks its disk usage, fsync latency and state consistency.
+func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
 	id, addr := m.status.GetNodeId(), withPort(m.status.GetHttpAddress(), m.addr)
 	if addr == "" {
 		d.add(Unknown, "port", "HTTP of "+id, "", "the member runs an older version that does not report its address")
 		return
 	}
-	if !d.port(ctx, "HTTP", addr) {
+	if !d.checkPort(ctx, "HTTP", addr) {
 		return
 	}
 	var err error
-	if m.values, err = d.fetch(ctx, addr, "/metrics"); errors.Is(err, errNotForYou) {
+	if m.values, err = d.fetch(ctx, addr, "/metrics"); errors.Is(err, errMetricsDenied) {
 		d.add(Unknown, "metrics", addr, "", "%s", err)
 		return
 	}
@@ -79,8 +79,8 @@ func (d *Doctor) observe(ctx context.Context, m *member) {
 	}
 	free, known := m.values.gauge("rowlock_disk_free_bytes")
 	total, _ := m.values.gauge("rowlock_disk_size_bytes")
-	if known && total > 0 && !m.full {
-		d.room(id, uint64(free), uint64(total))
+	if known && total > 0 && !m.diskFull {
+		d.checkDiskUsage(id, uint64(free), uint64(total))
 	}
 	if mean, ok := m.values.mean("rowlock_log_store_seconds", "operation", "store_logs"); ok {
 		d.fsync(id, "writes to the log take %s on average", mean)
@@ -111,7 +111,7 @@ func (d *Doctor) fetch(ctx context.Context, addr, path string) (metrics, error) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
-		return nil, errNotForYou
+		return nil, errMetricsDenied
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %s", url, resp.Status)
@@ -120,10 +120,10 @@ func (d *Doctor) fetch(ctx context.Context, addr, path string) (metrics, error) 
 	return parser.TextToMetricFamilies(io.LimitReader(resp.Body, maxMetrics))
 }
 
-// errNotForYou says that the member shows its metrics to others.
-var errNotForYou = errors.New("the token cannot read metrics: they require read access to all queues")
+// errMetricsDenied means that the caller is not allowed to read the member's metrics.
+var errMetricsDenied = errors.New("the token cannot read metrics: they require read access to all queues")
 
-// authorize shows the token, which never leaves this machine unencrypted.
+// authorize adds the token to a request, unless that would send it unencrypted to another host.
 func (d *Doctor) authorize(req *http.Request) error {
 	ip := net.ParseIP(req.URL.Hostname())
 	if d.Credentials == nil || (d.TLS == nil && (ip == nil || !ip.IsLoopback())) {
@@ -136,31 +136,31 @@ func (d *Doctor) authorize(req *http.Request) error {
 	return err
 }
 
-// room judges a disk.
-func (d *Doctor) room(subject string, free, total uint64) {
+// checkDiskUsage adds a finding for the used fraction of a disk.
+func (d *Doctor) checkDiskUsage(subject string, free, total uint64) {
 	used := 1 - float64(free)/float64(total)
-	grade, mend := Good, ""
+	grade, fix := Good, ""
 	const give = "enlarge the volume, remove other files from it, " +
 		"or shorten retention ('rowlock queue set --help') and run 'rowlock vacuum'"
 	switch {
 	case used > fullBad:
-		grade, mend = Bad, give
+		grade, fix = Bad, give
 	case used > fullWarning:
-		grade, mend = Warning, give
+		grade, fix = Warning, give
 	}
-	d.add(grade, "disk", subject, mend, "%.0f%% used, %s of %s free", used*100, gibibytes(free), gibibytes(total))
+	d.add(grade, "disk", subject, fix, "%.0f%% used, %s of %s free", used*100, gibibytes(free), gibibytes(total))
 }
 
 func (d *Doctor) fsync(subject, format string, took time.Duration) {
-	grade, mend := Good, ""
+	grade, fix := Good, ""
 	const faster = "every write waits for fsync: use a dedicated local SSD for the data directory"
 	switch {
 	case took > worstFsync:
-		grade, mend = Bad, faster
+		grade, fix = Bad, faster
 	case took > slowFsync:
-		grade, mend = Warning, faster
+		grade, fix = Warning, faster
 	}
-	d.add(grade, "fsync", subject, mend, format, span(took))
+	d.add(grade, "fsync", subject, fix, format, span(took))
 }
 
 func gibibytes(n uint64) string { return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30)) }

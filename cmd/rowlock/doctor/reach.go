@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// dialTime is how long a name or a port may take to answer.
-	dialTime = 3 * time.Second
-	// slowTrip is a round trip beyond which commits and heartbeats suffer.
-	slowTrip = 100 * time.Millisecond
-	// expiresSoon is when a certificate's end becomes a warning, and expiresNow when it is bad.
+	// dialTimeout limits a DNS lookup, a connection attempt or a simple request.
+	dialTimeout = 3 * time.Second
+	// slowRoundTrip is the latency above which commits and heartbeats are noticeably delayed.
+	slowRoundTrip = 100 * time.Millisecond
+	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning and Bad.
 	expiresSoon, expiresNow = 30 * 24 * time.Hour, 3 * 24 * time.Hour
 )
 
-// resolve looks a name up. It reports whether it makes sense to go on with it.
+// resolve looks up the host in addr, and reports whether the address is usable.
 func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -29,7 +29,7 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	if net.ParseIP(host) != nil || d.resolved[host] {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	start := d.Now()
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
@@ -44,34 +44,35 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	return true
 }
 
-// port connects to a port and closes again. It reports whether somebody answers.
-func (d *Doctor) port(ctx context.Context, what, addr string) bool {
+// checkPort reports whether addr accepts a TCP connection, and adds a finding.
+func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	if !d.resolve(ctx, addr) {
 		return false
 	}
-	dialer := net.Dialer{Timeout: dialTime}
+	dialer := net.Dialer{Timeout: dialTimeout}
 	start := d.Now()
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		mend := "check that the member is listening on this port, and that firewalls, network policies and services allow the connection"
+		fix := "check that the member is listening on this port, and that firewalls, network policies and services allow the connection"
 		if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {
-			mend = "packets are being dropped: check firewalls and network policies"
+			fix = "packets are being dropped: check firewalls and network policies"
 		}
-		d.add(Bad, "port", what+" "+addr, mend, "%s", lastCause(err))
+		d.add(Bad, "port", what+" "+addr, fix, "%s", lastCause(err))
 		return false
 	}
 	trip := d.Now().Sub(start)
-	_ = conn.Close() // it was opened to see that it can be
+	_ = conn.Close() // The connection was only a test.
 	d.good("port", what+" "+addr, "open, connected in %s", span(trip))
 	return true
 }
 
-// secure shakes hands, if TLS is in use, and looks at the certificate.
-func (d *Doctor) secure(ctx context.Context, addr string) bool {
+// checkTLS performs a TLS handshake and checks the server's certificate. It returns false if the handshake fails, and true if TLS is not in
+// use.
+func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	if d.TLS == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	config := d.TLS.Clone()
 	config.NextProtos = []string{"h2"}
@@ -87,40 +88,40 @@ func (d *Doctor) secure(ctx context.Context, addr string) bool {
 		state := secured.ConnectionState()
 		d.good("tls", addr, "%s, %s", tls.VersionName(state.Version), tls.CipherSuiteName(state.CipherSuite))
 		if len(state.PeerCertificates) > 0 {
-			d.expiry("certificate", addr, state.PeerCertificates[0])
+			d.checkCertificate("certificate", addr, state.PeerCertificates[0])
 		}
 	}
 	return true
 }
 
-// shown is a certificate that was seen.
-type shown struct {
+// seenCertificate is a certificate and the address or file that it came from.
+type seenCertificate struct {
 	subject string
 	cert    *x509.Certificate
 }
 
-// expiry judges how long a certificate is good for.
-func (d *Doctor) expiry(check, subject string, cert *x509.Certificate) {
-	d.shown = append(d.shown, shown{subject, cert})
-	d.ends(check, subject, cert.NotAfter)
+// checkCertificate checks a certificate's expiry, and records it for checkCertificateLifetimes.
+func (d *Doctor) checkCertificate(check, subject string, cert *x509.Certificate) {
+	d.certificates = append(d.certificates, seenCertificate{subject, cert})
+	d.checkExpiry(check, subject, cert.NotAfter)
 }
 
-// ends judges the end of a certificate.
-func (d *Doctor) ends(check, subject string, end time.Time) {
+// checkExpiry adds a finding for a certificate that expires at end.
+func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 	left := end.Sub(d.Now())
-	grade, mend := Good, ""
+	grade, fix := Good, ""
 	switch {
 	case left < expiresNow:
-		grade, mend = Bad, "issue a new certificate now: Rowlock servers and workers reload it without a restart"
+		grade, fix = Bad, "issue a new certificate now: Rowlock servers and workers reload it without a restart"
 	case left < expiresSoon:
-		grade, mend = Warning, "issue a new certificate before it expires"
+		grade, fix = Warning, "issue a new certificate before it expires"
 	}
 	when := end.UTC().Format(time.RFC3339)
 	if left < 0 {
-		d.add(grade, check, subject, mend, "expired on %s", when)
+		d.add(grade, check, subject, fix, "expired on %s", when)
 		return
 	}
-	d.add(grade, check, subject, mend, "valid until %s, for %s", when, span(left))
+	d.add(grade, check, subject, fix, "valid until %s, for %s", when, span(left))
 }
 
 func isTimeout(err error) bool {
@@ -128,7 +129,7 @@ func isTimeout(err error) bool {
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// lastCause is what the system said, without what surrounds it.
+// lastCause returns the text of the innermost error that err wraps.
 func lastCause(err error) string {
 	for {
 		next := errors.Unwrap(err)

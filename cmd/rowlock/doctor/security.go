@@ -18,43 +18,43 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ExamineSecurity finds out who could do more than is meant: from outside, as somebody who has no token, and from what the members tell an
-// admin. Call it once.
+// ExamineSecurity checks for unintended access. It probes the members without a token, reads the security settings that they report to
+// admins, and searches local files for secrets. Call it once.
 func (d *Doctor) ExamineSecurity(ctx context.Context) {
-	d.resolved, d.asked = map[string]bool{}, map[string]bool{}
-	d.doors = map[string]door{}
-	places := d.reachAll(ctx)
+	d.resolved, d.examined = map[string]bool{}, map[string]bool{}
+	d.probes = map[string]authProbe{}
+	addrs := d.probeMembers(ctx)
 	controlled := false
-	for _, addr := range places {
-		controlled = d.protection(ctx, addr) || controlled
+	for _, addr := range addrs {
+		controlled = d.checkProtection(ctx, addr) || controlled
 	}
 	if controlled {
 		d.tokens(ctx)
 	}
 	d.files()
-	d.longLived()
+	d.checkCertificateLifetimes()
 	d.leaks()
 }
 
-// reachAll asks all members that it can find, and returns where they are. Of what it finds on the way, only what keeps it from examining
-// them is of interest here.
-func (d *Doctor) reachAll(ctx context.Context) []string {
+// probeMembers probes all members that it can discover, and returns their API addresses. It keeps only the findings about certificates and
+// about problems that prevent the security checks.
+func (d *Doctor) probeMembers(ctx context.Context) []string {
 	before := d.Findings
 	d.Findings = nil
-	places := slices.Clone(d.Addrs)
+	addrs := slices.Clone(d.Addrs)
 	for _, addr := range d.Addrs {
-		d.approach(ctx, addr)
+		d.probeMember(ctx, addr)
 	}
 	if at := slices.IndexFunc(d.members, func(m *member) bool { return m.status.GetLeaderId() != "" }); at >= 0 {
-		list, err := d.list(ctx, d.members[at].addr)
+		list, err := d.listMembers(ctx, d.members[at].addr)
 		if err != nil {
 			d.add(Unknown, "settings", "members", "retry with an admin token, or list all members in --addr", "cannot discover "+
 				"the other members: %s", err)
 		}
 		for _, m := range list {
-			if api := withPort(m.GetApiAddress(), d.members[at].addr); api != "" && d.named(m.GetMember().GetId()) == nil && !d.asked[api] {
-				d.approach(ctx, api)
-				places = append(places, api)
+			if api := withPort(m.GetApiAddress(), d.members[at].addr); api != "" && d.memberByID(m.GetMember().GetId()) == nil && !d.examined[api] {
+				d.probeMember(ctx, api)
+				addrs = append(addrs, api)
 			}
 		}
 	}
@@ -66,134 +66,137 @@ func (d *Doctor) reachAll(ctx context.Context) []string {
 			d.Findings = append(d.Findings, f)
 		}
 	}
-	return slices.Compact(places)
+	return slices.Compact(addrs)
 }
 
-// approach finds out how a member receives strangers, and asks it as the caller if that can work.
-func (d *Doctor) approach(ctx context.Context, addr string) {
-	at := door{d.knock(ctx, addr, insecure.NewCredentials()), d.knock(ctx, addr, d.anyone())}
-	if at.encrypted == silent && d.TLS != nil { // it may require a client certificate
-		at.encrypted = d.knock(ctx, addr, credentials.NewTLS(d.TLS.Clone()))
+// probeMember records how a member responds to requests without a token. It then examines the member with the caller's credentials, unless
+// the member requires TLS and the caller has not configured it.
+func (d *Doctor) probeMember(ctx context.Context, addr string) {
+	at := authProbe{d.probeAuth(ctx, addr, insecure.NewCredentials()), d.probeAuth(ctx, addr, d.anonymousTLS())}
+	if at.encrypted == authNoResponse && d.TLS != nil { // The member may require a client certificate.
+		at.encrypted = d.probeAuth(ctx, addr, credentials.NewTLS(d.TLS.Clone()))
 	}
-	d.doors[addr] = at
-	if d.TLS != nil || at.plain != silent || at.encrypted == silent {
-		d.ask(ctx, addr)
+	d.probes[addr] = at
+	if d.TLS != nil || at.plain != authNoResponse || at.encrypted == authNoResponse {
+		d.examineMember(ctx, addr)
 	}
 }
 
-// door is how a member receives somebody without a token who doesn't use TLS, and who does.
-type door struct{ plain, encrypted welcome }
+// authProbe records how a member responds to a request without a token, over plaintext and over TLS.
+type authProbe struct{ plain, encrypted authResult }
 
-// welcome is what becomes of somebody who calls without a token.
-type welcome uint8
+// authResult is the result of a request without a token. Higher values are more permissive.
+type authResult uint8
 
 const (
-	silent    welcome = iota // nobody answers in this way
-	asked                    // for a token
-	anonymous                // served, while tokens are being turned on
-	open                     // served: nobody needs a token
+	authNoResponse authResult = iota // the API does not respond over this transport
+	authRequired                     // a token is required
+	authOptional                     // served, because tokens are being rolled out
+	authDisabled                     // served, because access control is off
 )
 
 // anonymousName is the name that WhoAmI returns to a caller without credentials.
 const anonymousName = "anonymous"
 
-// knock calls a member without a token.
-func (d *Doctor) knock(ctx context.Context, addr string, transport credentials.TransportCredentials) welcome {
+// probeAuth sends a request without a token over the given transport.
+func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentials.TransportCredentials) authResult {
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(transport))
 	if err != nil {
-		return silent
+		return authNoResponse
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	answer, err := rowlockv1.NewAccessServiceClient(conn).WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
+	resp, err := rowlockv1.NewAccessServiceClient(conn).WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 	switch status.Code(err) {
 	case codes.OK:
 		switch {
-		case !answer.GetAccessControl():
-			return open
-		case answer.GetName() == anonymousName:
-			return anonymous
+		case !resp.GetAccessControl():
+			return authDisabled
+		case resp.GetName() == anonymousName:
+			return authOptional
 		}
-		return asked // it accepted a member certificate as a credential
-	case codes.Unimplemented: // a version that knows no tokens
-		return open
+		return authRequired // The member accepted a member certificate as a credential.
+	case codes.Unimplemented: // This version does not support tokens.
+		return authDisabled
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return asked
+		return authRequired
 	}
-	return silent
+	return authNoResponse
 }
 
-// anyone is the TLS of somebody who wants to know how a member receives others, and sends nothing: whose certificate it is doesn't matter.
-func (d *Doctor) anyone() credentials.TransportCredentials {
+// anonymousTLS returns TLS credentials without a client certificate. If the caller has not configured TLS, they skip verification of the
+// server, which is safe because the probe sends no secrets.
+func (d *Doctor) anonymousTLS() credentials.TransportCredentials {
 	if d.TLS != nil {
 		config := d.TLS.Clone()
-		config.Certificates, config.GetClientCertificate = nil, nil // in a member's pod, the certificate is a credential
+		config.Certificates, config.GetClientCertificate = nil, nil // In a member's pod, the certificate is a credential.
 		return credentials.NewTLS(config)
 	}
 	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true})
 }
 
-// protection examines a member, and reports whether it asks for tokens, or will.
-func (d *Doctor) protection(ctx context.Context, addr string) bool {
-	plain, encrypted := d.doors[addr].plain, d.doors[addr].encrypted
-	if plain == silent && encrypted == silent {
-		return false // it has been said that it doesn't answer
+// checkProtection checks a member's encryption, access control and settings. It reports whether the member has tokens enabled, even if they
+// are still optional.
+func (d *Doctor) checkProtection(ctx context.Context, addr string) bool {
+	plain, encrypted := d.probes[addr].plain, d.probes[addr].encrypted
+	if plain == authNoResponse && encrypted == authNoResponse {
+		return false // Another finding reports that the member does not respond.
 	}
 	subject := addr
 	if i := slices.IndexFunc(d.members, func(m *member) bool { return m.addr == addr }); i >= 0 {
 		subject = d.members[i].status.GetNodeId()
 	}
-	own, unseen := (*rowlockv1.GetSecurityResponse)(nil), blind{"it uses TLS", "specify its CA with --tls-ca"}
-	if d.TLS != nil || plain != silent {
-		own, unseen = d.settings(ctx, addr)
+	own, problem := (*rowlockv1.GetSecurityResponse)(nil), settingsProblem{"it uses TLS", "specify its CA with --tls-ca"}
+	if d.TLS != nil || plain != authNoResponse {
+		own, problem = d.fetchSettings(ctx, addr)
 	}
-	reach := reachOf(addr, own)
-	d.encryption(subject, plain, encrypted, reach)
-	d.admission(subject, max(plain, encrypted), own, reach)
+	reach := exposureOf(addr, own)
+	d.checkEncryption(subject, plain, encrypted, reach)
+	d.checkAccess(subject, max(plain, encrypted), own, reach)
 	if own == nil {
-		d.add(Unknown, "settings", subject, unseen.mend, "cannot check file permissions, "+
-			"backup encryption and accepted credentials: %s", unseen.why)
+		d.add(Unknown, "settings", subject, problem.fix, "cannot check file permissions, "+
+			"backup encryption and accepted credentials: %s", problem.why)
 	} else {
-		d.told(subject, own)
+		d.checkSettings(subject, own)
 	}
-	return max(plain, encrypted) < open
+	return max(plain, encrypted) < authDisabled
 }
 
-// reach is who reaches a member's ports.
-type reach uint8
+// exposure describes from where a member's ports can be reached.
+type exposure uint8
 
 const (
-	unknownReach reach = iota
-	local              // this machine
-	others
+	exposureUnknown exposure = iota
+	exposureLocal            // only from the member's own machine
+	exposureRemote
 )
 
-func reachOf(addr string, own *rowlockv1.GetSecurityResponse) reach {
+func exposureOf(addr string, own *rowlockv1.GetSecurityResponse) exposure {
 	host, _, _ := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
 	switch {
 	case host != "localhost" && (ip == nil || !ip.IsLoopback()):
-		return others
+		return exposureRemote
 	case own == nil:
-		return unknownReach
+		return exposureUnknown
 	case slices.ContainsFunc(own.GetListeners(), (*rowlockv1.Listener).GetReachable):
-		return others
+		return exposureRemote
 	}
-	return local
+	return exposureLocal
 }
 
-// encryption judges what can be read and changed on the way.
-func (d *Doctor) encryption(subject string, plain, encrypted welcome, r reach) {
+// checkEncryption checks whether traffic to a member can be read or modified in transit.
+func (d *Doctor) checkEncryption(subject string, plain, encrypted authResult, r exposure) {
 	const check = "encryption"
 	switch {
-	case plain == silent:
+	case plain == authNoResponse:
 		d.good(check, subject, "TLS only")
-	case encrypted != silent:
+	case encrypted != authNoResponse:
 		d.add(Warning, check, subject, "when all clients have --tls-ca, restart the members one by one without --tls-accept-plaintext", "plaintext connections are also accepted")
-	case r == local:
+	case r == exposureLocal:
 		d.good(check, subject, "no TLS, but it is reachable only from this machine")
-	case r == others:
+	case r == exposureRemote:
 		d.add(Bad, check, subject, "enable TLS, which needs no downtime: "+manual.TLS, "no TLS: traffic can be read and modified in "+
 			"transit, and anyone who can reach the Raft port can act as a member")
 	default:
@@ -202,14 +205,14 @@ func (d *Doctor) encryption(subject string, plain, encrypted welcome, r reach) {
 	}
 }
 
-// admission judges who may call.
-func (d *Doctor) admission(subject string, w welcome, own *rowlockv1.GetSecurityResponse, r reach) {
+// checkAccess checks whether a member requires callers to authenticate.
+func (d *Doctor) checkAccess(subject string, w authResult, own *rowlockv1.GetSecurityResponse, r exposure) {
 	const check = "access"
 	turnOn := "enable tokens, which needs no downtime: " + manual.Tokens
 	switch {
-	case w == asked && !own.GetAcceptsAnonymous():
+	case w == authRequired && !own.GetAcceptsAnonymous():
 		d.good(check, subject, "requests require a token")
-	case w == asked, w == anonymous:
+	case w == authRequired, w == authOptional:
 		calls := ""
 		if own != nil {
 			calls = fmt.Sprintf(": %d requests since it started", own.GetAnonymousCalls())
@@ -219,44 +222,44 @@ func (d *Doctor) admission(subject string, w welcome, own *rowlockv1.GetSecurity
 			"requests without a token still have full access%s", calls)
 	case own.GetRequiresCertificate() && !own.GetAcceptsPlaintext():
 		d.add(Warning, check, subject, turnOn, "anyone with a client certificate has full access")
-	case r == local:
+	case r == exposureLocal:
 		d.good(check, subject, "no tokens: local users have full access, and remote users have none")
-	case r == others:
+	case r == exposureRemote:
 		d.add(Bad, check, subject, turnOn, "no tokens: anyone who can reach it has full access")
 	default:
 		d.add(Unknown, check, subject, turnOn, "no tokens, and it does not report its listen addresses")
 	}
 }
 
-// blind is why a member's settings couldn't be seen, and what helps.
-type blind struct{ why, mend string }
+// settingsProblem explains why a member's settings could not be read, and how to fix that.
+type settingsProblem struct{ why, fix string }
 
-// settings asks a member for what it tells admins.
-func (d *Doctor) settings(ctx context.Context, addr string) (*rowlockv1.GetSecurityResponse, blind) {
+// fetchSettings requests a member's security settings, which requires an admin token. On failure, it returns nil and the problem.
+func (d *Doctor) fetchSettings(ctx context.Context, addr string) (*rowlockv1.GetSecurityResponse, settingsProblem) {
 	conn, err := d.dial(addr)
 	if err != nil {
-		return nil, blind{why: err.Error()}
+		return nil, settingsProblem{why: err.Error()}
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	own, err := rowlockv1.NewMaintenanceServiceClient(conn).GetSecurity(ctx, &rowlockv1.GetSecurityRequest{})
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
-		return own, blind{}
+		return own, settingsProblem{}
 	case codes.Unimplemented:
-		return nil, blind{"it runs an older version", "upgrade it"}
+		return nil, settingsProblem{"it runs an older version", "upgrade it"}
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return nil, blind{"an admin token is required", "retry with an admin token: --token-file"}
+		return nil, settingsProblem{"an admin token is required", "retry with an admin token: --token-file"}
 	default:
-		return nil, blind{s.Message(), "see the findings for its port"}
+		return nil, settingsProblem{s.Message(), "see the findings for its port"}
 	}
 }
 
-// told judges what a member says of itself.
-func (d *Doctor) told(subject string, own *rowlockv1.GetSecurityResponse) {
+// checkSettings checks the security settings that a member reports.
+func (d *Doctor) checkSettings(subject string, own *rowlockv1.GetSecurityResponse) {
 	if end := own.GetCertificatesEnd(); end != nil {
-		d.ends("certificate", subject, end.AsTime())
+		d.checkExpiry("certificate", subject, end.AsTime())
 	}
 	if own.GetPprof() {
 		to := "to admins"
@@ -288,13 +291,13 @@ func (d *Doctor) told(subject string, own *rowlockv1.GetSecurityResponse) {
 	}
 }
 
-// longestLife is for how long a certificate should be valid at most: it can't be revoked.
-const longestLife = 400 * 24 * time.Hour
+// maxCertificateLifetime is the longest recommended validity period. Certificates cannot be revoked.
+const maxCertificateLifetime = 400 * 24 * time.Hour
 
-// longLived finds certificates that are valid for too long. Authorities may be.
-func (d *Doctor) longLived() {
-	for _, s := range d.shown {
-		if life := s.cert.NotAfter.Sub(s.cert.NotBefore); life > longestLife && !s.cert.IsCA {
+// checkCertificateLifetimes reports the certificates, other than CAs, that are valid for longer than maxCertificateLifetime.
+func (d *Doctor) checkCertificateLifetimes() {
+	for _, s := range d.certificates {
+		if life := s.cert.NotAfter.Sub(s.cert.NotBefore); life > maxCertificateLifetime && !s.cert.IsCA {
 			d.add(Warning, "certificate", s.subject, "issue a certificate for a year or less, "+
 				"for example with 'rowlock cert issue --replace'; no restart is needed",
 				"is valid for a total of %s: a stolen key stays usable until it expires", span(life))

@@ -12,64 +12,64 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestDoors judges how members receive strangers.
-func TestDoors(t *testing.T) {
+// TestEncryptionAndAccessGrades checks the grades for combinations of TLS, tokens and listen addresses.
+func TestEncryptionAndAccessGrades(t *testing.T) {
 	elsewhere := &rowlockv1.GetSecurityResponse{Listeners: []*rowlockv1.Listener{{Port: "api"}, {Port: "raft", Reachable: true}}}
 	here := &rowlockv1.GetSecurityResponse{Listeners: []*rowlockv1.Listener{{Port: "api"}, {Port: "raft"}}}
 	certified := &rowlockv1.GetSecurityResponse{RequiresCertificate: true, Listeners: elsewhere.Listeners}
 	for _, c := range []struct {
-		name             string
-		plain, encrypted welcome
-		own              *rowlockv1.GetSecurityResponse
-		addr             string
-		encryption, door Grade
+		name               string
+		plain, encrypted   authResult
+		own                *rowlockv1.GetSecurityResponse
+		addr               string
+		encryption, access Grade
 	}{
-		{"all is on", silent, asked, elsewhere, "n1:7300", Good, Good},
-		{"all is on, and it doesn't tell", silent, asked, nil, "n1:7300", Good, Good},
-		{"open, on loopback", open, silent, here, "127.0.0.1:7300", Good, Good},
-		{"open, and its Raft port isn't on loopback", open, silent, elsewhere, "127.0.0.1:7300", Bad, Bad},
-		{"open, reached from elsewhere", open, silent, nil, "n1:7300", Bad, Bad},
-		{"open, and it doesn't tell to whom", open, silent, nil, "127.0.0.1:7300", Unknown, Unknown},
-		{"tokens in plain text", asked, silent, elsewhere, "n1:7300", Bad, Good},
-		{"TLS is being turned on", asked, asked, elsewhere, "n1:7300", Warning, Good},
-		{"tokens are being turned on", silent, anonymous, elsewhere, "n1:7300", Good, Warning},
-		{"encrypted, and open", silent, open, elsewhere, "n1:7300", Good, Bad},
-		{"for certified clients", silent, open, certified, "n1:7300", Good, Warning},
+		{"TLS and tokens", authNoResponse, authRequired, elsewhere, "n1:7300", Good, Good},
+		{"TLS and tokens, settings unknown", authNoResponse, authRequired, nil, "n1:7300", Good, Good},
+		{"open, on loopback", authDisabled, authNoResponse, here, "127.0.0.1:7300", Good, Good},
+		{"open, and its Raft port isn't on loopback", authDisabled, authNoResponse, elsewhere, "127.0.0.1:7300", Bad, Bad},
+		{"open, reached from elsewhere", authDisabled, authNoResponse, nil, "n1:7300", Bad, Bad},
+		{"open, listen addresses unknown", authDisabled, authNoResponse, nil, "127.0.0.1:7300", Unknown, Unknown},
+		{"tokens in plain text", authRequired, authNoResponse, elsewhere, "n1:7300", Bad, Good},
+		{"TLS is being turned on", authRequired, authRequired, elsewhere, "n1:7300", Warning, Good},
+		{"tokens are being turned on", authNoResponse, authOptional, elsewhere, "n1:7300", Good, Warning},
+		{"encrypted, and open", authNoResponse, authDisabled, elsewhere, "n1:7300", Good, Bad},
+		{"client certificates only", authNoResponse, authDisabled, certified, "n1:7300", Good, Warning},
 	} {
 		d := newDoctor()
-		r := reachOf(c.addr, c.own)
-		d.encryption("x", c.plain, c.encrypted, r)
-		d.admission("x", max(c.plain, c.encrypted), c.own, r)
-		if d.Findings[0].Grade != c.encryption || d.Findings[1].Grade != c.door {
-			t.Errorf("%s: %+v", c.name, d.Findings)
+		r := exposureOf(c.addr, c.own)
+		d.checkEncryption("x", c.plain, c.encrypted, r)
+		d.checkAccess("x", max(c.plain, c.encrypted), c.own, r)
+		if d.Findings[0].Grade != c.encryption || d.Findings[1].Grade != c.access {
+			t.Errorf("%s: got %+v, want %s and %s", c.name, d.Findings, c.encryption, c.access)
 		}
 		for _, f := range d.Findings {
 			if (f.Grade == Good) != (f.Mend == "") {
-				t.Errorf("%s: %+v: what isn't good needs a mend, and nothing else does", c.name, f)
+				t.Errorf("%s: %+v: want a fix if and only if the grade is not Good", c.name, f)
 			}
 		}
 	}
 }
 
-// TestTokens judges tokens by what is known of them.
-func TestTokens(t *testing.T) {
+// TestTokenFindings checks the findings for tokens of different ages, lifetimes, roles and usage.
+func TestTokenFindings(t *testing.T) {
 	const never = 0
 	for _, c := range []struct {
 		name            string
 		role            string
 		queues          []string
-		age, life, used time.Duration // used: how long ago; never
+		age, life, used time.Duration // used is the time since the last use.
 		want            []string
 	}{
-		{"a narrow one in use", "producer", []string{"billing.*"}, 30 * day, 365 * day, time.Hour, nil},
-		{"a new one", "producer", []string{"billing.*"}, time.Hour, 365 * day, never, nil},
-		{"one that nobody uses", "producer", []string{"billing.*"}, 30 * day, 365 * day, never, []string{"never been used"}},
-		{"one that nobody uses any more", "producer", []string{"billing.*"}, 300 * day, 365 * day, 100 * day, []string{"last used"}},
-		{"one without an end", "producer", []string{"billing.*"}, 30 * day, never, time.Hour, []string{"never expires"}},
-		{"an old one", "producer", []string{"billing.*"}, 400 * day, 500 * day, time.Hour, []string{"old"}},
-		{"a broad one for long", "worker", []string{"*"}, 30 * day, 365 * day, time.Hour, []string{"worker on all queues"}},
-		{"a broad one for a while", "worker", []string{"*"}, 30 * day, 90 * day, time.Hour, nil},
-		{"an admin's for ever", "admin", []string{"*"}, 30 * day, never, time.Hour, []string{"never expires", "admin on all queues"}},
+		{"narrow and in use", "producer", []string{"billing.*"}, 30 * day, 365 * day, time.Hour, nil},
+		{"new", "producer", []string{"billing.*"}, time.Hour, 365 * day, never, nil},
+		{"never used", "producer", []string{"billing.*"}, 30 * day, 365 * day, never, []string{"never been used"}},
+		{"no longer used", "producer", []string{"billing.*"}, 300 * day, 365 * day, 100 * day, []string{"last used"}},
+		{"non-expiring", "producer", []string{"billing.*"}, 30 * day, never, time.Hour, []string{"never expires"}},
+		{"old", "producer", []string{"billing.*"}, 400 * day, 500 * day, time.Hour, []string{"old"}},
+		{"broad and long-lived", "worker", []string{"*"}, 30 * day, 365 * day, time.Hour, []string{"worker on all queues"}},
+		{"broad and short-lived", "worker", []string{"*"}, 30 * day, 90 * day, time.Hour, nil},
+		{"non-expiring admin", "admin", []string{"*"}, 30 * day, never, time.Hour, []string{"never expires", "admin on all queues"}},
 		{"a reader of all queues", "reader", []string{"*"}, 30 * day, 365 * day, time.Hour, nil},
 	} {
 		secret := &rowlockv1.TokenSecret{Id: "abcdefghij", CreatedAt: timestamppb.New(noon.Add(-c.age))}
@@ -80,7 +80,7 @@ func TestTokens(t *testing.T) {
 			secret.LastUsedAt = timestamppb.New(noon.Add(-c.used))
 		}
 		d := newDoctor()
-		d.holder(&rowlockv1.Token{Name: "x", Grants: []*rowlockv1.Grant{{Role: c.role, Queues: c.queues}}, Secrets: []*rowlockv1.TokenSecret{secret}})
+		d.checkToken(&rowlockv1.Token{Name: "x", Grants: []*rowlockv1.Grant{{Role: c.role, Queues: c.queues}}, Secrets: []*rowlockv1.TokenSecret{secret}})
 		ok := len(d.Findings) == len(c.want)
 		for i := 0; ok && i < len(c.want); i++ {
 			ok = strings.Contains(d.Findings[i].Found, c.want[i]) && strings.Contains(d.Findings[i].Mend, "rowlock token ")
@@ -91,13 +91,13 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// TestExposed says which files other users of the machine reach.
+// TestExposed checks which file and directory permissions give other local users access.
 func TestExposed(t *testing.T) {
 	top := t.TempDir()
-	for dir := top; dir != filepath.Dir(dir); dir = filepath.Dir(dir) { // the test's own directories may be private
+	for dir := top; dir != filepath.Dir(dir); dir = filepath.Dir(dir) { // The parent directories may be private.
 		if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
 			if err := os.Chmod(dir, info.Mode().Perm()|0o001); err != nil {
-				t.Skip("the directory for tests is nobody else's")
+				t.Skip("cannot make the temporary directory accessible to other users")
 			}
 		}
 	}
@@ -107,10 +107,10 @@ func TestExposed(t *testing.T) {
 		exposed   bool
 	}{
 		{"private", 0o755, 0o600, false},
-		{"for its group", 0o755, 0o640, false},
-		{"for all", 0o755, 0o644, true},
-		{"for all to change", 0o755, 0o602, true},
-		{"for all, behind a door", 0o700, 0o644, false},
+		{"group-readable", 0o755, 0o640, false},
+		{"world-readable", 0o755, 0o644, true},
+		{"world-writable", 0o755, 0o602, true},
+		{"in a private directory", 0o700, 0o644, false},
 	} {
 		dir := filepath.Join(top, strings.ReplaceAll(c.name, " ", "-"))
 		file := filepath.Join(dir, "state.db")
@@ -127,14 +127,14 @@ func TestExposed(t *testing.T) {
 		}
 		for _, path := range []string{file, dir} {
 			if got := Exposed(path); (got != "") != c.exposed {
-				t.Errorf("%s: of %s %q is exposed", c.name, path, got)
+				t.Errorf("%s: Exposed(%s) = %q, want exposed = %t", c.name, path, got, c.exposed)
 			}
 		}
 	}
 }
 
-// TestLeaks finds secrets in files that all may read, and in no others.
-func TestLeaks(t *testing.T) {
+// TestLeaksInWorldReadableFiles checks that secrets are reported only in world-readable files, and are never printed.
+func TestLeaksInWorldReadableFiles(t *testing.T) {
 	token := "rowlock_abcdefghij_" + strings.Repeat("a", 52)
 	for text, want := range map[string]string{
 		"ROWLOCK_TOKEN=" + token:                                     "rotate billing",
@@ -154,7 +154,7 @@ func TestLeaks(t *testing.T) {
 				t.Errorf("%q with mode %o: %+v", text, mode, f)
 			}
 			if strings.Contains(f.Found+f.Mend, token) {
-				t.Errorf("it tells the token itself: %+v", f)
+				t.Errorf("the finding contains the token: %+v", f)
 			}
 		}
 	}

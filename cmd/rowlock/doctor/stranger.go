@@ -13,11 +13,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxAnswer is how much is read of what a stranger says.
-const maxAnswer = 1 << 20
+// maxResponseBytes limits how much of an HTTP response from an unidentified server is read.
+const maxResponseBytes = 1 << 20
 
-// refused deals with the error of a call at an address of the API: a token that isn't taken, or something else that listens there.
-func (d *Doctor) refused(ctx context.Context, addr string, err error) {
+// diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or addr is not a working API port.
+func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err error) {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.Unauthenticated, codes.PermissionDenied:
@@ -29,12 +29,12 @@ func (d *Doctor) refused(ctx context.Context, addr string, err error) {
 		d.add(Bad, "token", addr, "it is invalid, expired or revoked: "+
 			"pass a valid token with --token-file or ROWLOCK_TOKEN", "the server rejects the token: %s", s.Message())
 	default:
-		d.stranger(ctx, addr, s.Message())
+		d.diagnoseWrongPort(ctx, addr, s.Message())
 	}
 }
 
-// stranger says what listens at an address where the API doesn't answer: often it is another port of a member.
-func (d *Doctor) stranger(ctx context.Context, addr, said string) {
+// diagnoseWrongPort tries to identify the service at an address where the API does not respond. It is often a member's HTTP or Raft port.
+func (d *Doctor) diagnoseWrongPort(ctx context.Context, addr, message string) {
 	const other = "use the address of an API port (default 7300); with TLS, specify the CA with --tls-ca"
 	var member struct {
 		ID string `json:"node_id"`
@@ -43,20 +43,20 @@ func (d *Doctor) stranger(ctx context.Context, addr, said string) {
 	switch {
 	case code == http.StatusOK && json.Unmarshal([]byte(text), &member) == nil && member.ID != "":
 		d.explained = true
-		d.add(Bad, "port", "API "+addr, d.apiOf(ctx, addr, member.ID), "this is the HTTP port of member %s, not its API port", member.ID)
-	case forming(text):
+		d.add(Bad, "port", "API "+addr, d.apiAddressFix(ctx, addr, member.ID), "this is the HTTP port of member %s, not its API port", member.ID)
+	case isFormingMessage(text):
 		d.explained = true
 		d.add(Bad, "port", "API "+addr, other, "this is the HTTP port of a server that is waiting to join a cluster, not its API port")
 	case strings.Contains(text, "Raft port"):
 		d.explained = true
 		d.add(Bad, "port", "API "+addr, other, "this is the Raft port of a member, not its API port")
 	default:
-		d.add(Bad, "health", addr, other, "no gRPC response: %s", said)
+		d.add(Bad, "health", addr, other, "no gRPC response: %s", message)
 	}
 }
 
-// apiOf says where the API of a member is whose HTTP port is at addr.
-func (d *Doctor) apiOf(ctx context.Context, addr, id string) string {
+// apiAddressFix returns advice that names the API address of the member whose HTTP port is at addr.
+func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 	var list struct {
 		Members []struct {
 			Member struct{ ID string }
@@ -70,11 +70,11 @@ func (d *Doctor) apiOf(ctx context.Context, addr, id string) string {
 			}
 		}
 	}
-	host, _, _ := net.SplitHostPort(addr) // it was dialed
+	host, _, _ := net.SplitHostPort(addr) // addr is valid, because it was dialed.
 	return fmt.Sprintf("use its API port (default 7300): --addr %s", net.JoinHostPort(host, "7300"))
 }
 
-// get asks over HTTP. 0: there was no answer.
+// get sends an HTTP GET request and returns the status code and the body. The code is 0 if the request failed.
 func (d *Doctor) get(ctx context.Context, addr, path string) (code int, text string) {
 	c, scheme := d.http()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+addr+path, nil)
@@ -86,7 +86,7 @@ func (d *Doctor) get(ctx context.Context, addr, path string) (code int, text str
 		return 0, ""
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return 0, ""
 	}

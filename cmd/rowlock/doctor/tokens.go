@@ -15,15 +15,15 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// broadLife is for how long a token may be good that changes all queues.
-	broadLife = 90 * day
-	// oldToken is when a token should have been rotated.
-	oldToken = 365 * day
-	// idleToken is for how long nobody uses a token that nobody needs; a new one gets newToken to be put to use.
-	idleToken, newToken = 90 * day, 7 * day
+	// maxBroadTokenLifetime is the longest recommended lifetime of a token that can modify all queues.
+	maxBroadTokenLifetime = 90 * day
+	// maxTokenAge is the age at which a token should be rotated.
+	maxTokenAge = 365 * day
+	// A token is reported as unused after maxTokenIdle without use, or after unusedTokenGrace if it has never been used.
+	maxTokenIdle, unusedTokenGrace = 90 * day, 7 * day
 )
 
-// tokens judges what the cluster knows of its tokens.
+// tokens reports access tokens that are old, unused, overly broad or non-expiring.
 func (d *Doctor) tokens(ctx context.Context) {
 	list, err := d.listTokens(ctx)
 	if err != nil {
@@ -32,18 +32,18 @@ func (d *Doctor) tokens(ctx context.Context) {
 	}
 	before := len(d.Findings)
 	for _, t := range list {
-		d.holder(t)
+		d.checkToken(t)
 	}
 	if len(d.Findings) == before {
 		d.good("token", "all", "%d, none of them old, overly broad, unused or non-expiring", len(list))
 	}
 }
 
-// errAdminsOnly is why somebody else isn't told.
-var errAdminsOnly = &refusal{text: "an admin token is required"}
+// errAdminsOnly means that the caller is not allowed to list tokens.
+var errAdminsOnly = &requestError{text: "an admin token is required"}
 
 func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err error) {
-	if len(d.members) == 0 { // none takes the caller for anybody
+	if len(d.members) == 0 { // No member accepted the caller's credentials.
 		return nil, errAdminsOnly
 	}
 	conn, err := d.dial(d.members[0].addr)
@@ -51,37 +51,37 @@ func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err e
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 10*dialTime)
+	ctx, cancel := context.WithTimeout(ctx, 10*dialTimeout)
 	defer cancel()
 	d.owners = map[string]string{}
 	for cursor := ""; ; {
-		answer, err := rowlockv1.NewAccessServiceClient(conn).ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: 1000, Cursor: cursor})
+		resp, err := rowlockv1.NewAccessServiceClient(conn).ListTokens(ctx, &rowlockv1.ListTokensRequest{Limit: 1000, Cursor: cursor})
 		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
 			return nil, errAdminsOnly
 		} else if err != nil {
-			return nil, &refusal{text: status.Convert(err).Message()}
+			return nil, &requestError{text: status.Convert(err).Message()}
 		}
-		list = append(list, answer.GetTokens()...)
-		for _, t := range answer.GetTokens() {
+		list = append(list, resp.GetTokens()...)
+		for _, t := range resp.GetTokens() {
 			for _, s := range t.GetSecrets() {
 				d.owners[s.GetId()] = t.GetName()
 			}
 		}
-		if cursor = answer.GetNextCursor(); cursor == "" {
+		if cursor = resp.GetNextCursor(); cursor == "" {
 			return list, nil
 		}
 	}
 }
 
-// holder judges the tokens of a name.
-func (d *Doctor) holder(t *rowlockv1.Token) {
+// checkToken checks one named token, using its newest secret for the age and the lifetime.
+func (d *Doctor) checkToken(t *rowlockv1.Token) {
 	if len(t.GetSecrets()) == 0 {
-		return // all have ended
+		return // All its secrets have expired or been revoked.
 	}
 	const check = "token"
 	name, now := t.GetName(), d.Now()
 	newest := t.GetSecrets()[len(t.GetSecrets())-1]
-	made, life := newest.GetCreatedAt().AsTime(), time.Duration(0) // 0: without an end
+	made, life := newest.GetCreatedAt().AsTime(), time.Duration(0) // life is 0 if the secret never expires.
 	if newest.GetExpiresAt() != nil {
 		life = newest.GetExpiresAt().AsTime().Sub(made)
 	}
@@ -93,28 +93,28 @@ func (d *Doctor) holder(t *rowlockv1.Token) {
 	}
 	revoke := "if it is not needed: rowlock token revoke " + name
 	switch {
-	case used.IsZero() && now.Sub(made) > newToken:
+	case used.IsZero() && now.Sub(made) > unusedTokenGrace:
 		d.add(Warning, check, name, revoke, "it was created %s ago and has never been used", span(now.Sub(made)))
 		return
-	case !used.IsZero() && now.Sub(used) > idleToken:
+	case !used.IsZero() && now.Sub(used) > maxTokenIdle:
 		d.add(Warning, check, name, revoke, "it was last used %s ago", span(now.Sub(used)))
 		return
 	}
 	rotate := fmt.Sprintf("rotate it without downtime: rowlock token rotate %s --ttl 90d --out FILE", name)
 	switch {
-	case now.Sub(made) > oldToken:
+	case now.Sub(made) > maxTokenAge:
 		d.add(Warning, check, name, rotate, "it is %s old", span(now.Sub(made)))
 	case life == 0:
 		d.add(Warning, check, name, rotate, "it never expires: if it leaks, it stays usable until it is revoked")
 	}
-	if broad := broadest(t.GetGrants()); broad != "" && (life == 0 || life > broadLife) {
-		mend := fmt.Sprintf("restrict its queues: rowlock token grant %s --role %s --queues 'QUEUE,…'; "+
+	if broad := broadRoles(t.GetGrants()); broad != "" && (life == 0 || life > maxBroadTokenLifetime) {
+		fix := fmt.Sprintf("restrict its queues: rowlock token grant %s --role %s --queues 'QUEUE,…'; "+
 			"or make it expire within 90 days", name, broad)
 		if broad == "admin" {
-			mend = fmt.Sprintf("use a narrower role for daily work: rowlock token grant %s --role operator; "+
+			fix = fmt.Sprintf("use a narrower role for daily work: rowlock token grant %s --role operator; "+
 				"or make it expire within 90 days", name)
 		}
-		d.add(Warning, check, name, mend, "it grants %s on all queues, for %s", broad, lifetime(life))
+		d.add(Warning, check, name, fix, "it grants %s on all queues, for %s", broad, lifetime(life))
 	}
 }
 
@@ -125,8 +125,8 @@ func lifetime(life time.Duration) string {
 	return span(life)
 }
 
-// broadest returns the roles by which a holder changes all queues; empty: none.
-func broadest(grants []*rowlockv1.Grant) string {
+// broadRoles returns the comma-separated roles with which the grants can modify all queues, or "" if there are none.
+func broadRoles(grants []*rowlockv1.Grant) string {
 	var roles []string
 	for _, g := range grants {
 		if g.GetRole() == "admin" {
@@ -139,7 +139,7 @@ func broadest(grants []*rowlockv1.Grant) string {
 	return strings.Join(roles, ",")
 }
 
-// allQueues reports whether queues are all queues.
+// allQueues reports whether the queue patterns of a grant match every queue.
 func allQueues(queues []string) bool {
 	return len(queues) == 0 || slices.ContainsFunc(queues, func(q string) bool { return strings.Trim(q, "*") == "" })
 }
