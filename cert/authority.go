@@ -15,27 +15,27 @@ import (
 	"time"
 )
 
-// early is how long before now a new certificate begins, for machines whose clocks are behind.
-const early = 5 * time.Minute
+// backdate is how far in the past a new certificate's validity starts, to allow for clocks that are behind.
+const backdate = 5 * time.Minute
 
-// Authority signs certificates.
+// Authority is a certificate authority (CA).
 type Authority struct {
 	cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// Pair is a certificate and its key, as PEM.
+// Pair is a PEM-encoded certificate and its private key.
 type Pair struct{ Cert, Key []byte }
 
-// NewAuthority makes an authority that is valid from now on for the time given.
+// NewAuthority creates a self-signed CA that expires valid after now. It also returns the CA's certificate and key.
 func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, Pair, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-early),
+		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(valid),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		MaxPathLenZero:        true, // it signs no further authorities
+		MaxPathLenZero:        true, // The CA cannot sign intermediate CAs.
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	pair, err := sign(template, nil)
@@ -46,7 +46,7 @@ func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, 
 	return a, pair, err
 }
 
-// ParseAuthority returns the authority of a certificate and key.
+// ParseAuthority loads a CA from its certificate and PKCS #8 key.
 func ParseAuthority(pair Pair) (*Authority, error) {
 	certs, err := ParseCerts(pair.Cert)
 	if err != nil {
@@ -73,14 +73,14 @@ func ParseAuthority(pair Pair) (*Authority, error) {
 	return &Authority{cert: certs[0], key: key}, nil
 }
 
-// Request is what a certificate shall say.
+// Request describes a certificate to issue.
 type Request struct {
 	Identity Identity
-	Hosts    []string // the DNS names and IP addresses that a server is reached by
+	Hosts    []string // DNS names and IP addresses of a server
 	Valid    time.Duration
 }
 
-// Issue signs a new certificate. It ends with the authority's own at the latest.
+// Issue creates a key and a signed certificate. The certificate expires no later than the CA.
 func (a *Authority) Issue(r Request, now time.Time) (Pair, error) {
 	uris, err := r.Identity.uris()
 	if err != nil {
@@ -99,14 +99,14 @@ func (a *Authority) Issue(r Request, now time.Time) (Pair, error) {
 	}
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-early),
+		NotBefore:             now.Add(-backdate),
 		NotAfter:              end,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		URIs:                  uris,
 	}
-	if r.Identity.Member { // a client's certificate serves nobody
+	if r.Identity.Member { // A client certificate must not be usable by a server.
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	for _, host := range r.Hosts {
@@ -119,7 +119,7 @@ func (a *Authority) Issue(r Request, now time.Time) (Pair, error) {
 	return sign(template, a)
 }
 
-// sign makes a key and a certificate of it; without an authority it signs itself.
+// sign generates a key and a certificate for it. If by is nil, the certificate is self-signed.
 func sign(template *x509.Certificate, by *Authority) (Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -145,7 +145,7 @@ func sign(template *x509.Certificate, by *Authority) (Pair, error) {
 	}, nil
 }
 
-// ParseCerts returns the certificates of a PEM file, of which there must be one.
+// ParseCerts returns the certificates in a PEM file. It returns an error if there are none.
 func ParseCerts(text []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

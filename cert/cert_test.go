@@ -40,7 +40,7 @@ func issue(t *testing.T, a *Authority, id Identity) Pair {
 	return pair
 }
 
-// files writes a certificate and authorities to a directory, and opens them.
+// files writes a certificate and CAs to a temporary directory and opens them. It also returns a function that rewrites the files.
 func files(t *testing.T, own Pair, authorities ...Pair) (*Files, func(Pair, ...Pair)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -65,8 +65,8 @@ func files(t *testing.T, own Pair, authorities ...Pair) (*Files, func(Pair, ...P
 	return f, write
 }
 
-// meet connects a client to a server, and returns what each says of it.
-func meet(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
+// handshake connects a TLS client to a server, and returns the error of each side.
+func handshake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -94,57 +94,58 @@ func meet(t *testing.T, server, client *tls.Config) (serverErr, clientErr error)
 	defer conn.Close()
 	client.ServerName = "127.0.0.1"
 	c := tls.Client(conn, client)
-	_, clientErr = io.ReadFull(c, make([]byte, 5)) // a server that refuses the certificate says so after the client's handshake
+	_, clientErr = io.ReadFull(c, make([]byte, 5)) // In TLS 1.3, the client sees a rejection only after its handshake.
 	conn.Close()
 	return <-done, clientErr
 }
 
-// TestWhoMayMeet shows who is let in where only members are, and where anybody with a certificate is.
-func TestWhoMayMeet(t *testing.T) {
+// TestAdmission checks which certificates are accepted by a server that admits only members, and by a server that admits any valid
+// certificate.
+func TestAdmission(t *testing.T) {
 	ours, ca := authority(t)
 	theirs, _ := authority(t)
 	member, _ := files(t, issue(t, ours, Identity{Member: true}), ca)
 	for name, test := range map[string]struct {
 		pair            Pair
-		member, anybody bool
+		member, anyCert bool
 	}{
 		"a member":                       {issue(t, ours, Identity{Member: true}), true, true},
 		"a client":                       {issue(t, ours, Identity{Client: "billing"}), false, true},
-		"a client who calls itself so":   {issue(t, ours, Identity{Client: "member"}), false, true},
+		"a client named member":          {issue(t, ours, Identity{Client: "member"}), false, true},
 		"a member of another authority":  {issue(t, theirs, Identity{Member: true}), false, false},
 		"a certificate without identity": {bare(t, ours), false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, _ := files(t, test.pair, ca)
-			if _, err := meet(t, member.Server(true, Members), f.Client(nil)); (err == nil) != test.member {
-				t.Errorf("as a member: %v", err)
+			if _, err := handshake(t, member.Server(true, Members), f.Client(nil)); (err == nil) != test.member {
+				t.Errorf("members only: got error %v, want accepted = %t", err, test.member)
 			}
-			if _, err := meet(t, member.Server(true, nil), f.Client(nil)); (err == nil) != test.anybody {
-				t.Errorf("as anybody: %v", err)
+			if _, err := handshake(t, member.Server(true, nil), f.Client(nil)); (err == nil) != test.anyCert {
+				t.Errorf("any certificate: got error %v, want accepted = %t", err, test.anyCert)
 			}
 		})
 	}
-	t.Run("nobody", func(t *testing.T) {
+	t.Run("no certificate", func(t *testing.T) {
 		f, err := Open(Config{CA: member.cfg.CA})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := meet(t, member.Server(true, nil), f.Client(nil)); err == nil {
-			t.Error("a client without a certificate was let in where one is required")
+		if _, err := handshake(t, member.Server(true, nil), f.Client(nil)); err == nil {
+			t.Error("a client without a certificate was accepted although one is required")
 		}
-		if _, err := meet(t, member.Server(false, nil), f.Client(nil)); err != nil {
-			t.Errorf("where none is required: %v", err)
+		if _, err := handshake(t, member.Server(false, nil), f.Client(nil)); err != nil {
+			t.Errorf("optional certificate: got %v, want no error", err)
 		}
 	})
-	t.Run("a server that is a client", func(t *testing.T) {
+	t.Run("a server with a client certificate", func(t *testing.T) {
 		client, _ := files(t, issue(t, ours, Identity{Client: "billing"}), ca)
-		if _, err := meet(t, client.Server(false, nil), member.Client(Members)); err == nil {
-			t.Error("a client's certificate served")
+		if _, err := handshake(t, client.Server(false, nil), member.Client(Members)); err == nil {
+			t.Error("a client certificate was accepted as a server certificate")
 		}
 	})
 }
 
-// bare is a certificate that says nothing of its holder but a subject that looks like a member's.
+// bare issues a certificate that has no identity URI, but whose subject imitates a member's URI.
 func bare(t *testing.T, a *Authority) Pair {
 	t.Helper()
 	template := &x509.Certificate{NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
@@ -156,16 +157,16 @@ func bare(t *testing.T, a *Authority) Pair {
 	return pair
 }
 
-// TestRotation replaces a certificate and its authority step by step, and somebody is let in at each.
+// TestRotation replaces a certificate and its CA in steps, and checks that connections succeed after each step.
 func TestRotation(t *testing.T) {
 	first, firstCA := authority(t)
 	second, secondCA := authority(t)
 	server, writeServer := files(t, issue(t, first, Identity{Member: true}), firstCA)
 	client, writeClient := files(t, issue(t, first, Identity{Member: true}), firstCA)
-	config := server.Server(true, Members) // made once, as a listener has it
+	config := server.Server(true, Members) // created once, as for a listener
 	step := func(name string, works bool) {
 		t.Helper()
-		serverErr, clientErr := meet(t, config, client.Client(Members))
+		serverErr, clientErr := handshake(t, config, client.Client(Members))
 		if (serverErr == nil && clientErr == nil) != works {
 			t.Errorf("%s: server %v, client %v", name, serverErr, clientErr)
 		}
@@ -179,7 +180,7 @@ func TestRotation(t *testing.T) {
 		select {
 		case <-changed:
 		default:
-			t.Error("nobody was told of the change")
+			t.Error("the Changed channel was not closed")
 		}
 	}
 	step("before", true)
@@ -198,20 +199,20 @@ func TestRotation(t *testing.T) {
 	step("a certificate of the old authority", false)
 
 	if ok, err := client.Reload(); ok || err != nil {
-		t.Errorf("files that didn't change: %v, %v", ok, err)
+		t.Errorf("unchanged files: Reload() = %v, %v, want false, nil", ok, err)
 	}
-	// A certificate whose key isn't written yet doesn't replace the good one.
+	// A certificate whose key has not been written yet does not replace the valid pair.
 	next := issue(t, second, Identity{Member: true})
 	writeClient(Pair{Cert: next.Cert, Key: old.Key}, secondCA)
 	if ok, err := client.Reload(); ok || err == nil {
-		t.Errorf("a certificate and another's key were taken: %v, %v", ok, err)
+		t.Errorf("mismatched key: Reload() = %v, %v, want false and an error", ok, err)
 	}
 	writeClient(next, secondCA)
 	reload(client)
-	step("both files are there", true)
+	step("both files are written", true)
 }
 
-func TestOf(t *testing.T) {
+func TestIdentityFromURIs(t *testing.T) {
 	for uris, want := range map[string]string{
 		"":                                        "{false }",
 		"spiffe://example.org/x":                  "{false }",
@@ -242,8 +243,8 @@ func TestOf(t *testing.T) {
 	}
 }
 
-// TestEnds shows that an authority which is being replaced raises no alarm, and that no certificate outlives its authority.
-func TestEnds(t *testing.T) {
+// TestExpiry checks that Ends ignores a CA that is being replaced, and that no certificate outlives its CA.
+func TestExpiry(t *testing.T) {
 	now := time.Now()
 	ending, endingCA, err := NewAuthority("ending", now, time.Minute)
 	if err != nil {
@@ -252,19 +253,19 @@ func TestEnds(t *testing.T) {
 	lasting, lastingCA := authority(t)
 	f, _ := files(t, issue(t, lasting, Identity{Client: "a"}), endingCA, lastingCA)
 	if left := f.Ends().Sub(now); left < 50*time.Minute {
-		t.Errorf("ends in %s because of the authority that is replaced", left)
+		t.Errorf("got expiry in %s, want about 1h: the CA that is being replaced must be ignored", left)
 	}
 	f, _ = files(t, issue(t, ending, Identity{Client: "a"}), lastingCA)
 	if left := f.Ends().Sub(now); left > time.Minute {
-		t.Errorf("ends in %s, after its authority", left)
+		t.Errorf("got expiry in %s, want at most 1m, the lifetime of the CA", left)
 	}
 	if _, err := ending.Issue(Request{Identity: Identity{Client: "a"}, Valid: time.Hour}, now.Add(time.Hour)); err == nil {
-		t.Error("an authority that had ended signed")
+		t.Error("an expired CA issued a certificate")
 	}
 }
 
-// TestEither shows that a listener which a cluster turns TLS on at serves both, and that one which requires it says so.
-func TestEither(t *testing.T) {
+// TestEitherServesTLSAndPlaintext checks that one listener serves both kinds of connections.
+func TestEitherServesTLSAndPlaintext(t *testing.T) {
 	a, ca := authority(t)
 	f, _ := files(t, issue(t, a, Identity{Member: true}), ca)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -275,21 +276,21 @@ func TestEither(t *testing.T) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.TLS != nil) }), ReadHeaderTimeout: time.Minute}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(both) }()
-	silent, err := net.Dial("tcp", l.Addr().String()) // it says nothing, and holds up nobody
+	silent, err := net.Dial("tcp", l.Addr().String()) // An idle connection must not block the others.
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: f.Client(nil), DisableKeepAlives: true}}
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
-		answer, err := client.Get(scheme + "://" + l.Addr().String())
+		resp, err := client.Get(scheme + "://" + l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, err := io.ReadAll(answer.Body)
-		answer.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
 		if err != nil || string(text) != want {
-			t.Errorf("%s: %q, %v", scheme, text, err)
+			t.Errorf("%s: got %q, %v, want %q", scheme, text, err, want)
 		}
 	}
 	if err := server.Close(); err != nil {
@@ -300,8 +301,8 @@ func TestEither(t *testing.T) {
 	}
 }
 
-// TestCredentials calls a gRPC server whose certificate is replaced meanwhile, by one client all the time.
-func TestCredentials(t *testing.T) {
+// TestCredentialsFollowRotation checks that the same gRPC credentials work before and after both sides rotate their certificates.
+func TestCredentialsFollowRotation(t *testing.T) {
 	first, firstCA := authority(t)
 	second, secondCA := authority(t)
 	server, writeServer := files(t, issue(t, first, Identity{Member: true}), firstCA)

@@ -15,14 +15,14 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Config names the files of a program's certificates. Either part may be left out: a client without a certificate shows none,
-// and one without authorities trusts the system's.
+// Config names a program's certificate files, all of which are optional. A client without Cert and Key presents no certificate, and a
+// client without CA trusts the system's CAs.
 type Config struct {
-	Cert, Key string // PEM: the own certificate with its chain, and its key
-	CA        string // PEM: the authorities that others' certificates must come from; several overlap while one replaces another
+	Cert, Key string // PEM files with the program's certificate chain and its private key
+	CA        string // PEM file with the CAs that sign peers' certificates; it has several during a CA rotation
 }
 
-// Files are the certificates in a Config's files, as they are now.
+// Files holds the most recently loaded contents of a Config's files. It is safe for concurrent use.
 type Files struct {
 	cfg    Config
 	member bool // the certificate must be valid for a cluster member
@@ -30,20 +30,20 @@ type Files struct {
 	clientsMu sync.Mutex                          // guards clients
 	clients   map[*clientConn][]*x509.Certificate // open client connections, with the chain that each presented
 
-	mu      sync.RWMutex // guards what follows
+	mu      sync.RWMutex // guards the fields below
 	content [3][]byte
 	state   state
 	changed chan struct{} // closed when the state changes
 }
 
-// state is what the files hold.
+// state is the parsed contents of the files.
 type state struct {
-	own   *tls.Certificate
-	roots *x509.CertPool
-	ends  time.Time // when the first of the own chain and of the authorities ends; zero: there is none
+	own    *tls.Certificate
+	roots  *x509.CertPool
+	expiry time.Time // see Files.Ends
 }
 
-// Open reads the files.
+// Open loads the files in cfg.
 func Open(cfg Config) (*Files, error) { return open(cfg, false) }
 
 // OpenMember reads the files of a cluster member. Both it and every later Reload reject a certificate that other members would reject.
@@ -60,8 +60,8 @@ func open(cfg Config, member bool) (*Files, error) {
 	return f, nil
 }
 
-// Reload reads the files again, and reports whether what they hold has changed. What doesn't fit together, such as a new
-// certificate whose key isn't written yet, changes nothing.
+// Reload reads the files again and reports whether their contents changed. If the files are invalid or inconsistent, for example because a
+// new certificate was written before its key, it returns an error and keeps the previous contents.
 func (f *Files) Reload() (bool, error) {
 	var content [3][]byte
 	for i, name := range []string{f.cfg.Cert, f.cfg.Key, f.cfg.CA} {
@@ -72,7 +72,7 @@ func (f *Files) Reload() (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if content[i], err = input.Text(text); err != nil { // editors put marks before the first line, which hide it
+		if content[i], err = input.Text(text); err != nil { // A byte order mark would hide the first PEM block.
 			return false, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -97,8 +97,8 @@ func (f *Files) Reload() (bool, error) {
 func (f *Files) parse(content [3][]byte) (state, error) {
 	var s state
 	end := func(c *x509.Certificate) {
-		if s.ends.IsZero() || c.NotAfter.Before(s.ends) {
-			s.ends = c.NotAfter
+		if s.expiry.IsZero() || c.NotAfter.Before(s.expiry) {
+			s.expiry = c.NotAfter
 		}
 	}
 	if f.cfg.Cert != "" {
@@ -118,7 +118,7 @@ func (f *Files) parse(content [3][]byte) (state, error) {
 		for _, c := range certs {
 			s.roots.AddCert(c)
 		}
-		// An authority that is being replaced may end: the last one counts.
+		// Use the CA that expires last, because an old CA may expire during a rotation.
 		last := certs[0]
 		for _, c := range certs {
 			if c.NotAfter.After(last.NotAfter) {
@@ -150,8 +150,8 @@ func (f *Files) checkMember(text []byte, roots *x509.CertPool) error {
 	return nil
 }
 
-// Watch reloads the files every so often, and when asked to, until the context ends. A file that can't be read or doesn't fit is
-// logged, and the last good state stays in use. Each time, it also closes client connections whose certificates are no longer trusted.
+// Watch reloads the files at the given interval and on each signal from asked, until ctx is cancelled. If a reload fails, it logs the error
+// and keeps the previous contents. After each reload, it closes the client connections whose certificates are no longer trusted.
 func (f *Files) Watch(ctx context.Context, every time.Duration, asked <-chan os.Signal, log *slog.Logger) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
@@ -184,12 +184,13 @@ func (f *Files) current() state {
 	return f.state
 }
 
-// Changed returns a channel that is closed when other certificates are in use.
+// Changed returns a channel that is closed the next time that Reload loads new contents.
 func (f *Files) Changed() <-chan struct{} {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.changed
 }
 
-// Ends returns when the first certificate ends that has no successor yet; zero: there is none.
-func (f *Files) Ends() time.Time { return f.current().ends }
+// Ends returns the expiry of the program's certificate or of the longest-lived CA, whichever is earlier. It returns the zero time if
+// neither is configured.
+func (f *Files) Ends() time.Time { return f.current().expiry }

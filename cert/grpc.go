@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Credentials are a gRPC client's: each connection is made with the certificate and authorities that the files hold then. Files
-// that can't be read or don't fit together at the moment change nothing.
+// Credentials returns gRPC client credentials that reload the files before each handshake. If the reload fails, the handshake uses the
+// previous contents.
 func (f *Files) Credentials() credentials.TransportCredentials {
 	return &transport{credentials.NewTLS(f.Client(nil)), func() *tls.Config {
 		_, _ = f.Reload()
@@ -17,14 +17,14 @@ func (f *Files) Credentials() credentials.TransportCredentials {
 	}}
 }
 
-// PeerCredentials are those of a member that calls another.
+// PeerCredentials returns gRPC credentials for connections from one member to another.
 func (f *Files) PeerCredentials() credentials.TransportCredentials {
 	return &transport{credentials.NewTLS(f.Peer()), f.Peer}
 }
 
 type transport struct {
-	credentials.TransportCredentials                    // as they were when the client was made; for what doesn't depend on the files
-	config                           func() *tls.Config // of the next connection
+	credentials.TransportCredentials                    // provides the methods that do not depend on the current files
+	config                           func() *tls.Config // returns the configuration for the next connection
 }
 
 // ClientHandshake implements credentials.TransportCredentials.

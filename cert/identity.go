@@ -8,22 +8,23 @@ import (
 	"strings"
 )
 
-// MemberURI is the URI in the certificates of a cluster's members. No other certificate opens the Raft port.
+// MemberURI is the URI that identifies a member certificate. The Raft port accepts no other certificates.
 const MemberURI = "urn:rowlock:member"
 
-// clientURI begins the URI in a client's certificate; the client's name follows.
+// clientURI is the prefix of the URI in a client certificate. The client's name follows it.
 const clientURI = "urn:rowlock:client:"
 
-// clientName is what a client may be called.
+// clientName matches valid client names.
 var clientName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-// Identity is whose certificate it is. The zero value is nobody's.
+// Identity identifies the holder of a certificate. The zero value means that the certificate has no Rowlock identity.
 type Identity struct {
 	Member bool
-	Client string // the client's name; empty: it has none
+	Client string // the client's name, if any
 }
 
-// Of returns the identity that a certificate states. One that states two is refused, as whoever reads it might take either.
+// Of returns the identity in a certificate's URIs. It rejects a certificate with more than one identity, because different readers could
+// choose different ones.
 func Of(c *x509.Certificate) (Identity, error) {
 	var id Identity
 	stated := 0
@@ -37,7 +38,7 @@ func Of(c *x509.Certificate) (Identity, error) {
 		case strings.HasPrefix(strings.ToLower(text), "urn:rowlock:"):
 			return Identity{}, fmt.Errorf("the certificate has the URI %q, which is neither %s nor %sNAME", text, MemberURI, clientURI)
 		default:
-			continue // somebody else's, such as SPIFFE's
+			continue // Ignore other systems' URIs, such as SPIFFE IDs.
 		}
 		stated++
 	}

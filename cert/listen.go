@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// handshakeByte begins every TLS connection. No protocol of ours begins with it.
+	// handshakeByte is the first byte of every TLS connection. No plaintext Rowlock protocol starts with it.
 	handshakeByte = 0x16
-	// firstByteTimeout is how long a connection may be silent until it is known to speak TLS or not.
+	// firstByteTimeout limits the wait for a connection's first byte, which shows whether it uses TLS.
 	firstByteTimeout = 10 * time.Second
-	// maxSilent is how many connections may be silent at a time.
-	maxSilent = 1024
+	// maxSniffing limits the number of connections that are waiting for their first byte.
+	maxSniffing = 1024
 )
 
-// withinProcess is the network of gRPC's bufconn: a connection that never leaves the process, as the HTTP gateway's.
-const withinProcess = "bufconn"
+// inProcessNetwork is the network name of gRPC's bufconn. Such connections, like the HTTP gateway's, never leave the process.
+const inProcessNetwork = "bufconn"
 
-// ErrPlaintext is why a connection without TLS is refused.
+// ErrPlaintext is returned for a connection that does not use TLS when TLS is required.
 var ErrPlaintext = errors.New("this server requires TLS, but the connection is not encrypted")
 
-// Sniff reads the first byte of a connection that was accepted, and returns a connection that has it still, and whether it
-// speaks TLS.
+// Sniff reads the first byte of an accepted connection and reports whether it starts a TLS handshake. The returned connection yields that
+// byte again.
 func Sniff(c net.Conn) (net.Conn, bool, error) {
 	var first [1]byte
 	for {
@@ -45,7 +45,7 @@ func Sniff(c net.Conn) (net.Conn, bool, error) {
 // Unread returns a connection that yields the bytes already read from c, and then the rest of c.
 func Unread(c net.Conn, read []byte) net.Conn { return &sniffed{Conn: c, first: read} }
 
-// sniffed is a connection of which the first bytes were read.
+// sniffed is a connection that replays bytes which were already read from it.
 type sniffed struct {
 	net.Conn
 	first []byte
@@ -60,7 +60,7 @@ func (s *sniffed) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// CloseWrite ends the sending half, where the connection can.
+// CloseWrite shuts down the writing side, if the underlying connection supports that.
 func (s *sniffed) CloseWrite() error {
 	if half, ok := s.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -68,38 +68,38 @@ func (s *sniffed) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// Either returns a listener whose connections may speak TLS or not: a cluster that turns TLS on serves both for a while. Those
-// that do come as *tls.Conn.
+// Either returns a listener that accepts both TLS and plaintext connections, for use while a cluster enables TLS. It returns TLS
+// connections as *tls.Conn.
 func Either(l net.Listener, config *tls.Config) net.Listener {
-	e := &either{Listener: l, config: config, ready: make(chan net.Conn), silent: make(chan struct{}, maxSilent), closed: make(chan struct{})}
+	e := &dualListener{Listener: l, config: config, ready: make(chan net.Conn), sniffing: make(chan struct{}, maxSniffing), closed: make(chan struct{})}
 	go e.run()
 	return e
 }
 
-type either struct {
+type dualListener struct {
 	net.Listener
-	config *tls.Config
-	ready  chan net.Conn
-	silent chan struct{} // one token for each connection that hasn't said anything
-	closed chan struct{} // closed when nothing is accepted any more
-	err    error         // why; set before closed is closed
-	stop   sync.Once
+	config   *tls.Config
+	ready    chan net.Conn
+	sniffing chan struct{} // semaphore for connections that have not sent their first byte
+	closed   chan struct{} // closed when the listener stops accepting
+	err      error         // why the listener stopped; set before closed is closed
+	stop     sync.Once
 }
 
-func (e *either) run() {
+func (e *dualListener) run() {
 	for {
 		c, err := e.Listener.Accept()
 		if err != nil {
 			var temporary interface{ Temporary() bool }
 			if errors.As(err, &temporary) && temporary.Temporary() && !errors.Is(err, net.ErrClosed) {
-				time.Sleep(50 * time.Millisecond) // out of file descriptors, perhaps
+				time.Sleep(50 * time.Millisecond) // The process may be out of file descriptors.
 				continue
 			}
 			e.end(err)
 			return
 		}
 		select {
-		case e.silent <- struct{}{}:
+		case e.sniffing <- struct{}{}:
 			go e.sniff(c)
 		case <-e.closed:
 			_ = c.Close()
@@ -107,10 +107,10 @@ func (e *either) run() {
 	}
 }
 
-func (e *either) sniff(c net.Conn) {
+func (e *dualListener) sniff(c net.Conn) {
 	_ = c.SetReadDeadline(time.Now().Add(firstByteTimeout))
 	next, encrypted, err := Sniff(c)
-	<-e.silent
+	<-e.sniffing
 	if err != nil {
 		_ = c.Close()
 		return
@@ -126,12 +126,12 @@ func (e *either) sniff(c net.Conn) {
 	}
 }
 
-func (e *either) end(err error) {
+func (e *dualListener) end(err error) {
 	e.stop.Do(func() { e.err = err; close(e.closed) })
 }
 
 // Accept implements net.Listener.
-func (e *either) Accept() (net.Conn, error) {
+func (e *dualListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-e.ready:
 		return c, nil
@@ -141,14 +141,14 @@ func (e *either) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (e *either) Close() error {
+func (e *dualListener) Close() error {
 	err := e.Listener.Close()
 	e.end(net.ErrClosed)
 	return err
 }
 
-// ServerCredentials are those of a gRPC server. required says whether a client must show a certificate; with plaintext,
-// connections without TLS are served as well.
+// ServerCredentials returns credentials for a gRPC server. If required is set, TLS clients must present a certificate. If plaintext is set,
+// connections without TLS are also accepted.
 func (f *Files) ServerCredentials(required, plaintext bool) credentials.TransportCredentials {
 	return &serverTransport{TransportCredentials: credentials.NewTLS(f.Server(required, nil, "h2")), files: f, plaintext: plaintext}
 }
@@ -159,9 +159,9 @@ type serverTransport struct {
 	plaintext bool
 }
 
-// ServerHandshake implements credentials.TransportCredentials. gRPC bounds it in time.
+// ServerHandshake implements credentials.TransportCredentials. gRPC sets the deadline for the handshake.
 func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if c.RemoteAddr().Network() == withinProcess {
+	if c.RemoteAddr().Network() == inProcessNetwork {
 		return insecure.NewCredentials().ServerHandshake(c)
 	}
 	next, encrypted, err := Sniff(c)
@@ -169,7 +169,7 @@ func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.Aut
 	case err != nil:
 		return nil, nil, err
 	case encrypted:
-		return t.TransportCredentials.ServerHandshake(t.files.track(next)) // closes the connection if it fails
+		return t.TransportCredentials.ServerHandshake(t.files.track(next)) // It closes the connection on failure.
 	case t.plaintext:
 		return insecure.NewCredentials().ServerHandshake(next)
 	}
@@ -178,5 +178,5 @@ func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.Aut
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (t *serverTransport) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these are a server's credentials")
+	return nil, nil, errors.New("server credentials cannot be used for a client handshake")
 }

@@ -13,18 +13,19 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Security is how a member knows others, and they it. Nil: by nothing, and nothing is encrypted.
+// Security is a member's TLS configuration. A nil *Security is valid, and means that connections are neither encrypted nor authenticated by
+// certificates.
 type Security struct {
-	// Files are the member's certificate and the authorities that the certificates of members and clients come from. Only those
-	// with the URI MemberURI make a connection between members.
+	// Files holds the member's certificate and the CAs that sign member and client certificates. Connections between members require a
+	// certificate with the URI MemberURI.
 	Files *Files
-	// Clients must show a certificate.
+	// Clients requires clients to present a certificate.
 	Clients bool
-	// Plaintext also serves and reaches those that don't use TLS: a cluster that runs turns TLS on one member at a time.
+	// Plaintext also allows incoming and outgoing connections without TLS, so that a running cluster can enable TLS one member at a time.
 	Plaintext bool
 }
 
-// Credentials are those of the gRPC server for clients.
+// Credentials returns the credentials for the API's gRPC server.
 func (s *Security) Credentials() credentials.TransportCredentials {
 	if s == nil {
 		return insecure.NewCredentials()
@@ -32,8 +33,8 @@ func (s *Security) Credentials() credentials.TransportCredentials {
 	return s.Files.ServerCredentials(s.Clients, s.Plaintext)
 }
 
-// Listen returns the listener of the HTTP server for clients. Whether they must show a certificate is up to the server's handler,
-// as some of its pages are for probes, which have none.
+// Listen wraps the HTTP server's listener with TLS. It does not require client certificates, because health probes have none. The server's
+// handler must enforce s.Clients.
 func (s *Security) Listen(l net.Listener) net.Listener {
 	if s == nil {
 		return l
@@ -46,7 +47,8 @@ func (s *Security) Listen(l net.Listener) net.Listener {
 	return tls.NewListener(l, config)
 }
 
-// Peer are the credentials for calls to other members: to be tried in turn while the error is one of SpeaksPlain.
+// Peer returns the credentials for requests to other members. The caller should try them in order, and continue with the next only if
+// SpeaksPlain reports true for the error.
 func (s *Security) Peer() []credentials.TransportCredentials {
 	switch {
 	case s == nil:
@@ -57,13 +59,14 @@ func (s *Security) Peer() []credentials.TransportCredentials {
 	return []credentials.TransportCredentials{s.Files.PeerCredentials()}
 }
 
-// SpeaksPlain reports whether a handshake failed because the other side doesn't use TLS, and not because of who it is.
+// SpeaksPlain reports whether a handshake error indicates that the peer does not use TLS, as opposed to a rejected certificate.
 func SpeaksPlain(err error) bool {
 	var record tls.RecordHeaderError
 	return errors.As(err, &record) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// FromMember refuses a call that another member didn't make. ctx is that of a gRPC handler.
+// FromMember returns an error unless the caller of a gRPC handler presented a member certificate. It accepts every caller if TLS is off or
+// plaintext is allowed.
 func (s *Security) FromMember(ctx context.Context) error {
 	if s == nil || s.Plaintext {
 		return nil
@@ -76,7 +79,8 @@ func (s *Security) FromMember(ctx context.Context) error {
 	return errors.New("this method requires a member certificate, but the caller presented none")
 }
 
-// ShownBy returns who the other side of a connection is by the certificate that it showed, if it did.
+// ShownBy returns the identity in the verified certificate of a connection's peer. It returns the zero Identity if there is no such
+// certificate or its identity is invalid.
 func ShownBy(info credentials.AuthInfo) Identity {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok || len(t.State.VerifiedChains) == 0 {

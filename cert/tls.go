@@ -7,10 +7,10 @@ import (
 	"fmt"
 )
 
-// Admit decides whether the holder of a certificate may connect. The certificate has been verified.
+// Admit decides whether the holder of a verified certificate may connect. It returns an error to reject the connection.
 type Admit func(*x509.Certificate) error
 
-// Members admits members of the cluster only.
+// Members is an Admit function that accepts only member certificates.
 func Members(c *x509.Certificate) error {
 	id, err := Of(c)
 	if err != nil {
@@ -22,10 +22,9 @@ func Members(c *x509.Certificate) error {
 	return nil
 }
 
-// Server returns the configuration of a server that shows the files' certificate, whichever is in use at each handshake.
-// Clients' certificates are checked where the files name authorities: required says whether a client must show one, and admit,
-// which may be nil, which of them are let in.
-// protocols are those of ALPN, such as h2.
+// Server returns a server configuration that uses the current certificate and CAs for each handshake. Client certificates are verified if a
+// CA is configured. If required is set, clients must present a certificate. admit, which may be nil, can reject a verified certificate.
+// protocols lists the ALPN protocols, such as h2.
 func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Config {
 	base := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: protocols}
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -34,7 +33,7 @@ func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Con
 			return nil, errors.New("the server has no certificate")
 		}
 		config := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*s.own}, NextProtos: protocols}
-		// Sessions aren't resumed: a resumed one would skip the check against today's authorities.
+		// Disable session resumption, which would skip verification against the current CAs.
 		config.SessionTicketsDisabled = true
 		if s.roots != nil {
 			config.ClientCAs, config.ClientAuth = s.roots, tls.VerifyClientCertIfGiven
@@ -57,9 +56,8 @@ func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Con
 	return base
 }
 
-// Client returns the configuration for one connection to a server: it shows the files' certificate and trusts the authorities
-// that are in use right now, so that each connection asks for its own. The server's certificate must name the host that is
-// dialled. admit may be nil.
+// Client returns a client configuration with the current certificate and CAs. It does not follow later reloads, so call Client for each
+// connection. The server's certificate must be valid for the dialed host. admit may be nil.
 func (f *Files) Client(admit Admit) *tls.Config {
 	s := f.current()
 	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: s.roots}
@@ -72,12 +70,12 @@ func (f *Files) Client(admit Admit) *tls.Config {
 	return config
 }
 
-// Peer returns the configuration for one connection to another member. The certificate must be a member's; its names don't
-// matter, so that one certificate may serve all members, and a member is found at whatever address it has: what it is asked says
-// which member it is for.
+// Peer returns the configuration for one connection to another member. The peer must present a trusted member certificate, but its host
+// names are not checked, so that all members can share one certificate and can change addresses. This does not let one member be mistaken
+// for another, because each request identifies its recipient.
 func (f *Files) Peer() *tls.Config {
 	config := f.Client(nil)
-	config.InsecureSkipVerify = true // it would compare names: VerifyConnection checks the rest
+	config.InsecureSkipVerify = true // This skips the host name check. VerifyConnection verifies the chain.
 	config.VerifyConnection = func(c tls.ConnectionState) error {
 		if err := f.Trusts(c); err != nil {
 			return err
@@ -87,8 +85,8 @@ func (f *Files) Peer() *tls.Config {
 	return config
 }
 
-// Trusts checks the certificate of an open connection's other side against the authorities that are in use now, and its end:
-// a connection outlives neither.
+// Trusts verifies the peer's certificate of an open connection against the current CAs and the current time. Callers use it to close
+// connections after a certificate expires or its CA is removed.
 func (f *Files) Trusts(c tls.ConnectionState) error {
 	if len(c.PeerCertificates) == 0 {
 		return errors.New("the peer presented no certificate")
@@ -96,7 +94,7 @@ func (f *Files) Trusts(c tls.ConnectionState) error {
 	return f.Check(c.PeerCertificates, x509.ExtKeyUsageAny)
 }
 
-// Check checks a certificate, which its chain may follow, against the authorities that are in use now.
+// Check verifies a certificate chain, leaf first, against the current CAs.
 func (f *Files) Check(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
 	return verify(chain, f.current().roots, usage)
 }
