@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-// units are the ways to write units of time. M is none: it may mean months.
+// units maps unit names to durations. "M" is omitted because it could mean months.
 var units = map[string]time.Duration{
 	"ns": time.Nanosecond, "us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
 	"ms": time.Millisecond, "msec": time.Millisecond, "millisecond": time.Millisecond,
@@ -19,10 +19,10 @@ var units = map[string]time.Duration{
 	"w": 7 * day, "W": 7 * day, "wk": 7 * day, "week": 7 * day,
 }
 
-// day has 24 hours, whatever the clocks do.
+// day is always 24 hours, regardless of daylight saving time.
 const day = 24 * time.Hour
 
-// unit finds a unit by its name, in the plural too.
+// unit looks up a unit by its singular or plural name.
 func unit(name string) (time.Duration, bool) {
 	if length, ok := units[name]; ok || len([]rune(name)) < 2 {
 		return length, ok
@@ -40,7 +40,7 @@ var (
 	errUnitless = errors.New("want a duration with its unit, such as 90s, 5m, 2h or 7d")
 )
 
-// Duration reads a duration as time.ParseDuration does, and also 7d, 2w, 1d12h, 90 s, 5 min and 2 hours.
+// Duration parses a duration like time.ParseDuration. It also accepts forms such as 7d, 2w, 1d12h, "90 s", "5 min" and "2 hours".
 func Duration(s string) (time.Duration, error) {
 	rest := Trim(s)
 	negative := strings.HasPrefix(rest, "-")
@@ -53,14 +53,14 @@ func Duration(s string) (time.Duration, error) {
 	}
 	var sum time.Duration
 	for rest != "" {
-		part, behind, err := durationPart(rest)
+		part, after, err := durationPart(rest)
 		if err != nil {
 			return 0, err
 		}
 		if sum += part; sum < 0 {
 			return 0, errDuration
 		}
-		rest = strings.TrimLeft(behind, " ")
+		rest = strings.TrimLeft(after, " ")
 	}
 	if negative {
 		sum = -sum
@@ -68,7 +68,7 @@ func Duration(s string) (time.Duration, error) {
 	return sum, nil
 }
 
-// durationPart reads one number with its unit, and returns what stands behind it.
+// durationPart parses one number and its unit, and returns the remaining text.
 func durationPart(s string) (part time.Duration, rest string, err error) {
 	end := strings.IndexFunc(s, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
 	if end < 0 {
@@ -83,12 +83,13 @@ func durationPart(s string) (part time.Duration, rest string, err error) {
 	if !ok {
 		return 0, "", errDuration
 	}
-	// The library knows how to multiply fractions without rounding errors; what it has no unit for are multiples of hours.
-	base, factor := strings.TrimLeft(length.String(), "0123456789"), time.Duration(1) // "s" of 1s
+	// Let time.ParseDuration scale the number, because it handles fractions without rounding errors. It has no days or weeks, so parse
+	// those as hours and multiply.
+	base, factor := strings.TrimLeft(length.String(), "0123456789"), time.Duration(1) // "1s" gives "s".
 	switch {
 	case length >= time.Hour:
 		base, factor = "h", length/time.Hour
-	case length == time.Minute: // 1m0s
+	case length == time.Minute: // A minute prints as "1m0s".
 		base = "m"
 	}
 	one, err := time.ParseDuration(number + base)

@@ -31,8 +31,8 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-// TestDurationOfTheLibrary is about what flags took before: all that time.Duration writes.
-func TestDurationOfTheLibrary(t *testing.T) {
+// TestDurationParsesGoSyntax checks that Duration accepts every string that time.Duration.String produces.
+func TestDurationParsesGoSyntax(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := time.Duration(rapid.Int64Range(-1<<62, 1<<62).Draw(t, "ns"))
 		if got, err := Duration(want.String()); got != want || err != nil {
@@ -103,8 +103,8 @@ func TestTime(t *testing.T) {
 	}
 }
 
-// TestZones reads every name of the database in small letters.
-func TestZones(t *testing.T) {
+// TestZoneRestoresSpelling checks every name in the time zone database, in lower case, in upper case and with spaces.
+func TestZoneRestoresSpelling(t *testing.T) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -237,7 +237,7 @@ func TestCheckJSON(t *testing.T) {
 	}
 }
 
-// What is refused is refused with words of its own, and never with a panic.
+// FuzzValues checks that the parsers never panic or expose the standard library's error messages.
 func FuzzValues(f *testing.F) {
 	for _, seed := range []string{"7d", "64Mi", "5/min", "2030-01-31 08:00Z", `"a",b`, "a=b,c=d", "europe/berlin", "1e3", "\xff\xfea"} {
 		f.Add(seed)
@@ -254,7 +254,7 @@ func FuzzValues(f *testing.F) {
 		Zone(s)
 		for _, err := range []error{duration, size, rate, moment, list, pairs, whole, text, CheckJSON([]byte(s))} {
 			if err != nil && (strings.Contains(err.Error(), "strconv") || strings.Contains(err.Error(), "parsing time")) {
-				t.Errorf("%q: the library speaks: %v", s, err)
+				t.Errorf("%q: the error exposes a library message: %v", s, err)
 			}
 		}
 	})

@@ -10,13 +10,13 @@ import (
 	"unicode/utf8"
 )
 
-// ErrCutOff says that a JSON value ends in the middle.
+// ErrCutOff means that a JSON value is truncated.
 var ErrCutOff = errors.New("incomplete JSON: unexpected end of input")
 
-// JSONError is where a text stops being JSON, and why.
+// JSONError describes a syntax error in JSON text and its position.
 type JSONError struct {
-	Line      int // from 1; 0: the text has but one
-	Character int // of the line, from 1
+	Line      int // 1-based line number, or 0 if the text has only one line
+	Character int // 1-based position in the line
 	Problem   string
 }
 
@@ -27,7 +27,7 @@ func (e *JSONError) Error() string {
 	return fmt.Sprintf("%s, at line %d, character %d", e.Problem, e.Line, e.Character)
 }
 
-// jsonError says where something is wrong.
+// jsonError returns a JSONError for the byte offset at.
 func jsonError(b []byte, at int, problem string) error {
 	e := &JSONError{Character: 1 + utf8.RuneCount(b[bytes.LastIndexByte(b[:at], '\n')+1:at]), Problem: problem}
 	if bytes.Contains(b, []byte("\n")) {
@@ -36,10 +36,10 @@ func jsonError(b []byte, at int, problem string) error {
 	return e
 }
 
-// CheckJSON says why a text isn't one JSON value, and where.
+// CheckJSON checks that b is exactly one JSON value in UTF-8. Its errors give the position and the likely cause.
 func CheckJSON(b []byte) error {
 	if err := CheckText(b); err != nil {
-		return jsonError(b, firstBad(b), err.Error())
+		return jsonError(b, firstInvalidByte(b), err.Error())
 	}
 	if json.Valid(b) {
 		return nil
@@ -61,7 +61,7 @@ func CheckJSON(b []byte) error {
 	return jsonError(b, at, "not JSON: "+jsonHint(b, at))
 }
 
-// jsonHint says what is wrong at a place where JSON has another character.
+// jsonHint describes the likely cause of a syntax error at the byte offset at.
 func jsonHint(b []byte, at int) string {
 	r, _ := utf8.DecodeRune(b[at:])
 	before := bytes.TrimRight(b[:at], " \t\r\n")

@@ -6,24 +6,25 @@ import (
 	"strings"
 )
 
-// Pair is a key with its value.
+// Pair is a key and its value.
 type Pair struct{ Key, Value string }
 
-// List reads items between commas, without the space around them. An item in double quotes may have commas, keeps its space, and may be
-// empty; a quote in it is doubled. Empty items are refused otherwise: they come from variables that nobody set.
+// List parses a comma-separated list and trims white space from each item. An item in double quotes can contain commas, keeps its white
+// space, and can be empty. A quote inside it is doubled. An unquoted empty item is an error, because it usually comes from an unset
+// variable.
 func List(s string) ([]string, error) {
 	var items []string
 	for rest, more := Trim(s), Trim(s) != ""; more; {
-		item, behind, another, err := listItem(strings.TrimLeft(rest, " \t\r\n"))
+		item, after, another, err := listItem(strings.TrimLeft(rest, " \t\r\n"))
 		if err != nil {
 			return nil, err
 		}
-		items, rest, more = append(items, item), behind, another
+		items, rest, more = append(items, item), after, another
 	}
 	return items, nil
 }
 
-// listItem reads up to the next comma that isn't in quotes.
+// listItem parses one item, up to the next unquoted comma.
 func listItem(s string) (item, rest string, more bool, err error) {
 	if !strings.HasPrefix(s, `"`) {
 		item, rest, more = strings.Cut(s, ",")
@@ -34,25 +35,25 @@ func listItem(s string) (item, rest string, more bool, err error) {
 	}
 	var text strings.Builder
 	for s = s[1:]; ; {
-		part, behind, closed := strings.Cut(s, `"`)
+		part, after, closed := strings.Cut(s, `"`)
 		text.WriteString(part)
 		if !closed {
 			return "", "", false, errors.New("unclosed quote")
 		}
-		if !strings.HasPrefix(behind, `"`) {
-			behind = Trim(behind)
-			if behind != "" && behind[0] != ',' {
-				return "", "", false, fmt.Errorf("want a comma after the quote, not %q", behind)
+		if !strings.HasPrefix(after, `"`) {
+			after = Trim(after)
+			if after != "" && after[0] != ',' {
+				return "", "", false, fmt.Errorf("want a comma after the quote, not %q", after)
 			}
-			rest, more = strings.CutPrefix(behind, ",")
+			rest, more = strings.CutPrefix(after, ",")
 			return text.String(), rest, more, nil
 		}
 		text.WriteByte('"')
-		s = behind[1:]
+		s = after[1:]
 	}
 }
 
-// JoinList writes items so that List reads them.
+// JoinList formats items in the syntax that List parses.
 func JoinList(items []string) string {
 	written := make([]string, len(items))
 	for i, item := range items {
@@ -64,8 +65,8 @@ func JoinList(items []string) string {
 	return strings.Join(written, ",")
 }
 
-// Pairs reads keys and values, key=value,key=value, without the space around them. In a single pair commas belong to the value; among
-// others a pair with a comma stands in double quotes as a whole: "title=Ham, spiced",size=4.
+// Pairs parses a list of the form key=value,key=value and trims white space from keys and values. If there is only one pair, commas are
+// part of its value. Otherwise, a pair that contains a comma must be quoted as a whole, as in "title=Ham, spiced",size=4.
 func Pairs(s string) ([]Pair, error) {
 	items := []string{Trim(s)}
 	if strings.Count(s, "=") != 1 || strings.HasPrefix(items[0], `"`) {
@@ -85,7 +86,7 @@ func Pairs(s string) ([]Pair, error) {
 	return pairs, nil
 }
 
-// Name finds what was meant among names, in any case and with spaces, hyphens or underscores.
+// Name returns the element of names that matches s. It ignores case, and treats spaces, hyphens and underscores as equal.
 func Name(s string, names []string) (string, bool) {
 	plain := func(s string) string {
 		return strings.ToLower(strings.NewReplacer(" ", "_", "-", "_").Replace(Trim(s)))

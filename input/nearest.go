@@ -7,7 +7,8 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// Nearest returns the name that a typing mistake may have meant, or "": a letter in three is wrong, or they stand in another order.
+// Nearest returns the name that given is probably a misspelling of, or "" if there is none. It allows about one edit per three letters, or
+// reordered letters, up to three edits. Failing that, it returns a name that starts with given.
 func Nearest(given string, names []string) string {
 	letters := func(s string) string { return string(slices.Sorted(slices.Values([]byte(s)))) }
 	best, distance := "", 4

@@ -9,7 +9,8 @@ import (
 
 var errWhole = errors.New("want an integer")
 
-// Whole returns a whole number as strconv reads it in base 10: 010 is ten, and 7.0 and 1e3 are whole.
+// Whole parses an integer and returns it in canonical decimal form. Leading zeros do not mean octal, so 010 is ten. It also accepts forms
+// such as 7.0 and 1e3.
 func Whole(s string) (string, error) {
 	s = Trim(s)
 	digits, negative := strings.CutPrefix(s, "-")
@@ -20,7 +21,7 @@ func Whole(s string) (string, error) {
 		return "", errWhole
 	}
 	if strings.Trim(digits, "0123456789") != "" {
-		n, err := otherWhole(digits)
+		n, err := parseOtherInteger(digits)
 		if err != nil {
 			return "", err
 		}
@@ -35,8 +36,8 @@ func Whole(s string) (string, error) {
 	return digits, nil
 }
 
-// otherWhole reads what isn't only digits: 0x10, 1_000, 7.0 and 1e3.
-func otherWhole(s string) (int64, error) {
+// parseOtherInteger parses an integer that has characters other than decimal digits, such as 0x10, 1_000, 7.0 or 1e3.
+func parseOtherInteger(s string) (int64, error) {
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
 		return n, nil
 	}

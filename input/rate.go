@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Rate reads how many of something there may be in a time: 100/s, 5/min, 1000/hour, 3/10s, 5 per minute.
+// Rate parses a count per duration, such as 100/s, 5/min, 1000/hour, 3/10s or "5 per minute".
 func Rate(s string) (n uint32, per time.Duration, err error) {
 	wrong := errors.New("want a rate such as 100/s, 5/min or 3/10s")
 	number, unit, ok := strings.Cut(strings.Replace(Trim(s), " per ", "/", 1), "/")

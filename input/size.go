@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// sizes are the units of sizes by their names in small letters.
+// sizes maps lowercase unit names to numbers of bytes.
 var sizes = map[string]uint64{
 	"": 1, "b": 1, "byte": 1, "bytes": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
@@ -15,11 +15,11 @@ var sizes = map[string]uint64{
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 }
 
-// maxSize is the largest size that is taken.
+// maxSize is the largest accepted size.
 const maxSize = 1 << 62
 
-// Size reads a number of bytes: 268435456, 512MiB, 64Mi, 1.5GiB, 64MB, which is 64,000,000. 64M is refused, which some read as MiB and
-// some as MB.
+// Size parses a number of bytes, such as 268435456, 512MiB, 64Mi, 1.5GiB or 64MB (64,000,000). It rejects 64M, which could mean either MiB
+// or MB.
 func Size(s string) (uint64, error) {
 	s = Trim(s)
 	end := strings.IndexFunc(s, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })

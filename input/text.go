@@ -13,7 +13,7 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// The marks at the beginning of a text that say how it is encoded.
+// Byte order marks, which identify a text's encoding.
 var (
 	markUTF8     = []byte("\xef\xbb\xbf")
 	markUTF16LE  = []byte("\xff\xfe")
@@ -22,43 +22,44 @@ var (
 	errZeroBytes = errors.New("it contains NUL bytes and may be UTF-16 without a byte order mark: save it as UTF-8")
 )
 
-// LineError is what is wrong with one line of a text.
+// LineError is an error in one line of a text.
 type LineError struct {
-	Line int // from 1
+	Line int // 1-based
 	Err  error
 }
 
 func (e *LineError) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Err) }
 
-// Unwrap returns what is wrong with the line.
+// Unwrap returns the underlying error.
 func (e *LineError) Unwrap() error { return e.Err }
 
-// NewReader decodes a text that a byte-order mark begins, UTF-8 or UTF-16, and takes the mark away. Other bytes pass as they are.
+// NewReader returns a reader that removes a leading byte order mark and, if the mark indicates UTF-16, converts the text to UTF-8. Input
+// without a mark is passed through unchanged.
 func NewReader(r io.Reader) io.Reader {
 	in := bufio.NewReaderSize(r, longestMark) // larger reads bypass the buffer
-	mark, _ := in.Peek(longestMark)           // an error comes again when it is read
+	mark, _ := in.Peek(longestMark)           // The next read reports any error.
 	switch {
 	case bytes.HasPrefix(mark, markUTF8):
-		_, _ = in.Discard(longestMark) // it is in the buffer
+		_, _ = in.Discard(longestMark) // The mark is already buffered.
 	case bytes.HasPrefix(mark, markUTF16LE), bytes.HasPrefix(mark, markUTF16BE):
 		return transform.NewReader(in, unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder())
 	}
 	return in
 }
 
-// Text returns a whole text in UTF-8, without a byte-order mark. A LineError says where it isn't text.
+// Text converts b to UTF-8 without a byte order mark. If b is not valid text, it returns a LineError.
 func Text(b []byte) ([]byte, error) {
 	b, err := io.ReadAll(NewReader(bytes.NewReader(b)))
 	if err != nil {
 		return nil, err
 	}
 	if err := CheckText(b); err != nil {
-		return nil, &LineError{Line: 1 + bytes.Count(b[:firstBad(b)], []byte("\n")), Err: err}
+		return nil, &LineError{Line: 1 + bytes.Count(b[:firstInvalidByte(b)], []byte("\n")), Err: err}
 	}
 	return b, nil
 }
 
-// Word returns a text of one word or line, such as a token or a path, without what editors and shells put around it.
+// Word is like Text for a single value, such as a token or a path. It also trims the result.
 func Word(b []byte) (string, error) {
 	text, err := Text(b)
 	if err != nil {
@@ -67,16 +68,16 @@ func Word(b []byte) (string, error) {
 	return Trim(string(text)), nil
 }
 
-// Trim takes space, line ends and byte-order marks from both ends.
+// Trim removes white space, zero-width spaces and byte order marks from both ends of s.
 func Trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool {
 		return r == '\ufeff' || r == '\u200b' || strings.ContainsRune(" \t\r\n\v\f\u00a0", r)
 	})
 }
 
-// CheckText says why something isn't text in UTF-8.
+// CheckText returns a descriptive error unless b is valid UTF-8 without NUL bytes.
 func CheckText(b []byte) error {
-	at := firstBad(b)
+	at := firstInvalidByte(b)
 	switch {
 	case at == len(b):
 		return nil
@@ -94,8 +95,8 @@ func CheckText(b []byte) error {
 	return fmt.Errorf("not UTF-8: the byte 0x%X%s belongs to another encoding, such as Windows-1252: save it as UTF-8", b[at], where)
 }
 
-// firstBad is where a text stops being one: at a zero byte, or one that UTF-8 doesn't have there.
-func firstBad(b []byte) int {
+// firstInvalidByte returns the index of the first NUL or invalid UTF-8 byte, or len(b) if there is none.
+func firstInvalidByte(b []byte) int {
 	end := bytes.IndexByte(b, 0)
 	if end < 0 {
 		end = len(b)
@@ -113,8 +114,8 @@ func firstBad(b []byte) int {
 	return end
 }
 
-// Lines calls fn with each line of a text that isn't empty, without space around it. A LineError says which one isn't text, or has
-// more than longest bytes. fn's error ends it. A line ends with LF, CRLF or CR.
+// Lines calls fn with each non-empty line, trimmed of white space, and stops at the first error. Lines can end with LF, CRLF or CR. Lines
+// returns a LineError for a line that is not valid text or is longer than longest bytes.
 func Lines(r io.Reader, longest int, fn func(number int, line []byte) error) error {
 	scanner := bufio.NewScanner(NewReader(r))
 	scanner.Buffer(make([]byte, min(64<<10, longest)), longest)
@@ -139,7 +140,7 @@ func Lines(r io.Reader, longest int, fn func(number int, line []byte) error) err
 	return scanner.Err()
 }
 
-// scanLine is bufio.ScanLines for all three line ends.
+// scanLine is like bufio.ScanLines, but also accepts a lone CR as a line ending.
 func scanLine(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	end := bytes.IndexAny(data, "\r\n")
 	switch {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// timeForm is a date and a time as ISO 8601 has them, and what follows: the zone.
+// timeForm matches an ISO 8601 date and time. Its last group captures the rest, which is the zone.
 var timeForm = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)(?:[Tt]| +)(\d\d:\d\d)(:\d\d(?:[.,]\d+)?)?\s*(.*)$`)
 
 var (
@@ -16,8 +16,8 @@ var (
 	zoneForm = regexp.MustCompile(`^([+-]\d\d):?(\d\d)?(?: (?:UTC|GMT|[+-]\d{4}))?$`)
 )
 
-// Time reads a moment: RFC 3339, also with a space for the T, without seconds, with +0000, +00, UTC or GMT for the zone, and as
-// date -R writes it. What has no zone is refused: it would be another moment on another machine.
+// Time parses an RFC 3339 time. It also accepts a space instead of the T, omitted seconds, the zones +0000, +00, UTC and GMT, and the
+// output of date -R. It rejects a time without a zone, which would mean different instants on different machines.
 func Time(s string) (time.Time, error) {
 	s = Trim(s)
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {

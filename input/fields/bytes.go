@@ -22,7 +22,7 @@ func bytesValue(field protoreflect.FieldDescriptor, v []byte) (none protoreflect
 			return protoreflect.ValueOfBytes(b), nil
 		}
 	}
-	twin := field.ContainingMessage().Fields().ByName(field.Name() + jsonTwin)
+	twin := field.ContainingMessage().Fields().ByName(field.Name() + jsonSuffix)
 	nested := v[0] == '{' || v[0] == '['
 	switch {
 	case nested && twin != nil:
@@ -30,13 +30,13 @@ func bytesValue(field protoreflect.FieldDescriptor, v []byte) (none protoreflect
 	case nested:
 		return none, fmt.Errorf("can't be an %s", kindOf(v))
 	case twin != nil:
-		return none, wrong(v, fmt.Sprintf("%v; for text, a number or any other JSON value, use %s", errBase64, twin.Name()))
+		return none, valueError(v, fmt.Sprintf("%v; for text, a number or any other JSON value, use %s", errBase64, twin.Name()))
 	}
-	return none, wrong(v, errBase64.Error())
+	return none, valueError(v, errBase64.Error())
 }
 
-// base64Of decodes what an encoder can write: one alphabet, complete padding or none, zero trailing bits, and optional line breaks.
-// A lenient decoder would turn many plain words into unrelated bytes.
+// base64Of decodes strict base64, which has one alphabet, complete padding or none, zero trailing bits, and optional line breaks. A lenient
+// decoder would turn many plain words into unrelated bytes.
 func base64Of(text string) ([]byte, error) {
 	encoding := standardEncodings
 	if strings.IndexByte(text, '-') >= 0 || strings.IndexByte(text, '_') >= 0 {

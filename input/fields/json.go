@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// The functions of this file go through JSON that is known to be valid.
+// The functions in this file scan JSON that has already been validated.
 
-// value returns the value at the beginning of b, and what is behind it.
+// value returns the first JSON value in b and the bytes after it.
 func value(b []byte) (v, rest []byte) {
 	b = trimSpace(b)
 	depth := 0
@@ -49,7 +49,7 @@ func trimSpace(b []byte) []byte {
 	return b
 }
 
-// Elements calls fn with each element of a list.
+// Elements calls fn with each element of a JSON array. list must be valid JSON.
 func Elements(list []byte, fn func(i int, element []byte) error) error {
 	if list = trimSpace(list); list[0] != '[' {
 		return fmt.Errorf("want a list, […], got %s", kindOf(list))
@@ -75,13 +75,13 @@ func members(object []byte, fn func(name string, value []byte) error) error {
 		var quoted, v []byte
 		quoted, rest = value(rest)
 		if len(quoted) > maxWord {
-			return wrong(quoted, "the name is "+errLongWord.Error())
+			return valueError(quoted, "the name is "+errLongWord.Error())
 		}
 		name, err := unquote(quoted)
 		if err != nil {
 			return err
 		}
-		v, rest = value(trimSpace(rest)[1:]) // behind the colon
+		v, rest = value(trimSpace(rest)[1:]) // Skip the colon.
 		if err := fn(name, v); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func members(object []byte, fn func(name string, value []byte) error) error {
 	return nil
 }
 
-// unquote returns the text of a value that is one.
+// unquote decodes a JSON string.
 func unquote(quoted []byte) (string, error) {
 	inner := string(quoted[1 : len(quoted)-1])
 	if !strings.Contains(inner, `\`) {
@@ -105,7 +105,8 @@ func unquote(quoted []byte) (string, error) {
 	return text, json.Unmarshal(quoted, &text)
 }
 
-// loneSurrogate is where an escape stands that is half of a pair; -1: nowhere. Decoders put a question mark there in silence.
+// loneSurrogate returns the index of the first escape that is an unpaired UTF-16 surrogate, or -1. encoding/json would silently replace it
+// with U+FFFD.
 func loneSurrogate(s string) int {
 	for i := 0; i < len(s); i++ {
 		if s[i] != '\\' {
@@ -129,16 +130,16 @@ func loneSurrogate(s string) int {
 	return -1
 }
 
-// escape is the unit that an escape at the beginning of s stands for; 0: there is none.
+// escape returns the UTF-16 code unit of a \u escape at the start of s, or 0 if there is none.
 func escape(s string) uint64 {
 	if len(s) < 6 || s[:2] != `\u` {
 		return 0
 	}
-	unit, _ := strconv.ParseUint(s[2:6], 16, 16) // it is valid
+	unit, _ := strconv.ParseUint(s[2:6], 16, 16) // The JSON is valid.
 	return unit
 }
 
-// kindOf names a value in an error.
+// kindOf returns the name of a JSON value's type, for error messages.
 func kindOf(v []byte) string {
 	switch v[0] {
 	case '{':

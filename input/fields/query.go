@@ -12,10 +12,10 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// queryOffset is the offset of a time whose plus sign has become a space, as it does in a query that wasn't escaped.
+// queryOffset matches a UTC offset whose plus sign was decoded as a space because the query was not escaped.
 var queryOffset = regexp.MustCompile(`(:\d\d(?:\.\d+)?) (\d\d:?\d\d)$`)
 
-// Query returns the value of a query parameter in the spelling that protobuf reads, or several where it is a list with commas.
+// Query converts a query parameter to the syntax that protobuf parses. It returns several values for a comma-separated list.
 func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
 	if message := field.Message(); message != nil && !field.IsMap() {
 		if message.FullName() != "google.protobuf.Timestamp" {
@@ -39,14 +39,14 @@ func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if texts[i], err = written(field, v); err != nil {
+		if texts[i], err = canonicalText(field, v); err != nil {
 			return nil, err
 		}
 	}
 	return texts, nil
 }
 
-func written(field protoreflect.FieldDescriptor, v protoreflect.Value) (string, error) {
+func canonicalText(field protoreflect.FieldDescriptor, v protoreflect.Value) (string, error) {
 	if field.Kind() != protoreflect.EnumKind {
 		return v.String(), nil
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Error is what is wrong with a field.
+// Error describes an invalid field.
 type Error struct {
-	Field   string // its path, such as tasks[0].priority; "" is the whole
-	Value   string // as it was written; "" where that isn't the point
+	Field   string // path of the field, such as tasks[0].priority; empty for the whole message
+	Value   string // the value as written; empty if it is not relevant
 	Problem string
 }
 
@@ -31,15 +31,15 @@ func (e *Error) Error() string {
 	return name + ": " + e.Problem
 }
 
-// wrong is what is wrong with a value.
-func wrong(v []byte, problem string) error { return &Error{Value: clip(v), Problem: problem} }
+// valueError returns an Error for an invalid value.
+func valueError(v []byte, problem string) error { return &Error{Value: clip(v), Problem: problem} }
 
-// UnknownError is the name of a field that there isn't.
+// UnknownError reports an unknown field name.
 type UnknownError struct {
 	Name string
-	// Where shows the place that the field has one level below; "": there is none.
+	// Where is an example of the correct nesting, if the field exists one level deeper. Otherwise it is empty.
 	Where string
-	// Meant is the field whose name is nearly that, or has it without its unit; "": there is none.
+	// Meant is a field with a similar name, or with the same name and a unit suffix. It is empty if there is none.
 	Meant string
 }
 
@@ -53,8 +53,8 @@ func (e *UnknownError) Error() string {
 	return text
 }
 
-// below shows where a field belongs that somebody has put beside the message which has it.
-func below(descriptors protoreflect.FieldDescriptors, name string) string {
+// nestedExample returns a JSON example of where the named field belongs, if a nested message has it. Otherwise it returns "".
+func nestedExample(descriptors protoreflect.FieldDescriptors, name string) string {
 	for i := range descriptors.Len() {
 		holder := descriptors.Get(i)
 		if holder.Message() == nil || holder.IsMap() || holder.Message().Fields().ByName(protoreflect.Name(name)) == nil {
@@ -68,8 +68,9 @@ func below(descriptors protoreflect.FieldDescriptors, name string) string {
 	return ""
 }
 
-// meant is the field that a name may stand for which there isn't: one that says its unit too, or one that is spelled nearly so.
-func (r Reader) meant(descriptors protoreflect.FieldDescriptors, name string) string {
+// suggest returns the field that an unknown name probably refers to, which is the name followed by "_seconds" or a similarly spelled name.
+// It returns "" if there is none.
+func (r Reader) suggest(descriptors protoreflect.FieldDescriptors, name string) string {
 	if descriptors.ByName(protoreflect.Name(name+"_seconds")) != nil {
 		return name + "_seconds"
 	}
@@ -82,12 +83,12 @@ func (r Reader) meant(descriptors protoreflect.FieldDescriptors, name string) st
 
 // Reader reads JSON into messages.
 type Reader struct {
-	// Names are those by which a format calls fields of the API, where they differ.
+	// Names maps the format's field names to the API's, where they differ.
 	Names map[string]string
-	// Short has the field of a message for which a text may stand in its place, by the message's name.
+	// Short maps message names to a string field. A JSON string can be given instead of such a message, and sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
 
-	limit Limit // nil: none
+	limit Limit // may be nil
 }
 
 // A Limit is called before a message, a list element or a map entry is allocated, with the length that its field is about to have.
@@ -112,7 +113,7 @@ const maxWord = 4 << 10
 
 var errLongWord = fmt.Errorf("longer than %d bytes", maxWord)
 
-// Read reads a JSON object into an empty message. The text is in UTF-8.
+// Read decodes a UTF-8 JSON object into an empty message.
 func (r Reader) Read(text []byte, m proto.Message) error {
 	if err := input.CheckJSON(text); err != nil {
 		return err
@@ -121,11 +122,12 @@ func (r Reader) Read(text []byte, m proto.Message) error {
 	return r.object(object, m.ProtoReflect())
 }
 
-// ReadOver reads a JSON object into a message that has defaults: what the object says replaces them, and pairs are added to theirs.
+// ReadOver decodes a JSON object into a message that contains defaults. The object's non-null fields replace the defaults, except that map
+// entries are merged.
 func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 	m := defaults.ProtoReflect()
-	said := m.New().Interface()
-	if err := r.Read(text, said); err != nil {
+	decoded := m.New().Interface()
+	if err := r.Read(text, decoded); err != nil {
 		return err
 	}
 	object, _ := value(text)
@@ -135,11 +137,11 @@ func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
 		}
 		return nil
 	})
-	proto.Merge(defaults, said)
+	proto.Merge(defaults, decoded)
 	return err
 }
 
-// find returns the field that has a name in the format; nil: there is none.
+// find returns the field with the given name in this format, or nil if there is none.
 func (r Reader) find(descriptors protoreflect.FieldDescriptors, name string) protoreflect.FieldDescriptor {
 	if own := protoreflect.Name(r.Names[name]); own != "" && descriptors.ByName(own) != nil {
 		return descriptors.ByName(own)
@@ -150,7 +152,7 @@ func (r Reader) find(descriptors protoreflect.FieldDescriptors, name string) pro
 	return descriptors.ByJSONName(name)
 }
 
-// Object returns the members of a JSON object that holds others, and refuses those that aren't named or come twice.
+// Object returns the raw members of a JSON object. It rejects duplicate members and members that are not in names.
 func Object(text []byte, names ...string) (map[string][]byte, error) {
 	if err := input.CheckJSON(text); err != nil {
 		return nil, err
@@ -165,28 +167,28 @@ func Object(text []byte, names ...string) (map[string][]byte, error) {
 			return &UnknownError{Name: name}
 		}
 		if found[name] != nil {
-			return twice(name)
+			return duplicateError(name)
 		}
 		found[name] = v
 		return nil
 	})
 }
 
-// Text returns the text of a value that must be one.
+// Text decodes a JSON string, and returns an error for any other value.
 func Text(v []byte) (string, error) {
 	if v[0] != '"' {
 		if v[0] == '{' || v[0] == '[' {
 			return "", fmt.Errorf("want a quoted string, got %s", kindOf(v))
 		}
-		return "", wrong(v, fmt.Sprintf(`quote the string: "%s"`, clip(v)))
+		return "", valueError(v, fmt.Sprintf(`quote the string: "%s"`, clip(v)))
 	}
 	return unquote(v)
 }
 
-func twice(name string) error { return fmt.Errorf("%s is given twice", name) }
+func duplicateError(name string) error { return fmt.Errorf("%s is given twice", name) }
 
-// within puts the name of a field before those in an error.
-func within(field string, err error) error {
+// prefixField prepends a field name to the path in an error.
+func prefixField(field string, err error) error {
 	var inner *Error
 	if !errors.As(err, &inner) {
 		return &Error{Field: field, Problem: err.Error()}
@@ -197,35 +199,35 @@ func within(field string, err error) error {
 	return &Error{Field: field + inner.Field, Value: inner.Value, Problem: inner.Problem}
 }
 
-// object reads the members of an object.
+// object decodes a JSON object into m.
 func (r Reader) object(object []byte, m protoreflect.Message) error {
 	if object[0] != '{' {
 		return fmt.Errorf("want a JSON object, got %s", kindOf(object))
 	}
 	descriptors := m.Descriptor().Fields()
 	var seen []protoreflect.FieldNumber
-	verbatim := map[protoreflect.FieldDescriptor][]byte{} // payloads and results as they were written
+	verbatim := map[protoreflect.FieldDescriptor][]byte{} // raw JSON of payloads and results
 	err := members(object, func(name string, v []byte) error {
 		field := r.find(descriptors, name)
 		if field == nil {
-			return &UnknownError{Name: name, Where: below(descriptors, name), Meant: r.meant(descriptors, name)}
+			return &UnknownError{Name: name, Where: nestedExample(descriptors, name), Meant: r.suggest(descriptors, name)}
 		}
 		if slices.Contains(seen, field.Number()) {
-			return twice(name)
+			return duplicateError(name)
 		}
 		seen = append(seen, field.Number())
-		if twin := bytesOf(descriptors, field); twin != nil {
+		if twin := bytesFieldFor(descriptors, field); twin != nil {
 			verbatim[twin] = v
 			return nil
 		}
-		if v[0] == 'n' { // null: not given
+		if v[0] == 'n' { // null is the same as an omitted field.
 			return nil
 		}
 		if one := field.ContainingOneof(); one != nil && !one.IsSynthetic() && m.WhichOneof(one) != nil {
 			return fmt.Errorf("%s and %s are mutually exclusive", m.WhichOneof(one).Name(), name)
 		}
 		if err := r.field(m, field, v); err != nil {
-			return within(name, err)
+			return prefixField(name, err)
 		}
 		return nil
 	})
@@ -234,31 +236,31 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 	}
 	for field, v := range verbatim {
 		if m.Has(field) {
-			return r.both(string(field.Name()))
+			return r.conflictError(string(field.Name()))
 		}
 		if one := field.ContainingOneof(); one != nil && m.WhichOneof(one) != nil {
-			return fmt.Errorf("%s and %s are mutually exclusive", m.WhichOneof(one).Name(), field.Name()+jsonTwin)
+			return fmt.Errorf("%s and %s are mutually exclusive", m.WhichOneof(one).Name(), field.Name()+jsonSuffix)
 		}
 		m.Set(field, protoreflect.ValueOfBytes(slices.Clone(v)))
 	}
 	return nil
 }
 
-// jsonTwin is how the name of a field ends that has the JSON of another one's bytes, such as payload_json.
-const jsonTwin = "_json"
+// jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as payload_json for payload.
+const jsonSuffix = "_json"
 
-// bytesOf returns the field that takes the bytes of a JSON value; nil: it is no twin of one.
-func bytesOf(descriptors protoreflect.FieldDescriptors, field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
-	name, twin := strings.CutSuffix(string(field.Name()), jsonTwin)
+// bytesFieldFor returns the bytes field that corresponds to a field with jsonSuffix, or nil for any other field.
+func bytesFieldFor(descriptors protoreflect.FieldDescriptors, field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
+	name, twin := strings.CutSuffix(string(field.Name()), jsonSuffix)
 	if !twin || !isValue(field) {
 		return nil
 	}
 	return descriptors.ByName(protoreflect.Name(name))
 }
 
-// both refuses what is given twice, as bytes and as JSON, by the names that the format has for it.
-func (r Reader) both(field string) error {
-	names := []string{field, field + jsonTwin}
+// conflictError returns the error for a field that is given both as bytes and as JSON. It uses the format's field names.
+func (r Reader) conflictError(field string) error {
+	names := []string{field, field + jsonSuffix}
 	for own, name := range r.Names {
 		if i := slices.Index(names, name); i >= 0 {
 			names[i] = own
@@ -272,7 +274,7 @@ func isValue(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Message().FullName() == "google.protobuf.Value"
 }
 
-// field reads one member.
+// field decodes one object member into a field of m.
 func (r Reader) field(m protoreflect.Message, field protoreflect.FieldDescriptor, v []byte) error {
 	switch {
 	case field.IsMap():
@@ -283,9 +285,9 @@ func (r Reader) field(m protoreflect.Message, field protoreflect.FieldDescriptor
 			if err := r.allow(field, i+1); err != nil {
 				return err
 			}
-			one, err := r.one(list.NewElement, field, element)
+			one, err := r.singleValue(list.NewElement, field, element)
 			if err != nil {
-				return within(fmt.Sprintf("[%d]", i), err)
+				return prefixField(fmt.Sprintf("[%d]", i), err)
 			}
 			list.Append(one)
 			return nil
@@ -294,14 +296,14 @@ func (r Reader) field(m protoreflect.Message, field protoreflect.FieldDescriptor
 	if err := r.allow(field, 1); err != nil {
 		return err
 	}
-	one, err := r.one(func() protoreflect.Value { return m.NewField(field) }, field, v)
+	one, err := r.singleValue(func() protoreflect.Value { return m.NewField(field) }, field, v)
 	if err == nil {
 		m.Set(field, one)
 	}
 	return err
 }
 
-// pairs reads a map.
+// pairs decodes a JSON object into a map field.
 func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, v []byte) error {
 	if v[0] != '{' {
 		return fmt.Errorf(`want an object, {"key": …}, got %s`, kindOf(v))
@@ -312,22 +314,22 @@ func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, v
 		}
 		key, err := Scalar(field.MapKey(), name)
 		if err != nil {
-			return within(fmt.Sprintf("[%q]", name), err)
+			return prefixField(fmt.Sprintf("[%q]", name), err)
 		}
 		if to.Has(key.MapKey()) {
 			return fmt.Errorf("%q is given twice", name)
 		}
-		one, err := r.one(to.NewValue, field.MapValue(), v)
+		one, err := r.singleValue(to.NewValue, field.MapValue(), v)
 		if err != nil {
-			return within(fmt.Sprintf("[%q]", name), err)
+			return prefixField(fmt.Sprintf("[%q]", name), err)
 		}
 		to.Set(key.MapKey(), one)
 		return nil
 	})
 }
 
-// one reads a value that is no list and no map. fresh makes an empty message.
-func (r Reader) one(fresh func() protoreflect.Value, field protoreflect.FieldDescriptor, v []byte) (protoreflect.Value, error) {
+// singleValue decodes a value that is neither a list nor a map. fresh allocates an empty message.
+func (r Reader) singleValue(fresh func() protoreflect.Value, field protoreflect.FieldDescriptor, v []byte) (protoreflect.Value, error) {
 	if field.Message() == nil {
 		return scalar(field, v)
 	}
@@ -337,11 +339,11 @@ func (r Reader) one(fresh func() protoreflect.Value, field protoreflect.FieldDes
 			return protoreflect.Value{}, errors.New(`want a time in quotes, such as "2030-01-31T08:00:00Z"`)
 		}
 		if len(text) > maxWord {
-			return protoreflect.Value{}, wrong(v, errLongWord.Error())
+			return protoreflect.Value{}, valueError(v, errLongWord.Error())
 		}
 		t, err := input.Time(text)
 		if err != nil {
-			return protoreflect.Value{}, wrong(v, err.Error())
+			return protoreflect.Value{}, valueError(v, err.Error())
 		}
 		return protoreflect.ValueOfMessage(timestamppb.New(t).ProtoReflect()), nil
 	}
@@ -357,7 +359,7 @@ func (r Reader) one(fresh func() protoreflect.Value, field protoreflect.FieldDes
 	return m, r.object(v, m.Message())
 }
 
-// scalar reads a number, a text, a name or bytes.
+// scalar decodes a JSON value for a field that is not a message.
 func scalar(field protoreflect.FieldDescriptor, v []byte) (none protoreflect.Value, err error) {
 	if field.Kind() == protoreflect.BytesKind {
 		return bytesValue(field, v)
@@ -374,12 +376,12 @@ func scalar(field protoreflect.FieldDescriptor, v []byte) (none protoreflect.Val
 	}
 	one, err := Scalar(field, text)
 	if err != nil {
-		return none, wrong(v, err.Error())
+		return none, valueError(v, err.Error())
 	}
 	return one, nil
 }
 
-// Scalar reads a value that stands for itself, without JSON's quotes.
+// Scalar parses unquoted text as the value of a field that is not a message.
 func Scalar(field protoreflect.FieldDescriptor, text string) (none protoreflect.Value, err error) {
 	switch field.Kind() {
 	case protoreflect.StringKind:
@@ -431,26 +433,26 @@ func whole(field protoreflect.FieldDescriptor, text string) (none protoreflect.V
 	switch field.Kind() {
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
 		n, err := strconv.ParseUint(digits, 10, 32)
-		return protoreflect.ValueOfUint32(uint32(n)), outside(err, "0 to 4294967295")
+		return protoreflect.ValueOfUint32(uint32(n)), rangeError(err, "0 to 4294967295")
 	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		n, err := strconv.ParseUint(digits, 10, 64)
-		return protoreflect.ValueOfUint64(n), outside(err, "0 to 18446744073709551615")
+		return protoreflect.ValueOfUint64(n), rangeError(err, "0 to 18446744073709551615")
 	case protoreflect.Int32Kind, protoreflect.Sint32Kind, protoreflect.Sfixed32Kind:
 		n, err := strconv.ParseInt(digits, 10, 32)
-		return protoreflect.ValueOfInt32(int32(n)), outside(err, "-2147483648 to 2147483647")
+		return protoreflect.ValueOfInt32(int32(n)), rangeError(err, "-2147483648 to 2147483647")
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
-	return protoreflect.ValueOfInt64(n), outside(err, "-9223372036854775808 to 9223372036854775807")
+	return protoreflect.ValueOfInt64(n), rangeError(err, "-9223372036854775808 to 9223372036854775807")
 }
 
-func outside(err error, bounds string) error {
+func rangeError(err error, bounds string) error {
 	if err == nil {
 		return nil
 	}
 	return errors.New("want an integer from " + bounds)
 }
 
-// enum reads the name of a value in any case, or its number.
+// enum parses an enum value from its case-insensitive name or its number.
 func enum(values protoreflect.EnumValueDescriptors, text string) (none protoreflect.Value, err error) {
 	if exact := values.ByName(protoreflect.Name(text)); exact != nil {
 		return protoreflect.ValueOfEnum(exact.Number()), nil
@@ -465,13 +467,13 @@ func enum(values protoreflect.EnumValueDescriptors, text string) (none protorefl
 	if name, ok := input.Name(text, names); ok {
 		return protoreflect.ValueOfEnum(values.ByName(protoreflect.Name(name)).Number()), nil
 	}
-	if strings.HasSuffix(names[0], "unspecified") || strings.HasSuffix(names[0], "default") { // nobody asks for them
+	if strings.HasSuffix(names[0], "unspecified") || strings.HasSuffix(names[0], "default") { // Do not suggest the zero value.
 		names = names[1:]
 	}
 	return none, errors.New("want " + strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1])
 }
 
-// clip shortens what was written for an error message.
+// clip truncates a value for an error message.
 func clip(v []byte) string {
 	const most = 60
 	if len(v) <= most {

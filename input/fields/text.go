@@ -8,11 +8,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// OddText returns the path of a text in a message that isn't valid UTF-8; "": there is none. Protobuf can't carry such a text, and
-// doesn't say which one it is.
-func OddText(m proto.Message) string { return oddText(m.ProtoReflect()) }
+// OddText returns the path of a string in m that is not valid UTF-8, or "" if there is none. Protobuf refuses to marshal such a string, but
+// its error does not identify the value.
+func OddText(m proto.Message) string { return invalidUTF8Path(m.ProtoReflect()) }
 
-func oddText(m protoreflect.Message) (path string) {
+func invalidUTF8Path(m protoreflect.Message) (path string) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		name := string(f.Name())
 		switch {
@@ -21,31 +21,31 @@ func oddText(m protoreflect.Message) (path string) {
 				if f.MapKey().Kind() == protoreflect.StringKind && !utf8.ValidString(k.String()) {
 					path = fmt.Sprintf("the key %q of %s", k.String(), name)
 				} else {
-					path = oddValue(f.MapValue(), v, fmt.Sprintf("%s[%q]", name, k.String()))
+					path = invalidUTF8Value(f.MapValue(), v, fmt.Sprintf("%s[%q]", name, k.String()))
 				}
 				return path == ""
 			})
 		case f.IsList():
 			for i := 0; i < v.List().Len() && path == ""; i++ {
-				path = oddValue(f, v.List().Get(i), fmt.Sprintf("%s[%d]", name, i))
+				path = invalidUTF8Value(f, v.List().Get(i), fmt.Sprintf("%s[%d]", name, i))
 			}
 		default:
-			path = oddValue(f, v, name)
+			path = invalidUTF8Value(f, v, name)
 		}
 		return path == ""
 	})
 	return path
 }
 
-// oddValue returns the path of a text that isn't valid UTF-8, which is the value at a path or in it.
-func oddValue(f protoreflect.FieldDescriptor, v protoreflect.Value, at string) string {
+// invalidUTF8Value returns the path of an invalid string in the value v, whose own path is at. It returns "" if there is none.
+func invalidUTF8Value(f protoreflect.FieldDescriptor, v protoreflect.Value, at string) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:
 		if !utf8.ValidString(v.String()) {
 			return at
 		}
 	case protoreflect.MessageKind:
-		if odd := oddText(v.Message()); odd != "" {
+		if odd := invalidUTF8Path(v.Message()); odd != "" {
 			return at + "." + odd
 		}
 	}

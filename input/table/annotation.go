@@ -13,7 +13,7 @@ import (
 var (
 	// totalsLabel matches the labels that spreadsheets give to a row of totals.
 	totalsLabel = regexp.MustCompile(`^(?i)((grand |sub)?total[es]?|sum|summe|gesamt(ergebnis)?|ergebnis|totaal):?$`)
-	// noUnit matches what a row of units has above a column of text.
+	// noUnit matches the cells that a row of units typically has above a text column.
 	noUnit = regexp.MustCompile(`^(?i)([-–—]*|\[.*\]|\(.*\)|units?:?|einheit(en)?:?|text|string)$`)
 	// number matches a number in any locale.
 	number = regexp.MustCompile(`^[-+]?[.,]?\d[\d\s.,']*([eE][-+]?\d+)?$`)
@@ -28,7 +28,7 @@ func (r record) isTotals() bool {
 		!slices.ContainsFunc(values[1:], func(value string) bool { return !strings.ContainsAny(value, "0123456789") })
 }
 
-// isNote reports whether a record has only some words in its first cell.
+// isNote reports whether a record has only a first cell, which contains a comment or several words.
 func (r record) isNote() bool { return r.extent() == 1 && note.MatchString(input.Trim(r.cells[0])) }
 
 // startsWithUnits reports whether the first row has text above columns of numbers, and no other values.

@@ -28,11 +28,11 @@ var (
 	dataValue = regexp.MustCompile(`^([-+(]?\d[\d\s.,:/()TZ+-]*|\S+@\S+\.\S+|\w+://\S+)$`)
 )
 
-// layout is one way to read a file.
+// layout is a candidate delimiter and header position, with a measure of how well they fit the file.
 type layout struct {
 	delimiter  byte
 	headerLine int
-	width      int  // of the header
+	width      int  // number of columns in the header
 	score      int  // rows that have the header's width, minus rows that do not
 	units      bool // the first row looks like units
 	doubtful   bool // the file may also be one column of text with commas
@@ -70,7 +70,7 @@ func detect(sample []byte, options Options) (layout, error) {
 func compare(a, b layout) int {
 	switch {
 	case a.width < 2 && b.width < 2:
-		return cmp.Compare(a.score, b.score) // prefer the delimiter that finds a mismatch to silently reading whole lines as values
+		return cmp.Compare(a.score, b.score) // Prefer a delimiter that reveals a mismatch, rather than read whole lines as values.
 	case a.width < 2 || b.width < 2:
 		return cmp.Compare(b.width, a.width)
 	}
@@ -85,7 +85,7 @@ func (l layout) tabs() int {
 	return 0
 }
 
-// try reads the sample with one delimiter, from the line first. fixed says that the header is there.
+// try evaluates one delimiter on the sample, starting at line first. If fixed is set, the header is on that line.
 func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 	l := layout{delimiter: delimiter, headerLine: first}
 	s := newScanner(bufio.NewReader(bytes.NewReader(sample)), delimiter)
@@ -102,7 +102,7 @@ func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 		records = append(records, r)
 	}
 	if len(records) == 0 {
-		l.score = sampleRecords // last among the layouts with one column
+		l.score = sampleRecords // Sort last among the layouts with one column.
 		return l
 	}
 	start := 0

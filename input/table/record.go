@@ -38,8 +38,8 @@ type scanner struct {
 	delimiter byte
 	padded    bool // drop the spaces after a delimiter
 	line      int
-	size      int    // of the current record
-	cell      []byte // reused
+	size      int    // bytes read for the current record
+	cell      []byte // buffer that is reused for each cell
 }
 
 func newScanner(in *bufio.Reader, delimiter byte) *scanner {
@@ -66,7 +66,7 @@ func (s *scanner) nextIs(c byte) bool {
 	return len(next) == 1 && next[0] == c
 }
 
-// skipTo discards the text before a line, whatever quotes it has.
+// skipTo discards the text before a line, ignoring any quotes in it.
 func (s *scanner) skipTo(line int) {
 	for s.line < line {
 		s.size = 0

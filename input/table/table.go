@@ -54,7 +54,7 @@ type Reader struct {
 
 	records *scanner
 	header  record // includes unnamed columns
-	width   int    // of the header up to its last name
+	width   int    // number of header cells, up to the last named column
 	guessed bool   // the header was detected, so the file may have none
 	units   bool   // the next row looks like units
 	note    int    // the line on which the notes after the last row of data start, or 0

@@ -40,7 +40,7 @@ func TestLayouts(t *testing.T) {
 	for _, c := range []struct {
 		text    string
 		options table.Options
-		want    string // rows with their lines
+		want    string // expected rows, with their line numbers
 	}{
 		{text: "\ufeffName;Sum\r\nJörg;12,50\r\n\"M; E\";007\r\n", want: "1:Name/Sum 2:Jörg/12,50 3:M; E/007"},
 		{text: "a\tb, c\n1\t2, 3\n", want: "1:a/b, c 2:1/2, 3"},
@@ -77,7 +77,7 @@ func TestLayouts(t *testing.T) {
 	}
 }
 
-func TestRejected(t *testing.T) {
+func TestAmbiguousOrMalformedFilesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"a,b,a\n1,2,3\n":               `line 1: cannot use the header: columns 1 and 3 are both named "a"`,
 		"a,,c\n1,2,3\n":                `line 2: cannot use the header: column 2 has the value "2", but no name on line 1`,
