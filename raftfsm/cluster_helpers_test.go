@@ -3,9 +3,6 @@ package raftfsm
 import (
 	"crypto/rand"
 	"errors"
-	"fmt"
-	mathrand "math/rand/v2"
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/process"
 )
 
 // On a busy machine, a cluster can lose its leader at any time, and tests of other behavior must tolerate that. The helpers in this file
@@ -65,24 +63,15 @@ func (m *member) campaign() {
 	}
 }
 
-// freeAddr returns an unused address that stays reserved until the test ends, even while its member is stopped. The port is outside the
-// ephemeral range, and a UDP socket on it reserves it among tests.
+// freeAddr returns an address that stays reserved until the test ends, even while nothing listens on it.
 func freeAddr(t testing.TB) string {
 	t.Helper()
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10_000+mathrand.IntN(20_000))
-		hold, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = hold.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			return addr
-		}
+	ports, err := process.Reserve(1)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no port is free")
-	return ""
+	t.Cleanup(ports.Release)
+	return ports.Addrs[0]
 }
 
 // leaderChanged reports whether a call failed because leadership moved. The call may still have taken effect.

@@ -41,12 +41,11 @@ func TestSnapshotAtBarrier(t *testing.T) {
 	if err := m.log.DeleteRange(first, last); err != nil { // simulate compaction of the whole log
 		t.Fatal(err)
 	}
-	hash := hashOf(m.Node)
 	propose(t, m.Node, &task.Tick{})
 	m.close(t)
 	m = startReady(t, c)
-	if again := hashOf(m.Node); again != hash && m.liveTasks() != 3 {
-		t.Fatal("the state changed across the restart")
+	if got := m.liveTasks(); got != 3 {
+		t.Fatalf("got %d tasks after the restart, want 3", got)
 	}
 	propose(t, m.Node, enqueue("q", 3))
 }

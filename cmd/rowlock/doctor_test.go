@@ -2,20 +2,18 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
-	"io"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/doctor"
+	"github.com/rowlock/rowlock/test/faultproxy"
+	"github.com/rowlock/rowlock/test/process"
 )
 
 // waitTimeout limits the wait for an expected condition. It is long enough for a heavily loaded machine.
@@ -97,11 +95,16 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 	args := func(id string, more ...string) []string {
 		return append([]string{"server", "--data-dir", filepath.Join(dir, id), "--node-id", id}, more...)
 	}
-	at := reserve(t, 6) // The members must restart on the same ports.
+	at := reserve(t, 7) // The members must restart on the same ports.
 	a := started(t, args("n1", "--bootstrap-expect", "1", "--api-addr", at[0], "--http-addr", at[1], "--raft-addr", at[2])...)
 	b := started(t, args("n2", "--join", a.API, "--api-addr", at[3], "--http-addr", at[4], "--raft-addr", at[5])...)
-	cut := newRaftCut(t)
-	c := started(t, args("n3", "--join", a.API, "--raft-addr", cut.backend, "--advertise-host", cut.host, "--api-addr", cut.host+":0", "--http-addr", cut.host+":0")...)
+	const host = "127.0.0.2" // n3 advertises a proxy for its Raft port.
+	proxy, err := faultproxy.Start(strings.Replace(at[6], "127.0.0.1", host, 1), at[6])
+	if err != nil {
+		t.Skip("this machine has one loopback address")
+	}
+	defer proxy.Close()
+	c := started(t, args("n3", "--join", a.API, "--raft-addr", at[6], "--advertise-host", host, "--api-addr", host+":0", "--http-addr", host+":0")...)
 	for end := time.Now().Add(waitTimeout); ; <-time.After(50 * time.Millisecond) {
 		_, out, _ := run(t, a.API, "cluster", "members", "-o", "json")
 		if strings.Count(out, `"role": "voter"`) == 3 && strings.Count(out, `"healthy": true`) == 3 {
@@ -113,11 +116,11 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 	}
 
 	if !testing.Short() {
-		cut.close()
+		proxy.Block("ROWLOCK1") // Raft's preface. The members' gRPC requests still pass.
 		awaitFinding(t, a.API, "has no contact with the leader", "from its Raft port")
 	}
 	c.stop()
-	cut.end()
+	proxy.Close()
 	remove := awaitFinding(t, a.API, "has not responded to the leader", "rowlock cluster remove n3 --yes")
 	b.stop()
 	awaitFinding(t, a.API, "1 of 3 voters respond, and quorum is 2", "start n2, n3: quorum needs 1 more")
@@ -158,94 +161,15 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 	}
 }
 
-// reserve returns n addresses that stay available until the test ends. The ports are outside the system's ephemeral range, and a UDP socket
-// on each keeps other tests from choosing it.
-func reserve(t *testing.T, n int) (addrs []string) {
+// reserve returns n addresses that stay reserved until the test ends.
+func reserve(t *testing.T, n int) []string {
 	t.Helper()
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(20_000))
-		hold, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = hold.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			addrs = append(addrs, addr)
-		}
-		if len(addrs) == n {
-			return addrs
-		}
-	}
-	t.Fatalf("%d ports are free, want %d", len(addrs), n)
-	return nil
-}
-
-// raftCut is a proxy for a member's Raft port. It can block Raft traffic while it still forwards the members' gRPC requests.
-type raftCut struct {
-	host, backend string // the host to advertise, and the member's real address
-	end           func()
-	closed        atomic.Bool
-	raft          chan net.Conn // connections that carry Raft traffic
-}
-
-func newRaftCut(t *testing.T) *raftCut {
-	t.Helper()
-	c := &raftCut{host: "127.0.0.2", backend: reserve(t, 1)[0], raft: make(chan net.Conn, 1000)}
-	_, port, err := net.SplitHostPort(c.backend)
+	ports, err := process.Reserve(n)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", net.JoinHostPort(c.host, port))
-	if err != nil {
-		t.Skip("this machine has one loopback address")
-	}
-	c.end = func() { _ = l.Close() } // may be called twice
-	t.Cleanup(c.end)
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go c.pass(conn)
-		}
-	}()
-	return c
-}
-
-func (c *raftCut) pass(from net.Conn) {
-	defer from.Close()
-	magic := make([]byte, 8)
-	if _, err := io.ReadFull(from, magic); err != nil {
-		return
-	}
-	if string(magic) == "ROWLOCK1" {
-		c.raft <- from
-		if c.closed.Load() {
-			return
-		}
-	}
-	to, err := net.Dial("tcp", c.backend)
-	if err != nil {
-		return
-	}
-	defer to.Close()
-	if _, err := to.Write(magic); err != nil {
-		return
-	}
-	go func() {
-		_, _ = io.Copy(to, from) // Copy until either side closes.
-		_ = to.Close()
-	}()
-	_, _ = io.Copy(from, to)
-}
-
-func (c *raftCut) close() {
-	c.closed.Store(true)
-	for len(c.raft) > 0 {
-		_ = (<-c.raft).Close()
-	}
+	t.Cleanup(ports.Release)
+	return ports.Addrs
 }
 
 // TestFindingTitles checks that the title of each kind of finding is a natural phrase.

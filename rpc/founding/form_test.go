@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/process"
 )
 
 // testTimeout is how long a test waits for an expected event. It is generous, to tolerate a busy machine.
@@ -59,24 +58,15 @@ func (s *testServer) promised() string {
 	return s.promise
 }
 
-// freeAddr returns an address without a listener, which stays reserved until the test ends. The port is outside the ephemeral range, and a
-// UDP socket on it keeps other tests from choosing it.
+// freeAddr returns an address that stays reserved until the test ends, even while nothing listens on it.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(20_000))
-		hold, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = hold.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			return addr
-		}
+	ports, err := process.Reserve(1)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no port is free")
-	return ""
+	t.Cleanup(ports.Release)
+	return ports.Addrs[0]
 }
 
 // TestExactlyOneServerBootstraps checks that exactly one of three servers bootstraps the cluster, with all three as members.
