@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 

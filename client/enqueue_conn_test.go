@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/rowlock/rowlock/internal/taskoption"
+	"github.com/rowlock/rowlock/internal/base/taskoption"
 )
 
 var update = flag.Bool("update", false, "regenerate src/task-options.ts")

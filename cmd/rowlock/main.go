@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/experimental"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 func main() {

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/client/keyring"
-	"github.com/rowlock/rowlock/internal/taskoption"
+	"github.com/rowlock/rowlock/internal/base/taskoption"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 

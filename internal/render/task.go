@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rowlock/rowlock/internal/taskoption"
+	"github.com/rowlock/rowlock/internal/base/taskoption"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task/filter"
 )

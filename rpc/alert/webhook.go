@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 const (

@@ -1,7 +1,7 @@
 package message
 
 import (
-	"github.com/rowlock/rowlock/internal/taskoption"
+	"github.com/rowlock/rowlock/internal/base/taskoption"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )

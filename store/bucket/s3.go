@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 const (

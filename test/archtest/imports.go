@@ -49,13 +49,13 @@ var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.
 
 // room returns the room of a package by its path within the module.
 func room(rel string) string {
-	if rel == "rpc/rowlockv1" || rel == "internal/taskoption" || rel == "internal/enqueuewire" { // shared by the server and the SDK
+	if rel == "rpc/rowlockv1" || rel == "internal/base/taskoption" || rel == "internal/base/enqueuewire" { // shared by the server and the SDK
 		return "rowlockv1"
 	}
-	if rel == "internal/outbound" { // a leaf that store and rpc share
+	if rel == "internal/base/outbound" { // a leaf that store and rpc share
 		return "outbound"
 	}
-	if rel == "internal/stepsocket" { // the protocol between worker/exec and the command line
+	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"
 	}
 	top, _, _ := strings.Cut(rel, "/")

@@ -16,7 +16,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/rowlock/rowlock/internal/stepsocket"
+	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rowlock/rowlock/internal/stepsocket"
+	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 	"github.com/rowlock/rowlock/worker/steps"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 // PostgresConfig parses --dsn. name is the default application_name of the connection.

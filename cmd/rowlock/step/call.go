@@ -18,7 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/internal/stepsocket"
+	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker/steps"
 )
 

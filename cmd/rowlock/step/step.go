@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
-	"github.com/rowlock/rowlock/internal/stepsocket"
+	"github.com/rowlock/rowlock/internal/base/stepsocket"
 )
 
 // Command returns the 'rowlock step' command.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rowlock/rowlock/cert"
-	"github.com/rowlock/rowlock/internal/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"github.com/rowlock/rowlock/internal/outbound"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
 // State is the state of a task in asynq.
