@@ -1,19 +1,19 @@
 package task
 
-// Activity is what a member has executed since it started, and what there is now. It is no part of the replicated state.
+// Activity has the totals that a member has counted since it started, and the current task counts. It is not part of the replicated state.
 type Activity struct {
 	Enqueued, Completed, DeadLettered uint64 // tasks
 	Failed                            uint64 // attempts
 
-	Waited Durations // from when a task was ready until it was leased; before levelReadyTime from when it was enqueued
-	Ran    Durations // of attempts, however they ended
+	Waited Durations // time from ready to leased; below levelReadyTime, from enqueued to leased
+	Ran    Durations // duration of attempts, regardless of outcome
 
 	Live     [stateCount]uint64 // tasks by state, over all queues
-	OldestAt Time               // when the oldest pending task was enqueued; 0: none is pending
+	OldestAt Time               // enqueue time of the oldest pending task, or 0 if none is pending
 }
 
-// note counts a change of the state of a queue's task.
-func (a *Activity) note(q *queue, r *record, x *extra, from, to State, now Time) {
+// countTransition counts a state change of a task in q.
+func (a *Activity) countTransition(q *queue, r *record, x *extra, from, to State, now Time) {
 	switch from {
 	case None:
 		a.Enqueued++
@@ -36,10 +36,10 @@ func (a *Activity) note(q *queue, r *record, x *extra, from, to State, now Time)
 	}
 }
 
-// Activity returns the counts as they are.
+// Activity returns the current counts.
 func (m *Machine) Activity() Activity {
 	a := m.events.activity
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		for state, n := range q.live {
 			a.Live[state] += n
 		}

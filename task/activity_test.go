@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestActivity: a member counts what happens to tasks. What a task waits for its run time isn't time that it waits for a worker.
-func TestActivity(t *testing.T) {
+// TestActivityCountsTransitions checks the activity totals. Time spent waiting for the run time does not count as waiting for a worker.
+func TestActivityCountsTransitions(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	d.enqueue(2, task.NewTask{Queue: "q", Delay: hour, MaxAttempts: 1})
@@ -24,7 +24,7 @@ func TestActivity(t *testing.T) {
 		t.Errorf("%d enqueued, %d completed, %d failed, %d dead letters", a.Enqueued, a.Completed, a.Failed, a.DeadLettered)
 	}
 	if a.Live[task.Pending] != 3 || a.Live[task.DeadLetter] != 1 || a.OldestAt != d.clock {
-		t.Errorf("the tasks are %v, the oldest of %d, at %d", a.Live, a.OldestAt, d.clock)
+		t.Errorf("live tasks %v, oldest enqueued at %d, clock %d", a.Live, a.OldestAt, d.clock)
 	}
 	about := func(what string, durations task.Durations, want task.Duration) {
 		if got := durations.Percentile(50); durations.Count() != 2 || got < want*7/8 || got > want*9/8 {

@@ -1,6 +1,6 @@
 package task
 
-// cancel ends a task that hasn't finished.
+// cancel cancels a live task, and revokes its lease if it is running.
 func (m *Machine) cancel(s slot, r *record) Code {
 	if r.state == Running {
 		m.revoke(r, RevokedCancelled)
@@ -9,7 +9,7 @@ func (m *Machine) cancel(s slot, r *record) Code {
 	return OK
 }
 
-// replace cancels a task that no worker has, once a new one is accepted in its place.
+// replace enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and blocked tasks are refused.
 func (m *Machine) replace(c *Replace) Result {
 	s := m.index.get(c.ID)
 	if s == 0 {
@@ -28,15 +28,15 @@ func (m *Machine) replace(c *Replace) Result {
 	}
 	item := m.accept(&c.Task)
 	if item.Code == OK {
-		if s := m.index.get(c.ID); s != 0 { // else the new one has already replaced it for its unique key
+		if s := m.index.get(c.ID); s != 0 { // the new task may already have replaced it through its unique key
 			m.toFinished(s, m.tasks.at(s), Cancelled, ReasonCancelled, nil)
 		}
 	}
 	return Result{Items: []Item{item}}
 }
 
-// amend gives a waiting task or a dead letter the payload, queue, priority and timeout of another, and runs it. Its workflow and its batch know it by
-// its ID, and go on with it.
+// amend copies the payload, queue, priority and timeout of to into a waiting task or dead letter, and makes it runnable. The task keeps its
+// ID, so it stays in its workflow and batch.
 func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 	q, code := m.queueFor(to.Queue)
 	switch {
@@ -68,7 +68,7 @@ func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 	return m.retry(s, r)
 }
 
-// retry makes a dead letter as new, and doesn't let a scheduled task wait any longer.
+// retry makes a scheduled task pending, or restarts a dead letter with its attempt counters reset.
 func (m *Machine) retry(s slot, r *record) Code {
 	if m.isSuspended(r) {
 		return TaskSuspended
@@ -88,9 +88,9 @@ func (m *Machine) retry(s slot, r *record) Code {
 		}
 		m.reopenFailures(r)
 		cold := m.coldOf(r)
-		changed := m.sendBack(r, &cold)
+		changed := m.returnToOrigin(r, &cold)
 		m.retakeUnique(r, &cold)
-		waits := m.parentsAgain(&cold)
+		waits := m.retriedParents(&cold)
 		if len(cold.waits)+len(waits) > 0 {
 			cold.waits, changed = waits, true
 		}
@@ -109,7 +109,7 @@ func (m *Machine) retry(s slot, r *record) Code {
 	return WrongState
 }
 
-// delete removes a task that isn't running, and is in the state asked for, without a trace in the history.
+// delete removes a task without adding it to the history. It refuses a running task and, unless only is None, a task in any state but only.
 func (m *Machine) delete(s slot, r *record, only State) Code {
 	if r.state == Running || only != None && r.state != only {
 		return WrongState
@@ -120,14 +120,14 @@ func (m *Machine) delete(s slot, r *record, only State) Code {
 	return OK
 }
 
-// reset takes a running task from its worker without burning the attempt.
+// reset revokes the lease of a running task and requeues it without counting the attempt.
 func (m *Machine) reset(s slot, r *record) Code {
 	if r.state != Running {
 		return WrongState
 	}
 	m.revoke(r, RevokedReset)
-	if !m.stopped(s, r) {
-		m.giveBack(s, r)
+	if !m.cancelIfStopping(s, r) {
+		m.requeue(s, r)
 	}
 	return OK
 }
@@ -159,7 +159,7 @@ func (m *Machine) reschedule(c *Reschedule) Result {
 			return WrongState
 		}
 		at := m.tasks.extra(r).at
-		if r.state == Pending { // it is pending, however long it is reserved
+		if r.state == Pending { // at is the end of a sticky reservation, not a run time
 			at = 0
 		}
 		if !c.KeepTime {
@@ -184,7 +184,7 @@ func (m *Machine) reschedule(c *Reschedule) Result {
 	})
 }
 
-// move puts waiting tasks and dead letters into another queue.
+// move moves waiting tasks and dead letters to another queue.
 func (m *Machine) move(c *Move) Result {
 	q, code := m.queueFor(c.Queue)
 	if code != OK {
@@ -209,10 +209,10 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 	if r.flags&flagUnique != 0 {
 		c := m.coldOf(r)
 		key, old := makeUniqueKey(q.number, c.uniqueKey), makeUniqueKey(m.tasks.shape(r).queue, c.uniqueKey)
-		if answer, _, free := m.claim(key, UniqueReject); !free && (answer.ID != r.id || m.level < levelMoveKeepsWindow) {
-			return answer.Code
+		if resp, _, free := m.claim(key, UniqueReject); !free && (resp.ID != r.id || m.level < levelMoveKeepsWindow) {
+			return resp.Code
 		}
-		if m.unique[old].until <= m.now || m.level < levelMoveKeepsWindow { // else its window goes on where it was enqueued
+		if m.unique[old].until <= m.now || m.level < levelMoveKeepsWindow { // otherwise the window continues in the original queue
 			delete(m.unique, old)
 		}
 		m.dirty.unique(old)
@@ -221,10 +221,10 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 	if r.state == Pending {
 		m.unlink(r)
 	}
-	m.passKey(r, None)
-	m.forgetOrigin(r)
-	m.putInto(r, q)
-	if m.comesLate(r, None, r.state) {
+	m.releaseSingleton(r, None)
+	m.clearOrigin(r)
+	m.changeQueue(r, q)
+	if m.needsNewRank(r, None, r.state) {
 		m.rerank(r, false)
 	}
 	if r.state == Pending {
@@ -238,14 +238,14 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 
 func (m *Machine) resetQuiet(c *ResetQuiet) Result {
 	return m.each(c.IDs, None, func(s slot, r *record) Code {
-		if r.state == Running && m.lastSign(r) >= c.Before {
+		if r.state == Running && m.lastProgress(r) >= c.Before {
 			return WrongState
 		}
 		return m.reset(s, r)
 	})
 }
 
-// lastSign is when a running task last showed progress; its start counts as that.
-func (m *Machine) lastSign(r *record) Time {
+// lastProgress returns when a running task last started, reported progress or wrote to its journal.
+func (m *Machine) lastProgress(r *record) Time {
 	return max(m.tasks.extra(r).started, m.coldOf(r).progress.At, m.journalOf(r).time(journalWrittenAt))
 }

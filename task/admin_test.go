@@ -6,9 +6,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestMoveLeavesTheWindow: a throttle's window goes on where its task was enqueued, wherever the task is moved; the task itself comes back to
-// its own key.
-func TestMoveLeavesTheWindow(t *testing.T) {
+// TestMoveKeepsWindowInOriginalQueue checks that a unique window continues in the queue where its task was enqueued, and that the task can
+// move back.
+func TestMoveKeepsWindowInOriginalQueue(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		throttled := task.NewTask{Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueReturn, UniqueWindow: hour}
@@ -23,18 +23,19 @@ func TestMoveLeavesTheWindow(t *testing.T) {
 		}
 		same(t, "an enqueue within the window", again, task.Item{ID: id, Code: task.Existing})
 		same(t, "move back", move("q"), task.OK)
-		d.sound()
+		d.checkInvariants()
 		same(t, "move again", move("r"), task.OK)
 		d.clock += hour
 		d.settle()
 		same(t, "an enqueue after the window", d.do(&task.Enqueue{Tasks: []task.NewTask{throttled}})[0].Items[0].Code, task.OK)
 		same(t, "move to where another has the key", move("q"), task.UniqueTaken)
-		d.sound()
+		d.checkInvariants()
 	})
 }
 
-// TestMoveBackOfARevivedTask: a task that died, was moved and lives again isn't in its own way in the queue where its window goes on.
-func TestMoveBackOfARevivedTask(t *testing.T) {
+// TestRetriedTaskCanMoveBack checks that a dead letter that was moved and retried does not conflict with its own window in the original
+// queue.
+func TestRetriedTaskCanMoveBack(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		id := d.add(task.NewTask{Queue: "q", UniqueKey: "k", UniqueWindow: hour})
@@ -46,6 +47,6 @@ func TestMoveBackOfARevivedTask(t *testing.T) {
 			want = task.UniqueTaken
 		}
 		same(t, "move back", d.do(&task.Move{Queue: "q", IDs: []task.ID{id}})[0].Items[0].Code, want)
-		d.sound()
+		d.checkInvariants()
 	})
 }

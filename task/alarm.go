@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// alarm is a deadline of something other than a live task.
+// alarm is a deadline for a record other than a live task.
 //
-// Alarms are lazy: one may come early, finds that nothing is due, and is set again. What happens at a Tick, and what is left to
-// the next as the budget runs out, depends on the things' own deadlines only, so that members whose alarms differ, as after a
-// restart, still agree.
+// Alarms are lazy: an alarm may fire before the record's current deadline, in which case it is set again. Members can therefore have
+// different alarms, for example after a restart. To keep their states equal, the work that a Tick does within its budget must depend only
+// on the records' own deadlines, never on the alarms.
 type alarm struct {
 	at   Time
 	kind alarmKind
@@ -21,32 +21,32 @@ type alarm struct {
 type alarmKind uint8
 
 const (
-	alarmProducer  alarmKind = iota // id: the producer, which may have been idle for too long
-	alarmUnique                     // key: whose window may be over
-	alarmRetention                  // id: the queue, whose oldest history may be too old
-	alarmOperation                  // id: the bulk operation, which ended long ago
-	alarmWorkflow                   // id: that ended
-	alarmBatch                      // id: the batch, which may have ended long enough ago
-	alarmBatchIdle                  // id: the batch, which may have been idle for too long
-	alarmCallback                   // id: the batch, some callback of which is tried again
+	alarmProducer  alarmKind = iota // id is a producer that may have been idle for too long
+	alarmUnique                     // key is a unique key whose window may have ended
+	alarmRetention                  // id is a queue whose oldest history block may have expired
+	alarmOperation                  // id is a finished bulk operation to remove
+	alarmWorkflow                   // id is a finished workflow to remove
+	alarmBatch                      // id is a finished batch that may be due for removal
+	alarmBatchIdle                  // id is an open batch that may have been idle for too long
+	alarmCallback                   // id is a batch with a callback to retry
 )
 
-// before orders alarms by time, and those of one time in the same way on every member.
+// before orders alarms by time, and breaks ties in the same way on every member.
 func (a *alarm) before(b *alarm) bool {
 	return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.kind, b.kind), cmp.Compare(a.id, b.id), bytes.Compare(a.key[:], b.key[:])) < 0
 }
 
-// alarms has the first one in front.
+// alarms is a heap with the earliest alarm first.
 type alarms = heap[alarm, *alarm]
 
-// early reports whether an alarm came before the deadline that its thing has by now: even if both have passed, another is set
-// for the deadline, and acts in its order.
-func (m *Machine) early(at, deadline Time) bool {
+// firedEarly reports whether an alarm set for at precedes its record's current deadline. From LevelFeatures on, that is so even if both
+// times have passed: the caller sets a new alarm, so that records are always handled in deadline order.
+func (m *Machine) firedEarly(at, deadline Time) bool {
 	return deadline > m.now || m.level >= LevelFeatures && deadline > at
 }
 
-// stepAlarms handles the alarms that are due, as long as the budget lasts. Each either ends something, which the
-// budget counts, or is set to a later time.
+// stepAlarms handles due alarms until the budget is used up. Only an alarm that has an effect counts against the budget, not one that is
+// obsolete or set again. Retention alarms never count.
 func (m *Machine) stepAlarms() {
 	for m.budget > 0 && len(m.alarms) > 0 && m.alarms[0].at <= m.now {
 		v := m.alarms.pop()

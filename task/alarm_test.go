@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestAlarmsActInTheirOrder: a member that was restarted has other alarms than one that wasn't. What a Tick leaves to the next is
-// the same all the same.
-func TestAlarmsActInTheirOrder(t *testing.T) {
+// TestAlarmOrderSurvivesRestart checks that a Tick leaves the same work undone on a restarted member, although that member has different
+// alarms.
+func TestAlarmOrderSurvivesRestart(t *testing.T) {
 	run := func(m *Machine, at Time, commands ...Command) {
 		t.Helper()
 		entry := AppendHeader(nil, Header{Time: at})
@@ -24,7 +24,7 @@ func TestAlarmsActInTheirOrder(t *testing.T) {
 	for range maxTransitions + 10 {
 		run(m, 2, &OpenProducer{})
 	}
-	run(m, 3, &Enqueue{Producer: 1, Sequence: 1}) // the first one is used again, and so ends last
+	run(m, 3, &Enqueue{Producer: 1, Sequence: 1}) // the first producer is used again, so it expires last
 	m.Freeze()
 	for !m.Capture(1000) {
 	}
@@ -42,6 +42,6 @@ func TestAlarmsActInTheirOrder(t *testing.T) {
 		run(x, 3+idle, &Tick{})
 	}
 	if a, b := sortedKeys(m.producers), sortedKeys(restarted.producers); !slices.Equal(a, b) || len(a) != 10 || !slices.Contains(a, 1) {
-		t.Errorf("left are %v, and after a restart %v", a, b)
+		t.Errorf("remaining: %v without a restart, %v with one, want equal", a, b)
 	}
 }

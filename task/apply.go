@@ -1,8 +1,9 @@
 package task
 
-// Apply executes an entry of the log, whose term it is given. With want, the results of its commands are returned in
-// their order. An error means that the entry doesn't decode, or is a newer version's (ErrNewerLevel), or of another timeline
-// (ErrRestored, ErrMissedRestore): nothing was changed.
+// Apply applies a log entry with the given Raft term. If want is true, it returns the results of the entry's commands in order.
+//
+// It returns an error, and changes nothing, if the entry cannot be decoded, requires a newer version (ErrNewerLevel), or belongs to another
+// timeline (ErrRestored, ErrMissedRestore).
 func (m *Machine) Apply(term uint64, entry []byte, want bool) ([]Result, Effects, error) {
 	return m.ApplyIntercepted(term, entry, want, nil)
 }
@@ -14,7 +15,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	if err != nil {
 		return nil, Effects{}, err
 	}
-	if err := m.judgeTimeline(h); err != nil {
+	if err := m.checkTimeline(h); err != nil {
 		return nil, Effects{}, err
 	}
 	if err := m.admit(cs); err != nil {
@@ -171,7 +172,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 	panic("task: a command without an executor")
 }
 
-// each applies fn to every live task of a list; gone is the state of a task that fn takes out of memory.
+// each calls fn for every live task in ids, and returns one item per ID. gone is the state to report for a task that fn removes from
+// memory.
 func (m *Machine) each(ids []ID, gone State, fn func(slot, *record) Code) Result {
 	items := make([]Item, len(ids))
 	for i, id := range ids {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// ref names bytes in an arena: class, chunk and item. 0 is none.
+// ref locates an item in an arena by class, chunk and item number. The zero value refers to nothing.
 type ref uint64
 
 const (
@@ -21,8 +21,8 @@ func (f ref) split() (class int, chunk, item uint32) {
 	return int(f>>(refChunkBits+refItemBits)) - 1, uint32(f >> refItemBits), uint32(f) & (1<<refItemBits - 1)
 }
 
-// arena keeps many small byte strings in few large blocks, by size classes, so that the garbage collector sees the
-// blocks only. A block is given back when nothing is left in it.
+// arena stores many small byte strings in a few large blocks, grouped by size class, so that the garbage collector sees only the blocks.
+// Empty blocks are freed.
 type arena struct {
 	classes [arenaClasses]arenaClass
 }
@@ -35,14 +35,14 @@ const (
 
 type arenaClass struct {
 	chunks  []arenaChunk
-	partial []uint32 // chunks that may have room; the last one is tried first
-	vacant  []uint32 // chunks whose block was given back
+	partial []uint32 // chunks that may have a free item; the last is tried first
+	vacant  []uint32 // chunks whose block was freed
 }
 
 type arenaChunk struct {
 	block   []byte
-	free    uint32 // item plus one; the list goes through the items' first four bytes
-	fresh   uint32 // items from here on have never been used
+	free    uint32 // first free item plus one; each free item starts with the next link
+	fresh   uint32 // first item that has never been used
 	used    uint32
 	partial bool
 }
@@ -64,7 +64,7 @@ func classSize(class int) int {
 	return (c%8 + 9) << (c/8 + 5)
 }
 
-// put copies v, of 1 byte to 2 MiB, and returns where it is.
+// put stores a copy of v, which must have 1 byte to 2 MiB, and returns its location.
 func (a *arena) put(v []byte) ref {
 	f, b := a.alloc(len(v))
 	copy(b, v)
@@ -90,7 +90,7 @@ func (a *arena) alloc(n int) (ref, []byte) {
 	return makeRef(class, k, item), ch.block[int(item)*size:][:n]
 }
 
-// grow adds a chunk with room.
+// grow adds an empty chunk and returns its number.
 func (c *arenaClass) grow(size int) uint32 {
 	var k uint32
 	if n := len(c.vacant); n > 0 {
@@ -119,7 +119,7 @@ func (ch *arenaChunk) take(size int) (uint32, bool) {
 	return 0, false
 }
 
-// get returns the first n bytes behind f, valid until it is released.
+// get returns the first n bytes of the item f. They are valid until the item is released.
 func (a *arena) get(f ref, n int) []byte {
 	class, k, item := f.split()
 	size := classSize(class)
@@ -144,8 +144,8 @@ func (a *arena) release(f ref) {
 	}
 }
 
-// drop gives an unused chunk's block back. The class has another chunk on its list, so that a single item that comes
-// and goes doesn't allocate each time.
+// drop frees the block of an empty chunk. The caller ensures that the class has another partial chunk, so that repeatedly storing and
+// releasing a single item does not allocate a block each time.
 func (c *arenaClass) drop(k uint32) {
 	if c.chunks[k].partial {
 		for i, p := range c.partial {
@@ -159,7 +159,7 @@ func (c *arenaClass) drop(k uint32) {
 	c.vacant = append(c.vacant, k)
 }
 
-// size is the number of bytes of the item behind f, at least what was put.
+// size returns the capacity of the item f, which may exceed the length of the stored value.
 func (a *arena) size(f ref) int {
 	class, _, _ := f.split()
 	return classSize(class)

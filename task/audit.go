@@ -9,40 +9,41 @@ import (
 	"strings"
 )
 
-// AuditNote says who does what. What is longer than it may be is cut: 1 KiB of Reason, 256 bytes of the others.
-// From LevelAuditTargets, Target may have 16 KiB.
+// AuditNote describes who performed which action. Reason is truncated to 1 KiB and the other fields to 256 bytes. From LevelAuditTargets
+// on, Target may have 16 KiB.
 type AuditNote struct {
 	Who     string
-	From    string // where the call came from
+	From    string // origin of the request
 	Action  string
 	Target  string
 	Reason  string
-	Outcome string // of what isn't a command: how it ended
+	Outcome string // result of an action that has no command
 }
 
-// Audited executes a command, and records who had it executed and what came of it, in one step. Its result is the command's. Without a
-// command it only records. It may be in a Request, or have one: a call that is repeated is recorded once. Of a command that has to be
-// proposed again (ResolveAgain) nothing is recorded.
+// Audited applies a command and adds an audit record for it in the same step. Its result is the command's. Without a command, it only adds
+// the record.
+//
+// An Audited may wrap a Request or be wrapped in one. Either way, a retried request is recorded once. Nothing is recorded for a command
+// that returns ResolveAgain.
 type Audited struct {
 	Note    AuditNote
-	Command Command // nil: none
+	Command Command // may be nil
 }
 
-// AuditRecord is what was recorded of an action.
+// AuditRecord is one record of the audit log.
 type AuditRecord struct {
-	Sequence uint64   // 1 for the first, without gaps
-	Position Position // behind the action's entry of the log
+	Sequence uint64   // starts at 1 and has no gaps
+	Position Position // the end of the action's log entry
 	Time     Time
 	AuditNote
-	// Code is what came of the command; OK if a part of it was done.
+	// Code is the command's result. It is OK if any part of the command succeeded.
 	Code    Code
-	Changed uint32 // how many tasks or other things it has changed
-	// Hash is the SHA-256 of the record and of the hash of the one before: nothing can be changed or left out without all later ones
-	// being other ones.
+	Changed uint32 // number of tasks or other records changed
+	// Hash is the SHA-256 of the previous record's hash and this record. Changing or omitting a record changes all later hashes.
 	Hash [sha256.Size]byte
 }
 
-// The bounds of the audit. The newest record always stays: the next one's hash follows from it.
+// Limits of the audit log. The newest record is always kept, because the next record's hash depends on it.
 const (
 	maxAudits      = 50_000
 	maxAuditBytes  = 16 << 20
@@ -52,26 +53,26 @@ const (
 	maxAuditReason = 1 << 10
 )
 
-// audit is the records, oldest first, as the state file has them.
+// audit is the audit log, oldest record first, in the encoding of the state file.
 type audit struct {
 	entries []auditEntry
 	first   uint64            // sequence of entries[0]
-	last    [sha256.Size]byte // hash of the newest
-	bytes   int               // of all values
-	saved   uint64            // sequences below are, or are about to be, in the state file
-	gone    []uint64          // sequences in the state file that are dropped
+	last    [sha256.Size]byte // hash of the newest record
+	bytes   int               // total size of the values
+	saved   uint64            // lower sequences are in the state file or in a pending checkpoint
+	deleted []uint64          // dropped sequences that must be deleted from the state file
 }
 
 type auditEntry struct {
 	at    Time
-	value []byte // never changed
+	value []byte // immutable
 }
 
 func newAudit() audit { return audit{first: 1, saved: 1} }
 
 func (a *audit) end() uint64 { return a.first + uint64(len(a.entries)) }
 
-// executeAudited executes a command and records it.
+// executeAudited applies a command and adds its audit record.
 func (m *Machine) executeAudited(c *Audited, want bool) Result {
 	r := AuditRecord{Sequence: m.audit.end(), Position: EndOf(m.events.index), Time: m.now, AuditNote: c.Note}
 	var res Result
@@ -79,7 +80,7 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 		if q, ok := c.Command.(*Request); ok && m.HasResponse(q) {
 			return m.request(q, want)
 		}
-		so := m.isSo(Inner(c.Command))
+		so := m.isNoOp(Inner(c.Command))
 		if res = m.execute(c.Command, want); res.Code == ResolveAgain {
 			return res
 		}
@@ -93,16 +94,16 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 
 func (m *Machine) addAudit(r AuditRecord) {
 	for _, text := range []*string{&r.Who, &r.From, &r.Action, &r.Outcome} {
-		*text = bounded(*text, maxAuditText)
+		*text = truncateText(*text, maxAuditText)
 	}
-	r.Target, r.Reason = bounded(r.Target, m.auditTargetLimit()), bounded(r.Reason, maxAuditReason)
+	r.Target, r.Reason = truncateText(r.Target, m.auditTargetLimit()), truncateText(r.Reason, maxAuditReason)
 	m.audit.add(auditEntry{at: m.now, value: r.append(nil, m.audit.last)})
 	m.dirty.bytes += len(m.audit.entries[len(m.audit.entries)-1].value)
 	m.trimAudit()
 }
 
-// isSo reports whether a command asks for what is so already, and changes nothing.
-func (m *Machine) isSo(c Command) bool {
+// isNoOp reports whether a command requests a setting that is already in effect.
+func (m *Machine) isNoOp(c Command) bool {
 	switch c := c.(type) {
 	case *ResumeCluster:
 		return !m.suspended()
@@ -111,7 +112,7 @@ func (m *Machine) isSo(c Command) bool {
 		return ok && q.mode == c.Mode
 	case *SetSchedulePaused:
 		s, ok := m.schedules.byName[c.Name]
-		return ok && s.isSet(c)
+		return ok && s.pauseMatches(c)
 	case *DrainSession:
 		s, ok := m.sessions.get(c.Session)
 		return ok && s.draining
@@ -119,10 +120,10 @@ func (m *Machine) isSo(c Command) bool {
 	return false
 }
 
-// bounded cuts a text, and leaves out what is no text.
-func bounded(s string, most int) string { return strings.ToValidUTF8(s[:min(len(s), most)], "") }
+// truncateText truncates s to at most limit bytes and removes invalid UTF-8.
+func truncateText(s string, limit int) string { return strings.ToValidUTF8(s[:min(len(s), limit)], "") }
 
-// summary is what came of a command, and how much it has changed.
+// summary returns the code and the number of changes to put in the audit record of command c.
 func (r *Result) summary(c Command) (Code, uint32) {
 	if r.isRefusal() {
 		if r.Code.Err() != nil {
@@ -131,7 +132,7 @@ func (r *Result) summary(c Command) (Code, uint32) {
 		return r.Items[0].Code, 0
 	}
 	switch c.(type) {
-	case *PurgeQueue, *CancelBatch, *CancelWorkflow: // Ticks do it
+	case *PurgeQueue, *CancelBatch, *CancelWorkflow: // later Ticks make the changes
 		return OK, uint32(r.Items[0].Other)
 	}
 	if len(r.Items) == 0 {
@@ -150,7 +151,7 @@ func (a *audit) add(e auditEntry) {
 	a.last = sha256.Sum256(e.value)
 }
 
-// trimAudit drops what is too much or too old.
+// trimAudit drops the oldest records while the log exceeds its count, size or age limit.
 func (m *Machine) trimAudit() {
 	a := &m.audit
 	for len(a.entries) > 1 && (len(a.entries) > m.bounds.audits || a.bytes > m.bounds.auditBytes || after(a.entries[0].at, auditRetention) <= m.now) {
@@ -158,13 +159,13 @@ func (m *Machine) trimAudit() {
 		a.entries[0] = auditEntry{}
 		a.entries = a.entries[1:]
 		if a.first < a.saved {
-			a.gone = append(a.gone, a.first)
+			a.deleted = append(a.deleted, a.first)
 		}
 		a.first++
 	}
 }
 
-// next is when the oldest record is too old.
+// next returns when the oldest record expires, or false if no record can expire.
 func (a *audit) next() (Time, bool) {
 	if len(a.entries) < 2 {
 		return 0, false
@@ -172,15 +173,15 @@ func (a *audit) next() (Time, bool) {
 	return after(a.entries[0].at, auditRetention), true
 }
 
-// Audit returns up to limit records behind a sequence, oldest first.
-func (m *Machine) Audit(behind uint64, limit int) []AuditRecord {
+// Audit returns up to limit records with sequences greater than after, oldest first.
+func (m *Machine) Audit(after uint64, limit int) []AuditRecord {
 	a := &m.audit
 	n := uint64(len(a.entries))
-	from := min(max(behind, a.first-1)-(a.first-1), n)
+	from := min(max(after, a.first-1)-(a.first-1), n)
 	return a.read(from, min(from+uint64(max(limit, 0)), n))
 }
 
-// AuditBefore returns up to limit records before a sequence, newest first; 0: the newest of all.
+// AuditBefore returns up to limit records with sequences less than before, newest first. If before is 0, it starts at the newest record.
 func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
 	a := &m.audit
 	to := uint64(len(a.entries))
@@ -192,7 +193,7 @@ func (m *Machine) AuditBefore(before uint64, limit int) []AuditRecord {
 	return found
 }
 
-// read decodes the entries from one place up to another.
+// read decodes entries[from:to].
 func (a *audit) read(from, to uint64) []AuditRecord {
 	var found []AuditRecord
 	for i := from; i < to; i++ {
@@ -201,7 +202,7 @@ func (a *audit) read(from, to uint64) []AuditRecord {
 			panic("task: an audit record in memory doesn't decode")
 		}
 		r.Hash = a.last
-		if i+1 < uint64(len(a.entries)) { // as the next one has it: a record that was changed shows
+		if i+1 < uint64(len(a.entries)) { // use the hash in the next record, so that tampering is detected
 			_, r.Hash, _ = readAudit(a.entries[i+1].value)
 		}
 		found = append(found, r)
@@ -209,7 +210,7 @@ func (a *audit) read(from, to uint64) []AuditRecord {
 	return found
 }
 
-// AuditChain returns the sequence of the first record that is kept, and the hash of the one before it.
+// AuditChain returns the sequence of the oldest retained record and the hash of its predecessor.
 func (m *Machine) AuditChain() (first uint64, before [sha256.Size]byte) {
 	if len(m.audit.entries) > 0 {
 		_, before, _ = readAudit(m.audit.entries[0].value)
@@ -217,8 +218,8 @@ func (m *Machine) AuditChain() (first uint64, before [sha256.Size]byte) {
 	return m.audit.first, before
 }
 
-// VerifyAudit reports whether adjoining records, oldest first, are what was recorded, given the hash of the one before them. The error
-// names the first that isn't.
+// VerifyAudit checks the hash chain of consecutive records, oldest first, given the hash of their predecessor. The error names the first
+// record that fails the check.
 func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 	var b []byte
 	for i := range records {
@@ -234,7 +235,7 @@ func VerifyAudit(before [sha256.Size]byte, records []AuditRecord) error {
 	return nil
 }
 
-// append encodes a record behind the hash of the one before. Its own hash is that of the encoding.
+// append encodes the previous record's hash followed by the record. The record's own hash is the SHA-256 of this encoding.
 func (r *AuditRecord) append(b []byte, before [sha256.Size]byte) []byte {
 	b = append(append(b, recordVersion), before[:]...)
 	b = appendInt(appendUint(appendUint(b, r.Sequence), r.Position.Index), r.Time)
@@ -253,7 +254,7 @@ func (n *AuditNote) read(r *reader) {
 	n.Who, n.From, n.Action, n.Target, n.Reason, n.Outcome = r.string(), r.string(), r.string(), r.string(), r.string(), r.string()
 }
 
-// readAudit decodes a record, which aliases its bytes, and the hash of the one before.
+// readAudit decodes a record and its predecessor's hash. The record aliases b.
 func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion || len(r.b) < len(before) {
@@ -266,17 +267,17 @@ func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	return a, before, r.done()
 }
 
-// appendChanged adds what has changed since the last checkpoint.
+// appendChanged appends the records that were added or dropped since the last checkpoint, and marks them as saved.
 func (a *audit) appendChanged(out []Record) []Record {
-	for _, sequence := range a.gone {
+	for _, sequence := range a.deleted {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
 	}
 	out = a.appendFrom(out, a.saved)
-	a.gone, a.saved = nil, a.end()
+	a.deleted, a.saved = nil, a.end()
 	return out
 }
 
-// appendFrom adds the records from a sequence on.
+// appendFrom appends the records starting at sequence.
 func (a *audit) appendFrom(out []Record, sequence uint64) []Record {
 	for i := max(sequence, a.first) - a.first; i < uint64(len(a.entries)); i++ {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(a.first + i), Value: a.entries[i].value})
@@ -310,7 +311,7 @@ func (l *Loader) audit(sequence uint64, value []byte) error {
 	return nil
 }
 
-// hash is its part in the state hash, which it has from the first record on.
+// hash returns the audit log's contribution to the state hash, which is 0 for an empty log.
 func (a *audit) hash(m *Machine) uint64 {
 	if len(a.entries) == 0 {
 		return 0

@@ -14,7 +14,7 @@ func (d *direct) note(who string, c task.Command) task.Result {
 	return d.do(&task.Audited{Note: task.AuditNote{Who: who}, Command: c})[0]
 }
 
-// who are the names in the audit, oldest first.
+// who returns the Who of each audit record, oldest first.
 func who(m *task.Machine) (names []string) {
 	for _, r := range m.Audit(0, 1<<20) {
 		names = append(names, r.Who)
@@ -22,8 +22,8 @@ func who(m *task.Machine) (names []string) {
 	return names
 }
 
-// TestAuditFormat: the hash of a record is what it always was, so that what was exported can be verified by later versions.
-func TestAuditFormat(t *testing.T) {
+// TestAuditHashIsStable pins the hash of a record, so that later versions can verify exported logs.
+func TestAuditHashIsStable(t *testing.T) {
 	m := task.NewMachine()
 	m.BeginEntry(17)
 	entry := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: start}), &task.Audited{
@@ -38,8 +38,8 @@ func TestAuditFormat(t *testing.T) {
 	same(t, "hash", hex.EncodeToString(r.Hash[:]), "a0f73dcc2ef630bf2ad32c98268f9cef8a50c1c182eff27499fe6cec409e9ca9")
 }
 
-// TestAuditOfWhatIsSo: who asks for what is so already has changed nothing.
-func TestAuditOfWhatIsSo(t *testing.T) {
+// TestAuditOfNoOpCountsNoChanges checks the record of a command that requests a setting that is already in effect.
+func TestAuditOfNoOpCountsNoChanges(t *testing.T) {
 	d := newDirect(t)
 	session := d.session("q")
 	d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q"})
@@ -57,8 +57,8 @@ func TestAuditOfWhatIsSo(t *testing.T) {
 	}
 }
 
-// TestVerifyAudit: what was changed, left out or put elsewhere is found, and named.
-func TestVerifyAudit(t *testing.T) {
+// TestVerifyAuditDetectsTampering checks that the error identifies a modified, omitted or reordered record.
+func TestVerifyAuditDetectsTampering(t *testing.T) {
 	d := newDirect(t)
 	for i := range 6 {
 		d.note(fmt.Sprint("user ", i), &task.PurgeQueue{Queue: "q"})
@@ -66,7 +66,7 @@ func TestVerifyAudit(t *testing.T) {
 	_, before := d.machine().AuditChain()
 	for name, c := range map[string]struct {
 		change func(rs []task.AuditRecord) []task.AuditRecord
-		want   string // in the error; empty: none
+		want   string // substring of the error; empty if no error is expected
 	}{
 		"as they are":     {func(rs []task.AuditRecord) []task.AuditRecord { return rs }, ""},
 		"without the end": {func(rs []task.AuditRecord) []task.AuditRecord { return rs[:2] }, ""},
@@ -92,8 +92,8 @@ func TestVerifyAudit(t *testing.T) {
 	}
 }
 
-// TestAuditOutcome: a record says what came of its command.
-func TestAuditOutcome(t *testing.T) {
+// TestAuditRecordsOutcome checks the code and the number of changes in a command's record.
+func TestAuditRecordsOutcome(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(5, task.NewTask{Queue: "q", Kind: "a"})
 	for _, c := range []struct {
@@ -116,8 +116,9 @@ func TestAuditOutcome(t *testing.T) {
 	}
 }
 
-// TestAuditOnce: a call that is repeated is recorded once, however it was made; one that was refused is another try.
-func TestAuditOnce(t *testing.T) {
+// TestAuditRecordsRetryOnce checks that a retried request is recorded once with either nesting of Request and Audited, and that a refused
+// request is recorded each time.
+func TestAuditRecordsRetryOnce(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	pause := &task.SetQueueMode{Queue: "q", Mode: task.QueuePaused}
@@ -132,8 +133,8 @@ func TestAuditOnce(t *testing.T) {
 	same(t, "who was recorded", who(d.machine()), []string{"within", "around", "refused", "refused"})
 }
 
-// TestAuditNests: a record within a record, or a request within a request, is no command, however deep.
-func TestAuditNests(t *testing.T) {
+// TestNestedWrappersAreRejected checks that an Audited within an Audited, or a Request within a Request, fails to decode at any depth.
+func TestNestedWrappersAreRejected(t *testing.T) {
 	tick := task.Command(&task.Tick{})
 	audited := func(c task.Command) task.Command { return &task.Audited{Command: c} }
 	request := func(c task.Command) task.Command { return &task.Request{ID: "x", Command: c} }
@@ -152,8 +153,8 @@ func TestAuditNests(t *testing.T) {
 	}
 }
 
-// TestAuditTexts: whatever a caller gives is recorded, cut to what there is room for, and can be shown.
-func TestAuditTexts(t *testing.T) {
+// TestAuditTextsAreSanitized checks that a note's fields are truncated and made valid UTF-8.
+func TestAuditTextsAreSanitized(t *testing.T) {
 	d := newDirect(t)
 	long := strings.Repeat("x", 255) + "é" + strings.Repeat("y", 1000)
 	d.do(&task.Audited{Note: task.AuditNote{Who: long, From: "a\xffb", Action: long, Target: long, Reason: long, Outcome: long}})
@@ -162,8 +163,9 @@ func TestAuditTexts(t *testing.T) {
 	same(t, "what isn't text", r.From, "ab")
 }
 
-// TestAuditBounds: the oldest records go, by number, size and age. What is left is a chain, also on a member that was restarted.
-func TestAuditBounds(t *testing.T) {
+// TestAuditRetention checks that the oldest records are dropped by count, size and age, and that the rest remain a valid chain after a
+// restart.
+func TestAuditRetention(t *testing.T) {
 	check := func(d *direct, first uint64, n int) {
 		t.Helper()
 		for range 2 {
@@ -184,7 +186,7 @@ func TestAuditBounds(t *testing.T) {
 	t.Run("number", func(t *testing.T) {
 		d := newDirect(t)
 		d.note("first", nil)
-		d.reload() // the first one is in the state file
+		d.reload() // the first record is now in the state file
 		commands := make([]task.Command, 50_000)
 		for i := range commands {
 			commands[i] = &task.Audited{}

@@ -8,58 +8,61 @@ import (
 const (
 	// maxBatches limits live and finished batches together below LevelEviction.
 	maxBatches = 100_000
-	// MaxBatchCallbackBytes is how many bytes the encoded callbacks of one batch may take: they are written whenever the batch's
-	// counts are.
+	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. It is small because they are rewritten whenever the batch's counts
+	// change.
 	MaxBatchCallbackBytes = 64 << 10
-	// maxCallbackBytes is how many bytes the callbacks of all batches may take below LevelEviction.
+	// maxCallbackBytes limits the encoded callbacks of all batches below LevelEviction.
 	maxCallbackBytes = 256 << 20
-	// BatchTTL is how long a batch is kept after it has been closed, all its tasks have ended and its callbacks are through.
+	// BatchTTL is how long a batch is kept after it is closed, all its tasks have ended and its callbacks are done.
 	BatchTTL Duration = 24 * 3600 * second
 )
 
-// batch is a set of tasks that are counted together. Its ID comes from the tasks' row.
+// batch is a set of tasks that are counted together. Its ID comes from the task ID sequence.
 //
-// Invariants: counts are of all its tasks that ever were, each in one class, following the tasks' states; ended is set
-// while it is closed and none of them waits or runs; nothing follows on the CallbackDone of a callback, so that it is enqueued at
-// most once; cursor is set while it is being cancelled; one that may expire has an alarm at that time or before.
+// Invariants:
+//   - counts includes every task that was ever added, once, under its current state.
+//   - ended is set exactly while the batch is closed and has no waiting or running task.
+//   - CallbackDone is a final state, so a callback is enqueued at most once.
+//   - cursor is set exactly while the batch is being cancelled.
+//   - A batch that can expire has an alarm at or before its expiry time.
 type batch struct {
 	id        ID
 	name      string
-	owner     *BatchOwner // nil: none
+	owner     *BatchOwner // may be nil
 	created   Time
-	closed    Time // 0: open
-	ended     Time // closed, and all tasks have ended; 0: not so
+	closed    Time // 0 while the batch is open
+	ended     Time // when it was closed and all its tasks had ended, or 0
 	idle      Duration
-	active    Time // when it was created, or last got a task or lost one by its end
+	active    Time // when it was created, or a task was last added, ended or revived
 	counts    Counts
-	cancelled bool // no on_success any more
-	expired   bool // neither
-	mark      ID   // while it is being cancelled: tasks below it are looked at
-	cursor    ID   // the last one that was; 0: it isn't being cancelled
+	cancelled bool // suppresses on_success
+	expired   bool // closed by the idle timeout; also suppresses on_success
+	mark      ID   // a cancellation covers tasks with lower IDs
+	cursor    ID   // last task that the cancellation visited; 0 if none is in progress
 	callbacks [callbackKinds]callback
 
-	holds      []*resultHold // by ascending queue number
-	calledBack Time          // when a callback task last finished; 0: none has
-	eviction   evictable
+	holds              []*resultHold // by ascending queue number
+	callbackFinishedAt Time          // when a callback task last finished, or 0
+	eviction           evictable
 
-	dirty   bool // in the dirty set already
-	alarmed bool // there is an alarm of its expiry
+	dirty     bool // already in the dirty set
+	idleArmed bool // an alarmBatchIdle is set
 	hashPart
 }
 
-// batches has all batches, and those with something to do.
+// batches holds all batches, and lists of the batches that have pending work.
 type batches struct {
-	byID       map[ID]*batch
-	order      []ID     // ascending; some may have gone
-	due        []ID     // with callbacks that are due, ascending
-	withRoom   []uint32 // queues that may have room for a callback that waits for it, ascending
-	cancelling []ID     // being cancelled, ascending
-	bytes      int      // of all callbacks
-	hashes     hashSum
+	byID            map[ID]*batch
+	order           []ID     // ascending; may include dropped batches
+	due             []ID     // batches with due callbacks, ascending
+	queuesWithSpace []uint32 // queues that may have space for a waiting callback, ascending
+	cancelling      []ID     // being cancelled, ascending
+	bytes           int      // total size of all callbacks
+	hashes          hashSum
 
 	byCallback map[ID][]ID // the batches that wait for each live callback task
 	finished   evictionQueue
-	size       int // estimated memory of all
+	size       int // estimated memory of all batches
 }
 
 func newBatches() batches { return batches{byID: map[ID]*batch{}, byCallback: map[ID][]ID{}} }
@@ -88,14 +91,14 @@ func (bs *batches) add(b *batch) {
 	}
 }
 
-// insertID adds an ID to an ascending list, once.
+// insertID adds id to a sorted list unless it is already there.
 func insertID(list *[]ID, id ID) {
 	if i, there := slices.BinarySearch(*list, id); !there {
 		*list = slices.Insert(*list, i, id)
 	}
 }
 
-// removeID takes an ID out of an ascending list.
+// removeID removes id from a sorted list.
 func removeID(list *[]ID, id ID) {
 	if i, there := slices.BinarySearch(*list, id); there {
 		*list = slices.Delete(*list, i, i+1)
@@ -110,7 +113,7 @@ func compactIDs[T any](list []ID, byID map[ID]*T) []ID {
 	return slices.DeleteFunc(list, func(id ID) bool { return byID[id] == nil })
 }
 
-// touchBatch must come with any change of a batch.
+// touchBatch marks a batch for saving and rehashing. It must accompany every change to a batch.
 func (m *Machine) touchBatch(b *batch) {
 	if !b.dirty {
 		b.dirty = true
@@ -130,7 +133,7 @@ func (m *Machine) createBatch(c *CreateBatch) Result {
 		if t == nil {
 			continue
 		}
-		if !t.canCallBack() {
+		if !t.validCallback() {
 			return Result{Code: Invalid}
 		}
 		b.callbacks[i] = callback{state: CallbackWaiting, template: t.append(nil)}
@@ -148,16 +151,16 @@ func (m *Machine) createBatch(c *CreateBatch) Result {
 	m.nextID++
 	bs.add(b)
 	m.touchBatch(b)
-	m.watchIdle(b)
+	m.armBatchIdle(b)
 	return Result{Items: []Item{{ID: b.id}}}
 }
 
-// canCallBack reports whether a template stands alone: it waits for no task, stands for none, and is in no batch.
-func (t *NewTask) canCallBack() bool {
+// validCallback reports whether t can be a callback: it has no dependencies, is not a retry of another task and belongs to no batch.
+func (t *NewTask) validCallback() bool {
 	return t.Batch == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0 && t.RetryOf == 0
 }
 
-// admitToBatch reports why a task can't be added to its batch, if it has one.
+// admitToBatch returns OK if t has no batch or may be added to it, and otherwise the reason for the refusal.
 func (m *Machine) admitToBatch(t *NewTask) Code {
 	if t.Batch == 0 {
 		return OK
@@ -171,25 +174,25 @@ func (m *Machine) admitToBatch(t *NewTask) Code {
 	return OK
 }
 
-// closeBatch lets nothing more into a batch. Closing it again changes nothing.
+// closeBatch closes a batch to new tasks. It is idempotent.
 func (m *Machine) closeBatch(c *CloseBatch) Result {
 	b := m.batches.byID[c.ID]
 	if b == nil {
 		return Result{Code: NoSuchBatch}
 	}
-	m.shutBatch(b)
+	m.markBatchClosed(b)
 	return Result{Items: []Item{{ID: b.id}}}
 }
 
-func (m *Machine) shutBatch(b *batch) {
+func (m *Machine) markBatchClosed(b *batch) {
 	if b.closed == 0 {
 		b.closed = m.now
 		m.touchBatch(b)
-		m.settleBatch(b)
+		m.updateBatchEnd(b)
 	}
 }
 
-// dropBatch forgets a batch. Dead letters of it may go on; nobody counts them any more.
+// dropBatch removes a batch. Its dead letters remain, but are no longer counted.
 func (m *Machine) dropBatch(b *batch) {
 	bs := &m.batches
 	m.touchBatch(b)
@@ -206,12 +209,13 @@ func (m *Machine) dropBatch(b *batch) {
 	m.releaseResults(b)
 }
 
-// goesAt is when a batch is to be dropped; 0: not yet known. A callback that is being retried, or whose task is live, keeps it.
-func (b *batch) goesAt() Time {
+// removalTime returns when the batch is to be dropped, or 0 if that is not yet known. A batch is kept while a callback is being retried or
+// a callback task is live.
+func (b *batch) removalTime() Time {
 	if b.ended == 0 {
 		return 0
 	}
-	last := max(b.ended, b.calledBack)
+	last := max(b.ended, b.callbackFinishedAt)
 	for i := range b.callbacks {
 		switch c := &b.callbacks[i]; c.state {
 		case CallbackDue, CallbackRefused:
@@ -226,26 +230,26 @@ func (b *batch) goesAt() Time {
 	return after(last, BatchTTL)
 }
 
-// watchEnd sets the alarm of a batch that is to be dropped. It comes with every change of goesAt.
-func (m *Machine) watchEnd(b *batch) {
-	if at := b.goesAt(); at != 0 {
+// armBatchRemoval sets the alarm that drops a batch. It must be called whenever removalTime changes.
+func (m *Machine) armBatchRemoval(b *batch) {
+	if at := b.removalTime(); at != 0 {
 		m.alarms.push(alarm{at: at, kind: alarmBatch, id: uint64(b.id)})
 	}
 }
 
-// batchAlarm drops a batch that ended long enough ago. An alarm of an earlier end, after which a dead letter that was retried
-// reopened the batch, does nothing: the last end has one of its own, which acts in its order.
-func (m *Machine) batchAlarm(id ID, came Time) bool {
+// batchAlarm drops a batch whose removal time has come, and reports whether it did. It ignores an alarm for an outdated removal time, as
+// when a retried dead letter has reopened the batch. The current removal time has its own alarm.
+func (m *Machine) batchAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
-	if b == nil || b.goesAt() != came {
+	if b == nil || b.removalTime() != firedAt {
 		return false
 	}
 	m.dropBatch(b)
 	return true
 }
 
-// expiresAt is when a batch expires, if nothing is added to it till then; 0: it doesn't, as it is closed, or some of its tasks wait
-// or run.
+// expiresAt returns when the idle timeout closes the batch if no task is added. It returns 0 if the batch is closed or has waiting or
+// running tasks.
 func (b *batch) expiresAt() Time {
 	if b.closed != 0 || b.counts.Unfinished() > 0 {
 		return 0
@@ -253,35 +257,35 @@ func (b *batch) expiresAt() Time {
 	return after(b.active, b.idle)
 }
 
-// watchIdle sets the alarm of a batch that may expire, unless there is one already: that comes early, and is set again. So there is
-// one, however often the batch becomes idle.
-func (m *Machine) watchIdle(b *batch) {
-	if at := b.expiresAt(); at != 0 && !b.alarmed {
-		b.alarmed = true
+// armBatchIdle sets the idle alarm of a batch that can expire, unless one is already set. An existing alarm fires early and is then set
+// again, so a batch has at most one however often it becomes idle.
+func (m *Machine) armBatchIdle(b *batch) {
+	if at := b.expiresAt(); at != 0 && !b.idleArmed {
+		b.idleArmed = true
 		m.alarms.push(alarm{at: at, kind: alarmBatchIdle, id: uint64(b.id)})
 	}
 }
 
-// batchIdleAlarm closes a batch that has been idle for too long. Whoever began it didn't say that its tasks are all, so that it can't
-// have succeeded: on_complete comes, and on_success never.
-func (m *Machine) batchIdleAlarm(id ID, came Time) bool {
+// batchIdleAlarm closes a batch that has been idle for too long, and reports whether it did. The client never confirmed that all tasks were
+// added, so the batch cannot count as successful: on_complete is enqueued, but on_success is not.
+func (m *Machine) batchIdleAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
 	if b == nil {
 		return false
 	}
-	b.alarmed = false
-	if at := b.expiresAt(); at == 0 || m.early(came, at) {
-		m.watchIdle(b)
+	b.idleArmed = false
+	if at := b.expiresAt(); at == 0 || m.firedEarly(firedAt, at) {
+		m.armBatchIdle(b)
 		return false
 	}
 	b.expired = true
 	m.effects.ExpiredBatches++
-	m.shutBatch(b)
+	m.markBatchClosed(b)
 	return true
 }
 
-// cancelBatch closes a batch and begins to cancel its unfinished tasks; Ticks go on with that. Items[0].Other is how many
-// there are.
+// cancelBatch closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out. Items[0].Other is the number of those
+// tasks.
 func (m *Machine) cancelBatch(c *CancelBatch) Result {
 	b := m.batches.byID[c.ID]
 	if b == nil {
@@ -292,39 +296,39 @@ func (m *Machine) cancelBatch(c *CancelBatch) Result {
 		b.cancelled = true
 		m.touchBatch(b)
 	}
-	m.shutBatch(b)
+	m.markBatchClosed(b)
 	if n > 0 {
-		b.mark, b.cursor = m.nextID, b.id // all its tasks came after it
+		b.mark, b.cursor = m.nextID, b.id // all its tasks have higher IDs than the batch
 		insertID(&m.batches.cancelling, b.id)
 	}
 	return Result{Items: []Item{{ID: b.id, Other: n}}}
 }
 
-// stepBatchCancel goes on with cancelling the oldest batch and returns whether it is finished with it.
+// stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is complete.
 func (m *Machine) stepBatchCancel() bool {
 	b := m.batches.byID[m.batches.cancelling[0]]
 	scan := m.bounds.scan
-	var doomed []slot
+	var targets []slot
 	finished := true
 	m.index.after(b.cursor, func(s slot) bool {
 		r := m.tasks.at(s)
-		if r.id >= b.mark || uint64(len(doomed)) == b.counts.Unfinished() {
+		if r.id >= b.mark || uint64(len(targets)) == b.counts.Unfinished() {
 			return false
 		}
-		if scan == 0 || m.budget == len(doomed) {
+		if scan == 0 || m.budget == len(targets) {
 			finished = false
 			return false
 		}
 		scan--
 		b.cursor = r.id
 		if r.state != DeadLetter && m.batchOf(r) == b.id {
-			doomed = append(doomed, s)
+			targets = append(targets, s)
 		}
 		return true
 	})
-	m.budget -= len(doomed)
-	for _, s := range doomed {
-		_ = m.cancel(s, m.tasks.at(s)) // it is live: nothing refuses
+	m.budget -= len(targets)
+	for _, s := range targets {
+		_ = m.cancel(s, m.tasks.at(s)) // cannot fail for a live task
 	}
 	if finished {
 		b.mark, b.cursor = 0, 0

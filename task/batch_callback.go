@@ -5,55 +5,54 @@ import (
 	"slices"
 )
 
-// CallbackState is how far a callback of a batch has come.
+// CallbackState is the state of a batch callback.
 type CallbackState uint8
 
 // The states. Their numbers are part of the state file's format.
 const (
-	// CallbackNone is that of a callback that wasn't asked for.
+	// CallbackNone means that the batch has no callback of this kind.
 	CallbackNone CallbackState = iota
-	// CallbackWaiting hasn't been enqueued yet.
+	// CallbackWaiting means that the callback's condition has not been met yet.
 	CallbackWaiting
-	// CallbackDue is about to be enqueued, by the end of this command or the next Tick.
+	// CallbackDue means that the callback will be enqueued at the end of this command or by a following Tick.
 	CallbackDue
-	// CallbackDone has been enqueued, or was refused for good.
+	// CallbackDone means that the callback was enqueued or permanently refused.
 	CallbackDone
-	// CallbackRefused couldn't be enqueued for now, and is tried again.
+	// CallbackRefused means that the enqueue was refused and will be retried.
 	CallbackRefused
 
 	callbackStates
 )
 
-// callback is one task that the batch enqueues.
+// callback is a task that a batch enqueues when a condition is met.
 type callback struct {
 	state    CallbackState
-	template []byte // encoded NewTask; never changed
-	at       Time   // when it was done, or refused last
-	task     ID     // that was enqueued, or is in the way
-	code     Code   // why it couldn't be
+	template []byte // encoded NewTask; immutable
+	at       Time   // time of the last enqueue attempt
+	task     ID     // the enqueued task, or the conflicting task
+	code     Code   // result of the last enqueue attempt
 	live     bool   // the task has not finished; from levelBatchResults on
-	tries    uint32 // that were refused
-	since    Time   // of the first of them
-	next     Time   // when it is tried again; 0: it isn't
+	tries    uint32 // number of refused attempts
+	since    Time   // time of the first refusal
+	next     Time   // time of the next attempt, or 0 if there is none
 
-	listed bool   // it is among the waiters of a queue
-	queue  uint32 // that one
-	size   int    // of its payload; set with listed
+	listed bool   // it is in a queue's heap of waiters
+	queue  uint32 // number of that queue
+	size   int    // payload size; set together with listed
 }
 
 const (
-	// maxCallbacks is how many callbacks are enqueued at the end of one command at most; Ticks enqueue the rest.
+	// maxCallbacks limits the callbacks that are enqueued at the end of one command. Ticks enqueue the rest.
 	maxCallbacks = 256
-	// A callback that is refused is tried again after callbackBackoff, then after twice as long, and so on up to maxCallbackBackoff,
-	// until it has been refused for CallbackTTL.
+	// A refused callback is retried with a delay that doubles from callbackBackoff up to maxCallbackBackoff.
 	callbackBackoff    = second
 	maxCallbackBackoff = 60 * second
-	// CallbackTTL is for how long a callback that is refused is tried again.
+	// CallbackTTL is how long a refused callback is retried.
 	CallbackTTL Duration = 7 * 24 * 3600 * second
 )
 
-// makeDue notes that a callback is to be enqueued, if it was asked for and hasn't been yet. It isn't enqueued here, in the
-// midst of another task's transition.
+// makeDue marks a waiting callback as due. stepCallbacks enqueues it later, because makeDue runs in the middle of another task's
+// transition.
 func (m *Machine) makeDue(b *batch, k CallbackKind) {
 	if b.callbacks[k].state == CallbackWaiting {
 		b.callbacks[k].state = CallbackDue
@@ -61,11 +60,10 @@ func (m *Machine) makeDue(b *batch, k CallbackKind) {
 	}
 }
 
-// stepCallbacks enqueues those that have been refused and have room now, and then what is due, of the oldest batch first, as long as the
-// budget and the limit last.
+// stepCallbacks enqueues up to limit callbacks, within the budget. Refused callbacks whose queue now has space come first, and then due
+// callbacks, oldest batch first.
 //
-// Invariant: a callback is enqueued, or refused, in the very entry that makes it due, or by the next Ticks; it is enqueued at most
-// once.
+// Invariant: a callback is enqueued or refused in the entry that makes it due, or by the following Ticks. It is enqueued at most once.
 func (m *Machine) stepCallbacks(limit int) {
 	if m.suspended() {
 		return
@@ -82,7 +80,7 @@ func (m *Machine) stepCallbacks(limit int) {
 	}
 }
 
-// nextDue takes the callback that is due first.
+// nextDue returns the first due callback, and removes its batch from the due list if the batch has no other.
 func (m *Machine) nextDue() (*batch, CallbackKind, bool) {
 	if len(m.batches.due) == 0 {
 		return nil, 0, false
@@ -95,7 +93,7 @@ func (m *Machine) nextDue() (*batch, CallbackKind, bool) {
 	return b, k, true
 }
 
-// firstDue returns the callback of a batch that is due first, and whether there are more.
+// firstDue returns the batch's first due callback, and whether another is due.
 func (b *batch) firstDue() (first CallbackKind, more bool) {
 	first = callbackKinds
 	for k := range b.callbacks {
@@ -110,11 +108,11 @@ func (b *batch) firstDue() (first CallbackKind, more bool) {
 	return first, more
 }
 
-// enqueueCallback enqueues a callback, or notes why that can't be, and when it is tried again.
+// enqueueCallback enqueues a callback. If the enqueue is refused, it records the reason and schedules a retry.
 func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	c := &b.callbacks[k]
 	m.touchBatch(b)
-	m.leaveRoom(c)
+	m.waiterLeft(c)
 	t := c.newTask()
 	t.callbackOf, t.callback = b.id, k
 	item := m.accept(&t)
@@ -122,17 +120,17 @@ func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	c.task, c.code = item.ID, item.Code
 	if c.code != OK {
 		m.effects.RefusedCallbacks++
-		m.callAgain(b, c)
-		m.awaitRoom(b, k)
+		m.scheduleCallbackRetry(b, c)
+		m.addWaiter(b, k)
 	}
 	m.awaitCallback(b, c)
-	m.watchEnd(b)
+	m.armBatchRemoval(b)
 	m.finishBatch(b)
 }
 
-// callAgain plans the next try of a callback that was just refused, unless another can't help, or it has been long enough. The task
-// that Existing names stands for the callback: its unique mode asked for that.
-func (m *Machine) callAgain(b *batch, c *callback) {
+// scheduleCallbackRetry schedules the next attempt of a callback that was just refused. There is no retry after CallbackTTL, for an invalid
+// callback, or for the code Existing, where the callback's unique mode lets the existing task take its place.
+func (m *Machine) scheduleCallbackRetry(b *batch, c *callback) {
 	if c.tries == 0 {
 		c.since = m.now
 	}
@@ -142,25 +140,25 @@ func (m *Machine) callAgain(b *batch, c *callback) {
 		return
 	}
 	c.state, c.next = CallbackRefused, after(m.now, wait)
-	m.watchCallback(b, c)
+	m.armCallbackRetry(b, c)
 }
 
-// watchCallback sets the alarm of a callback's next try.
-func (m *Machine) watchCallback(b *batch, c *callback) {
+// armCallbackRetry sets the alarm for a callback's next attempt.
+func (m *Machine) armCallbackRetry(b *batch, c *callback) {
 	m.alarms.push(alarm{at: c.next, kind: alarmCallback, id: uint64(b.id)})
 }
 
-// callbackAlarm makes the callbacks of a batch due whose next try has come.
-func (m *Machine) callbackAlarm(id ID, came Time) bool {
+// callbackAlarm marks the batch's callbacks whose retry time has come as due, and reports whether there were any.
+func (m *Machine) callbackAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
 	if b == nil {
 		return false
 	}
 	found := false
 	for i := range b.callbacks {
-		if c := &b.callbacks[i]; c.state == CallbackRefused && c.next == came {
+		if c := &b.callbacks[i]; c.state == CallbackRefused && c.next == firedAt {
 			c.state, found = CallbackDue, true
-			m.leaveRoom(c)
+			m.waiterLeft(c)
 			insertID(&m.batches.due, id)
 			m.touchBatch(b)
 		}
@@ -168,7 +166,7 @@ func (m *Machine) callbackAlarm(id ID, came Time) bool {
 	return found
 }
 
-// newTask decodes the template, whose bytes it aliases.
+// newTask decodes the template. The result aliases it.
 func (c *callback) newTask() NewTask {
 	var t NewTask
 	r := reader{b: c.template}
@@ -179,34 +177,34 @@ func (c *callback) newTask() NewTask {
 	return t
 }
 
-// waiter is a callback that its queue refused, because it was full or drained.
+// waiter identifies a callback that was refused because its queue was full or draining.
 type waiter struct {
 	batch ID
 	kind  CallbackKind
 }
 
-// before orders waiters by batch: the oldest comes first.
+// before orders waiters by batch, oldest first, and then by kind.
 func (w *waiter) before(o *waiter) bool {
 	return cmp.Or(cmp.Compare(w.batch, o.batch), cmp.Compare(w.kind, o.kind)) < 0
 }
 
-// waiters are the callbacks that wait for room in one queue. Those that wait no longer, as their own next try came first, leave it when
-// they come to the front.
+// waiters holds the callbacks that wait for space in one queue. An entry becomes stale if the callback's timed retry comes first. Stale
+// entries are removed when they reach the front.
 type waiters = heap[waiter, *waiter]
 
-// wantsRoom reports whether a callback is to be tried again as soon as its queue takes it.
-func (c *callback) wantsRoom() bool {
+// waitsForSpace reports whether a callback should be retried as soon as its queue can accept it.
+func (c *callback) waitsForSpace() bool {
 	return c.state == CallbackRefused && (c.code == QueueFull || c.code == Draining)
 }
 
-// awaitRoom has a callback that was refused wait for its queue.
+// addWaiter adds a refused callback to the waiters of its queue.
 //
-// Invariant: the first waiter of a queue that has room for it is called back by the command that makes the room, or by the next ones. So a
-// queue that is in no such list needs not be looked at, and a queue without waiters costs its tasks nothing. All of it follows from the
-// state: a member that was restarted calls back in the same order.
-func (m *Machine) awaitRoom(b *batch, k CallbackKind) {
+// Invariant: if a queue can accept its first waiter, the queue is in batches.queuesWithSpace, and the waiter is enqueued by the command
+// that freed the space or by the following ones. Other queues therefore need no checks, and a queue without waiters adds no cost to its
+// tasks. The waiters are derived from the replicated state, so a restarted member enqueues them in the same order.
+func (m *Machine) addWaiter(b *batch, k CallbackKind) {
 	c := &b.callbacks[k]
-	if !c.wantsRoom() || c.listed {
+	if !c.waitsForSpace() || c.listed {
 		return
 	}
 	t := c.newTask()
@@ -218,33 +216,34 @@ func (m *Machine) awaitRoom(b *batch, k CallbackKind) {
 	q.waiting.push(waiter{b.id, k})
 }
 
-// noteRoom notes that a queue may take the first of its waiters now, or has another first one. It comes with every change that can make it so.
-func (m *Machine) noteRoom(q *queue) {
-	if len(q.waiting) > 0 && !q.hasRoom {
-		m.listWithRoom(q)
+// recheckWaiters makes stepCallbacks check whether a queue can accept its first waiter. It must accompany every change that can free space
+// in the queue or give it a different first waiter.
+func (m *Machine) recheckWaiters(q *queue) {
+	if len(q.waiting) > 0 && !q.mayHaveSpace {
+		m.listForRecheck(q)
 	}
 }
 
-func (m *Machine) listWithRoom(q *queue) {
-	q.hasRoom = true
-	list := &m.batches.withRoom
+func (m *Machine) listForRecheck(q *queue) {
+	q.mayHaveSpace = true
+	list := &m.batches.queuesWithSpace
 	i, _ := slices.BinarySearch(*list, q.number)
 	*list = slices.Insert(*list, i, q.number)
 }
 
-// leaveRoom notes that a callback waits no longer.
-func (m *Machine) leaveRoom(c *callback) {
+// waiterLeft is called when a callback stops waiting for space, which may give its queue a different first waiter.
+func (m *Machine) waiterLeft(c *callback) {
 	if c.listed {
-		m.noteRoom(m.queues[c.queue])
+		m.recheckWaiters(m.queues[c.queue])
 	}
 }
 
 func (m *Machine) stillWaits(w waiter) bool {
 	b := m.batches.byID[w.batch]
-	return b != nil && b.callbacks[w.kind].wantsRoom()
+	return b != nil && b.callbacks[w.kind].waitsForSpace()
 }
 
-// firstWaiter returns the first callback that waits for room in a queue, if there is room for it.
+// firstWaiter returns a queue's first waiter, or a nil batch if it has none, and whether the queue can accept it. It removes stale entries.
 func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]
@@ -260,32 +259,32 @@ func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
 	return nil, 0, false
 }
 
-// nextWaiter takes the first callback that its queue has room for, those of the oldest queue first.
+// nextWaiter removes and returns the first waiter that its queue can accept, trying the oldest queue first.
 func (m *Machine) nextWaiter() (*batch, CallbackKind, bool) {
 	bs := &m.batches
-	for len(bs.withRoom) > 0 {
-		q := m.queues[bs.withRoom[0]]
+	for len(bs.queuesWithSpace) > 0 {
+		q := m.queues[bs.queuesWithSpace[0]]
 		if b, k, ok := m.firstWaiter(q); ok {
 			q.waiting.pop()
 			b.callbacks[k].listed = false
 			return b, k, true
 		}
-		q.hasRoom = false
-		bs.withRoom = bs.withRoom[1:]
+		q.mayHaveSpace = false
+		bs.queuesWithSpace = bs.queuesWithSpace[1:]
 	}
 	return nil, 0, false
 }
 
-// resumeWaiters finds the callbacks that wait for room in a state that was loaded.
+// resumeWaiters rebuilds the queues' waiters after loading.
 func (m *Machine) resumeWaiters() {
 	for _, id := range m.batches.order {
 		for k := range m.batches.byID[id].callbacks {
-			m.awaitRoom(m.batches.byID[id], CallbackKind(k))
+			m.addWaiter(m.batches.byID[id], CallbackKind(k))
 		}
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if _, _, ok := m.firstWaiter(q); ok {
-			m.noteRoom(q)
+			m.recheckWaiters(q)
 		}
 	}
 }

@@ -3,13 +3,13 @@ package task
 // CallbackKind says when a callback of a batch is enqueued.
 type CallbackKind uint8
 
-// The kinds. Their numbers are part of the formats; callbacks that are due together are enqueued in their order.
+// The kinds. Their numbers are part of the formats. Callbacks that are due together are enqueued in this order.
 const (
-	// CallbackSuccess comes when the batch is closed and all its tasks have completed.
+	// CallbackSuccess is enqueued when the batch is closed and all its tasks have completed.
 	CallbackSuccess CallbackKind = iota
-	// CallbackDeath comes at the first dead letter, also before the batch is closed.
+	// CallbackDeath is enqueued at the first dead letter, even if the batch is still open.
 	CallbackDeath
-	// CallbackComplete comes when the batch is closed and all its tasks have ended, however.
+	// CallbackComplete is enqueued when the batch is closed and all its tasks have ended, with any outcome.
 	CallbackComplete
 
 	callbackKinds
@@ -25,27 +25,29 @@ func (k CallbackKind) String() string {
 	return "invalid"
 }
 
-// CreateBatch begins a batch: Items[0].ID is its ID. A callback, by CallbackKind, is a task that is in no batch and depends on
-// nothing; nil: none. Code Invalid: one isn't so, or they take more than MaxBatchCallbackBytes, or IdleTimeout is out of range.
+// CreateBatch creates a batch. Items[0].ID is its ID. Callbacks is indexed by CallbackKind, and its elements may be nil.
+//
+// The code is Invalid if a callback has a batch or dependencies, the callbacks exceed MaxBatchCallbackBytes, or IdleTimeout is out of
+// range.
 type CreateBatch struct {
 	Name string
-	// IdleTimeout is after how long the batch is closed automatically if it is open, nothing is added to it and none of its tasks waits or
-	// runs; up to MaxBatchIdle. 0: DefaultBatchIdle.
+	// IdleTimeout closes an open batch that has had no waiting, running or new tasks for this long. The maximum is MaxBatchIdle, and 0
+	// means DefaultBatchIdle.
 	IdleTimeout Duration
 	Callbacks   [callbackKinds]*NewTask
 	// Owner is optional and requires LevelBatchOwner.
 	Owner *BatchOwner
 }
 
-// CloseBatch lets nothing more into a batch: Items[0] = {ID}. Once it is closed, callbacks tell its end.
+// CloseBatch closes a batch to new tasks: Items[0] = {ID}. Only a closed batch enqueues its on_success and on_complete callbacks.
 type CloseBatch struct{ ID ID }
 
-// CancelBatch closes a batch and cancels its tasks that wait or run, in steps that Ticks make: Items[0] = {ID, Other: their
-// number}. Dead letters stay.
+// CancelBatch closes a batch and has the following Ticks cancel its waiting and running tasks: Items[0] = {ID, Other: their number}. Dead
+// letters are kept.
 type CancelBatch struct{ ID ID }
 
-// How long an open batch may be idle: none of its tasks waits or runs, and nothing is added. Its client has gone, most likely, and
-// will never close it.
+// Default and maximum idle timeouts of an open batch. The client of a batch that is idle for this long has probably gone and will never
+// close it.
 const (
 	DefaultBatchIdle Duration = 7 * 24 * 3600 * second
 	MaxBatchIdle     Duration = 366 * 24 * 3600 * second

@@ -2,7 +2,7 @@ package task
 
 import "slices"
 
-// batchOf returns the batch that a task is in; 0: none. It is the first of the cold fields, so that finding it is cheap.
+// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need not be decoded.
 func (m *Machine) batchOf(r *record) ID {
 	if r.flags&flagBatch == 0 {
 		return 0
@@ -16,7 +16,7 @@ func (m *Machine) isInBatch(r *record, batch ID) bool {
 	return m.batchOf(r) == batch || r.flags&flagJoined != 0 && slices.Contains(m.coldOf(r).joined, batch)
 }
 
-// batchesOf are the batches that count a task: its own first, and those that it joined.
+// batchesOf returns the batches that count a task: its own, followed by the batches that it joined.
 func (m *Machine) batchesOf(r *record) (ids []ID) {
 	if id := m.batchOf(r); id != 0 {
 		ids = append(ids, id)
@@ -27,7 +27,7 @@ func (m *Machine) batchesOf(r *record) (ids []ID) {
 	return ids
 }
 
-// countBatches counts the live tasks of each batch anew.
+// countBatches recounts the live tasks of every batch.
 func (m *Machine) countBatches() map[ID]Counts {
 	counted := map[ID]Counts{}
 	m.index.after(0, func(s slot) bool {
@@ -40,9 +40,10 @@ func (m *Machine) countBatches() map[ID]Counts {
 	return counted
 }
 
-// countInBatches follows a task of batches from state to state, before its record goes. A new task comes from None.
+// countInBatches updates the counts of a task's batches for a transition. It must be called before the record is discarded. For a new task,
+// from is None.
 func (m *Machine) countInBatches(r *record, from, to State) {
-	if b := m.batches.byID[m.batchOf(r)]; b != nil { // else it has gone, and left a dead letter
+	if b := m.batches.byID[m.batchOf(r)]; b != nil { // a dead letter can outlive its batch
 		m.countInBatch(b, from, to)
 	}
 	if r.flags&flagJoined == 0 {
@@ -58,19 +59,19 @@ func (m *Machine) countInBatches(r *record, from, to State) {
 func (m *Machine) countInBatch(b *batch, from, to State) {
 	m.touchBatch(b)
 	b.counts.move(from, to)
-	if from == None || counts(from) != counts(to) {
+	if from == None || countsForQuota(from) != countsForQuota(to) {
 		b.active = m.now
 	}
 	if to == DeadLetter {
 		m.makeDue(b, CallbackDeath)
 	}
-	m.settleBatch(b)
-	m.watchIdle(b)
+	m.updateBatchEnd(b)
+	m.armBatchIdle(b)
 }
 
-// settleBatch notes whether a batch has ended, and which callbacks are due for it. A dead letter that is retried reopens it;
-// what was called back stays so.
-func (m *Machine) settleBatch(b *batch) {
+// updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a result. Retrying a dead letter reopens the
+// batch, but does not repeat callbacks.
+func (m *Machine) updateBatchEnd(b *batch) {
 	if b.closed == 0 || b.counts.Unfinished() > 0 {
 		b.ended = 0
 		return
@@ -84,7 +85,7 @@ func (m *Machine) settleBatch(b *batch) {
 	}
 	m.makeDue(b, CallbackComplete)
 	if first {
-		m.watchEnd(b)
+		m.armBatchRemoval(b)
 	}
 	m.finishBatch(b)
 }
@@ -92,22 +93,24 @@ func (m *Machine) settleBatch(b *batch) {
 // maxJoined is how many batches may count a task besides its own.
 const maxJoined = 1000
 
-// mayJoinBatch reports whether the task that has a unique key can be counted in one more batch, if it is to stand for another one.
+// mayJoinBatch reports whether the holder of a unique key is below maxJoined. It returns true if mode would not return the holder in place
+// of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	s := m.index.get(m.unique[key].holder)
 	return s == 0 || mode != UniqueReturn && mode != UniqueDebounce || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
 }
 
-// joinBatch counts a task that stands for a new one in the batch that the new one was for: the batch waits for the work, whoever asked for it first.
-// Cancelling the batch leaves it alone. One that has ended is none of the batch's: there is nothing to wait for.
-func (m *Machine) joinBatch(batch ID, answer Item) Item {
-	s := m.index.get(answer.ID)
-	if batch == 0 || answer.Code != Existing || s == 0 || m.level < levelDuplicateJoinsBatch {
-		return answer
+// joinBatch adds the existing task that a unique key returned to the batch of the requested task, so that the batch waits for the work
+// regardless of who enqueued it first. Cancelling the batch does not cancel that task. A finished task is not added, because there is
+// nothing to wait for.
+func (m *Machine) joinBatch(batch ID, resp Item) Item {
+	s := m.index.get(resp.ID)
+	if batch == 0 || resp.Code != Existing || s == 0 || m.level < levelDuplicateJoinsBatch {
+		return resp
 	}
 	r := m.tasks.at(s)
 	if m.isInBatch(r, batch) {
-		return answer
+		return resp
 	}
 	m.touch(s, r)
 	c := m.coldOf(r)
@@ -115,5 +118,5 @@ func (m *Machine) joinBatch(batch ID, answer Item) Item {
 	m.setCold(r, c)
 	r.flags |= flagJoined
 	m.countInBatch(m.batches.byID[batch], None, r.state)
-	return answer
+	return resp
 }

@@ -2,7 +2,7 @@ package task
 
 import "strings"
 
-// append encodes a batch. Whoever decodes it finds what is to be done in it.
+// append encodes a batch. The lists of pending work and the alarms are derived from this record on loading.
 func (b *batch) append(to []byte) []byte {
 	to = appendBytes(append(to, recordVersion), b.name)
 	to = appendInt(appendInt(appendInt(to, b.created), b.closed), b.ended)
@@ -28,7 +28,7 @@ const (
 	tagBatchOwner = iota + 1
 	tagBatchHold
 	tagBatchLiveCallback
-	tagBatchCalledBack
+	tagBatchCallbackFinished
 )
 
 func (b *batch) appendTags(to []byte) []byte {
@@ -43,8 +43,8 @@ func (b *batch) appendTags(to []byte) []byte {
 			to = append(to, tagBatchLiveCallback, byte(k))
 		}
 	}
-	if b.calledBack != 0 {
-		to = appendInt(append(to, tagBatchCalledBack), b.calledBack)
+	if b.callbackFinishedAt != 0 {
+		to = appendInt(append(to, tagBatchCallbackFinished), b.callbackFinishedAt)
 	}
 	return to
 }
@@ -65,21 +65,21 @@ func (b *batch) readTags(r *reader) {
 			if c.live = true; c.state != CallbackDone {
 				r.fail()
 			}
-		case tagBatchCalledBack:
-			b.calledBack = r.int()
+		case tagBatchCallbackFinished:
+			b.callbackFinishedAt = r.int()
 		default:
 			r.fail()
 		}
 	}
 }
 
-// totals are its counts in the order in which they are written.
+// totals returns pointers to the counts in their encoding order.
 func (b *batch) totals() []*uint64 {
 	c := &b.counts
 	return []*uint64{&c.Waiting, &c.Running, &c.Completed, &c.Cancelled, &c.Deleted, &c.DeadLetter}
 }
 
-// readBatch decodes a batch and enters it.
+// readBatch decodes a batch and adds it to the machine.
 func (m *Machine) readBatch(id ID, v []byte) error {
 	r := reader{b: v}
 	version := r.byte()
@@ -99,11 +99,11 @@ func (m *Machine) readBatch(id ID, v []byte) error {
 	}
 	m.batches.add(b)
 	m.batches.hashes.changed(b)
-	m.watchEnd(b)
-	m.watchIdle(b)
+	m.armBatchRemoval(b)
+	m.armBatchIdle(b)
 	for i := range b.callbacks {
 		if c := &b.callbacks[i]; c.state == CallbackRefused {
-			m.watchCallback(b, c)
+			m.armCallbackRetry(b, c)
 		}
 	}
 	return nil
@@ -118,13 +118,13 @@ func (c *callback) read(r *reader) {
 	c.tries, c.since, c.next = uint32(r.uintMax(1<<32-1)), r.int(), r.int()
 	t := reader{b: c.template}
 	var n NewTask
-	if n.read(&t); t.done() != nil || !n.canCallBack() || !c.hasNext() {
+	if n.read(&t); t.done() != nil || !n.validCallback() || !c.validNext() {
 		r.fail()
 	}
 }
 
-// hasNext reports whether a callback's state goes with its next try. One that is due again keeps the time at which it came to be so.
-func (c *callback) hasNext() bool {
+// validNext reports whether the retry time is consistent with the state. A callback that is due for a retry keeps its retry time.
+func (c *callback) validNext() bool {
 	switch c.state {
 	case CallbackRefused:
 		return c.next != 0

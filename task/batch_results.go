@@ -9,7 +9,7 @@ import (
 // levelBatchResults is the feature level from which a batch keeps its members' results in the history until its callbacks have finished.
 const levelBatchResults = level5
 
-// How far unfinished batches can extend a queue's retention. Beyond either bound, the oldest history is dropped regardless.
+// Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the oldest history is dropped regardless.
 const (
 	MaxResultHoldAge   Duration = 14 * 24 * 3600 * second
 	MaxResultHoldBytes          = 1 << 30
@@ -20,13 +20,13 @@ const (
 type resultHold struct {
 	queue    uint32
 	sequence uint64
-	place    int // in the queue's heap of holds, from 1; 0: released
+	place    int // position in the queue's heap of holds, from 1; 0 once released
 }
 
 type bySequence struct{}
 
-func (bySequence) less(a, b *resultHold) bool     { return a.sequence < b.sequence }
-func (bySequence) stand(h *resultHold, place int) { h.place = place }
+func (bySequence) less(a, b *resultHold) bool           { return a.sequence < b.sequence }
+func (bySequence) setPosition(h *resultHold, place int) { h.place = place }
 
 // oldestIsHeld reports whether an unfinished batch needs the history's oldest block.
 func (h *history) oldestIsHeld() bool {
@@ -65,7 +65,7 @@ func (m *Machine) holdHistory(id ID, q *queue) {
 // releaseResults returns the results of a batch's members to their queues' own retention.
 func (m *Machine) releaseResults(b *batch) {
 	for _, h := range b.holds {
-		if q := m.queues[h.queue]; h.place != 0 && q != m.gone {
+		if q := m.queues[h.queue]; h.place != 0 && q != m.tombstone {
 			q.history.holds.remove(bySequence{}, h.place-1)
 			m.rearmRetention(q)
 			m.retain(q)
@@ -102,21 +102,21 @@ func (m *Machine) callbackFinished(task ID) {
 				c.live = false
 			}
 		}
-		b.calledBack = m.now
+		b.callbackFinishedAt = m.now
 		m.touchBatch(b)
-		m.watchEnd(b)
+		m.armBatchRemoval(b)
 		m.finishBatch(b)
 	}
 }
 
 // isFinished reports whether nothing can happen to a batch any more: it has ended, its callbacks have finished, and it has no dead
 // letter whose retry would reopen it.
-func (b *batch) isFinished() bool { return b.goesAt() != 0 && b.counts.DeadLetter == 0 }
+func (b *batch) isFinished() bool { return b.removalTime() != 0 && b.counts.DeadLetter == 0 }
 
 // finishBatch releases a batch's results and makes it evictable, if it has finished.
 func (m *Machine) finishBatch(b *batch) {
 	if b.isFinished() {
-		m.batches.finished.put(&b.eviction, uint64(b.id), b.goesAt()-BatchTTL, b.size())
+		m.batches.finished.put(&b.eviction, uint64(b.id), b.removalTime()-BatchTTL, b.size())
 		m.releaseResults(b)
 	}
 }
@@ -131,8 +131,8 @@ func (l *Loader) linkBatches() error {
 				return fmt.Errorf("batch %v refers to a missing queue or callback task: %w", id, errCorrupt)
 			}
 			l.repair.note("batch %v referred to a lost queue or callback task", id)
-			l.repair.keep(KindBatch, uint64(id))
-			m.watchEnd(b)
+			l.repair.markChanged(KindBatch, uint64(id))
+			m.armBatchRemoval(b)
 		}
 		for i := range b.callbacks {
 			if c := &b.callbacks[i]; c.live {
@@ -140,7 +140,7 @@ func (l *Loader) linkBatches() error {
 			}
 		}
 		for _, h := range b.holds {
-			if q := m.queues[h.queue]; q != m.gone && !b.isFinished() {
+			if q := m.queues[h.queue]; q != m.tombstone && !b.isFinished() {
 				q.history.holds.add(bySequence{}, h)
 			}
 		}

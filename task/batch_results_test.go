@@ -16,7 +16,7 @@ func (d *direct) runNext(queue string, kind task.OutcomeKind) task.ID {
 
 // droppedAfter lets time pass across a restart, and reports whether the first task of queue q has left the history.
 func (d *direct) droppedAfter(wait task.Duration) bool {
-	d.sound()
+	d.checkInvariants()
 	d.reload()
 	d.clock += wait
 	d.settle()
@@ -118,7 +118,7 @@ func TestBatchResultsModel(t *testing.T) {
 			}
 			lease := func() task.Command { return &task.Lease{Session: 1, Max: 3} }
 			draws := []func() task.Command{
-				member, r.createBatch, r.cancel, r.closeOpen, lease, r.finishWell, r.tick, member, member, r.die, r.retry, r.delete, r.replace,
+				member, r.createBatch, r.cancel, r.closeOpen, lease, r.completeRunning, r.tick, member, member, r.die, r.retry, r.delete, r.replace,
 				r.move, r.cancelBatch, r.deleteQueue, r.evictFinished, r.raiseLevel, r.enqueueGraph, r.cancelWorkflow, r.openProducer,
 			}
 			g.clock += some(r, "time passes", 0, second, 0, second, hour, day, 15*day)

@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestCallbacksAreBounded ends more batches with one command than callbacks are enqueued at its end: the next Tick enqueues the
-// rest, also after a restart, and before the batches' time is over.
+// TestCallbacksAreBounded ends more batches in one command than it may enqueue callbacks for. The next Tick must enqueue the rest, even
+// after a restart, before the batches are dropped.
 func TestCallbacksAreBounded(t *testing.T) {
 	const n = 300
 	d := newDirect(t)
@@ -37,11 +37,11 @@ func TestCallbacksAreBounded(t *testing.T) {
 	d.clock += day
 	d.settle()
 	if got := d.machine().Batches(0, 10); len(got) != 0 {
-		t.Errorf("%d batches are left after their time", len(got))
+		t.Errorf("%d batches remain after their retention, want 0", len(got))
 	}
 }
 
-// TestBatchesAreBounded: there are not more than so many, nor more than so large ones; what one leaves another may take.
+// TestBatchesAreBounded checks the limits on the number of batches and the size of their callbacks, and that dropped batches free capacity.
 func TestBatchesAreBounded(t *testing.T) {
 	d := newDirect(t)
 	large := &task.NewTask{Queue: "q", Payload: make([]byte, task.MaxBatchCallbackBytes)}
@@ -49,7 +49,7 @@ func TestBatchesAreBounded(t *testing.T) {
 		"too large": large, "in a batch": {Queue: "q", Batch: 1}, "depends": {Queue: "q", DependsOn: []task.ID{1}}, "a retry": {Queue: "q", RetryOf: 1},
 	} {
 		if got := d.do(&task.CreateBatch{Callbacks: [3]*task.NewTask{c}})[0].Code; got != task.Invalid {
-			t.Errorf("a callback that is %s: %v", name, got)
+			t.Errorf("a callback that is %s: %v, want %v", name, got, task.Invalid)
 		}
 	}
 	const most = 100_000
@@ -57,18 +57,18 @@ func TestBatchesAreBounded(t *testing.T) {
 	for range most / len(create) {
 		for _, r := range d.do(create...) {
 			if r.Code != task.OK {
-				t.Fatal(r.Code)
+				t.Fatalf("got %v, want %v", r.Code, task.OK)
 			}
 		}
 	}
 	if got := d.do(&task.CreateBatch{})[0].Code; got != task.TooManyBatches {
-		t.Errorf("one too many: %v", got)
+		t.Errorf("batch beyond the limit: %v, want %v", got, task.TooManyBatches)
 	}
 	d.do(&task.CloseBatch{ID: 7})
 	d.clock += day
 	d.do(&task.Tick{})
 	if got := d.do(&task.CreateBatch{}, &task.CreateBatch{}); got[0].Code != task.OK || got[1].Code != task.TooManyBatches {
-		t.Errorf("after one has gone: %v, %v", got[0].Code, got[1].Code)
+		t.Errorf("after a batch was dropped: %v, %v", got[0].Code, got[1].Code)
 	}
 	large.Payload = large.Payload[:len(large.Payload)-64]
 	d = newDirect(t)
@@ -83,20 +83,21 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestBatchesAreOfALevel: what an older version doesn't know is proposed from the level on only.
-func TestBatchesAreOfALevel(t *testing.T) {
+// TestBatchesRequireFeatureLevel checks the feature level of the batch commands.
+func TestBatchesRequireFeatureLevel(t *testing.T) {
 	for _, c := range []task.Command{
 		&task.CreateBatch{}, &task.CloseBatch{}, &task.CancelBatch{}, &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}, {Queue: "q", Batch: 1}}},
 		&task.Request{Command: &task.CreateBatch{}},
 	} {
 		if got := task.LevelOf(c); got != 3 {
-			t.Errorf("%T is of level %d", c, got)
+			t.Errorf("%T requires level %d, want 3", c, got)
 		}
 	}
 }
 
-// TestBatchWaitsForWhatExists: a batch counts the task that stands for a new one, whoever enqueued it, and succeeds when that has completed.
-func TestBatchWaitsForWhatExists(t *testing.T) {
+// TestBatchWaitsForExistingTask checks that a batch counts the existing task that a unique key returns, and succeeds when that task
+// completes.
+func TestBatchWaitsForExistingTask(t *testing.T) {
 	for _, mode := range []task.UniqueMode{task.UniqueReturn, task.UniqueDebounce} {
 		atLevels(t, func(d *direct, right bool) {
 			t := d.t
@@ -109,7 +110,7 @@ func TestBatchWaitsForWhatExists(t *testing.T) {
 			existing := d.add(n)
 			for _, id := range []task.ID{ids[0], ids[0], ids[1]} {
 				n.Batch = id
-				same(t, "answer", d.do(&task.Enqueue{Tasks: []task.NewTask{n}})[0].Items[0].ID, existing)
+				same(t, "response", d.do(&task.Enqueue{Tasks: []task.NewTask{n}})[0].Items[0].ID, existing)
 			}
 			d.do(&task.CloseBatch{ID: ids[0]}, &task.CloseBatch{ID: ids[1]})
 			reports := func() uint64 { q, _ := d.machine().Queue("reports"); return q.Enqueued }
@@ -118,9 +119,9 @@ func TestBatchWaitsForWhatExists(t *testing.T) {
 				return
 			}
 			same(t, "reports at once", reports(), uint64(0))
-			d.sound()
+			d.checkInvariants()
 			d.reload()
-			d.do(&task.CancelBatch{ID: ids[1]}) // which leaves alone what others want
+			d.do(&task.CancelBatch{ID: ids[1]}) // does not cancel a task that only joined the batch
 			d.settle()
 			d.do(&task.Lease{Session: d.session("q"), Max: 1})
 			d.end(existing, task.OutcomeComplete, 0)
@@ -129,12 +130,12 @@ func TestBatchWaitsForWhatExists(t *testing.T) {
 			same(t, "counts", b.Counts, task.Counts{Completed: 1})
 			b, _ = d.machine().Batch(ids[1])
 			same(t, "the cancelled batch has ended", b.EndedAt, d.clock)
-			d.sound()
+			d.checkInvariants()
 		})
 	}
 }
 
-// TestJoinedBatchesAreBounded: a task is counted in no more than so many batches, and answers for no more of them.
+// TestJoinedBatchesAreBounded checks that a task joins at most maxJoined batches, and that further enqueues are refused.
 func TestJoinedBatchesAreBounded(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})

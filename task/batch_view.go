@@ -2,34 +2,34 @@ package task
 
 import "slices"
 
-// Batch is a copy of a batch. It stays valid.
+// Batch is a copy of a batch. It remains valid when the machine changes.
 type Batch struct {
 	ID        ID
 	Name      string
 	Owner     BatchOwner
 	CreatedAt Time
-	ClosedAt  Time // 0: it is open
-	EndedAt   Time // when it was closed and all its tasks had ended; 0: not so
-	ExpiresAt Time // when it expires, if nothing is added; 0: not while some of its tasks wait or run, nor once it is closed
+	ClosedAt  Time // 0 while the batch is open
+	EndedAt   Time // when it was closed and all its tasks had ended, or 0
+	ExpiresAt Time // idle deadline; 0 if it is closed or has waiting or running tasks
 	Idle      Duration
 	Counts    Counts
-	Cancelled bool                         // by a call
-	Expired   bool                         // it was closed because it had been idle for too long
+	Cancelled bool                         // cancelled by a request or by its schedule
+	Expired   bool                         // closed by the idle timeout
 	Callbacks [callbackKinds]BatchCallback // by CallbackKind
 
 	// ResultsDropped reports that some finished members have left the history, through retention or the deletion of their queue.
 	ResultsDropped bool
 }
 
-// BatchCallback is what a batch enqueues at its end, or has enqueued.
+// BatchCallback describes one callback of a batch.
 type BatchCallback struct {
 	State  CallbackState
 	Task   NewTask // the template
-	DoneAt Time    // when it was enqueued, or refused last
-	ID     ID      // of the task that was enqueued; with a code other than OK, of the one that is in the way
-	Code   Code    // why it couldn't be enqueued
+	DoneAt Time    // time of the last enqueue attempt
+	ID     ID      // the enqueued task or, if Code is not OK, the conflicting task
+	Code   Code    // result of the last enqueue attempt
 	Tries  uint32
-	NextAt Time // of one that was refused: when it is tried again; 0: it isn't
+	NextAt Time // when a refused callback is retried, or 0
 }
 
 // Batch returns a batch by its ID.
@@ -52,7 +52,7 @@ func (m *Machine) Batch(id ID) (Batch, bool) {
 	return v, true
 }
 
-// Batches returns up to limit batches with an ID above the given one, by ID.
+// Batches returns up to limit batches with IDs greater than after, in ascending order.
 func (m *Machine) Batches(after ID, limit int) []Batch {
 	order := m.batches.order
 	i, found := slices.BinarySearch(order, after)

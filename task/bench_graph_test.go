@@ -7,8 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// BenchmarkFanOut is one child's share of what it takes to let 100,000 tasks go that wait for one: it completes, and Ticks tell
-// its children.
+// BenchmarkFanOut measures the time per child to unblock 100,000 children of one parent.
 func BenchmarkFanOut(b *testing.B) {
 	const children = 100_000
 	for b.Loop() {
@@ -39,8 +38,8 @@ func BenchmarkFanOut(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/children, "ns/child")
 }
 
-// BenchmarkGraph is one task's share of a graph of 1,000: to accept it, and to run it through. In "chain" each task waits for
-// the one before it, in "fan" all for the first.
+// BenchmarkGraph measures the time per task to enqueue and run a graph of 1,000 tasks. In "chain", each task waits for the previous one. In
+// "fan", all wait for the first.
 func BenchmarkGraph(b *testing.B) {
 	for _, shape := range []string{"chain", "fan"} {
 		c := &task.EnqueueGraph{Name: "bench"}
@@ -78,7 +77,7 @@ func BenchmarkGraph(b *testing.B) {
 	}
 }
 
-// runOnce leases what is pending, completes it, and lets a Tick tell the children.
+// runOnce leases and completes the pending tasks, and applies a Tick to unblock their children.
 func runOnce(b *testing.B, m *task.Machine, g *group) {
 	b.Helper()
 	done := &task.Finish{}

@@ -11,9 +11,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// BenchmarkHold is the longest that anything holds the state up while two million tasks come in, of which each has a fair or unique key of
-// its own: an entry, the hash that members compare, and the steps of checkpoints. Its unit is processor time of the thread, collection of
-// garbage included, so that other work on the machine doesn't count.
+// BenchmarkHold measures the longest operation under the write lock while two million tasks with distinct fair or unique keys are enqueued.
+// The operations are applying an entry, hashing and the steps of a checkpoint. It measures the thread's CPU time, including garbage
+// collection, so that other load on the host does not count.
 func BenchmarkHold(b *testing.B) {
 	for name, key := range map[string]func(t *task.NewTask, key string){
 		"plain":  func(*task.NewTask, string) {},
@@ -70,7 +70,7 @@ func BenchmarkHold(b *testing.B) {
 	}
 }
 
-// threadTime is the processor time that this thread has used.
+// threadTime returns the CPU time that this thread has used.
 func threadTime(b *testing.B) time.Duration {
 	b.Helper()
 	var t unix.Timespec

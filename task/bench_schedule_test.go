@@ -8,10 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fireTicks is how many ticks travel in one command of the benchmarks, as the leader proposes them.
+// fireTicks is the number of ticks per command, as the leader proposes them.
 const fireTicks = 500
 
-// scheduled is a machine with schedules whose tasks go to as many as ten queues.
+// scheduled returns a machine with n schedules, spread over up to ten queues.
 func scheduled(b *testing.B, n int) (*task.Machine, *group) {
 	b.Helper()
 	m, g := task.NewMachine(), &group{clock: start}
@@ -51,7 +51,7 @@ func fireAll(b *testing.B, m *task.Machine, g *group) {
 	}
 }
 
-// BenchmarkPutSchedule is one put in an entry of a batch, beside 100,000 schedules.
+// BenchmarkPutSchedule measures the time per PutSchedule in a batched entry, with 100,000 existing schedules.
 func BenchmarkPutSchedule(b *testing.B) {
 	m, g := scheduled(b, task.MaxSchedules)
 	puts := make([]task.Command, perEntry)
@@ -64,8 +64,7 @@ func BenchmarkPutSchedule(b *testing.B) {
 	}
 }
 
-// BenchmarkFireSchedules is one tick's share of firing 100,000 schedules, the look for what is due included. The tasks of the
-// ticks are cancelled in between.
+// BenchmarkFireSchedules measures the time per tick to find and fire 100,000 due schedules. Their tasks are cancelled between rounds.
 func BenchmarkFireSchedules(b *testing.B) {
 	m, g := scheduled(b, task.MaxSchedules)
 	save(m)
@@ -88,8 +87,7 @@ func BenchmarkFireSchedules(b *testing.B) {
 	}
 }
 
-// BenchmarkScheduleMemory reports the bytes of memory that a schedule takes, its template's payload of 200 bytes included:
-// new, and with a ledger that is full.
+// BenchmarkScheduleMemory reports the memory of a schedule with a 200-byte payload, with an empty and with a full ledger.
 func BenchmarkScheduleMemory(b *testing.B) {
 	const n = 20_000
 	for _, ticks := range []int{0, 120} {

@@ -10,13 +10,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// perEntry is how many tasks travel in one entry of the benchmarks, as in group commit under load.
+// perEntry is the number of tasks per entry, as in group commit under load.
 const perEntry = 100
 
-// payload is the size of the payloads that the figures of bench/README.md are for.
+// payload has the size that the results in bench/README.md assume.
 var payload = make([]byte, 200)
 
-// loaded is a machine with pending tasks.
+// loaded returns a machine with the given number of pending tasks.
 func loaded(b *testing.B, pending int) (*task.Machine, *group) {
 	b.Helper()
 	m, g := task.NewMachine(), &group{clock: start}
@@ -46,7 +46,7 @@ func apply(b *testing.B, m *task.Machine, g *group, commands ...task.Command) []
 	return results
 }
 
-// save makes a checkpoint that nobody writes, so that what is finished leaves memory.
+// save commits a checkpoint without writing it, so that finished tasks leave memory.
 func save(m *task.Machine) {
 	m.Freeze()
 	for !m.Capture(512) {
@@ -57,7 +57,7 @@ func save(m *task.Machine) {
 
 var backlogs = []int{10_000, 1_000_000}
 
-// BenchmarkEnqueue is one task's share of an entry that enqueues a batch.
+// BenchmarkEnqueue measures the time per task of a batched enqueue.
 func BenchmarkEnqueue(b *testing.B) {
 	m, g := loaded(b, 0)
 	_, entry := g.encode([]task.Command{enqueueMany()})
@@ -72,8 +72,8 @@ func BenchmarkEnqueue(b *testing.B) {
 	}
 }
 
-// BenchmarkDelayed is one task's share of the entries that enqueue it for a time within the next minutes, and of the Ticks at which
-// such tasks become pending and are cancelled, while 100,000 wait.
+// BenchmarkDelayed measures the time per task to enqueue it with a delay of some minutes, make it pending and cancel it, while 100,000
+// tasks are scheduled.
 func BenchmarkDelayed(b *testing.B) {
 	m, g := loaded(b, 0)
 	delay := task.Duration(1)
@@ -98,8 +98,8 @@ func BenchmarkDelayed(b *testing.B) {
 	}
 }
 
-// BenchmarkLeaseComplete is one task's lease and completion, in batches, before a backlog that is held: every batch
-// that completes is enqueued again.
+// BenchmarkLeaseComplete measures the time per task of batched leases and completions. Completed tasks are replaced to keep the backlog
+// constant.
 func BenchmarkLeaseComplete(b *testing.B) {
 	for _, pending := range backlogs {
 		b.Run(fmt.Sprintf("pending=%d", pending), func(b *testing.B) {
@@ -126,7 +126,7 @@ func BenchmarkLeaseComplete(b *testing.B) {
 	}
 }
 
-// BenchmarkCheckpoint is one task's share of a checkpoint after a batch of 10,000 was enqueued.
+// BenchmarkCheckpoint measures the time per task of a checkpoint after 10,000 enqueues.
 func BenchmarkCheckpoint(b *testing.B) {
 	const changed = 10_000
 	m, g := loaded(b, 0)
@@ -143,8 +143,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory reports the bytes of memory that a pending task takes, besides its payload: dropped says that the
-// payload is on disk only.
+// BenchmarkMemory reports the memory of a pending task, excluding its payload. In the "dropped" case, the payload is only on disk.
 func BenchmarkMemory(b *testing.B) {
 	for _, dropped := range []bool{false, true} {
 		b.Run(fmt.Sprintf("dropped=%v", dropped), func(b *testing.B) {
@@ -175,7 +174,7 @@ func BenchmarkMemory(b *testing.B) {
 	}
 }
 
-// BenchmarkSetLimits changes a limit of a queue, while another one has tasks of so many fair keys.
+// BenchmarkSetLimits changes a limit of one queue while another queue has many fair keys.
 func BenchmarkSetLimits(b *testing.B) {
 	for _, keys := range backlogs {
 		b.Run(fmt.Sprintf("others=%d", keys), func(b *testing.B) {
@@ -195,8 +194,8 @@ func BenchmarkSetLimits(b *testing.B) {
 	}
 }
 
-// BenchmarkKeys is one task's lease and completion before a backlog of a million tasks that is held, spread over fair keys
-// or singleton keys, with limits by key where the name says so.
+// BenchmarkKeys measures a lease and completion with a constant backlog of a million tasks, spread over fair keys or singleton keys, with
+// and without per-key limits.
 func BenchmarkKeys(b *testing.B) {
 	for _, c := range []struct {
 		name     string
@@ -256,8 +255,8 @@ func fairTask(key string) task.NewTask {
 	return task.NewTask{Queue: "q", Kind: "send", Payload: payload, Priority: 5, FairKey: key}
 }
 
-// BenchmarkBatchOfMillion is one task's life, enqueue, lease and completion, in a batch of a million, against that of a plain
-// task: what a batch costs each of its tasks.
+// BenchmarkBatchOfMillion measures the overhead of a batch by comparing the enqueue, lease and completion of a task in a batch of a million
+// with those of a plain task.
 func BenchmarkBatchOfMillion(b *testing.B) {
 	for _, member := range []bool{false, true} {
 		name := "plain"
@@ -298,8 +297,8 @@ func BenchmarkBatchOfMillion(b *testing.B) {
 	}
 }
 
-// BenchmarkEvents is what keeping events costs: a task's enqueue, lease and completion with and without, in turns, so that a
-// busy host hits both alike. Reported is the first quartile of each, in ns a task.
+// BenchmarkEvents measures a task's enqueue, lease and completion with and without the event buffer. The two cases alternate, so that other
+// load affects both equally. It reports the lower quartile of each, in nanoseconds per task.
 func BenchmarkEvents(b *testing.B) {
 	names := [2]string{"none-ns/task", "kept-ns/task"}
 	var took [2][]time.Duration

@@ -8,18 +8,18 @@ import (
 	"slices"
 )
 
-// recordKey names a record of the state file that is kept whole in memory: by its ID, or by a key.
+// recordKey identifies a state file record that is held entirely in memory, by id or by key depending on its kind.
 type recordKey struct {
 	kind Kind
 	id   uint64
 	key  uniqueKey
 }
 
-// recordSet has the records that changed, in the order in which they did first.
+// recordSet is the set of changed records, in the order of their first change.
 type recordSet struct {
 	order series[recordKey]
 	has   map[recordKey]struct{}
-	most  int // that it has had at a time
+	peak  int // largest size that the set has had
 }
 
 func newRecordSet() recordSet { return recordSet{has: map[recordKey]struct{}{}} }
@@ -30,14 +30,14 @@ func (s *recordSet) add(k recordKey) {
 		return
 	}
 	s.order.push(k)
-	s.most = max(s.most, n+1)
+	s.peak = max(s.peak, n+1)
 }
 
-// take takes the first one out. A map never shrinks, so that of many records goes with the last of them.
+// take removes and returns the first key. Go maps never shrink, so a large map is replaced once it is empty.
 func (s *recordSet) take() recordKey {
 	k := *s.order.at(0)
 	s.order.shift()
-	if delete(s.has, k); len(s.has) == 0 && s.most > maxSpareSlots {
+	if delete(s.has, k); len(s.has) == 0 && s.peak > maxSpareSlots {
 		*s = newRecordSet()
 	}
 	return k
@@ -45,14 +45,16 @@ func (s *recordSet) take() recordKey {
 
 func (d *dirtySet) record(k Kind, id uint64) { d.records.add(recordKey{kind: k, id: id}) }
 
-// keyed notes that a record with a key changed.
+// keyed marks a record that is identified by a key as changed.
 func (d *dirtySet) keyed(k Kind, key uniqueKey) { d.records.add(recordKey{kind: k, key: key}) }
 
 func (d *dirtySet) unique(key uniqueKey) { d.keyed(KindUnique, key) }
 
-// Prepare encodes changed records ahead of Freeze, which has to do so with the others: there may be one for each of a million fair keys.
-// It encodes up to n of them, and as many more as changed since the call before, so that it comes to an end whatever else happens; true: no
-// more than n are left. One that changes again is encoded again. It needs the write lock, which may be released between calls.
+// Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be very many, such as one for each of a
+// million fair keys. A record that changes again is encoded again.
+//
+// Each call encodes up to n records, plus the growth of the backlog since the previous call, so repeated calls finish under any load.
+// Prepare reports whether at most n records remain. It needs the write lock, which may be released between calls.
 func (m *Machine) Prepare(n int) bool {
 	d := &m.dirty
 	for range n + max(m.unprepared()-d.unprepared, 0) {
@@ -64,27 +66,27 @@ func (m *Machine) Prepare(n int) bool {
 	return d.unprepared <= n
 }
 
-// unprepared is how many records Freeze would have to encode.
+// unprepared returns how many records Freeze would have to encode.
 func (m *Machine) unprepared() int {
 	l := &m.requests
-	return m.dirty.records.order.len() + len(l.gone) + int(l.end()-max(l.saved, l.first))
+	return m.dirty.records.order.len() + len(l.deleted) + int(l.end()-max(l.saved, l.first))
 }
 
-// encodeNext encodes one of the changed records as it is now; false: there is none.
+// encodeNext encodes the current version of one changed record. It returns false if there is none.
 func (m *Machine) encodeNext() bool {
 	d, l := &m.dirty, &m.requests
 	if d.records.order.len() > 0 {
 		k := d.records.take()
 		v := m.appendRecord(m.scratch[:0], k)
-		d.encoded(k.kind, k.append(nil), v)
+		d.addVersion(k.kind, k.append(nil), v)
 		if v != nil {
 			m.scratch = v
 		}
 		return true
 	}
-	if last := len(l.gone) - 1; last >= 0 {
-		d.encoded(KindRequest, requestKey(l.gone[last]), nil)
-		l.gone = l.gone[:last]
+	if last := len(l.deleted) - 1; last >= 0 {
+		d.addVersion(KindRequest, requestKey(l.deleted[last]), nil)
+		l.deleted = l.deleted[:last]
 		return true
 	}
 	l.saved = max(l.saved, l.first)
@@ -92,33 +94,33 @@ func (m *Machine) encodeNext() bool {
 		return false
 	}
 	m.scratch = l.entries.at(int(l.saved - l.first)).append(m.scratch[:0])
-	d.encoded(KindRequest, requestKey(l.saved), m.scratch)
+	d.addVersion(KindRequest, requestKey(l.saved), m.scratch)
 	l.saved++
 	return true
 }
 
-// encoded adds a record to the next checkpoint, or another version of one that is in it.
-func (d *dirtySet) encoded(kind Kind, key, value []byte) {
-	r := Record{Kind: kind, Key: d.carve(key)}
+// addVersion adds a record to the next checkpoint, superseding any earlier version of it.
+func (d *dirtySet) addVersion(kind Kind, key, value []byte) {
+	r := Record{Kind: kind, Key: d.copyBytes(key)}
 	if value != nil {
-		r.Value = d.carve(value)
+		r.Value = d.copyBytes(value)
 	}
 	d.versions.push(r)
 }
 
-// encodeRest encodes all that changed and isn't prepared.
+// encodeRest encodes all changes that Prepare has not encoded.
 func (m *Machine) encodeRest() {
 	for m.encodeNext() {
 	}
 	m.scratch = m.appendMeta(m.scratch[:0])
-	m.dirty.encoded(KindMeta, []byte{0}, m.scratch)
+	m.dirty.addVersion(KindMeta, []byte{0}, m.scratch)
 	for _, r := range m.audit.appendChanged(nil) {
 		m.dirty.versions.push(r)
 	}
-	m.dirty.unprepared = math.MaxInt // whatever changes until Prepare is called again is no reason for it to hurry
+	m.dirty.unprepared = math.MaxInt // changes before the next Prepare do not count as backlog growth
 }
 
-// lastVersions returns the last version of each record, by kind and key.
+// lastVersions returns the last version of each record, sorted by kind and key.
 func lastVersions(versions *series[Record]) []Record {
 	type version struct {
 		Record
@@ -144,7 +146,7 @@ func compareRecords(a, b Record) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Key, b.Key))
 }
 
-// append adds the record's key in the state file.
+// append appends the record's state file key to b.
 func (k *recordKey) append(b []byte) []byte {
 	switch k.kind {
 	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument, KindJournalValue:
@@ -153,7 +155,7 @@ func (k *recordKey) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, k.id)
 }
 
-// appendRecord encodes a record as it is now; nil if it is gone.
+// appendRecord encodes the current version of a record. It returns nil if the record was deleted.
 func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 	switch k.kind {
 	case KindQueue:
@@ -198,7 +200,7 @@ func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 	case KindImport:
 		return m.imports.append(b)
 	case KindTenant:
-		if t := m.tenants.get(m.tenants.byStored[k.key]); t != nil && t.isStored() {
+		if t := m.fairKeys.get(m.fairKeys.byStored[k.key]); t != nil && t.isStored() {
 			return t.append(b)
 		}
 	case KindOperation:

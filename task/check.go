@@ -5,14 +5,14 @@ import (
 	"maps"
 )
 
-// Problem is something in a machine that isn't as it must be.
+// Problem is a violated invariant that Check found.
 type Problem struct {
-	Part string // of the state: index, queue, lane, session and so on
-	ID   ID     // the task that it concerns; 0: none, or several
+	Part string // affected part of the state, such as index, queue or lanes
+	ID   ID     // affected task, or 0 if there is no single one
 	Text string
 }
 
-// String says it in one line.
+// String formats the problem as one line.
 func (p Problem) String() string {
 	if p.ID != 0 {
 		return fmt.Sprintf("%s: task %v: %s", p.Part, p.ID, p.Text)
@@ -20,19 +20,19 @@ func (p Problem) String() string {
 	return p.Part + ": " + p.Text
 }
 
-// Check works everything out anew from the tasks that the machine otherwise keeps as tasks move (indexes, counts, the order of
-// the pending tasks, leases, timers, families, keys, batches, workflows, operations, answers that are kept, the state hash), and
-// returns where the machine has something else, up to a number of problems. None: all invariants hold.
+// Check recomputes the data that the machine maintains incrementally, and returns up to limit discrepancies. An empty result means that all
+// invariants hold. It covers indexes, counts, dispatch order, leases, timers, dependencies, keys, batches, workflows, operations, recorded
+// responses and the state hash.
 //
-// It takes time in proportion to the state, and needs the write lock: whoever owns a machine that is at work checks a copy.
-func (m *Machine) Check(most int) []Problem {
-	c := checker{m: m, most: most}
+// Check takes time proportional to the state and needs the write lock, so a running member should check a copy.
+func (m *Machine) Check(limit int) []Problem {
+	c := checker{m: m, limit: limit}
 	for _, part := range []func(){
-		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.tenants, c.singletons, c.leases, c.patterns, c.timers,
-		c.families, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
+		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.fairKeys, c.singletons, c.leases, c.patterns, c.timers,
+		c.blockedChildren, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
 		c.eviction, c.resultHolds, c.journals,
 	} {
-		if len(c.found) >= most {
+		if len(c.found) >= limit {
 			break
 		}
 		part()
@@ -40,21 +40,21 @@ func (m *Machine) Check(most int) []Problem {
 	return c.found
 }
 
-// checker is one Check.
+// checker collects the problems of one Check.
 type checker struct {
 	m     *Machine
-	most  int
+	limit int
 	found []Problem
 }
 
-// report notes a problem.
+// report records a problem.
 func (c *checker) report(part string, id ID, format string, args ...any) {
-	if len(c.found) < c.most {
+	if len(c.found) < c.limit {
 		c.found = append(c.found, Problem{part, id, fmt.Sprintf(format, args...)})
 	}
 }
 
-// expect notes a problem unless what was counted is what is kept.
+// expect records a problem if a maintained value differs from its recount.
 func (c *checker) expect(part string, id ID, what string, kept, counted int64) {
 	if kept != counted {
 		c.report(part, id, "%s is %d, but a recount gives %d", what, kept, counted)
@@ -69,7 +69,7 @@ func (c *checker) each(fn func(s slot, r *record)) {
 	})
 }
 
-// tasks checks the index of the tasks, and each task by itself.
+// tasks checks the task index and each task's own fields.
 func (c *checker) tasks() {
 	m, x := c.m, &c.m.index
 	total, resident, last := uint64(0), 0, uint64(0)
@@ -119,7 +119,7 @@ func (c *checker) tasks() {
 	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory", int64(m.resident), int64(resident))
 }
 
-// task checks what a task has in itself.
+// task checks the fields of one task.
 func (c *checker) task(id ID, r *record) {
 	m, queue := c.m, c.m.tasks.shape(r).queue
 	switch {
@@ -138,7 +138,7 @@ func (c *checker) task(id ID, r *record) {
 	}
 }
 
-// queues checks the queues' counts and their accounts of the history.
+// queues checks each queue's counts and history accounting.
 func (c *checker) queues() {
 	m := c.m
 	live := make([][stateCount]int64, len(m.queues))
@@ -146,13 +146,13 @@ func (c *checker) queues() {
 	c.each(func(_ slot, r *record) {
 		if queue := m.tasks.shape(r).queue; int(queue) < len(live) && r.state < stateCount {
 			live[queue][r.state]++
-			if counts(r.state) {
+			if countsForQuota(r.state) {
 				bytes[queue] += int64(r.payloadLen)
 			}
 		}
 	})
 	named, feeders := int64(0), map[string]int{}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		named++
 		part := "queue " + q.name
 		if m.queues[q.number] != q || m.queueNames[q.name] != q {
@@ -170,8 +170,8 @@ func (c *checker) queues() {
 			feeders[dead]++
 		}
 	}
-	if !maps.Equal(feeders, m.feeders) {
-		c.report("queues", 0, "the dead letter queue references are %v, not %v", feeders, m.feeders)
+	if !maps.Equal(feeders, m.deadLetterSources) {
+		c.report("queues", 0, "the dead letter queue references are %v, not %v", feeders, m.deadLetterSources)
 	}
 	c.expect("queues", 0, "the number of names", int64(len(m.queueNames)), named)
 	for _, n := range m.purges {
@@ -199,24 +199,24 @@ func (c *checker) history(part string, h *history) {
 	c.expect(part, 0, "the bytes of the history", int64(h.bytes), int64(bytes))
 }
 
-// names checks that shapes, kinds and flows are held by their tasks.
+// names checks the reference counts of shapes, kinds and dispatch keys.
 func (c *checker) names() {
 	m := c.m
-	kinds, flows := make([]int64, m.kinds.held.top()), make([]int64, m.flows.top())
+	kinds, keySets := make([]int64, m.kinds.held.top()), make([]int64, m.dispatchKeys.top())
 	shapes, extras := make([]int64, m.tasks.shapes.held.top()), int64(0)
 	c.each(func(_ slot, r *record) {
 		extras += int64(b2i(r.extra != 0))
 		shapes[r.shape]++
 		shape := m.tasks.shape(r)
-		if int(shape.kind) >= len(kinds) || int(shape.flow) >= len(flows) {
+		if int(shape.kind) >= len(kinds) || int(shape.keys) >= len(keySets) {
 			c.report("tasks", r.id, "its kind or flow isn't known")
 			return
 		}
 		kinds[shape.kind]++
-		flows[shape.flow]++
+		keySets[shape.keys]++
 	})
 	for i, n := range kinds {
-		if kind := m.kinds.held.at(uint32(i)); int64(kind.refs) < n { // events hold them too
+		if kind := m.kinds.held.at(uint32(i)); int64(kind.refs) < n { // events also hold references
 			c.report("kinds", 0, "kind %q has %d references but %d tasks", kind.value, kind.refs, n)
 		}
 	}
@@ -227,12 +227,12 @@ func (c *checker) names() {
 	for i, n := range shapes[1:] {
 		c.expect("shapes", 0, fmt.Sprintf("the number of tasks of shape %d", i+1), int64(m.tasks.shapes.held.at(uint32(i+1)).refs), n)
 	}
-	for i, n := range flows[1:] {
-		c.expect("flows", 0, fmt.Sprintf("the number of tasks of flow %d", i+1), int64(m.flows.at(uint32(i+1)).refs), n)
+	for i, n := range keySets[1:] {
+		c.expect("flows", 0, fmt.Sprintf("the number of tasks of flow %d", i+1), int64(m.dispatchKeys.at(uint32(i+1)).refs), n)
 	}
 }
 
-// requests checks the answers that are kept for calls with IDs of their own.
+// requests checks the responses that are recorded for request IDs.
 func (c *checker) requests() {
 	l := &c.m.requests
 	for i := range l.entries.len() {
@@ -256,7 +256,7 @@ func (c *checker) requests() {
 	}
 }
 
-// documents checks that each is found, in its place, and what all take.
+// documents checks the indexes, order and total size of the documents.
 func (c *checker) documents() {
 	m := c.m
 	bytes, number := 0, 0
@@ -276,7 +276,7 @@ func (c *checker) documents() {
 	c.expect("documents", 0, "the bytes of documents", int64(m.documents.bytes), int64(bytes))
 }
 
-// audit checks that each record follows the one before, and what all take.
+// audit checks the hash chain and total size of the audit log.
 func (c *checker) audit() {
 	a := &c.m.audit
 	bytes := 0
@@ -297,18 +297,18 @@ func (c *checker) audit() {
 	}
 }
 
-// producers checks the answers that are kept for producers, and that idle ones are forgotten.
+// producers checks each producer's recorded responses and expiry alarm.
 func (c *checker) producers() {
 	m := c.m
 	alarms := firstAlarms(m, alarmProducer, func(a *alarm) uint64 { return a.id })
 	for id, p := range m.producers {
 		bytes := 0
-		for sequence, answers := range p.answers {
+		for sequence, responses := range p.responses {
 			if sequence < p.floor {
 				c.report("producers", 0, "producer %d has a response for sequence %d, below its lowest sequence %d", id, sequence, p.floor)
 			}
 			parts := map[uint32]bool{}
-			for _, a := range answers {
+			for _, a := range responses {
 				bytes += len(a.items)
 				if _, err := readItems(a.items); err != nil || parts[a.part] {
 					c.report("producers", 0, "producer %d has a corrupt or duplicate response for part %d of sequence %d",
@@ -321,8 +321,8 @@ func (c *checker) producers() {
 		if p.id != id || id > m.lastProducer {
 			c.report("producers", 0, "producer %d isn't found, or wasn't opened yet", id)
 		}
-		if len(p.answers) > maxAnswers || bytes > maxAnswerBytes && len(p.answers) > 1 {
-			c.report("producers", 0, "producer %d has %d responses of %d bytes, which exceeds the limit", id, len(p.answers), bytes)
+		if len(p.responses) > maxResponses || bytes > maxResponseBytes && len(p.responses) > 1 {
+			c.report("producers", 0, "producer %d has %d responses of %d bytes, which exceeds the limit", id, len(p.responses), bytes)
 		}
 		if at, there := alarms[id]; !there || at > after(p.lastUsed, ProducerTTL) {
 			c.report("producers", 0, "producer %d has no expiry alarm", id)
@@ -330,7 +330,7 @@ func (c *checker) producers() {
 	}
 }
 
-// firstAlarms are when the first alarm of a kind is set to, for each that it is about.
+// firstAlarms returns the earliest alarm of a kind for each record. about identifies an alarm's record.
 func firstAlarms[K comparable](m *Machine, kind alarmKind, about func(*alarm) K) map[K]Time {
 	first := map[K]Time{}
 	for i := range m.alarms {

@@ -16,7 +16,7 @@ func (c *checker) eviction() {
 	for id, b := range m.batches.byID {
 		batchSize += b.size()
 		if b.isFinished() {
-			batches[uint64(id)] = evictable{since: b.goesAt() - BatchTTL, size: b.size()}
+			batches[uint64(id)] = evictable{since: b.removalTime() - BatchTTL, size: b.size()}
 		}
 	}
 	for id, p := range m.producers {
@@ -49,7 +49,7 @@ func (c *checker) resultHolds() {
 	for id, b := range m.batches.byID {
 		for _, h := range b.holds {
 			q := m.queues[h.queue]
-			if q == m.gone || b.isFinished() {
+			if q == m.tombstone || b.isFinished() {
 				continue
 			}
 			held[q]++
@@ -63,7 +63,7 @@ func (c *checker) resultHolds() {
 			}
 		}
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		c.expect("queue "+q.name, 0, "the number of batches that hold its history", int64(len(q.history.holds)), held[q])
 	}
 }

@@ -32,14 +32,14 @@ func (c *checker) batches() {
 	c.waiters()
 }
 
-// counts checks the counts of the tasks that are live.
+// counts compares the maintained counts of live tasks with a recount.
 func (c *checker) counts(part string, id ID, kept, counted Counts) {
 	c.expect(part, id, "the number of waiting tasks", int64(kept.Waiting), int64(counted.Waiting))
 	c.expect(part, id, "the number of running tasks", int64(kept.Running), int64(counted.Running))
 	c.expect(part, id, "the number of dead letters", int64(kept.DeadLetter), int64(counted.DeadLetter))
 }
 
-// batchAlarms checks that whatever is to happen to a batch at some time has an alarm.
+// batchAlarms checks that every deadline of a batch has an alarm.
 func (c *checker) batchAlarms() {
 	type at struct {
 		kind alarmKind
@@ -52,11 +52,11 @@ func (c *checker) batchAlarms() {
 	}
 	earliest := firstAlarms(c.m, alarmBatchIdle, func(a *alarm) ID { return ID(a.id) })
 	for id, b := range c.m.batches.byID {
-		if t := b.goesAt(); t != 0 && !exact[at{alarmBatch, id, t}] {
+		if t := b.removalTime(); t != 0 && !exact[at{alarmBatch, id, t}] {
 			c.report("batches", id, "it has no expiry alarm")
 		}
 		first, there := earliest[id]
-		if t := b.expiresAt(); t != 0 && (!there || first > t) || b.alarmed != there {
+		if t := b.expiresAt(); t != 0 && (!there || first > t) || b.idleArmed != there {
 			c.report("batches", id, "its idle alarm is missing or late")
 		}
 		for i := range b.callbacks {
@@ -96,7 +96,7 @@ func (c *checker) workflows() {
 	}
 }
 
-// schedules checks the schedules' tasks, and the order in which they are due.
+// schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
 func (c *checker) schedules() {
 	x := &c.m.schedules
 	bytes := 0
@@ -105,10 +105,10 @@ func (c *checker) schedules() {
 		if x.byName[s.name] != s || x.byID[s.id] != s || i > 0 && x.sorted[i-1].name >= s.name {
 			c.report("schedule "+s.name, 0, "it isn't found by its name")
 		}
-		if s.paused && s.next != 0 || (s.next != 0) != (s.dueAt != 0) || s.dueAt != 0 && x.due[s.dueAt-1] != s {
+		if s.paused && s.next != 0 || (s.next != 0) != (s.heapPosition != 0) || s.heapPosition != 0 && x.due[s.heapPosition-1] != s {
 			c.report("schedule "+s.name, 0, "its next tick is missing from the heap or misplaced")
 		}
-		if t := s.tally; t.ended != NotEnded && s.next != 0 || t.ended == NotEnded && (past(t.runs, s.policy.MaxRuns) || past(t.failures, s.policy.MaxFailures)) {
+		if t := s.progress; t.ended != NotEnded && s.next != 0 || t.ended == NotEnded && (reachedLimit(t.runs, s.policy.MaxRuns) || reachedLimit(t.failures, s.policy.MaxFailures)) {
 			c.report("schedule "+s.name, 0, "its end state does not match its limits or its next tick")
 		}
 		for _, id := range s.live {
@@ -129,7 +129,7 @@ func (c *checker) schedules() {
 	c.expect("schedules", 0, "the number of schedules", int64(len(x.byID)), int64(len(x.sorted)))
 }
 
-// hashes checks the parts of the state hash against what they are of.
+// hashes checks the cached hashes against their records, and their sums.
 func (c *checker) hashes() {
 	m := c.m
 	sum := uint64(0)
@@ -146,9 +146,9 @@ func (c *checker) hashes() {
 	if sum != m.hashSum {
 		c.report("state hash", 0, "the sum of the task hashes is wrong")
 	}
-	var tenants, workflows, batches, schedules, operations, documents []hashed
-	for t := range m.tenants.each {
-		tenants = append(tenants, t)
+	var fairKeys, workflows, batches, schedules, operations, documents []hashed
+	for t := range m.fairKeys.each {
+		fairKeys = append(fairKeys, t)
 	}
 	for _, w := range m.workflows.byID {
 		workflows = append(workflows, w)
@@ -165,7 +165,7 @@ func (c *checker) hashes() {
 	for _, d := range m.documents.byKey {
 		documents = append(documents, d)
 	}
-	c.hashSum("fair keys", &m.tenants.hashes, tenants)
+	c.hashSum("fair keys", &m.fairKeys.hashes, fairKeys)
 	c.hashSum("workflows", &m.workflows.hashes, workflows)
 	c.hashSum("batches", &m.batches.hashes, batches)
 	c.hashSum("schedules", &m.schedules.hashes, schedules)
@@ -187,11 +187,11 @@ func (c *checker) hashSum(part string, s *hashSum, all []hashed) {
 	}
 }
 
-// waiters checks that every callback that waits for room in a queue is found when there is some.
+// waiters checks that every callback that waits for space will be retried when its queue has space.
 func (c *checker) waiters() {
 	m := c.m
 	waiting := map[waiter]bool{}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		least := waiter{}
 		for _, w := range q.waiting {
 			b := m.batches.byID[w.batch]
@@ -202,14 +202,14 @@ func (c *checker) waiters() {
 				c.report("batches", w.batch, "its %s has an unmarked or duplicate entry among the waiters of queue %s", w.kind, q.name)
 			}
 			waiting[w] = true
-			if b.callbacks[w.kind].wantsRoom() && (least.batch == 0 || w.before(&least)) {
+			if b.callbacks[w.kind].waitsForSpace() && (least.batch == 0 || w.before(&least)) {
 				least = w
 			}
 		}
-		if _, listed := slices.BinarySearch(m.batches.withRoom, q.number); listed != q.hasRoom {
+		if _, listed := slices.BinarySearch(m.batches.queuesWithSpace, q.number); listed != q.mayHaveSpace {
 			c.report("batches", 0, "queue %s disagrees with the list of queues that can accept callbacks", q.name)
 		}
-		if least.batch == 0 || q.hasRoom || q.mode == QueueDraining {
+		if least.batch == 0 || q.mayHaveSpace || q.mode == QueueDraining {
 			continue
 		}
 		if q.admits(m.batches.byID[least.batch].callbacks[least.kind].size, nil) {
@@ -220,7 +220,7 @@ func (c *checker) waiters() {
 		for i := range b.callbacks {
 			k := &b.callbacks[i]
 			w := waiter{id, CallbackKind(i)}
-			lost := k.wantsRoom() && !k.listed && m.queueNames[k.newTask().Queue] != nil
+			lost := k.waitsForSpace() && !k.listed && m.queueNames[k.newTask().Queue] != nil
 			if k.listed != waiting[w] || lost {
 				c.report("batches", id, "its %s was refused but is not among its queue's waiters", w.kind)
 			}
@@ -228,7 +228,7 @@ func (c *checker) waiters() {
 	}
 }
 
-// operations checks the counts of the bulk operations, and how far each may have come.
+// operations checks the counts and progress of the bulk operations.
 func (c *checker) operations() {
 	m := c.m
 	unfinished, ended := 0, 0
@@ -254,7 +254,7 @@ func (c *checker) operations() {
 	}
 }
 
-// canary checks the tasks that an operation has changed before the others.
+// canary checks an operation's canary tasks.
 func (c *checker) canary(o *operation) {
 	limit := o.StageLimit()
 	c.expect("operations", o.ID, "the number of failures that are known of its canary", int64(len(o.CanarySetbacks)), int64(len(o.Canary)))

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// leases checks that each running task is in the list of its session, oldest lease first, and what the sessions count.
+// leases checks that each running task is in its session's list, oldest lease first, and checks the sessions' counts.
 func (c *checker) leases() {
 	m := c.m
 	listed := int64(0)
@@ -45,16 +45,16 @@ func (c *checker) leases() {
 		listed += running
 	}
 	leased := int64(0)
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		leased += int64(q.live[Running])
 	}
 	c.expect("sessions", 0, "the number of leases", listed, leased)
 }
 
-// patterns checks that each pattern knows its queues, and which queues have pending tasks.
+// patterns checks the cached matches of each pattern, and the set of queues with pending tasks.
 func (c *checker) patterns() {
 	m := c.m
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if m.patterns.pending.has(q.number) != (q.live[Pending] > 0) {
 			c.report("queue "+q.name, 0, "its pending flag is wrong")
 		}
@@ -66,7 +66,7 @@ func (c *checker) patterns() {
 	}
 }
 
-// timers checks that each task has the timer that its state asks for, and the heap's order.
+// timers checks that each task has the timer that its state requires, and that the heaps are ordered.
 func (c *checker) timers() {
 	m := c.m
 	for i := range m.timers.heap.len() {
@@ -94,8 +94,8 @@ func (c *checker) timers() {
 	}
 }
 
-// families checks who waits for whom.
-func (c *checker) families() {
+// blockedChildren checks the index of blocked tasks by parent.
+func (c *checker) blockedChildren() {
 	m := c.m
 	waiting := map[ID]int64{}
 	c.each(func(_ slot, r *record) {
@@ -108,7 +108,7 @@ func (c *checker) families() {
 		}
 		for _, p := range waits {
 			waiting[p]++
-			f := m.families[p]
+			f := m.blockedOn[p]
 			if f == nil {
 				c.report("dependencies", r.id, "its dependency on task %v is not indexed", p)
 				continue
@@ -116,12 +116,12 @@ func (c *checker) families() {
 			if _, there := slices.BinarySearch(f.children, r.id); !there {
 				c.report("dependencies", r.id, "it isn't among the tasks that wait for %v", p)
 			}
-			if s := m.index.get(p); (s == 0 || m.tasks.at(s).state == DeadLetter) && !m.told(p, r) {
+			if s := m.index.get(p); (s == 0 || m.tasks.at(s).state == DeadLetter) && !m.cascadePending(p, r) {
 				c.report("dependencies", r.id, "it waits for task %v, which has ended, but no notification is pending", p)
 			}
 		}
 	})
-	for p, f := range m.families {
+	for p, f := range m.blockedOn {
 		c.expect("dependencies", p, "the number of tasks that wait for it", int64(f.waiting), waiting[p])
 		if !slices.IsSorted(f.children) {
 			c.report("dependencies", p, "the tasks that wait for it are out of order")
@@ -129,8 +129,8 @@ func (c *checker) families() {
 	}
 }
 
-// told reports whether a child of a parent that ended is yet to be told.
-func (m *Machine) told(parent ID, child *record) bool {
+// cascadePending reports whether a pending cascade will notify child that parent has ended.
+func (m *Machine) cascadePending(parent ID, child *record) bool {
 	return slices.ContainsFunc(m.cascades, func(k cascade) bool { return k.parent == parent && m.waitsSince(child) < k.below })
 }
 
@@ -160,7 +160,7 @@ func (c *checker) parents() {
 	}
 }
 
-// unique checks who holds which unique key.
+// unique checks the holders of unique keys.
 func (c *checker) unique() {
 	m := c.m
 	c.each(func(_ slot, r *record) {
@@ -182,7 +182,7 @@ func (c *checker) unique() {
 	}
 }
 
-// sticky checks which session ran which sticky key last.
+// sticky checks the table of sticky keys against the sessions.
 func (c *checker) sticky() {
 	m := c.m
 	sum, stuck := uint64(0), map[uint64]int64{}
@@ -203,12 +203,12 @@ func (c *checker) sticky() {
 	}
 }
 
-// lists checks the lists of what something is to happen to: they are in order, and lead to what there is.
+// lists checks that the ID lists are sorted, and that the lists of pending work refer to existing records.
 func (c *checker) lists() {
 	m := c.m
 	batch := func(id ID) bool { return m.batches.byID[id] != nil }
 	workflow := func(id ID) bool { return m.workflows.byID[id] != nil }
-	c.list("batches", "batches", m.batches.order, nil) // some may have gone
+	c.list("batches", "batches", m.batches.order, nil) // may include dropped batches
 	c.list("batches", "batches whose callbacks are due", m.batches.due, batch)
 	c.list("batches", "batches that are being cancelled", m.batches.cancelling, batch)
 	c.list("workflows", "workflows", m.workflows.order, nil)
@@ -221,7 +221,7 @@ func (c *checker) lists() {
 	c.windows()
 }
 
-// list checks that IDs ascend, and are of what is there.
+// list checks that ids ascend and, unless there is nil, that each one exists.
 func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
 	for i, id := range ids {
 		if i > 0 && ids[i-1] >= id {
@@ -233,7 +233,7 @@ func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
 	}
 }
 
-// windows checks that keys which are taken for a time are free again.
+// windows checks that every open unique window has an expiry alarm.
 func (c *checker) windows() {
 	m := c.m
 	alarms := firstAlarms(m, alarmUnique, func(a *alarm) uniqueKey { return a.key })

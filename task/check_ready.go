@@ -1,17 +1,17 @@
 package task
 
-// lanes checks the tree in which the pending tasks wait: each is in the one lane that it belongs to, in its order, and each
-// node has the place and the count that follow from what is below it.
+// lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and each node's position and count must match
+// its children.
 func (c *checker) lanes() {
 	m := c.m
 	nodes, pending := 1, int64(0)
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		ready := map[uint32]*[2]uint64{}
 		open := map[uint32]int{}
 		for i, class := range q.classes {
 			n := m.tree.at(class)
 			nodes++
-			if n.kids == nil || n.head != q.number || int(n.tail) != i || int(n.key) >= len(m.stages.all) || m.stages.all[n.key] == nil {
+			if n.children == nil || n.head != q.number || int(n.tail) != i || int(n.key) >= len(m.stages.all) || m.stages.all[n.key] == nil {
 				c.report("lanes", 0, "class %d of queue %s is inconsistent", i, q.name)
 				continue
 			}
@@ -31,7 +31,7 @@ func (c *checker) lanes() {
 		}
 	}
 	waiting := int64(0)
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		waiting += int64(q.live[Pending])
 	}
 	c.expect("lanes", 0, "the number of tasks in lanes", pending, waiting)
@@ -58,7 +58,7 @@ func (c *checker) stage(q *queue, s *stage, ready *[2]uint64, open int) {
 	c.expect(part, 0, "the number of open classes", int64(inHeaps), int64(open))
 }
 
-// heap checks places and order of a heap of nodes.
+// heap checks the recorded positions and the order of a heap of nodes.
 func (c *checker) heap(part string, h []uint32) {
 	t := &c.m.tree
 	for i, n := range h {
@@ -73,7 +73,7 @@ func (c *checker) heap(part string, h []uint32) {
 
 // children lists all children of a node, open or not.
 func (t *tree) children(i uint32) []uint32 {
-	k := t.at(i).kids
+	k := t.at(i).children
 	if k.only != 0 {
 		return []uint32{k.only}
 	}
@@ -84,7 +84,7 @@ func (t *tree) children(i uint32) []uint32 {
 	return all
 }
 
-// class checks a class, and returns the tasks and the nodes below it.
+// class checks a class, and returns the numbers of tasks and nodes below it.
 func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 	m := c.m
 	n := m.tree.at(class)
@@ -95,11 +95,11 @@ func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 	for _, share := range m.tree.children(class) {
 		nodes++
 		s := m.tree.at(share)
-		if s.kids == nil || s.parent != class || int(s.key) >= m.tenants.top() || m.tenants.get(s.key) == nil {
+		if s.children == nil || s.parent != class || int(s.key) >= m.fairKeys.top() || m.fairKeys.get(s.key) == nil {
 			c.report("lanes", 0, "a share of queue %s is inconsistent", q.name)
 			continue
 		}
-		t := m.tenants.get(s.key)
+		t := m.fairKeys.get(s.key)
 		if int(s.index) >= len(t.shares) || t.shares[s.index] != share {
 			c.report("lanes", 0, "fair key %q of queue %s does not list one of its shares", t.at.key, q.name)
 		}
@@ -116,25 +116,25 @@ func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 	return tasks, nodes
 }
 
-// parentNode checks what a node has of its children.
+// parentNode checks the fields that a node derives from its children.
 func (c *checker) parentNode(q *queue, i uint32, closed bool) {
 	t := &c.m.tree
 	n := t.at(i)
-	kids := t.children(i)
+	children := t.children(i)
 	open, count := 0, uint32(0)
-	for _, k := range kids {
+	for _, k := range children {
 		open += b2i(t.at(k).place != 0)
 		count += t.contribution(k)
 	}
-	c.heap("queue "+q.name, n.kids.heap)
-	c.expect("lanes", 0, "the number of children", int64(n.kids.n), int64(len(kids)))
-	c.expect("lanes", 0, "the number of open children", int64(len(n.kids.heap)), int64(open))
+	c.heap("queue "+q.name, n.children.heap)
+	c.expect("lanes", 0, "the number of children", int64(n.children.n), int64(len(children)))
+	c.expect("lanes", 0, "the number of open children", int64(len(n.children.heap)), int64(open))
 	c.expect("lanes", 0, "the number of tasks below a node", int64(n.count), int64(count))
 	if (n.place != 0) != (open > 0 && !closed) {
 		c.report("lanes", 0, "a node of queue %s has a wrong open flag", q.name)
 	}
-	if open > 0 && t.at(n.kids.heap[0]).order != n.order {
-		c.report("lanes", 0, "a node of queue %s has order %d, and its first child %d", q.name, n.order, t.at(n.kids.heap[0]).order)
+	if open > 0 && t.at(n.children.heap[0]).order != n.order {
+		c.report("lanes", 0, "a node of queue %s has order %d, and its first child %d", q.name, n.order, t.at(n.children.heap[0]).order)
 	}
 }
 
@@ -142,7 +142,7 @@ func (c *checker) parentNode(q *queue, i uint32, closed bool) {
 func (c *checker) lane(q *queue, class, share, lane uint32) int64 {
 	m := c.m
 	l := m.tree.at(lane)
-	if l.kids != nil || l.parent != share || int(l.key&^heldLane) >= m.singletons.top() {
+	if l.children != nil || l.parent != share || int(l.key&^heldLane) >= m.singletons.top() {
 		c.report("lanes", 0, "a lane of queue %s is inconsistent", q.name)
 		return 0
 	}
@@ -178,8 +178,8 @@ func (c *checker) lane(q *queue, class, share, lane uint32) int64 {
 // belongs reports whether a task is in the lane where dispatch would look for it.
 func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 	m := c.m
-	n, s, f := m.tree.at(class), m.tasks.shape(r), m.heldFlow(r)
-	t, g := m.tenants.get(m.tree.at(share).key), m.singletons.of(m.tree.at(lane))
+	n, s, f := m.tree.at(class), m.tasks.shape(r), m.keysOf(r)
+	t, g := m.fairKeys.get(m.tree.at(share).key), m.singletons.of(m.tree.at(lane))
 	single := ""
 	if g != nil {
 		single = g.at.key
@@ -189,12 +189,12 @@ func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 		m.stages.all[n.key].key.requirement == f.requirement
 }
 
-// tenants checks the counts of the fair keys.
-func (c *checker) tenants() {
+// fairKeys checks the counts of the fair keys.
+func (c *checker) fairKeys() {
 	m := c.m
 	pending, running := map[queueKey]int64{}, map[queueKey]int64{}
 	c.each(func(_ slot, r *record) {
-		key := queueKey{m.tasks.shape(r).queue, m.heldFlow(r).fairKey}
+		key := queueKey{m.tasks.shape(r).queue, m.keysOf(r).fairKey}
 		switch {
 		case r.state == Pending:
 			pending[key]++
@@ -204,7 +204,7 @@ func (c *checker) tenants() {
 	})
 	active := map[uint32]int64{}
 	known := 0
-	for t := range m.tenants.each {
+	for t := range m.fairKeys.each {
 		known++
 		part := "fair key " + t.at.key + " of queue " + m.queues[t.at.queue].name
 		c.expect(part, 0, "the number of pending tasks", int64(t.pending), pending[t.at])
@@ -212,7 +212,7 @@ func (c *checker) tenants() {
 		if t.pending > 0 {
 			active[t.at.queue]++
 		}
-		if m.tenants.byKey[t.at] != t.number || m.tenants.byStored[t.stored] != t.number {
+		if m.fairKeys.byKey[t.at] != t.number || m.fairKeys.byStored[t.stored] != t.number {
 			c.report(part, 0, "it isn't found by its key")
 		}
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) {
@@ -221,12 +221,12 @@ func (c *checker) tenants() {
 		delete(pending, t.at)
 		delete(running, t.at)
 	}
-	c.expect("fair keys", 0, "the number of keys", int64(len(m.tenants.byKey)), int64(known))
+	c.expect("fair keys", 0, "the number of keys", int64(len(m.fairKeys.byKey)), int64(known))
 	c.expect("fair keys", 0, "the number of keys with tasks that aren't known", 0, int64(len(pending)+len(running)))
 	listed := 0
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		c.expect("queue "+q.name, 0, "the number of fair keys with pending tasks", int64(q.active), active[q.number])
-		for t := range m.tenants.of(q) {
+		for t := range m.fairKeys.of(q) {
 			listed++
 			c.expect("fair key "+t.at.key, 0, "its queue", int64(t.at.queue), int64(q.number))
 		}
@@ -234,12 +234,12 @@ func (c *checker) tenants() {
 	c.expect("fair keys", 0, "the number of keys that their queues know", int64(listed), int64(known))
 }
 
-// singletons checks how many tasks of each singleton key run, and whose turn it is where the order is kept.
+// singletons checks each singleton key's running count and, for ordered keys, which task is next.
 func (c *checker) singletons() {
 	m := c.m
 	running, ordered, next, holders := map[queueKey]int64{}, map[queueKey]int64{}, map[queueKey]int64{}, map[queueKey]ID{}
 	c.each(func(_ slot, r *record) {
-		key := queueKey{m.tasks.shape(r).queue, m.heldFlow(r).singleton}
+		key := queueKey{m.tasks.shape(r).queue, m.keysOf(r).singleton}
 		switch {
 		case key.key == "":
 			return

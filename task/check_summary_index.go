@@ -1,6 +1,6 @@
 package task
 
-// summaryIndex counts the tasks by cohort and state, and checks what is marked beside each.
+// summaryIndex checks each task's mark and label bits, and recounts the cohorts.
 func (c *checker) summaryIndex() {
 	x := &c.m.summaryIndex
 	counted := make([]cohort, x.cohorts.top())

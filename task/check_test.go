@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// variedMachine has tasks of all lives, and something of every kind.
+// variedMachine returns a machine with tasks in every live state and records of every kind.
 func variedMachine(t *testing.T) *Machine {
 	t.Helper()
 	m := NewMachine()
@@ -62,7 +62,7 @@ func variedMachine(t *testing.T) *Machine {
 	operation := run(&StartOperation{Plan: plan})[0].Items[0].ID
 	run(&StepOperation{ID: operation, To: OperationCursor{A: uint64(delayed)}, Visited: 1, Tasks: []OperationTask{{ID: delayed, State: Scheduled}}})
 	if found := m.Check(10); len(found) > 0 {
-		t.Fatalf("to begin with: %v", found)
+		t.Fatalf("problems before the corruption: %v", found)
 	}
 	return m
 }
@@ -76,7 +76,7 @@ func (m *Machine) firstIn(s State) *record {
 	return nil
 }
 
-// lastInQueue is the newest live task of a queue.
+// lastInQueue returns the newest live task of a queue.
 func (m *Machine) lastInQueue(queue string) (id ID) {
 	for i := slot(1); i < m.tasks.top; i++ {
 		if r := m.tasks.at(i); m.queueOf(r) == m.queueNames[queue] {
@@ -86,15 +86,15 @@ func (m *Machine) lastInQueue(queue string) (id ID) {
 	return id
 }
 
-// only is the one operation, or producer.
+// only returns the single value in a map.
 func only[K comparable, V any](all map[K]V) (one V) {
 	for _, one = range all {
 	}
 	return one
 }
 
-// TestCheckFinds damages a machine in one place at a time: Check tells which.
-func TestCheckFinds(t *testing.T) {
+// TestCheckDetectsCorruption corrupts one part of a machine at a time, and expects Check to report that part.
+func TestCheckDetectsCorruption(t *testing.T) {
 	for name, c := range map[string]struct {
 		part   string
 		damage func(m *Machine)
@@ -112,27 +112,27 @@ func TestCheckFinds(t *testing.T) {
 		"the bytes of the history":    {"queue mail", func(m *Machine) { m.queueNames["mail"].history.bytes-- }},
 		"a cohort's count":            {"census", func(m *Machine) { m.summaryIndex.cohorts.at(1).live[Pending]++ }},
 		"a task's mark":               {"census", func(m *Machine) { m.summaryIndex.marks[0][m.index.get(m.firstIn(Pending).id)]++ }},
-		"a task's labels":             {"census", func(m *Machine) { m.summaryIndex.noteLabels(m.index.get(m.firstIn(Pending).id), 1) }},
+		"a task's labels":             {"census", func(m *Machine) { m.summaryIndex.setLabels(m.index.get(m.firstIn(Pending).id), 1) }},
 		"a cohort's queue":            {"census", func(m *Machine) { m.summaryIndex.cohorts.at(1).queue++ }},
 		"a shape":                     {"shapes", func(m *Machine) { m.tasks.shapes.hold(1) }},
 		"an extra that is lost":       {"tasks", func(m *Machine) { m.firstIn(Running).extra = 0 }},
 		"an extra for all":            {"tasks", func(m *Machine) { m.tasks.extra(&record{}).deaths++ }},
-		"a flow":                      {"flows", func(m *Machine) { m.flows.at(1).refs++ }},
+		"dispatch keys":               {"flows", func(m *Machine) { m.dispatchKeys.at(1).refs++ }},
 		"a lane's count":              {"lanes", func(m *Machine) { m.tree.at(m.firstIn(Pending).owner).count++ }},
 		"a task's priority":           {"lanes", func(m *Machine) { m.tasks.reshape(m.firstIn(Pending), func(s *shape) { s.priority++ }) }},
 		"a lane that is open":         {"lanes", func(m *Machine) { m.tree.at(m.firstIn(Pending).owner).place = 0 }},
 		"a node's order":              {"lanes", func(m *Machine) { m.tree.at(m.tree.at(m.firstIn(Pending).owner).parent).order-- }},
 		"what may be leased":          {"queue mail", func(m *Machine) { m.queueNames["mail"].stages[0].ready[0]-- }},
-		"a fair key's count":          {"fair key ada of queue mail", func(m *Machine) { m.tenantFor(m.queueNames["mail"], "ada").running++ }},
-		"a fair key's turn":           {"lanes", func(m *Machine) { m.tenantFor(m.queueNames["mail"], "ada").turn = 99 }},
+		"a fair key's count":          {"fair key ada of queue mail", func(m *Machine) { m.fairKeyFor(m.queueNames["mail"], "ada").running++ }},
+		"a fair key's turn":           {"lanes", func(m *Machine) { m.fairKeyFor(m.queueNames["mail"], "ada").turn = 99 }},
 		"a singleton":                 {"singleton key one of queue mail", func(m *Machine) { m.singletonFor(m.queueNames["mail"], "one").running++ }},
 		"a lease":                     {"sessions", func(m *Machine) { m.firstIn(Running).state = Scheduled }},
 		"a digest":                    {"sessions", func(m *Machine) { m.sessions.all[1].digest++ }},
 		"a session's count":           {"sessions", func(m *Machine) { m.sessions.all[1].running++ }},
 		"a timer":                     {"timers", func(m *Machine) { m.timers.heap.at(0).at++ }},
 		"a lost timer":                {"timers", func(m *Machine) { m.timers.clear(m.firstIn(Scheduled)) }},
-		"a family":                    {"dependencies", func(m *Machine) { clear(m.families) }},
-		"a family's count":            {"dependencies", func(m *Machine) { m.families[m.workflows.order[0]].waiting++ }},
+		"a family":                    {"dependencies", func(m *Machine) { clear(m.blockedOn) }},
+		"a family's count":            {"dependencies", func(m *Machine) { m.blockedOn[m.workflows.order[0]].waiting++ }},
 		"a parent":                    {"parents", func(m *Machine) { m.parents.byID[m.workflows.order[0]].children++ }},
 		"an outcome":                  {"parents", func(m *Machine) { m.parents.sum++ }},
 		"a unique key":                {"unique keys", func(m *Machine) { clear(m.unique) }},
@@ -151,11 +151,11 @@ func TestCheckFinds(t *testing.T) {
 		"a request's place":           {"requests", func(m *Machine) { m.requests.byID["second"]-- }},
 		"a request that is lost":      {"requests", func(m *Machine) { delete(m.requests.byID, "first") }},
 		"a request's time":            {"requests", func(m *Machine) { m.requests.entries.at(0).at += second }},
-		"a request's answer":          {"requests", func(m *Machine) { m.requests.entries.at(0).items = []byte{1} }},
+		"a request's response":        {"requests", func(m *Machine) { m.requests.entries.at(0).items = []byte{1} }},
 		"what is saved of requests":   {"requests", func(m *Machine) { m.requests.saved = 9 }},
 		"a producer's bytes":          {"producers", func(m *Machine) { only(m.producers).bytes++ }},
 		"a producer's floor":          {"producers", func(m *Machine) { only(m.producers).floor = 2 }},
-		"a producer's answer":         {"producers", func(m *Machine) { only(m.producers).answers[1][0].items = []byte{1} }},
+		"a producer's response":       {"producers", func(m *Machine) { only(m.producers).responses[1][0].items = []byte{1} }},
 		"a producer that comes":       {"producers", func(m *Machine) { m.lastProducer = 0 }},
 		"a producer that stays":       {"producers", func(m *Machine) { only(m.producers).lastUsed -= second }},
 		"an operation's count":        {"operations", func(m *Machine) { only(m.operations.all).Changed++ }},
@@ -195,7 +195,7 @@ func TestCheckFinds(t *testing.T) {
 	}
 }
 
-// TestCheckIsBounded: it stops at the number of problems that the caller wants.
+// TestCheckIsBounded checks that Check stops at the requested number of problems.
 func TestCheckIsBounded(t *testing.T) {
 	m := variedMachine(t)
 	for _, q := range m.queues[1:] {

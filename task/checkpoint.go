@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Kind says what a record of the state file is. Kinds are part of its format.
+// Kind is the type of a state file record. Its values are part of the file format.
 type Kind uint8
 
-// The kinds of records that are kept whole in memory. Tasks and history have types of their own.
+// The kinds of records that are held entirely in memory. Tasks and history have their own types.
 const (
 	KindMeta     Kind = iota + 1 // one record: counters, clock, format
 	KindQueue                    // by queue number
@@ -17,12 +17,12 @@ const (
 	KindProducer                 // by producer ID
 	KindRequest                  // by order of arrival
 	KindUnique                   // unique windows that outlive their task
-	KindTenant                   // fair keys whose turn or rate is to be remembered
-	KindSticky                   // sticky keys and who ran them last
+	KindTenant                   // fair keys with turn or rate limit state
+	KindSticky                   // the session that last ran each sticky key
 
-	KindSchedule       // what a schedule's owner wrote, by schedule ID
-	KindScheduleState  // what became of it, by schedule ID
-	KindScheduleLedger // its ledger in blocks, by schedule ID and first sequence
+	KindSchedule       // schedule definitions, by schedule ID
+	KindScheduleState  // schedule progress, by schedule ID
+	KindScheduleLedger // ledger blocks, by schedule ID and first sequence
 
 	KindOperation // bulk operations, by ID
 	KindParent    // outcomes of parents that have left memory, by their ID
@@ -37,7 +37,7 @@ const (
 	KindJournalValue // by task ID and entry number
 )
 
-// Kinds are all kinds, in the order in which they must be loaded.
+// Kinds lists all kinds in the order in which they must be loaded.
 var Kinds = [...]Kind{
 	KindMeta, KindQueue, KindSession, KindProducer, KindRequest, KindUnique, KindTenant, KindSticky,
 	KindSchedule, KindScheduleState, KindScheduleLedger, KindOperation, KindParent, KindWorkflow, KindBatch,
@@ -48,19 +48,19 @@ var Kinds = [...]Kind{
 	KindJournalValue,
 }
 
-// Record is a record to write, or with a nil Value to delete.
+// Record is a record to write. A nil Value deletes it.
 type Record struct {
 	Kind  Kind
 	Key   []byte
 	Value []byte
 }
 
-// TaskChange is a live task to write, or with a nil Record to delete.
+// TaskChange is a live task to write. A nil Record deletes it.
 type TaskChange struct {
 	ID          ID
 	Record      []byte
 	Payload     []byte
-	KeepPayload bool // the payload on disk stays as it is; Payload is nil
+	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
 }
 
 // Finished is a task that has entered the history.
@@ -69,11 +69,11 @@ type Finished struct {
 	Sequence uint64 // in its queue's history
 	Record   []byte // without the payload
 	Payload  []byte
-	// PayloadOnDisk means that the payload is still with the live record of the state file and moves from there.
+	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live record in the state file.
 	PayloadOnDisk bool
 }
 
-// HistoryChunk is a run of finished tasks of one queue, with ascending, adjoining sequences.
+// HistoryChunk is a run of finished tasks of one queue, with consecutive sequences.
 type HistoryChunk struct {
 	Queue uint32
 	Tasks []Finished
@@ -85,8 +85,8 @@ type HistoryTrim struct {
 	Before uint64
 }
 
-// Checkpoint is everything that changed since the one before: applied to a state file that holds the one before, in
-// one transaction, it makes the file equal to the machine at the moment of Freeze.
+// Checkpoint holds all changes since the previous checkpoint. Writing it to the state file in one transaction makes the file equal to the
+// machine at the time of Freeze.
 //
 // Invariant: the slices stay valid and unchanged until Machine.Committed.
 type Checkpoint struct {
@@ -95,54 +95,54 @@ type Checkpoint struct {
 	History []HistoryChunk // by queue and sequence
 	Trims   []HistoryTrim
 	Deleted []FinishedRef // finished tasks that were deleted
-	Bytes   int           // about how much there is to write
+	Bytes   int           // approximate size to write
 
-	removed  []ID // which Frozen enters in Tasks, but for those that are back
-	back     map[ID]struct{}
-	versions series[Record] // of Records, which gets the last one of each
+	removed    []ID // Frozen adds these to Tasks as deletions, unless they are in reimported
+	reimported map[ID]struct{}
+	versions   series[Record] // Records receives the last version of each
 }
 
-// dirtySet knows what changed since the last Freeze, and of what a frozen checkpoint still lacks.
+// dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has yet to capture.
 //
-// A checkpoint is a consistent cut although Apply goes on while it is captured: a task of the frozen generation that
-// isn't captured yet is captured by touch, before its first change.
+// Apply continues while a checkpoint is captured, so a task could change between Freeze and its capture. To keep the checkpoint a
+// consistent snapshot, touch captures a task of the frozen generation before its first change.
 type dirtySet struct {
-	gen        uint8          // of changes now: 1 and 2 in turns, as no task is of the one before the frozen one
-	tasks      []slot         // that it changed: one whose task has left memory may be another's by now, or nobody's
-	hashed     int            // so many of tasks were hashed since
-	again      series[slot]   // those that changed once more after that
-	removed    []ID           // tasks that the state file has and memory no longer
-	back       []ID           // tasks that were put back: some may be among these, and live
-	records    recordSet      // that changed and aren't among the versions as they are now
-	versions   series[Record] // that the next checkpoint has of records, later ones behind
-	unprepared int            // how many changed records Prepare left
-	erased     []FinishedRef
-	buried     []HistoryTrim // of queues that were deleted
-	bytes      int           // about what the next checkpoint writes
+	gen           uint8          // current generation; alternates between 1 and 2, as only two exist at a time
+	tasks         []slot         // tasks changed in this generation; a slot may have been freed or reused
+	hashed        int            // length of the prefix of tasks that has been hashed
+	changedAgain  series[slot]   // tasks that changed again after they were hashed
+	removed       []ID           // tasks that are in the state file but no longer in memory
+	reimported    []ID           // imported tasks, which may be live although they are in removed
+	records       recordSet      // changed records whose current version is not in versions
+	versions      series[Record] // encoded records for the next checkpoint, oldest version first
+	unprepared    int            // changed records that remained after the last Prepare
+	erased        []FinishedRef
+	deletedQueues []HistoryTrim // history trims for deleted queues
+	bytes         int           // approximate size of the next checkpoint
 
-	frozenGen uint8 // while capturing, else 0
+	frozenGen uint8 // generation being captured, or 0
 	frozen    []slot
-	next      int // the next of frozen to capture
+	next      int // index of the next task in frozen to capture
 	cp        *Checkpoint
-	captured  series[TaskChange] // of cp, which gets them when they are all
+	captured  series[TaskChange] // moved to cp.Tasks by Frozen
 	sorted    bool
 	unshed    int  // the number of cp's first tasks that Shed has not examined yet
 	dormant   []ID // cp's tasks whose payloads and values leave memory regardless of the budget
 
-	chunk  []byte   // carved from
-	chunks [][]byte // all of this generation
-	spare  [][]byte // for reuse
-	old    [][]byte // of the frozen generation
+	chunk  []byte   // current chunk of copyBytes
+	chunks [][]byte // all chunks of this generation
+	spare  [][]byte // chunks for reuse
+	old    [][]byte // chunks of the frozen generation
 }
 
 const (
-	// carveChunk is how much memory for encoded records is taken at once.
-	carveChunk = 1 << 20
+	// encodeChunkSize is the unit in which memory for encoded records is allocated.
+	encodeChunkSize = 1 << 20
 	// maxSpareChunks is how many chunks are kept for the next generation.
 	maxSpareChunks = 1
-	// maxSpareSlots is how long a list of changed tasks, or other records, is kept for the next generation.
+	// maxSpareSlots is the largest list of changed tasks or records whose memory is reused by the next generation.
 	maxSpareSlots = 1 << 16
-	// recordOverhead is about what a live task takes in a checkpoint besides its payload.
+	// recordOverhead approximates the size of a live task in a checkpoint, without its payload.
 	recordOverhead = 96
 )
 
@@ -150,15 +150,15 @@ func newDirtySet() dirtySet {
 	return dirtySet{gen: 1, records: newRecordSet(), unprepared: math.MaxInt}
 }
 
-// gone notes that a task left memory.
-func (d *dirtySet) gone(r *record) {
+// markRemoved records that a task has left memory.
+func (d *dirtySet) markRemoved(r *record) {
 	if r.flags&flagOnDisk != 0 {
 		d.removed = append(d.removed, r.id)
 	}
 }
 
-// carve copies v into memory that stays as it is until the generation is committed.
-func (d *dirtySet) carve(v []byte) []byte {
+// copyBytes copies v into memory that stays unchanged until the generation is committed.
+func (d *dirtySet) copyBytes(v []byte) []byte {
 	if cap(d.chunk)-len(d.chunk) < len(v) {
 		d.newChunk(len(v))
 	}
@@ -169,27 +169,27 @@ func (d *dirtySet) carve(v []byte) []byte {
 
 func (d *dirtySet) newChunk(n int) {
 	switch last := len(d.spare) - 1; {
-	case n > carveChunk:
+	case n > encodeChunkSize:
 		d.chunk = make([]byte, 0, n)
 	case last >= 0:
 		d.chunk, d.spare = d.spare[last][:0], d.spare[:last]
 	default:
-		d.chunk = make([]byte, 0, carveChunk)
+		d.chunk = make([]byte, 0, encodeChunkSize)
 	}
 	d.chunks = append(d.chunks, d.chunk)
 }
 
-// touch must come before any change of a task.
+// touch marks a task for saving and rehashing. It must be called before any change to the task.
 func (m *Machine) touch(s slot, r *record) {
 	m.lastChanged = r.id
 	d := &m.dirty
 	if d.frozenGen != 0 && r.gen == d.frozenGen {
 		m.capture(r)
 	}
-	if r.gen == d.gen && r.flags&flagRehash == 0 { // it was hashed since its first change
-		d.again.push(s)
+	if r.gen == d.gen && r.flags&flagRehash == 0 { // hashed since its first change
+		d.changedAgain.push(s)
 	}
-	r.flags |= flagRehash // behind capture, which takes the hash of what was before
+	r.flags |= flagRehash // after capture, which hashes the old version and clears the flag
 	if r.gen == d.gen {
 		return
 	}
@@ -204,11 +204,10 @@ func (m *Machine) touch(s slot, r *record) {
 	}
 }
 
-// DirtyBytes is about how much the next checkpoint would write.
+// DirtyBytes returns the approximate size of the next checkpoint.
 func (m *Machine) DirtyBytes() int { return m.dirty.bytes }
 
-// Freeze begins a checkpoint of the state as it is now. It needs the write lock. There is one at a time: Committed
-// ends it.
+// Freeze begins a checkpoint of the current state. It needs the write lock. The previous checkpoint must have been ended with Committed.
 func (m *Machine) Freeze() {
 	d := &m.dirty
 	if d.cp != nil {
@@ -218,39 +217,39 @@ func (m *Machine) Freeze() {
 	d.sorted = false
 	m.encodeRest()
 	d.cp.versions, d.versions = d.versions, series[Record]{}
-	d.cp.removed = d.removed // there may be millions: Frozen goes through them, without the lock
-	for _, id := range d.back {
-		if m.index.get(id) != 0 { // it is written anew
-			if d.cp.back == nil {
-				d.cp.back = map[ID]struct{}{}
+	d.cp.removed = d.removed // there may be millions, so Frozen processes them without the lock
+	for _, id := range d.reimported {
+		if m.index.get(id) != 0 { // it is rewritten instead of deleted
+			if d.cp.reimported == nil {
+				d.cp.reimported = map[ID]struct{}{}
 			}
-			d.cp.back[id] = struct{}{}
+			d.cp.reimported[id] = struct{}{}
 		}
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if len(q.recent) > 0 {
 			d.cp.History = append(d.cp.History, HistoryChunk{Queue: q.number, Tasks: q.recent})
 			q.recent = nil
 		}
-		if q.history.cut {
-			q.history.cut = false
+		if q.history.trimmed {
+			q.history.trimmed = false
 			d.cp.Trims = append(d.cp.Trims, HistoryTrim{Queue: q.number, Before: q.history.first})
 		}
 	}
-	d.cp.Trims = append(d.cp.Trims, d.buried...)
-	d.buried = nil
+	d.cp.Trims = append(d.cp.Trims, d.deletedQueues...)
+	d.deletedQueues = nil
 	m.recent.freeze()
 	d.frozen, d.tasks, d.next = d.tasks, d.frozen[:0], 0
-	d.hashed, d.again = 0, series[slot]{}
+	d.hashed, d.changedAgain = 0, series[slot]{}
 	d.frozenGen = d.gen
 	d.gen = 3 - d.gen
-	d.removed, d.back, d.erased, d.bytes = nil, nil, nil, 0
+	d.removed, d.reimported, d.erased, d.bytes = nil, nil, nil, 0
 	d.keepLast()
 	d.old, d.chunks, d.chunk = d.chunks, nil, nil
 }
 
-// Capture encodes up to n of the frozen tasks and returns whether all are captured. It needs the write lock, which may
-// be released between calls: touch sees to it that Apply does no harm.
+// Capture encodes up to n of the frozen tasks and reports whether all are captured. It needs the write lock, which may be released between
+// calls, because touch captures a task before Apply changes it.
 func (m *Machine) Capture(n int) bool {
 	d := &m.dirty
 	for ; n > 0 && d.next < len(d.frozen); n-- {
@@ -276,15 +275,15 @@ func (m *Machine) capture(r *record) {
 	m.scratch = m.appendTask(m.scratch[:0], r)
 	m.setHash(r, m.scratch)
 	c := TaskChange{ID: r.id}
-	chunk, chunks := d.chunk, d.chunks // carve from the frozen generation's memory
+	chunk, chunks := d.chunk, d.chunks // allocate from the frozen generation's chunks
 	d.chunk, d.chunks = d.last(), d.old
-	c.Record = d.carve(m.scratch)
+	c.Record = d.copyBytes(m.scratch)
 	switch {
 	case r.payloadLen == 0:
 	case r.flags&flagPayloadOnDisk != 0:
 		c.KeepPayload = true
 	default:
-		c.Payload = d.carve(m.arena.get(r.payload, int(r.payloadLen)))
+		c.Payload = d.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
 	}
 	d.keepLast()
 	d.old = d.chunks
@@ -300,7 +299,7 @@ func (m *Machine) capture(r *record) {
 	d.captured.push(c)
 }
 
-// last is the frozen generation's chunk with room.
+// last returns the frozen generation's current chunk.
 func (d *dirtySet) last() []byte {
 	if n := len(d.old); n > 0 {
 		return d.old[n-1]
@@ -308,7 +307,7 @@ func (d *dirtySet) last() []byte {
 	return nil
 }
 
-// keepLast stores how far the last chunk is filled.
+// keepLast saves the length of the current chunk in chunks.
 func (d *dirtySet) keepLast() {
 	if n := len(d.chunks); n > 0 {
 		d.chunks[n-1] = d.chunk
@@ -328,11 +327,11 @@ func (m *Machine) Frozen() *Checkpoint {
 		}
 		d.captured = series[TaskChange]{}
 		for _, id := range d.cp.removed {
-			if _, back := d.cp.back[id]; !back {
+			if _, back := d.cp.reimported[id]; !back {
 				d.cp.Tasks = append(d.cp.Tasks, TaskChange{ID: id})
 			}
 		}
-		d.cp.removed, d.cp.back = nil, nil
+		d.cp.removed, d.cp.reimported = nil, nil
 		d.cp.Records, d.cp.versions = lastVersions(&d.cp.versions), series[Record]{}
 		slices.SortFunc(d.cp.Tasks, func(a, b TaskChange) int { return cmp.Compare(a.ID, b.ID) })
 		d.sorted, d.unshed = true, len(d.cp.Tasks)
@@ -340,9 +339,10 @@ func (m *Machine) Frozen() *Checkpoint {
 	return d.cp
 }
 
-// Shed lets payloads beyond the budget, in bytes, leave memory, which the frozen checkpoint has made durable: the newest first, as they are
-// leased last. Dormant tasks keep nothing cached, whatever the budget. It looks at up to n tasks, and returns whether that was all. It
-// needs the write lock, which may be released between calls.
+// Shed evicts payloads that the frozen checkpoint has made durable, until the cached bytes are within payloadBudget. The newest tasks are
+// evicted first, because they are leased last. Dormant tasks are evicted regardless of the budget.
+//
+// Shed examines up to n tasks and reports whether it is done. It needs the write lock, which may be released between calls.
 func (m *Machine) Shed(payloadBudget, n int) bool {
 	d := &m.dirty
 	for ; len(d.dormant) > 0; n-- {
@@ -365,8 +365,8 @@ func (m *Machine) Shed(payloadBudget, n int) bool {
 	return true
 }
 
-// Committed tells that the frozen checkpoint is durable: its history is read from disk from now on, and payloads beyond the budget leave
-// memory as far as Shed hasn't seen to that. It needs the write lock.
+// Committed tells the machine that the frozen checkpoint is durable. The checkpoint's history is read from disk from now on, and any
+// eviction that Shed has not done is completed. It needs the write lock.
 func (m *Machine) Committed(payloadBudget int) {
 	d := &m.dirty
 	m.Shed(payloadBudget, math.MaxInt)
@@ -375,7 +375,7 @@ func (m *Machine) Committed(payloadBudget int) {
 	d.cp = nil
 	m.recent.committed()
 	for _, c := range d.old {
-		if cap(c) == carveChunk && len(d.spare) < maxSpareChunks {
+		if cap(c) == encodeChunkSize && len(d.spare) < maxSpareChunks {
 			d.spare = append(d.spare, c)
 		}
 	}

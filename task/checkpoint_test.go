@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestShedSteps: payloads that a checkpoint has made durable leave memory in steps, the newest first.
-func TestShedSteps(t *testing.T) {
+// TestShedEvictsNewestFirst checks that Shed evicts durable payloads in steps, starting with the newest.
+func TestShedEvictsNewestFirst(t *testing.T) {
 	m := NewMachine()
 	e := &Enqueue{Tasks: make([]NewTask, 5)}
 	for i := range e.Tasks {
@@ -29,13 +29,13 @@ func TestShedSteps(t *testing.T) {
 	}
 	m.Committed(0)
 	if m.resident != 0 {
-		t.Errorf("%d bytes stay", m.resident)
+		t.Errorf("%d bytes remain cached, want 0", m.resident)
 	}
 }
 
-// TestPrepare: what a checkpoint has to encode while everybody waits is little, however much changed before and however much changes
-// meanwhile; and it is the same checkpoint.
-func TestPrepare(t *testing.T) {
+// TestPrepareBoundsFreeze checks that Prepare leaves few records for Freeze to encode, even under concurrent changes, and that it does not
+// change the resulting checkpoint.
+func TestPrepareBoundsFreeze(t *testing.T) {
 	const step = 10
 	prepared, other := NewMachine(), NewMachine()
 	now := Time(0)
@@ -71,10 +71,10 @@ func TestPrepare(t *testing.T) {
 			} else {
 				left = now
 			}
-			apply(enqueue(7)) // some of whose fair keys are prepared already
+			apply(enqueue(7)) // some of their fair keys are already prepared
 		}
 		if steps < 20 {
-			t.Errorf("all is prepared in %d steps", steps)
+			t.Errorf("Prepare finished in %d steps", steps)
 		}
 		if n := prepared.unprepared(); n > 3*step {
 			t.Errorf("%d records are left to encode at once", n)

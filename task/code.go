@@ -2,20 +2,20 @@ package task
 
 import "fmt"
 
-// Code is the outcome of a command, or of one part of it. Codes are recorded for repeated calls, so that their numbers
-// are part of the state file's format. A Code other than OK and Existing is an error.
+// Code is the outcome of a command or of one part of it. Every code except OK and Existing is an error. Codes are recorded for retried
+// requests, so their numbers are part of the state file's format.
 type Code uint8
 
 // The codes.
 const (
-	// OK means done.
+	// OK means success.
 	OK Code = iota
-	// Existing is a success: the unique key was taken, and the task that has it is named.
+	// Existing is a success: the unique key was taken, and the item identifies its holder.
 	Existing
-	// UniqueTaken refuses a task whose unique key is taken; the task that has it is named.
+	// UniqueTaken refuses a task whose unique key is taken. The item identifies the holder.
 	UniqueTaken
-	// NotLive means that the task is not in memory: finished or never there. The proposer reads the history, and
-	// answers from there or proposes again.
+	// NotLive means that the task is not in memory: it has finished or never existed. The proposer consults the history, and then responds
+	// or proposes again.
 	NotLive
 	// StaleToken refuses an outcome or heartbeat under a token that is no longer the task's.
 	StaleToken
@@ -25,67 +25,68 @@ const (
 	UnknownSession
 	// UnknownProducer refuses a producer that is unknown or was forgotten.
 	UnknownProducer
-	// SequenceForgotten refuses a sequence whose answer has been dropped: it was executed, or is too old to tell.
+	// SequenceForgotten refuses a sequence whose response has been discarded. The request may have been applied.
 	SequenceForgotten
-	// Draining refuses new tasks for a queue that is drained.
+	// Draining refuses new tasks for a draining queue.
 	Draining
-	// TooManyQueues means that the bound on queues is reached.
+	// TooManyQueues means that the limit on queues is reached.
 	TooManyQueues
-	// TooManyProducers means that the bound on producers is reached.
+	// TooManyProducers means that the limit on producers is reached.
 	TooManyProducers
-	// WrongTerm refuses what was decided under another term: an expiry, or a restore.
+	// WrongTerm refuses an expiry, silence or restore that was decided in another Raft term.
 	WrongTerm
-	// ResolveAgain means that a parent is neither live nor carried in the command.
+	// ResolveAgain means that the command must be rebuilt from the current state, for example because a parent is neither live nor included
+	// in it.
 	ResolveAgain
-	// NoSuchQueue names a queue that doesn't exist.
+	// NoSuchQueue means that the queue does not exist.
 	NoSuchQueue
-	// DependencyFailed refuses a task one of whose parents can't complete any more.
+	// DependencyFailed refuses a task with a parent that can no longer complete.
 	DependencyFailed
-	// Invalid is a command whose content breaks a bound.
+	// Invalid refuses a command whose content is malformed or exceeds a limit.
 	Invalid
-	// NoSuchSchedule names a schedule that doesn't exist.
+	// NoSuchSchedule means that the schedule does not exist.
 	NoSuchSchedule
-	// TooManySchedules means that the bound on schedules, or on what their templates take, is reached.
+	// TooManySchedules means that the limit on the number or total size of schedules is reached.
 	TooManySchedules
-	// ScheduleOverlap skips a tick because a task of an earlier one hasn't ended; that task is named.
+	// ScheduleOverlap skips a tick because a task of an earlier tick has not ended. The item identifies that task.
 	ScheduleOverlap
-	// ScheduleFull skips a tick because the bound on live tasks of a schedule is reached.
+	// ScheduleFull skips a tick because the schedule has reached its limit on live tasks.
 	ScheduleFull
-	// TooManyOperations means that the bound on unfinished bulk operations is reached.
+	// TooManyOperations means that the limit on unfinished bulk operations is reached.
 	TooManyOperations
-	// NoSuchOperation names a bulk operation that doesn't exist, or is no longer kept.
+	// NoSuchOperation means that the bulk operation does not exist or is no longer kept.
 	NoSuchOperation
-	// QueueFull refuses a task for a queue that has as many tasks, or as many bytes of payloads, as it may have.
+	// QueueFull refuses a task that would exceed its queue's quota of tasks or payload bytes.
 	QueueFull
-	// TooManyWorkflows means that the bound on workflows is reached.
+	// TooManyWorkflows means that the limit on workflows is reached.
 	TooManyWorkflows
-	// NoSuchWorkflow names a workflow that doesn't exist, or ended long ago.
+	// NoSuchWorkflow means that the workflow does not exist or is no longer kept.
 	NoSuchWorkflow
-	// NoSuchBatch names a batch that doesn't exist, or has gone.
+	// NoSuchBatch means that the batch does not exist or is no longer kept.
 	NoSuchBatch
-	// BatchClosed refuses a task for a batch that takes none any more.
+	// BatchClosed refuses a task for a closed batch.
 	BatchClosed
-	// TooManyBatches means that the bound on batches, or on what their callbacks take, is reached.
+	// TooManyBatches means that the limit on batches, or on the total size of their callbacks, is reached.
 	TooManyBatches
-	// TaskExists refuses to put a task back: there is one with its ID, live or in the history.
+	// TaskExists refuses to import a task whose ID belongs to a live or finished task.
 	TaskExists
 	// HasDependants refuses to replace a task on which others depend.
 	HasDependants
 	// IDOutOfRange refuses an ID that is far above all that can have been assigned.
 	IDOutOfRange
-	// ParentMissing refuses to put a blocked task back: one that it waits for is nowhere.
+	// ParentMissing refuses to import a blocked task that waits for a parent that does not exist.
 	ParentMissing
 	// BeingPurged refuses to put a task into a queue that is being purged.
 	BeingPurged
 	// SchedulePaused skips a tick whose schedule was paused before it fired.
 	SchedulePaused
-	// ScheduleEnded skips a tick that waited as its schedule ended.
+	// ScheduleEnded skips a tick that was queued when its schedule ended.
 	ScheduleEnded
-	// QueueInUse refuses to delete a queue that has tasks, or that something refers to.
+	// QueueInUse refuses to delete a queue that has live tasks or is still referenced.
 	QueueInUse
-	// DocumentChanged refuses a change of a document that isn't as the caller knows it.
+	// DocumentChanged refuses a change to a document that does not have the expected revision.
 	DocumentChanged
-	// DocumentsFull refuses a document that is too large, or one more than there may be.
+	// DocumentsFull refuses a document that is too large or would exceed the limits on all documents.
 	DocumentsFull
 	// JournalFull refuses an entry that would exceed a limit of the task's journal.
 	JournalFull
@@ -160,7 +161,7 @@ var codeTexts = [codeCount]string{
 		"make it smaller, or delete unused ones",
 }
 
-// Error makes a Code an error; OK and Existing are never used as one.
+// Error implements the error interface. OK and Existing are never used as errors.
 func (c Code) Error() string {
 	if c < codeCount {
 		return codeTexts[c]

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// cold has the fields of a task that most tasks don't have, or that are needed rarely. It is kept encoded.
+// cold holds the fields that most tasks lack or that are rarely needed. They are stored encoded in the arena.
 type cold struct {
 	uniqueKey    string
 	uniqueWindow Duration
@@ -20,28 +20,28 @@ type cold struct {
 	singleton    string
 	require      []Label
 	sticky       string
-	tick         tickRef // of a schedule that made it
-	parents      []Edge  // all that it depends on
+	tick         tickRef // the schedule tick that created it
+	parents      []Edge  // all its dependencies
 	onFailure    ParentFailure
 	workflow     ID
 	ref          string // its name in the workflow
 	batch        ID
 	callbackOf   ID // the batch that enqueued it
 	callback     CallbackKind
-	origin       string // the queue in which a dead letter died, where that isn't the one that it is in
-	rank         ID     // its place among those that began to wait in its queue; 0: its ID
-	again        ID     // the same since it waits for tasks that were retried; 0: it doesn't wait again
+	origin       string // queue that a dead letter came from, if it was moved to a dead letter queue
+	rank         ID     // see Machine.rank; 0 means its ID
+	blockedRank  ID     // rank at which a retry blocked it again, or 0; see Machine.waitsSince
 	joined       []ID   // the batches that count it besides its own
-	ordered      bool   // it keeps the order of its singleton key
+	ordered      bool   // it runs in enqueue order within its singleton key
 	spawner      ID     // the task whose child it is
 	journal      journal
 
 	interruptions []Interruption // oldest first
 }
 
-// tickRef names a tick of a schedule.
+// tickRef identifies a tick of a schedule.
 type tickRef struct {
-	schedule string // empty: none
+	schedule string // empty if there is no tick
 	nominal  Time
 }
 
@@ -84,7 +84,7 @@ const (
 	coldInterruptions
 )
 
-func newCold(t *NewTask, l *lineage) cold {
+func newCold(t *NewTask, l *resolvedParents) cold {
 	return cold{
 		parents: l.parents, onFailure: t.OnParentFailure,
 		uniqueKey: t.UniqueKey, uniqueWindow: t.UniqueWindow, fairKey: t.FairKey, labels: t.Labels,
@@ -159,8 +159,8 @@ func (c *cold) append(b []byte) []byte {
 	if len(c.joined) > 0 {
 		b = appendIDs(append(b, coldJoined), c.joined)
 	}
-	if c.again != 0 {
-		b = appendUint(append(b, coldAgain), uint64(c.again))
+	if c.blockedRank != 0 {
+		b = appendUint(append(b, coldAgain), uint64(c.blockedRank))
 	}
 	if c.ordered {
 		b = append(b, coldOrdered)
@@ -189,7 +189,7 @@ func appendErrors(b []byte, errors []AttemptError) []byte {
 
 func (r *reader) errors() []AttemptError { return r.errorsInto([]AttemptError{}) }
 
-// errorsInto reads errors into memory that may be there already.
+// errorsInto decodes errors, reusing the memory of the given slice.
 func (r *reader) errorsInto(errors []AttemptError) []AttemptError {
 	n := r.count()
 	errors = slices.Grow(errors[:0], n)[:n]
@@ -206,14 +206,14 @@ func (r *reader) error() AttemptError {
 	}
 }
 
-// read decodes what append wrote, into the memory of labels and errors if c has some. Strings alias the reader's bytes.
+// read decodes the output of append, reusing the memory of c.labels and c.errors. Strings alias the reader's bytes.
 func (c *cold) read(r *reader) {
 	for len(r.b) > 0 {
 		c.readField(r, r.byte())
 	}
 }
 
-// readLastError decodes the last error alone, without what is behind it, and reports whether there is one.
+// readLastError decodes the fields up to the errors, and returns the last error, if there is one.
 func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 	for len(r.b) > 0 {
 		if tag := r.byte(); tag != coldErrors {
@@ -273,7 +273,7 @@ func (c *cold) readField(r *reader, tag byte) {
 	case coldJoined:
 		c.joined = r.ids()
 	case coldAgain:
-		c.again = ID(r.uint())
+		c.blockedRank = ID(r.uint())
 	case coldOrdered:
 		c.ordered = true
 	case coldSpawner:
@@ -312,7 +312,7 @@ func (m *Machine) readCold(r *record, c *cold) {
 	}
 }
 
-// decode reads what setCold kept.
+// decode decodes fields that setCold stored. It panics if they are corrupt.
 func (c *cold) decode(b []byte) {
 	rd := reader{b: b}
 	if c.read(&rd); rd.bad {
@@ -342,13 +342,13 @@ func (m *Machine) setColdBytes(r *record, b []byte) {
 	queue := m.tasks.shape(r).queue
 	m.tasks.cold.add(queue, old, -1)
 	m.tasks.cold.add(queue, r.cold, +1)
-	if old != 0 { // only now: c may alias it
+	if old != 0 { // released last, because the new fields may alias it
 		m.arena.release(old)
 	}
 }
 
-// note appends an attempt's error.
-func (c *cold) note(e AttemptError) {
+// addError appends an attempt's error, and drops the oldest beyond maxErrors.
+func (c *cold) addError(e AttemptError) {
 	e.Message = cut(e.Message, maxErrorText)
 	c.errors = append(c.errors, e)
 	if n := len(c.errors) - maxErrors; n > 0 {
@@ -356,7 +356,7 @@ func (c *cold) note(e AttemptError) {
 	}
 }
 
-// cut shortens a text to n bytes, at a character's boundary.
+// cut truncates s to at most n bytes, at a character boundary.
 func cut(s string, n int) string {
 	if len(s) <= n {
 		return s

@@ -1,18 +1,18 @@
 package task
 
-// Time is microseconds since the Unix epoch, UTC. Zero: not set.
+// Time is microseconds since the Unix epoch. Zero means not set.
 type Time = int64
 
-// Duration is in microseconds. Zero: not set.
+// Duration is in microseconds. Zero means not set.
 type Duration = int64
 
-// Command is a change of the state, proposed through the log. opcode.go lists the types that there are.
+// Command is a state change that is proposed through the log. opcode.go lists all command types.
 type Command interface {
 	opcode() opcode
 	encode(b []byte) []byte
 }
 
-// Inner is the command that a Request or an Audited carries, be it within the other, or else the command itself.
+// Inner unwraps any Request and Audited around c, and returns the innermost command.
 func Inner(c Command) Command {
 	for {
 		switch x := c.(type) {
@@ -33,7 +33,7 @@ func Inner(c Command) Command {
 type Request struct {
 	ID      string
 	Command Command
-	// Owner scopes ID to a caller; empty: the ID is shared. See LevelRequestOwners.
+	// Owner scopes ID to a caller. If it is empty, the ID is shared. See LevelRequestOwners.
 	Owner string
 	// SkipShared, with Owner, ignores the shared response for ID: the proposer found that it belongs to another caller.
 	SkipShared bool
@@ -42,8 +42,8 @@ type Request struct {
 // Label is one label of a task or worker.
 type Label struct{ Key, Value string }
 
-// Backoff is how long a failed task waits before its next attempt: Initial * Multiplier^(failures-1), at most Maximum,
-// of which the upper half is jittered. Delays, where given, take its place; the last one repeats.
+// Backoff determines how long a failed task waits before its next attempt. The delay is Initial * Multiplier^(failures-1), capped at
+// Maximum, and jittered within its upper half. If Delays is set, it replaces this formula, and its last element repeats.
 type Backoff struct {
 	Initial    Duration
 	Maximum    Duration
@@ -56,57 +56,58 @@ func (b Backoff) IsZero() bool {
 	return b.Initial == 0 && b.Maximum == 0 && b.Multiplier == 0 && len(b.Delays) == 0
 }
 
-// NewTask is a task to accept. Zero fields come from the queue's settings.
+// NewTask describes a task to enqueue. Zero fields default to the queue's settings.
 type NewTask struct {
 	Queue           string
 	Kind            string
 	Payload         []byte
 	Priority        uint8 // 0 to 9; 9 first
-	RunAt           Time  // absolute, or
+	RunAt           Time  // absolute run time; ignored if Delay is positive
 	Delay           Duration
 	MaxAttempts     uint16
 	MaxWorkerDeaths uint8
-	Timeout         Duration // an attempt's
-	TTL             Duration // until it must have started
+	Timeout         Duration // per attempt
+	TTL             Duration // time within which it must start
 	UniqueKey       string
 	UniqueMode      UniqueMode
-	UniqueWindow    Duration // counted from the enqueue; 0: until the task ends
+	UniqueWindow    Duration // measured from the enqueue; 0 holds the key only until the task ends
 	FairKey         string
 	Labels          []Label // sorted by key
 	TraceContext    string
 	Backoff         Backoff
-	DependsOn       []ID // parents that were live when the proposer looked
+	DependsOn       []ID // parents that were live when the proposer checked
 	ParentsDone     []ID // parents that the proposer found completed in the history
 	RetryOf         ID
-	SingletonKey    string   // one task of its queue with this key runs at a time
-	Ordered         bool     // with SingletonKey: the key stays taken until the task has ended, also between its attempts
-	StickyKey       string   // it goes to the worker that ran the last task of its queue with this key, if that comes in time
-	Require         []Label  // that the worker must have, sorted by key
-	MaxWait         Duration // with UniqueDebounce: how long after the first enqueue it is put off at most; 0: no limit
+	SingletonKey    string   // only one task per queue with this key runs at a time
+	Ordered         bool     // hold SingletonKey until the task ends, even between attempts
+	StickyKey       string   // prefer the worker that last ran this key in the queue
+	Require         []Label  // labels that the worker must have, sorted by key
+	MaxWait         Duration // longest debounce after the first enqueue; 0 is unlimited
 	Ref             string   // its name in a graph
-	Edges           []Edge   // further parents, and when it runs
+	Edges           []Edge   // additional parents, with conditions
 	OnParentFailure ParentFailure
 	Ended           []ParentOutcome // parents that the proposer found in the history, with their results
-	Batch           ID              // that it is added to; 0: none
-	AddedBy         LeaseRef        // of a running member of Batch, which admits the task although the batch is closed
+	Batch           ID              // batch to add it to, or 0
+	AddedBy         LeaseRef        // lease of a running member of Batch, which may add tasks after it is closed
 	Steps           []JournalEntry  // its initial journal
-	SpawnedBy       ID              // the task whose child it is; 0: none
+	SpawnedBy       ID              // the task whose child it is, or 0
 
-	callbackOf ID // the batch that enqueues it; 0: none
+	callbackOf ID // the batch that enqueues it, or 0
 	callback   CallbackKind
 }
 
-// Enqueue accepts tasks, each with a result of its own: Items[i] = {ID, Code, State}, Code OK, Existing or
-// an error. With UniqueTaken and Existing, ID is the task that has the key. ResolveAgain refuses the whole command.
-// Idempotent by (Producer, Sequence, Part) or, wrapped in a Request, by the request's ID. Parts let one call travel in
-// several log entries; a call is always cut in the same way.
+// Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder
+// of the unique key. ResolveAgain refuses the whole command.
+//
+// The command is idempotent by (Producer, Sequence, Part) or, if wrapped in a Request, by the request ID. Part lets one request span
+// several log entries. A retry must be split into the same parts.
 type Enqueue struct {
 	Producer   uint64
 	Sequence   uint64
 	Part       uint32
 	AckedBelow uint64
 	Tasks      []NewTask
-	Owner      string // the caller; the Producer of another owner is an UnknownProducer
+	Owner      string // the caller; another owner's Producer yields UnknownProducer
 }
 
 // OpenProducer registers a producer: Items[0].ID is its ID.
@@ -115,32 +116,32 @@ type OpenProducer struct {
 	Owner string // the caller who may use it; see LevelRequestOwners
 }
 
-// QueueWeight is a queue that a session serves, in proportion to the weight (1 to 1000).
+// QueueWeight is a queue that a session serves in proportion to Weight (1 to 1000).
 //
-// From levelQueuePatterns on, Queue may be a pattern, as MatchQueue reads it. All queues that it stands for share its weight. A queue that
-// several of a session's entries stand for belongs to the one with its name, else to the longest pattern.
+// From levelQueuePatterns on, Queue may be a pattern (see MatchQueue). All matching queues share its weight. A queue that matches several
+// entries of a session belongs to the entry with its exact name, or otherwise to the longest pattern.
 type QueueWeight struct {
 	Queue  string
 	Weight uint16
-	// MaxRunning is how many tasks of the queue, or of each queue of a pattern, the session may run at once; 0: any number. From
-	// levelQueuePatterns on.
+	// MaxRunning limits the session's running tasks in the queue, or in each queue of a pattern. 0 is unlimited. It requires
+	// levelQueuePatterns.
 	MaxRunning uint16
 }
 
 // OpenSession registers a worker: Items[0].ID is the session's ID.
 type OpenSession struct {
-	Worker string // the name that people see as worker_id
+	Worker string // the name shown as worker_id
 	Pool   string
 	Queues []QueueWeight
-	Kinds  []string // empty: any
+	Kinds  []string // empty means all kinds
 	Labels []Label
 }
 
-// CloseSession ends a session in an orderly way: its leases go back without burning an attempt.
+// CloseSession ends a session gracefully. Its tasks are requeued without counting an attempt.
 type CloseSession struct{ Session uint64 }
 
-// DrainSession has a session take no more: what it holds it finishes, and nothing else is leased to it. The mark stays until
-// the session ends, whoever leads. Items[0].Code is UnknownSession for one that has ended; a repeat changes nothing.
+// DrainSession stops new leases to a session, which keeps the leases that it holds. The session drains until it ends, even across leader
+// changes. The command is idempotent. Items[0].Code is UnknownSession if the session has ended.
 type DrainSession struct{ Session uint64 }
 
 // Expiry is one session whose worker has been silent for too long.
@@ -150,29 +151,29 @@ type Expiry struct {
 	Started []uint64
 }
 
-// ExpireSessions ends sessions whose workers died. Term is the proposer's: under another term it is refused, so that
-// an old leader that wakes up expires nothing. Items[i].Code is each session's outcome.
+// ExpireSessions ends the sessions of dead workers. Items[i].Code is each session's outcome. Term is the proposer's Raft term. The command
+// is refused in any other term, so that a deposed leader cannot expire sessions.
 type ExpireSessions struct {
 	Term     uint64
 	Sessions []Expiry
 }
 
-// Silence is how long a worker hadn't been heard of when this was proposed; 0: it has been heard again.
+// Silence is how long a session had sent no heartbeat when the command was proposed. For is 0 if heartbeats have resumed.
 type Silence struct {
 	Session uint64
 	For     Duration
 }
 
-// MarkSilent notes since when workers have been silent, so that the next leader counts from there: a dead worker doesn't
-// live for ever under leaders that don't. Term is the proposer's: under another term it is refused. Items[i].Code is each
-// session's outcome.
+// MarkSilent records since when sessions have been silent, so that the next leader continues their countdown. Otherwise frequent elections
+// could keep a dead worker's session alive indefinitely. Items[i].Code is each session's outcome. Term is the proposer's Raft term, and the
+// command is refused in any other.
 type MarkSilent struct {
 	Term     uint64
 	Silences []Silence
 }
 
-// Lease grants up to Max pending tasks of the session's queues to it: Items[i] = {ID, Other: token, State}, and Leased
-// has what the worker needs.
+// Lease leases up to Max pending tasks from the session's queues: Items[i] = {ID, Other: token, State}. Result.Leased has the data that the
+// worker needs.
 type Lease struct {
 	Session uint64
 	Max     uint32
@@ -186,9 +187,9 @@ const (
 	OutcomeComplete OutcomeKind = iota
 	OutcomeFail
 	OutcomeFailPermanent
-	// OutcomeSnooze puts the task back for Delay, without burning the attempt.
+	// OutcomeSnooze postpones the task by Delay, without counting the attempt.
 	OutcomeSnooze
-	// OutcomeRelease gives it back at once, without burning the attempt.
+	// OutcomeRelease requeues the task immediately, without counting the attempt.
 	OutcomeRelease
 	// OutcomeCrash reports that the handler's process died, which counts as a worker death. It requires LevelCrashOutcome.
 	OutcomeCrash
@@ -198,24 +199,24 @@ const (
 	outcomeCount
 )
 
-// Outcome is the end of one attempt. Token must be the lease's.
+// Outcome reports how an attempt ended. Token must be the token of the current lease.
 type Outcome struct {
 	ID      ID
 	Token   uint64
 	Kind    OutcomeKind
 	Data    []byte       // result, or error text
-	Delay   Duration     // of a snooze; or the least backoff after a failure
-	Revoke  RevokeReason // of an outcome that the leader proposes: what the worker is told; NotRevoked: nothing
-	Session uint64       // 0: any; else the lease must be this session's
-	Await   []uint32     // of a suspension: entry numbers; empty: all pending entries
-	First   bool         // of a suspension: one ready entry is enough
+	Delay   Duration     // length of a snooze, or minimum backoff after a failure
+	Revoke  RevokeReason // if the leader proposed the outcome, the reason to give the worker
+	Session uint64       // if not 0, the lease must belong to this session
+	Await   []uint32     // entry numbers that a suspension waits for; empty means all pending entries
+	First   bool         // a suspension ends at the first ready entry
 }
 
-// Finish records outcomes: Items[i] = {ID, Code, State}, State being the task's after it. NotLive asks the proposer
-// to look in the history, where the recorded outcome is found by its token.
+// Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the
+// recorded outcome in the history by its token.
 type Finish struct{ Outcomes []Outcome }
 
-// ProgressItem is a worker's sign of progress.
+// ProgressItem is a worker's progress report for one task.
 type ProgressItem struct {
 	ID      ID
 	Token   uint64
@@ -223,15 +224,17 @@ type ProgressItem struct {
 	Message string // at most 1 KiB
 }
 
-// Progress records signs of progress: Items[i] = {ID, Code, State}.
+// Progress records progress reports: Items[i] = {ID, Code, State}.
 type Progress struct{ Items []ProgressItem }
 
-// Cancel ends tasks: Items[i] = {ID, Code, State}.
+// Cancel cancels tasks: Items[i] = {ID, Code, State}.
 type Cancel struct{ IDs []ID }
 
-// Replace has a new task take the place of one that is scheduled, pending or a dead letter, which ends as cancelled by the same step: no
-// worker gets both. Items[0] is the new one's as with Enqueue; or NotLive or WrongState with the old one's ID, and nothing was changed.
-// A task of a workflow or batch stays what it is, and only gets the new one's payload, queue, priority and timeout: Items[0] has its ID.
+// Replace enqueues a new task and cancels a scheduled, pending or dead-lettered task in the same step, so that workers never receive both.
+// Items[0] describes the new task, as for Enqueue. With the code NotLive or WrongState, it has the old task's ID, and nothing was changed.
+//
+// A task in a workflow or batch is changed in place instead: it receives the new task's payload, queue, priority and timeout, and Items[0]
+// has its ID.
 type Replace struct {
 	ID   ID
 	Task NewTask
@@ -243,12 +246,12 @@ type Retry struct{ IDs []ID }
 // Delete removes live tasks that aren't running: Items[i] = {ID, Code, State}.
 type Delete struct {
 	IDs []ID
-	// Only those in this state; None: in any. Whoever deletes what a list showed says which state the list was of, as the
-	// task may have changed since.
+	// Only restricts the deletion to tasks in this state, unless it is None. A caller that deletes the result of a listing sets it, because
+	// a task may have changed state since.
 	Only State
 }
 
-// FinishedRef names a finished task as the proposer read it in the history.
+// FinishedRef locates a finished task that the proposer read from the history.
 type FinishedRef struct {
 	ID       ID
 	Queue    uint32
@@ -258,52 +261,51 @@ type FinishedRef struct {
 // DeleteFinished removes finished tasks from the history: Items[i] = {ID, Code}.
 type DeleteFinished struct{ Refs []FinishedRef }
 
-// Reset takes running tasks from their workers, back to pending without burning an attempt: Items[i] = {ID, Code, State}.
+// Reset revokes the leases of running tasks and requeues them without counting an attempt: Items[i] = {ID, Code, State}.
 type Reset struct{ IDs []ID }
 
-// ResetQuiet is a Reset of those of the tasks that run and have shown no sign of progress since a time. It is held against the
-// state when it is executed: a task that has shown progress, or runs anew, since the caller looked stays with its worker, and
-// answers WrongState.
+// ResetQuiet is a Reset of the running tasks that have shown no progress since Before. The condition is evaluated when the command is
+// applied. A task that has made progress or restarted since the caller checked keeps its lease, and its code is WrongState.
 type ResetQuiet struct {
 	IDs    []ID
 	Before Time
 }
 
-// Reschedule changes when waiting tasks run, or their priority: Items[0] = {ID, Code, State}.
+// Reschedule changes the run time or priority of a waiting task: Items[0] = {ID, Code, State}.
 type Reschedule struct {
 	ID       ID
-	RunAt    Time // absolute, or
+	RunAt    Time // absolute run time; ignored if Delay is positive
 	Delay    Duration
-	KeepTime bool  // leave the run time
+	KeepTime bool  // leave the run time unchanged
 	Priority uint8 // 0 to 9, or KeepPriority
 }
 
-// KeepPriority leaves a task's priority as it is.
+// KeepPriority leaves a task's priority unchanged.
 const KeepPriority = 255
 
-// Move puts waiting tasks and dead letters into another queue: Items[i] = {ID, Code, State}.
+// Move moves waiting tasks and dead letters to another queue: Items[i] = {ID, Code, State}.
 type Move struct {
 	IDs   []ID
 	Queue string
 }
 
-// SetQueue changes the named settings of a queue, which it creates.
+// SetQueue changes the settings that Fields selects. It creates the queue if necessary.
 type SetQueue struct {
 	Queue    string
 	Fields   SettingsField
 	Settings QueueSettings
 }
 
-// QueueMode is what a queue does.
+// QueueMode determines whether a queue accepts and dispatches tasks.
 type QueueMode uint8
 
 // The modes. Their numbers are part of the formats.
 const (
-	// QueueOpen takes and hands out tasks.
+	// QueueOpen accepts and dispatches tasks.
 	QueueOpen QueueMode = iota
-	// QueuePaused takes tasks and hands none out.
+	// QueuePaused accepts tasks but does not dispatch them.
 	QueuePaused
-	// QueueDraining hands out tasks and takes none.
+	// QueueDraining dispatches tasks but does not accept new ones.
 	QueueDraining
 
 	queueModeCount
@@ -315,24 +317,24 @@ type SetQueueMode struct {
 	Mode  QueueMode
 }
 
-// DeleteQueue removes a queue that has no task but finished ones, with its settings and history.
+// DeleteQueue removes a queue that has no live tasks, together with its settings and history.
 type DeleteQueue struct{ Queue string }
 
-// PurgeQueue deletes the waiting tasks (scheduled, blocked, pending) that are there now, in steps that Ticks continue.
-// Items[0].Other is their number.
+// PurgeQueue has the following Ticks delete the queue's currently waiting (scheduled, blocked and pending) tasks. Items[0].Other is their
+// number.
 type PurgeQueue struct{ Queue string }
 
-// Tick lets the timers that are due fire, up to the bound on transitions, and continues what earlier commands began.
+// Tick fires due timers and continues the work that earlier commands started, up to maxTransitions transitions.
 type Tick struct{}
 
-// Checksum has every member take the hash of its state after this entry, and tells what a strict majority of the voters
-// agreed on for an earlier one: Hash after the entry of index Agreed; 0: nothing yet. It changes nothing: the owner of the
-// machine finds it in Effects.
+// Checksum asks every member to compute its state hash after this entry. It also announces the result of an earlier round: a strict
+// majority of the voters had Hash after the entry with index Agreed, which is 0 if there is no result yet. The command does not change the
+// state. The machine passes it to its owner in Effects.
 type Checksum struct {
 	Agreed uint64
 	Hash   uint64
 }
 
-// RaiseFeatureLevel has the cluster use features up to a level, which all members must support: one that doesn't can't execute
-// it, and ends. Code Invalid: the level is higher already.
+// RaiseFeatureLevel enables the features up to Level. All members must support that level; a member that does not cannot apply the command
+// and exits. The code is Invalid if the current level is higher.
 type RaiseFeatureLevel struct{ Level uint32 }

@@ -9,12 +9,12 @@ const LevelCorrectInPlace = level5
 // A different Queue moves it as Move does.
 type Correct struct {
 	ID         ID
-	Queue      string // empty: unchanged
+	Queue      string // empty keeps the queue
 	Priority   uint8  // 0 to 9, or KeepPriority
 	SetPayload bool
 	Payload    []byte
 	SetTimeout bool
-	Timeout    Duration // 0: the queue's default
+	Timeout    Duration // 0 means the queue's default
 	// Retry also retries a scheduled task or a dead letter. Without it, the task keeps its state and its run time.
 	Retry bool
 }
@@ -93,7 +93,7 @@ func (m *Machine) admitCorrection(r *record, c *Correct) (*queue, Code) {
 func (m *Machine) applyCorrection(s slot, r *record, q *queue, c *Correct) {
 	m.touch(s, r)
 	if c.Queue != "" {
-		m.forgetOrigin(r)
+		m.clearOrigin(r)
 	}
 	if c.SetPayload {
 		m.replacePayload(m.queueOf(r), r, c.Payload)
@@ -119,17 +119,17 @@ func (m *Machine) setPriority(s slot, r *record, priority uint8) {
 	}
 	m.tasks.reshape(r, func(s *shape) { s.priority = priority })
 	if r.state != Pending {
-		m.count(s, r, r.state)
+		m.updateSummary(s, r, r.state)
 		return
 	}
-	if m.heldFlow(r).singleton == "" {
+	if m.keysOf(r).singleton == "" {
 		m.placeLast(r)
 	}
 	m.tasks.setAt(r, 0) // a sticky reservation starts again
 	m.transit(s, r, Pending)
 }
 
-// HasDependants reports whether a live task depends on the given one.
+// HasDependants reports whether a live task depends on the task id.
 func (m *Machine) HasDependants(id ID) bool {
-	return m.families[id] != nil || m.parents.byID[id] != nil
+	return m.blockedOn[id] != nil || m.parents.byID[id] != nil
 }

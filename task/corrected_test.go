@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// atLevels runs a test with a machine below LevelCorrected, where what earlier versions got wrong stays so, and one from there on.
+// atLevels runs a test below LevelCorrected, where the old behavior must be preserved, and again at that level.
 func atLevels(t *testing.T, test func(d *direct, corrected bool)) {
 	for _, level := range []uint32{task.LevelFeatures, task.LevelCorrected} {
 		t.Run(map[bool]string{false: "earlier", true: "corrected"}[level >= task.LevelCorrected], func(t *testing.T) {
@@ -21,7 +21,7 @@ func (d *direct) session(queue string) uint64 {
 	return uint64(d.do(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}})[0].Items[0].ID)
 }
 
-// put makes a schedule that fires every minute from the next one on.
+// put creates a schedule that fires every minute, starting at the next minute.
 func (d *direct) put(policy task.SchedulePolicy, of task.NewTask) {
 	policy.Grace = 60 * second
 	next := d.clock + 60*second
@@ -36,8 +36,8 @@ func (d *direct) fire() task.Item {
 	return d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{{Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next}}})[0].Items[0]
 }
 
-// TestPriorityAgesFromReady: what a task has waited for its run time, or for its next attempt, makes up for no priority; a lease that was
-// given back takes nothing away.
+// TestPriorityAgesFromReady checks that aging ignores time spent waiting for the run time or a backoff, and that a released lease does not
+// reset it.
 func TestPriorityAgesFromReady(t *testing.T) {
 	atLevels(t, func(d *direct, corrected bool) {
 		d.do(&task.SetQueue{Queue: "q", Fields: task.FieldPriorityAging, Settings: task.QueueSettings{PriorityAging: 10 * second}})
@@ -62,13 +62,13 @@ func TestPriorityAgesFromReady(t *testing.T) {
 		d.enqueue(1, task.NewTask{Queue: "q", Kind: "urgent", Priority: 9})
 		d.reload()
 		if got := d.do(&task.Lease{Session: w, Max: 1})[0].Leased[0].Kind; got != "delayed" {
-			t.Errorf("after 100 s, and a lease that was given back, the first one is %s", got)
+			t.Errorf("after 100 s and a released lease, the first task is %s, want %v", got, "delayed")
 		}
 	})
 }
 
-// TestCatchUpMakesEachTask: each tick that is caught up with makes a task, although the one before it has one.
-func TestCatchUpMakesEachTask(t *testing.T) {
+// TestCatchUpIgnoresOverlap checks that each catch-up tick creates a task although the previous tick's task is live.
+func TestCatchUpIgnoresOverlap(t *testing.T) {
 	atLevels(t, func(d *direct, corrected bool) {
 		d.put(task.SchedulePolicy{Misfire: task.MisfireCatchUp, CatchUp: 3}, task.NewTask{Queue: "q"})
 		d.clock += hour
@@ -81,8 +81,8 @@ func TestCatchUpMakesEachTask(t *testing.T) {
 	})
 }
 
-// TestRefusedTickEndsNothing: no task of a schedule ends for one that its queue doesn't take.
-func TestRefusedTickEndsNothing(t *testing.T) {
+// TestRefusedTickCancelsNothing checks that a tick whose task the queue refuses does not cancel the schedule's earlier tasks.
+func TestRefusedTickCancelsNothing(t *testing.T) {
 	full := &task.SetQueue{Queue: "q", Fields: task.FieldMaxTasks, Settings: task.QueueSettings{MaxTasks: 1}}
 	for name, x := range map[string]struct {
 		overlap task.OverlapPolicy
@@ -117,15 +117,15 @@ func TestRefusedTickEndsNothing(t *testing.T) {
 	}
 }
 
-// TestTriggerOfPausedComes: a pause keeps the ticks of the calendar, and none that was asked for by hand.
-func TestTriggerOfPausedComes(t *testing.T) {
+// TestTriggerFiresWhilePaused checks that a pause holds back regular ticks but not manual triggers.
+func TestTriggerFiresWhilePaused(t *testing.T) {
 	for _, overlap := range []task.OverlapPolicy{task.OverlapQueueOne, task.OverlapCancel} {
 		atLevels(t, func(d *direct, corrected bool) {
 			d.put(task.SchedulePolicy{Overlap: overlap}, task.NewTask{Queue: "q"})
 			w := d.session("q")
 			d.do(&task.TriggerSchedule{Name: "s"})
 			l := d.do(&task.Lease{Session: w, Max: 1})[0].Leased[0]
-			d.do(&task.SetSchedulePaused{Name: "s", Paused: true}, &task.TriggerSchedule{Name: "s"}) // it waits for the first one
+			d.do(&task.SetSchedulePaused{Name: "s", Paused: true}, &task.TriggerSchedule{Name: "s"}) // queued after the first task
 			d.do(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
 			d.settle()
 			if got, want := d.queue("q").Live[task.Pending], uint64(b2i(corrected)); got != want {
@@ -143,8 +143,7 @@ func TestTriggerOfPausedComes(t *testing.T) {
 	}
 }
 
-// TestRefusalIsNotRemembered: a call with an ID of its own that came to nothing is executed when it is repeated, and one of which a part
-// was done is not.
+// TestRefusalIsNotRemembered checks that a retry of a refused request is applied again, and a retry of a partly successful request is not.
 func TestRefusalIsNotRemembered(t *testing.T) {
 	atLevels(t, func(d *direct, corrected bool) {
 		call := func(id string, tasks ...task.NewTask) []task.Item {
@@ -157,7 +156,7 @@ func TestRefusalIsNotRemembered(t *testing.T) {
 				tasks = append(tasks, task.NewTask{Queue: "r"})
 			}
 			if got := call(id, tasks...)[0].Code; got != task.Draining {
-				t.Fatalf("%s: %v", id, got)
+				t.Fatalf("%s: %v, want %v", id, got, task.Draining)
 			}
 		}
 		d.do(&task.SetQueueMode{Queue: "q"})
@@ -172,7 +171,7 @@ func TestRefusalIsNotRemembered(t *testing.T) {
 	})
 }
 
-// TestTimeToLiveCountsFromRunTime: a task that is to run later doesn't die before it could start, also when it is put off.
+// TestTimeToLiveCountsFromRunTime checks that a delayed or postponed task does not expire before it can start.
 func TestTimeToLiveCountsFromRunTime(t *testing.T) {
 	atLevels(t, func(d *direct, corrected bool) {
 		enqueue := func(t task.NewTask) task.ID { return d.do(&task.Enqueue{Tasks: []task.NewTask{t}})[0].Items[0].ID }

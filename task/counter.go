@@ -18,7 +18,7 @@ func (t *ImportedTask) counterLevel() uint32 {
 //
 // The other counters narrower than 64 bits cannot wrap:
 //
-//   - tenant.used is reset when it reaches the tenant's weight, which has the same width.
+//   - fairKey.used is reset when it reaches the key's weight, which has the same width.
 //   - A schedule's runs and failures stop at its MaxRuns and MaxFailures, which have the same width.
 //   - callback.tries stops growing after CallbackTTL, and Operation.Stage after the last canary stage.
 //   - A session's counts are bounded by maxSessionLeases, and an event's ordinal restarts with every entry.

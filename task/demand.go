@@ -1,14 +1,14 @@
 package task
 
-// Demand is what a queue has for workers.
+// Demand is the amount of work that a queue has for workers.
 type Demand struct {
-	Running uint64 // tasks under a lease
-	// Runnable are the tasks that workers could begin now, if there were any number of them: without those that are held back by the
-	// queue's mode, by a limit, or by a task with the same singleton key, and without those that require other labels.
+	Running uint64 // leased tasks
+	// Runnable is the number of tasks that could start now, given enough workers. It excludes tasks that are held back by the queue's mode,
+	// a limit or a singleton key, and tasks that require other labels.
 	Runnable uint64
 }
 
-// Demand returns what a queue has for workers of a pool with these labels.
+// Demand returns a queue's demand for workers with the given labels and pool.
 func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
 	q, ok := m.queueNames[queue]
 	if !ok {
@@ -19,28 +19,28 @@ func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
 		return d
 	}
 	d.Runnable = m.runnable(q, labels, pool)
-	if most := uint64(q.settings.MaxRunning); most > 0 {
-		d.Runnable = min(d.Runnable, most-min(most, d.Running))
+	if limit := uint64(q.settings.MaxRunning); limit > 0 {
+		d.Runnable = min(d.Runnable, limit-min(limit, d.Running))
 	}
-	d.Runnable = q.settings.Rate.soon(d.Runnable)
+	d.Runnable = q.settings.Rate.capPerSecond(d.Runnable)
 	return d
 }
 
-// soon bounds a number of tasks by how many may start within a second, whether or not the next one may do so this very moment.
-func (r Rate) soon(n uint64) uint64 {
+// capPerSecond caps n at the number of tasks that the rate allows per second, but at least 1. It ignores the current state of the bucket.
+func (r Rate) capPerSecond(n uint64) uint64 {
 	if r.IsZero() {
 		return n
 	}
 	return min(n, uint64(max(1, second/r.interval())))
 }
 
-// runnable counts what keys and labels leave open, in no more than maxLanesSeen lanes.
+// runnable counts the pending tasks that keys and labels allow to start. It examines at most maxLanesSeen lanes.
 func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
 	left := maxLanesSeen
 	singletons := map[*singleton]bool{}
-	perKey := map[uint32]uint64{} // by tenant
+	perKey := map[uint32]uint64{} // by fair key number
 	for _, class := range q.classes {
-		if !carries(labels, pool, m.stages.all[m.tree.at(class).key].require) {
+		if !matchesLabels(labels, pool, m.stages.all[m.tree.at(class).key].require) {
 			continue
 		}
 		m.tree.each(class, func(share uint32) bool {
@@ -51,7 +51,7 @@ func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
 				case l.place == 0:
 				case g == nil:
 					perKey[m.tree.at(share).key] += uint64(l.count)
-				case !singletons[g]: // one at a time
+				case !singletons[g]: // only one task per key can start
 					singletons[g] = true
 					perKey[m.tree.at(share).key]++
 				}
@@ -60,12 +60,12 @@ func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
 			return left > 0
 		})
 	}
-	for tenant, count := range perKey {
-		if tenant != q.plain { // it has a fair key
-			if most := uint64(q.settings.KeyMaxRunning); most > 0 {
-				count = min(count, most-min(most, uint64(m.tenants.get(tenant).running)))
+	for key, count := range perKey {
+		if key != q.emptyKey { // limits by key do not apply to tasks without one
+			if limit := uint64(q.settings.KeyMaxRunning); limit > 0 {
+				count = min(count, limit-min(limit, uint64(m.fairKeys.get(key).running)))
 			}
-			count = q.settings.KeyRate.soon(count)
+			count = q.settings.KeyRate.capPerSecond(count)
 		}
 		n += count
 	}

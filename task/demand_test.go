@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestDemand is about what a queue has for workers: neither what is held back nor what is for others.
-func TestDemand(t *testing.T) {
+// TestDemandCountsRunnableTasks checks that demand excludes tasks that are held back or require other labels.
+func TestDemandCountsRunnableTasks(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	plain := task.NewTask{Queue: "q", Kind: "a"}

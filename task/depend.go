@@ -2,15 +2,15 @@ package task
 
 import "slices"
 
-// lineage is what the dependencies of a new task come to.
-type lineage struct {
-	parents []Edge // each once, where they are kept
-	waits   []ID   // of them those that haven't ended
-	never   ID     // one that completed, although the task is for its failure; 0: none
+// resolvedParents is the result of resolving a new task's dependencies.
+type resolvedParents struct {
+	parents   []Edge // distinct edges to store with the task
+	waits     []ID   // parents that have not ended
+	notNeeded ID     // a completed parent whose failure the task requires, or 0
 }
 
-// resolveParents returns the parents that a new task has, and must wait for.
-func (m *Machine) resolveParents(t *NewTask) (l lineage, code Code) {
+// resolveParents resolves a new task's dependencies against the current state.
+func (m *Machine) resolveParents(t *NewTask) (l resolvedParents, code Code) {
 	if len(t.DependsOn) == 0 && len(t.Edges) == 0 {
 		return l, OK
 	}
@@ -27,8 +27,8 @@ func (m *Machine) resolveParents(t *NewTask) (l lineage, code Code) {
 	return l, OK
 }
 
-func (m *Machine) resolveParent(l *lineage, t *NewTask, e Edge) Code {
-	if e.Member != 0 { // only a graph has members
+func (m *Machine) resolveParent(l *resolvedParents, t *NewTask, e Edge) Code {
+	if e.Member != 0 { // member edges are valid only in a graph
 		return Invalid
 	}
 	s := m.index.get(e.Parent)
@@ -45,8 +45,8 @@ func (m *Machine) resolveParent(l *lineage, t *NewTask, e Edge) Code {
 	case e.When.possible(completed):
 	case e.When == OnSuccess:
 		return DependencyFailed
-	case l.never == 0:
-		l.never = e.Parent
+	case l.notNeeded == 0:
+		l.notNeeded = e.Parent
 	}
 	if m.level >= LevelFeatures || len(t.Edges) > 0 {
 		if !slices.ContainsFunc(l.parents, func(p Edge) bool { return p.Parent == e.Parent }) {
@@ -66,8 +66,8 @@ func (t *NewTask) parentCancelled(id ID) bool {
 	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == Cancelled })
 }
 
-// endedAs is what the proposer found of a parent that has ended.
-func (t *NewTask) endedAs(id ID) ParentOutcome {
+// parentOutcome returns the outcome that the proposer found for a finished parent. A parent that is not in Ended has completed.
+func (t *NewTask) parentOutcome(id ID) ParentOutcome {
 	for _, o := range t.Ended {
 		if o.ID == id && o.State.Finished() {
 			return o
@@ -76,54 +76,54 @@ func (t *NewTask) endedAs(id ID) ParentOutcome {
 	return ParentOutcome{ID: id, State: Completed}
 }
 
-// family is the blocked children of one parent.
-type family struct {
-	children []ID // in the order of their IDs; some may have stopped waiting
-	waiting  int  // how many still wait
+// blockedChildren lists the tasks that are blocked on one parent.
+type blockedChildren struct {
+	children []ID // ascending; some may no longer be waiting
+	waiting  int  // number of children that still wait
 }
 
-// cascade is a parent that ended, whose children still have to be told, in steps.
+// cascade is a parent that has ended and whose children have yet to be notified by Ticks.
 type cascade struct {
 	parent ID
-	ok     bool // it completed
-	below  ID   // children of this rank or a later one wait since the parent, a dead letter, was retried
+	ok     bool // the parent completed
+	below  ID   // children of this rank or higher wait for a later retry of the parent
 }
 
-// await enters a blocked task with the parents that it waits for.
+// await registers a blocked task with the parents that it waits for.
 func (m *Machine) await(child ID, parents []ID) {
 	for _, p := range parents {
-		f := m.families[p]
+		f := m.blockedOn[p]
 		if f == nil {
-			f = &family{}
-			m.families[p] = f
+			f = &blockedChildren{}
+			m.blockedOn[p] = f
 		}
 		f.waiting++
 		if n := len(f.children); n == 0 || f.children[n-1] < child {
 			f.children = append(f.children, child)
-		} else if i, there := slices.BinarySearch(f.children, child); !there { // it waits again
+		} else if i, there := slices.BinarySearch(f.children, child); !there { // a retried or imported task has an old ID
 			f.children = slices.Insert(f.children, i, child)
 		}
 	}
 }
 
-// stopWaiting takes one child off a parent's count.
+// stopWaiting decrements a parent's count of waiting children.
 func (m *Machine) stopWaiting(parent ID) {
-	if f := m.families[parent]; f != nil {
+	if f := m.blockedOn[parent]; f != nil {
 		if f.waiting--; f.waiting == 0 {
-			delete(m.families, parent)
+			delete(m.blockedOn, parent)
 		}
 	}
 }
 
-// parentEnded notes that a parent's children are to be told that it completed, or can't any more.
+// parentEnded schedules the notification of a parent's children. ok reports whether the parent completed.
 func (m *Machine) parentEnded(id ID, ok bool) {
-	if m.families[id] != nil {
+	if m.blockedOn[id] != nil {
 		m.cascades = append(m.cascades, cascade{id, ok, m.nextID})
 	}
 }
 
-// neverNeeded has the next Tick tell a new task that its parent completed already, although it is for the parent's failure.
-func (m *Machine) neverNeeded(parent ID) {
+// cascadeNotNeeded makes the next Tick cancel a new task that requires the failure of a parent that has already completed.
+func (m *Machine) cascadeNotNeeded(parent ID) {
 	if n := len(m.cascades); n > 0 && m.cascades[n-1].parent == parent && m.cascades[n-1].ok {
 		m.cascades[n-1].below = m.nextID
 		return
@@ -131,40 +131,40 @@ func (m *Machine) neverNeeded(parent ID) {
 	m.cascades = append(m.cascades, cascade{parent, true, m.nextID})
 }
 
-// stepCascades tells children, oldest parent first, as long as the budget lasts. A child that dies adds a cascade of
-// its own at the end.
+// stepCascades notifies children, oldest cascade first, until the budget is used up. A child that ends as a result appends its own cascade.
 func (m *Machine) stepCascades() {
 	for len(m.cascades) > 0 {
 		c := m.cascades[0]
-		later := 0 // children that wait for the parent's next life
-		for f := m.families[c.parent]; f != nil && later < len(f.children) && f.children[later] < c.below; f = m.families[c.parent] {
+		later := 0 // skipped children that wait for a retry of the parent
+		for f := m.blockedOn[c.parent]; f != nil && later < len(f.children) && f.children[later] < c.below; f = m.blockedOn[c.parent] {
 			s := m.index.get(f.children[later])
 			waiting := s != 0 && m.waitsFor(m.tasks.at(s), c.parent)
 			if waiting && m.waitsSince(m.tasks.at(s)) >= c.below {
 				later++
 				continue
 			}
-			if m.budget == 0 && (waiting || m.level < LevelFeatures) { // those that have stopped waiting are not there after a restart
+			// Stale entries vanish at a restart, so they must not affect the Tick.
+			if m.budget == 0 && (waiting || m.level < LevelFeatures) {
 				return
 			}
 			f.drop(later)
 			if waiting {
 				m.budget--
-				m.tellChild(s, m.tasks.at(s), c)
+				m.notifyChild(s, m.tasks.at(s), c)
 			}
 		}
 		m.cascades = m.cascades[1:]
 	}
 }
 
-// waitsFor reports whether a task is blocked by another.
+// waitsFor reports whether r is blocked on parent.
 func (m *Machine) waitsFor(r *record, parent ID) bool {
 	return r.state == Blocked && slices.Contains(m.coldOf(r).waits, parent)
 }
 
-// parentsAgain returns the parents of a dead letter that is retried which haven't ended, as they have been retried themselves. The
-// others are past helping.
-func (m *Machine) parentsAgain(c *cold) (waits []ID) {
+// retriedParents returns the parents that a retried dead letter must wait for: those that are live and not dead letters, typically because
+// they were retried too. The other parents are ignored.
+func (m *Machine) retriedParents(c *cold) (waits []ID) {
 	for _, e := range c.parents {
 		if s := m.index.get(e.Parent); s != 0 && m.tasks.at(s).state != DeadLetter {
 			waits = append(waits, e.Parent)
@@ -173,13 +173,13 @@ func (m *Machine) parentsAgain(c *cold) (waits []ID) {
 	return waits
 }
 
-// drop takes out a child before which there are few others.
-func (f *family) drop(i int) {
+// drop removes children[i] by shifting the preceding elements, which is cheap because i is small.
+func (f *blockedChildren) drop(i int) {
 	copy(f.children[1:], f.children[:i])
 	f.children = f.children[1:]
 }
 
-func (m *Machine) tellChild(s slot, r *record, c cascade) {
+func (m *Machine) notifyChild(s slot, r *record, c cascade) {
 	if m.sweep(s, r) {
 		return
 	}
@@ -204,7 +204,7 @@ func (m *Machine) tellChild(s slot, r *record, c cascade) {
 	}
 }
 
-// whenOf is what a task waits for in a parent.
+// whenOf returns the condition of the task's dependency on parent.
 func (c *cold) whenOf(parent ID) EdgeWhen {
 	for _, e := range c.parents {
 		if e.Parent == parent {

@@ -8,61 +8,63 @@ import (
 	"unicode/utf8"
 )
 
-// DocumentSpace tells kinds of documents apart. Its numbers are part of the formats. A newer version may have more of them: whatever it
-// put there stays as it is.
+// DocumentSpace is a category of documents. Its numbers are part of the formats. Documents in spaces that only a newer version knows are
+// preserved.
 type DocumentSpace uint8
 
 // The spaces.
 const (
 	_ DocumentSpace = iota
-	// SpaceToken has access tokens.
+	// SpaceToken holds access tokens.
 	SpaceToken
-	// SpaceAlert has alerts.
+	// SpaceAlert holds alerts.
 	SpaceAlert
-	// SpaceView has saved views.
+	// SpaceView holds saved views.
 	SpaceView
-	// SpaceSetting has settings of the cluster.
+	// SpaceSetting holds cluster settings.
 	SpaceSetting
 )
 
 // LevelOIDCGrants is the feature level from which a token record may have an OIDC group or an expiry. Older versions would ignore both.
 const LevelOIDCGrants = level5
 
-// Document is a small record that the API keeps in the state. The machine doesn't look into its body.
+// Document is a small record that the API stores in the state. Its body is opaque to the machine.
 type Document struct {
 	Space     DocumentSpace
 	Name      string
-	Revision  uint64 // of its last change. None is given again, whatever is deleted or restored
+	Revision  uint64 // of the last change; never reused, even after a deletion or restore
 	ChangedAt Time
-	Body      []byte // it is the machine's own: not to be changed
+	Body      []byte // shared with the machine; must not be modified
 }
 
-// What a change expects of a document, other than a revision.
+// Special values for the If field of PutDocument and DeleteDocument.
 const (
-	// AnyRevision expects nothing.
+	// AnyRevision makes the change unconditional.
 	AnyRevision uint64 = 0
-	// NoRevision expects that there is none yet.
+	// NoRevision requires that the document does not exist.
 	NoRevision uint64 = math.MaxUint64
 )
 
-// PutDocument makes or changes a document: Items[0] = {Code, Other: its revision}. Code DocumentChanged: it isn't as If expects, and
-// Other is the revision that it has; 0: there is none. DocumentsFull: it is too large, or one too many. Invalid: a name has 1 to 256
-// bytes of UTF-8 without control characters.
+// PutDocument creates or replaces a document: Items[0] = {Code, Other: its revision}. The error codes are:
+//   - DocumentChanged if the condition If fails. Other is the current revision, or 0 if the document does not exist.
+//   - DocumentsFull if the document is too large or would exceed the limits on all documents.
+//   - Invalid unless Space is set and Name has 1 to 256 bytes of UTF-8 without control characters.
 type PutDocument struct {
 	Space DocumentSpace
 	Name  string
 	Body  []byte
-	If    uint64 // the revision that it must have, AnyRevision or NoRevision
+	If    uint64 // the required revision, AnyRevision or NoRevision
 }
 
-// DeleteDocument removes a document: Items[0] = {Code}. It is done as well if there is none, unless If expects one (DocumentChanged).
+// DeleteDocument removes a document: Items[0] = {Code}. The code is DocumentChanged if the condition If fails. An unconditional deletion of
+// a missing document succeeds.
 type DeleteDocument struct {
 	Space DocumentSpace
 	Name  string
-	If    uint64 // the revision that it must have, or AnyRevision
+	If    uint64 // the required revision, or AnyRevision
 }
 
-// The bounds of documents, in bytes but for maxDocuments.
+// Limits on documents. All but maxDocuments are in bytes.
 const (
 	maxDocumentName  = 256
 	maxDocumentBody  = 64 << 10
@@ -70,18 +72,18 @@ const (
 	maxDocumentBytes = 32 << 20 // of all names and bodies
 )
 
-// documents are all of them.
+// documents holds the documents of all spaces.
 type documents struct {
 	byKey  map[uniqueKey]*document
 	spaces map[DocumentSpace]*documentSpace
 	bytes  int    // of names and bodies
-	loaded uint64 // the last revision that may have been given when the state was loaded
+	loaded uint64 // upper bound of the revisions assigned before the state was loaded
 	hashes hashSum
 }
 
 type documentSpace struct {
 	sorted  []*document // by name
-	changed uint64      // the revision of the last change here, be it a deletion
+	changed uint64      // revision of the last change or deletion in this space
 }
 
 type document struct {
@@ -102,12 +104,12 @@ func documentKey(space DocumentSpace, name string) uniqueKey {
 	return key
 }
 
-// find is where a space has a name, or would have it.
+// find returns the index at which name is or would be inserted, and whether it is present.
 func (s *documentSpace) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(s.sorted, name, func(d *document, name string) int { return strings.Compare(d.Name, name) })
 }
 
-// Document returns a document; false: there is none.
+// Document returns a document, or false if it does not exist.
 func (m *Machine) Document(space DocumentSpace, name string) (Document, bool) {
 	if s := m.documents.spaces[space]; s != nil {
 		if i, ok := s.find(name); ok {
@@ -117,7 +119,7 @@ func (m *Machine) Document(space DocumentSpace, name string) (Document, bool) {
 	return Document{}, false
 }
 
-// Documents returns up to limit documents of a space by name, from the one behind after on.
+// Documents returns up to limit documents of a space whose names sort after the given name, in order.
 func (m *Machine) Documents(space DocumentSpace, after string, limit int) []Document {
 	s := m.documents.spaces[space]
 	if s == nil || limit <= 0 {
@@ -132,8 +134,8 @@ func (m *Machine) Documents(space DocumentSpace, after string, limit int) []Docu
 	return found
 }
 
-// DocumentsRevision is another whenever a document of the space has changed, also by a restore. It is for what a member keeps in memory:
-// another member may have another one.
+// DocumentsRevision returns a value that changes whenever a document in the space changes, including through a restore. It is meant for
+// invalidating local caches, and may differ between members.
 func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
 	if s := m.documents.spaces[space]; s != nil {
 		return max(s.changed, m.documents.loaded)
@@ -141,7 +143,8 @@ func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
 	return m.documents.loaded
 }
 
-// nextRevision is of the tokens' sequence: that goes on beyond all that can have been given out, whatever is restored.
+// nextRevision assigns a revision. Revisions share the fencing token counter, because a restore advances that counter past every value that
+// may have been issued.
 func (m *Machine) nextRevision() uint64 {
 	m.lastToken++
 	return m.lastToken
@@ -194,7 +197,7 @@ func (m *Machine) deleteDocument(c *DeleteDocument) Result {
 	return Result{Items: []Item{{}}}
 }
 
-// is reports whether a document, nil for none, is as a change expects it.
+// is reports whether d, which is nil for a missing document, satisfies the condition revision.
 func (d *document) is(revision uint64) bool {
 	switch {
 	case revision == AnyRevision:
@@ -218,7 +221,7 @@ func isDocumentName(name string) bool {
 	return len(name) > 0 && len(name) <= maxDocumentName && utf8.ValidString(name) && !strings.ContainsFunc(name, control)
 }
 
-// enterDocument takes a new document in.
+// enterDocument adds a new document to the indexes.
 func (m *Machine) enterDocument(key uniqueKey, d *document) {
 	s := m.documents.spaces[d.Space]
 	if s == nil {
@@ -230,7 +233,7 @@ func (m *Machine) enterDocument(key uniqueKey, d *document) {
 	m.documents.byKey[key] = d
 }
 
-// touchDocument notes a change, and returns its revision.
+// touchDocument marks a document as changed and returns the revision of the change.
 func (m *Machine) touchDocument(key uniqueKey, space DocumentSpace) uint64 {
 	revision := m.nextRevision()
 	m.documents.spaces[space].changed = revision

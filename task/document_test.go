@@ -14,13 +14,13 @@ func (d *direct) document(space task.DocumentSpace, name, body string) uint64 {
 	d.t.Helper()
 	item := d.do(&task.PutDocument{Space: space, Name: name, Body: []byte(body)})[0].Items[0]
 	if item.Code != task.OK {
-		d.t.Fatalf("put %s: %v", name, item.Code)
+		d.t.Fatalf("put %s: %v, want %v", name, item.Code, task.OK)
 	}
 	return item.Other
 }
 
-// TestDocumentNames: a name can be shown, and is short.
-func TestDocumentNames(t *testing.T) {
+// TestDocumentNamesAreValidated checks that a name must be short and printable.
+func TestDocumentNamesAreValidated(t *testing.T) {
 	d := newDirect(t)
 	for name, want := range map[string]task.Code{
 		"a": task.OK, "Zoë / 東京": task.OK, strings.Repeat("x", 256): task.OK, " ": task.OK,
@@ -32,12 +32,12 @@ func TestDocumentNames(t *testing.T) {
 		}
 	}
 	if got := d.do(&task.PutDocument{Name: "a"})[0].Items[0].Code; got != task.Invalid {
-		t.Errorf("no space: %v", got)
+		t.Errorf("no space: %v, want %v", got, task.Invalid)
 	}
 }
 
-// TestDocumentBounds: documents take no more memory than they may, and what makes room is never refused.
-func TestDocumentBounds(t *testing.T) {
+// TestDocumentLimits checks the limits on documents, and that a change that frees space is never refused.
+func TestDocumentLimits(t *testing.T) {
 	d := newDirect(t)
 	put := func(name string, bytes int) task.Code {
 		return d.do(&task.PutDocument{Space: task.SpaceView, Name: name, Body: make([]byte, bytes)})[0].Items[0].Code
@@ -45,7 +45,7 @@ func TestDocumentBounds(t *testing.T) {
 	same(t, "one that is too large", put("a", 64<<10+1), task.DocumentsFull)
 	for i := range 512 {
 		if code := put(fmt.Sprintf("%03d", i), 64<<10-3); code != task.OK {
-			t.Fatalf("document %d: %v", i, code)
+			t.Fatalf("document %d: %v, want %v", i, code, task.OK)
 		}
 	}
 	same(t, "beyond 32 MiB", put("a", 0), task.DocumentsFull)
@@ -57,7 +57,7 @@ func TestDocumentBounds(t *testing.T) {
 	}
 	for i := 512; i < 10_000; i++ {
 		if code := put(fmt.Sprintf("%03d", i), 0); code != task.OK {
-			t.Fatalf("document %d: %v", i, code)
+			t.Fatalf("document %d: %v, want %v", i, code, task.OK)
 		}
 	}
 	same(t, "beyond 10,000", put("a", 0), task.DocumentsFull)
@@ -66,8 +66,9 @@ func TestDocumentBounds(t *testing.T) {
 	same(t, "in the place of one that was deleted", put("a", 0), task.OK)
 }
 
-// TestDocumentsRevision: it tells every change of a space, and only those, also when a member gets another's state.
-func TestDocumentsRevision(t *testing.T) {
+// TestDocumentsRevisionTracksChanges checks that the value changes with every change in its space and with no other, including when the
+// state is replaced.
+func TestDocumentsRevisionTracksChanges(t *testing.T) {
 	d := newDirect(t)
 	seen := map[uint64]bool{}
 	look := func(what string, space task.DocumentSpace, changed bool) {
@@ -88,20 +89,20 @@ func TestDocumentsRevision(t *testing.T) {
 	d.document(task.SpaceToken, "b", "1")
 	look("another", task.SpaceToken, true)
 	d.do(&task.DeleteDocument{Space: task.SpaceToken, Name: "a"})
-	d.reload() // what is left is older than what was deleted, and than what has been seen
+	d.reload() // the remaining document is older than the deletion and the last revision seen
 	look("deleted, and loaded", task.SpaceToken, true)
 	if again := d.document(task.SpaceToken, "a", "1"); again <= first {
-		t.Errorf("made anew it has revision %d, and had %d", again, first)
+		t.Errorf("the recreated document has revision %d, the original had %d", again, first)
 	}
-	look("made anew", task.SpaceToken, true)
+	look("recreated", task.SpaceToken, true)
 	m := d.machine()
 	if n := testing.AllocsPerRun(100, func() { m.DocumentsRevision(task.SpaceToken) }); n > 0 {
 		t.Errorf("%v allocations to ask for the revision", n)
 	}
 }
 
-// TestDocumentBytes: what the machine keeps is its own: an entry's memory is used again.
-func TestDocumentBytes(t *testing.T) {
+// TestDocumentDoesNotAliasEntry checks that a document is unaffected when its entry's memory is reused.
+func TestDocumentDoesNotAliasEntry(t *testing.T) {
 	r := newReplica()
 	entry := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: start}), &task.PutDocument{Space: 1, Name: "name", Body: []byte("body")})
 	if _, _, err := r.machine.Apply(1, entry, true); err != nil {
@@ -110,13 +111,13 @@ func TestDocumentBytes(t *testing.T) {
 	clear(entry)
 	d, ok := r.machine.Document(1, "name")
 	if !ok || string(d.Body) != "body" || d.Name != "name" {
-		t.Errorf("it is %+v, %v", d, ok)
+		t.Errorf("the document is %+v, %v", d, ok)
 	}
 }
 
-// TestRestoreKeeps: a state that is restored into a running cluster has the access tokens, settings and audit of that, not its own,
-// and everything else of the backup.
-func TestRestoreKeeps(t *testing.T) {
+// TestRestoreKeepsTokensSettingsAndAudit checks that an online restore keeps those records from the running cluster, and takes everything
+// else from the backup.
+func TestRestoreKeepsTokensSettingsAndAudit(t *testing.T) {
 	d := newDirect(t)
 	spaces := []task.DocumentSpace{task.SpaceToken, task.SpaceAlert, task.SpaceView, task.SpaceSetting, 200}
 	for _, s := range spaces {
@@ -173,8 +174,8 @@ func TestRestoreKeeps(t *testing.T) {
 	}
 }
 
-// TestDocumentRecords: one that lies under another's key is refused, whatever else is right.
-func TestDocumentRecords(t *testing.T) {
+// TestDocumentUnderWrongKeyIsRefused checks that the loader refuses a valid document that is stored under another's key.
+func TestDocumentUnderWrongKeyIsRefused(t *testing.T) {
 	d := newDirect(t)
 	d.document(task.SpaceView, "a", "1")
 	d.document(task.SpaceView, "b", "2")
@@ -192,8 +193,8 @@ func TestDocumentRecords(t *testing.T) {
 	}
 }
 
-// TestDocumentConditions: who changes what he has seen is refused when it is another by now, and told what it is.
-func TestDocumentConditions(t *testing.T) {
+// TestDocumentConditionalChanges checks that a change with an outdated revision is refused and returns the current revision.
+func TestDocumentConditionalChanges(t *testing.T) {
 	d := newDirect(t)
 	put := func(revision uint64) task.Item {
 		return d.do(&task.PutDocument{Space: task.SpaceView, Name: "a", If: revision})[0].Items[0]

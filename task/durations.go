@@ -5,16 +5,16 @@ import "math/bits"
 const (
 	// durationSteps is how many buckets there are for each doubling of a duration.
 	durationSteps = 4
-	// durationBuckets reach up to 50 days.
+	// durationBuckets covers durations of up to about 200 days.
 	durationBuckets = 43 * durationSteps
 )
 
-// Durations counts durations in buckets whose ends are at most a quarter apart.
+// Durations is a histogram of durations. A bucket's upper bound is at most 25% above its lower bound.
 type Durations [durationBuckets]uint64
 
 func (d *Durations) add(took Duration) { d[durationBucket(took)]++ }
 
-// durationBucket is the bucket of a duration: its highest bit, and the two behind it.
+// durationBucket returns the bucket of a duration, which is determined by its highest set bit and the next two bits.
 func durationBucket(took Duration) int {
 	if took < durationSteps {
 		return int(max(took, 0))
@@ -23,7 +23,7 @@ func durationBucket(took Duration) int {
 	return min((high-1)*durationSteps+int(took>>(high-2))&(durationSteps-1), durationBuckets-1)
 }
 
-// durationFloor is the least duration of a bucket.
+// durationFloor returns the lower bound of a bucket.
 func durationFloor(bucket int) Duration {
 	if bucket < durationSteps {
 		return Duration(bucket)
@@ -31,7 +31,7 @@ func durationFloor(bucket int) Duration {
 	return Duration(durationSteps+bucket%durationSteps) << (bucket/durationSteps - 1)
 }
 
-// Since returns what was counted after an earlier copy of the same counts.
+// Since returns the counts that were added after before, an earlier copy of d.
 func (d *Durations) Since(before *Durations) (later Durations) {
 	for i := range d {
 		later[i] = d[i] - before[i]
@@ -39,7 +39,7 @@ func (d *Durations) Since(before *Durations) (later Durations) {
 	return later
 }
 
-// Count is how many durations there are.
+// Count returns the number of durations.
 func (d *Durations) Count() (n uint64) {
 	for _, c := range d {
 		n += c
@@ -47,7 +47,7 @@ func (d *Durations) Count() (n uint64) {
 	return n
 }
 
-// Percentile is the duration that so many percent of all don't exceed, to an eighth; 0: there are none.
+// Percentile returns the given percentile with a relative error of at most one eighth, or 0 if the histogram is empty.
 func (d *Durations) Percentile(percent uint64) Duration {
 	rank := (d.Count()*percent + 99) / 100
 	if rank == 0 {

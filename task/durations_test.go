@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestDurationBuckets: each duration is in the bucket between whose ends it is, and no bucket is wider than a quarter of its begin.
+// TestDurationBuckets checks that each duration is within the bounds of its bucket, and that no bucket is wider than a quarter of its lower
+// bound.
 func TestDurationBuckets(t *testing.T) {
 	for d := Duration(0); d < 1<<40; d += 1 + d/97 {
 		i := durationBucket(d)
@@ -19,7 +20,7 @@ func TestDurationBuckets(t *testing.T) {
 	}
 	for _, d := range []Duration{-1, math.MinInt64} {
 		if i := durationBucket(d); i != 0 {
-			t.Errorf("%d is in bucket %d", d, i)
+			t.Errorf("%d is in bucket %d, want 0", d, i)
 		}
 	}
 	if i := durationBucket(math.MaxInt64); i != durationBuckets-1 {
@@ -30,7 +31,7 @@ func TestDurationBuckets(t *testing.T) {
 func TestDurationPercentiles(t *testing.T) {
 	var d Durations
 	if got := d.Percentile(50); got != 0 {
-		t.Errorf("the median of nothing is %d", got)
+		t.Errorf("the median of an empty histogram is %d, want 0", got)
 	}
 	for i := range Duration(100) {
 		d.add((i + 1) * 1000)
@@ -44,6 +45,6 @@ func TestDurationPercentiles(t *testing.T) {
 	d.add(5)
 	later := d.Since(&before)
 	if later.Count() != 1 || later.Percentile(100) != 5 {
-		t.Errorf("since then there were %d, the longest of %d", later.Count(), later.Percentile(100))
+		t.Errorf("Since has %d durations with the maximum %d", later.Count(), later.Percentile(100))
 	}
 }

@@ -1,18 +1,18 @@
 package task
 
-// maxParentResults is how many bytes of its parents' results a leased task gets.
+// maxParentResults limits the total bytes of parent results that a leased task receives.
 const maxParentResults = 256 << 10
 
-// EdgeWhen says which end of a parent lets its child run.
+// EdgeWhen is the outcome of a parent that lets its child run.
 type EdgeWhen uint8
 
 // The kinds of edges. Their numbers are part of the formats.
 const (
 	// OnSuccess lets the child run when the parent has completed.
 	OnSuccess EdgeWhen = iota
-	// OnFailure lets the child run when the parent died, or was cancelled or deleted. If it completes, the child is not needed.
+	// OnFailure lets the child run when the parent is dead-lettered, cancelled or deleted. If the parent completes, the child is cancelled.
 	OnFailure
-	// OnAny lets the child run when the parent has ended, however.
+	// OnAny lets the child run when the parent has ended, with any outcome.
 	OnAny
 
 	edgeWhenCount
@@ -28,7 +28,7 @@ func (w EdgeWhen) String() string {
 	return "invalid"
 }
 
-// possible reports whether an edge can still come true once its parent has ended.
+// possible reports whether the condition is satisfied by a parent that has ended.
 func (w EdgeWhen) possible(completed bool) bool {
 	return w == OnAny || completed == (w == OnSuccess)
 }
@@ -36,19 +36,19 @@ func (w EdgeWhen) possible(completed bool) bool {
 // Edge is a dependency of a task on another.
 type Edge struct {
 	Parent ID
-	// Member is an earlier task of the same graph, from 1 on, in place of a Parent that has no ID yet.
+	// Member identifies the parent by its position in the same graph, starting at 1. It replaces Parent, whose ID is not yet known.
 	Member uint32
 	When   EdgeWhen
 }
 
-// ParentFailure says what becomes of a task whose parent can't complete any more.
+// ParentFailure determines what happens to a task whose parent can no longer complete.
 type ParentFailure uint8
 
 // The policies. Their numbers are part of the formats.
 const (
-	// ParentFailureDeadLetter makes it a dead letter.
+	// ParentFailureDeadLetter makes the task a dead letter.
 	ParentFailureDeadLetter ParentFailure = iota
-	// ParentFailureCancel cancels it.
+	// ParentFailureCancel cancels the task.
 	ParentFailureCancel
 
 	parentFailureCount
@@ -64,13 +64,13 @@ func (p ParentFailure) String() string {
 	return "invalid"
 }
 
-// ParentOutcome is how a parent of a task ended, or what it is now. None: it was deleted.
+// ParentOutcome is the final or current state of a task's parent. State is None if the parent was deleted.
 type ParentOutcome struct {
 	ID     ID
-	Ref    string // in its workflow
+	Ref    string // its name in its workflow
 	State  State
 	Result []byte
-	// Omitted means that it has a result which isn't carried, because the parents' results are too large together.
+	// Omitted means that the result was left out because the parents' results together are too large.
 	Omitted bool
 	// ResultOnDisk means that Result is nil and must be read from the state file. It is never part of a command.
 	ResultOnDisk bool
@@ -106,12 +106,12 @@ func (r *reader) edges() []Edge {
 	return edges
 }
 
-// usesGraph reports whether a task has a field that came with graphs.
+// usesGraph reports whether t sets any of the fields that appendGraph encodes.
 func (t *NewTask) usesGraph() bool {
 	return len(t.Edges) > 0 || len(t.Ended) > 0 || t.OnParentFailure != 0 || t.Ref != ""
 }
 
-// appendGraph encodes those fields.
+// appendGraph encodes the fields for workflows and conditional dependencies.
 func (t *NewTask) appendGraph(b []byte) []byte {
 	b = appendEdges(append(appendBytes(b, t.Ref), byte(t.OnParentFailure)), t.Edges)
 	b = appendUint(b, uint64(len(t.Ended)))

@@ -1,8 +1,8 @@
 package task
 
-// encode and decode of each command, side by side. Fields are only ever added, behind a new entryVersion.
+// This file has the encode and decode methods of the core commands. The format may only be extended, and existing encodings never change.
 
-// Presence bits of a NewTask's rarer fields, so that a plain task takes few bytes.
+// Presence bits of a NewTask's optional fields, which keep the encoding of a plain task small.
 const (
 	hasRunAt = 1 << iota
 	hasLimits
@@ -188,13 +188,13 @@ func (c *Enqueue) decode(r *reader) {
 	c.Owner = r.owner()
 }
 
-// minNewTask is the least number of bytes that a NewTask takes; it bounds what a hostile count can allocate.
+// minNewTask is the smallest encoding of a NewTask. It bounds the allocation that a corrupt count can cause.
 const minNewTask = 5
 
 func (c *OpenProducer) encode(b []byte) []byte { return appendOwner(appendBytes(b, c.Name), c.Owner) }
 func (c *OpenProducer) decode(r *reader)       { c.Name, c.Owner = r.string(), r.owner() }
 
-// limitedWeight, added to a weight, says that MaxRunning follows.
+// limitedWeight is added to an encoded weight to indicate that MaxRunning follows.
 const limitedWeight = 1 << 16
 
 func (c *OpenSession) encode(b []byte) []byte {
@@ -327,7 +327,7 @@ func (c *Finish) decode(r *reader) {
 	}
 }
 
-// minOutcome is the least number of bytes that an Outcome takes.
+// minOutcome is the smallest encoding of an Outcome.
 const minOutcome = 5
 
 func (c *Progress) encode(b []byte) []byte {

@@ -7,8 +7,8 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// enqueue accepts tasks one by one, once for each (producer, sequence, part). A parent that must be resolved again
-// refuses the whole command, before anything is done or remembered.
+// enqueue accepts or refuses each task of a command, once per (producer, sequence, part). If any parent must be resolved again, the whole
+// command is refused before a task is created or a response is recorded.
 func (m *Machine) enqueue(c *Enqueue) Result {
 	var p *producer
 	if c.Producer != 0 {
@@ -16,8 +16,8 @@ func (m *Machine) enqueue(c *Enqueue) Result {
 			return Result{Code: UnknownProducer}
 		}
 		defer m.touchProducer(p)
-		if answer, known := p.recall(c); known {
-			return answer
+		if resp, known := p.replay(c); known {
+			return resp
 		}
 	}
 	for i := range c.Tasks {
@@ -27,7 +27,7 @@ func (m *Machine) enqueue(c *Enqueue) Result {
 	}
 	items := m.acceptAll(c.Tasks)
 	if p != nil {
-		p.remember(c, items)
+		p.recordResponse(c, items)
 	}
 	return Result{Items: items}
 }
@@ -40,16 +40,16 @@ func (m *Machine) acceptAll(tasks []NewTask) []Item {
 	return items
 }
 
-// accept makes one task, or says why not.
+// accept creates one task, or returns the reason for refusing it.
 func (m *Machine) accept(t *NewTask) Item { return m.acceptFor(t, source{}) }
 
-// source is what made a task, where that isn't a call alone.
+// source identifies the schedule tick or workflow that creates a task. It is zero for a plain enqueue.
 type source struct {
-	tick     tickRef   // of a schedule; zero: none
-	workflow *workflow // nil: none
+	tick     tickRef   // zero unless a schedule creates the task
+	workflow *workflow // may be nil
 }
 
-// acceptFor makes one task of a source, or says why not.
+// acceptFor is accept for a task with a source.
 func (m *Machine) acceptFor(t *NewTask, by source) Item {
 	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) {
 		return Item{Code: Invalid}
@@ -64,7 +64,7 @@ func (m *Machine) acceptFor(t *NewTask, by source) Item {
 	if code := m.admitToBatch(t); code != OK {
 		return Item{Code: code}
 	}
-	line, code := m.resolveParents(t)
+	deps, code := m.resolveParents(t)
 	if code != OK {
 		return Item{Code: code}
 	}
@@ -78,38 +78,38 @@ func (m *Machine) acceptFor(t *NewTask, by source) Item {
 		if t.Batch != 0 && !m.mayJoinBatch(key, t.UniqueMode) {
 			return Item{Code: TooManyBatches}
 		}
-		if answer, free := m.makeWay(q, key, t, line.waits); !free {
-			return m.joinBatch(t.Batch, answer)
+		if resp, free := m.resolveUniqueKey(q, key, t, deps.waits); !free {
+			return m.joinBatch(t.Batch, resp)
 		}
 	}
-	return m.create(q, t, key, &line, by)
+	return m.create(q, t, key, &deps, by)
 }
 
-// makeWay makes way for a task with a unique key: it returns the answer to the one who wanted it, or that the key is free and
-// the queue has room.
-func (m *Machine) makeWay(q *queue, key uniqueKey, t *NewTask, waits []ID) (answer Item, free bool) {
+// resolveUniqueKey applies t's unique mode, which may debounce or cancel the key's current holder. It returns true if t can be created: the
+// key is available and the queue has space. Otherwise it returns the response for t.
+func (m *Machine) resolveUniqueKey(q *queue, key uniqueKey, t *NewTask, waits []ID) (resp Item, free bool) {
 	m.sweepHolder(key, waits)
 	if t.UniqueMode == UniqueDebounce {
-		if answer, done := m.debounce(q, key, t); done {
-			return answer, false
+		if resp, done := m.debounce(q, key, t); done {
+			return resp, false
 		}
 	}
-	answer, victim, free := m.claim(key, t.UniqueMode)
-	if !free && !m.isAgain(key, t) {
-		return answer, false
+	resp, victim, free := m.claim(key, t.UniqueMode)
+	if !free && !m.isRerun(key, t) {
+		return resp, false
 	}
 	if victim == 0 {
 		return Item{Code: QueueFull}, q.admits(len(t.Payload), nil)
 	}
 	r := m.tasks.at(victim)
 	switch {
-	case m.inProgress(r): // of debouncing: it goes on without the key
+	case m.inProgress(r): // debounce mode: the holder continues without the key
 		if !q.admits(len(t.Payload), nil) {
 			return Item{Code: QueueFull}, false
 		}
 		m.touch(victim, r)
 		r.flags &^= flagUnique
-	case slices.Contains(waits, r.id): // it can't wait for what it replaces
+	case slices.Contains(waits, r.id): // a task cannot depend on the task that it replaces
 		return Item{ID: r.id, Code: DependencyFailed}, false
 	case !q.admits(len(t.Payload), r):
 		return Item{Code: QueueFull}, false
@@ -119,8 +119,8 @@ func (m *Machine) makeWay(q *queue, key uniqueKey, t *NewTask, waits []ID) (answ
 	return Item{}, true
 }
 
-// create makes a task that was accepted.
-func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, line *lineage, by source) Item {
+// create creates a task that has passed all admission checks.
+func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, deps *resolvedParents, by source) Item {
 	s, r := m.tasks.alloc()
 	r.id = m.nextID
 	m.nextID++
@@ -128,11 +128,11 @@ func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, line *lineage, by 
 	shape := shape{queue: q.number, kind: m.kinds.acquire(t.Kind), priority: t.Priority}
 	m.applyLimits(r, &shape, t, &q.settings)
 	m.takePayload(r, t.Payload)
-	if line.never != 0 {
-		line.waits = append(line.waits, line.never)
+	if deps.notNeeded != 0 {
+		deps.waits = append(deps.waits, deps.notNeeded)
 	}
-	if !t.isPlain() || len(line.waits)+len(line.parents) > 0 || by != (source{}) {
-		shape.flow = m.enterCold(r, t, line, by)
+	if !t.isPlain() || len(deps.waits)+len(deps.parents) > 0 || by != (source{}) {
+		shape.keys = m.initCold(r, t, deps, by)
 	}
 	m.tasks.setShape(r, shape)
 	m.adoptSteps(r, t)
@@ -143,21 +143,21 @@ func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, line *lineage, by 
 		r.flags |= flagUnique
 		m.takeKey(q, key, r.id, t.UniqueWindow)
 	}
-	m.adoptNew(r, t, line.parents)
-	m.await(r.id, line.waits)
-	if line.never != 0 {
-		m.neverNeeded(line.never)
+	m.addNewParentRefs(r, t, deps.parents)
+	m.await(r.id, deps.waits)
+	if deps.notNeeded != 0 {
+		m.cascadeNotNeeded(deps.notNeeded)
 	}
 	if t.Batch != 0 {
 		r.flags |= flagBatch
 	}
-	m.begin(s, r, t, len(line.waits) > 0)
+	m.setInitialState(s, r, t, len(deps.waits) > 0)
 	return Item{ID: r.id, State: r.state}
 }
 
-// enterCold notes what few tasks have, and returns the flow that follows from it.
-func (m *Machine) enterCold(r *record, t *NewTask, line *lineage, by source) (flow uint32) {
-	c := newCold(t, line)
+// initCold stores a new task's cold fields, and returns the number of its dispatch keys.
+func (m *Machine) initCold(r *record, t *NewTask, deps *resolvedParents, by source) (keys uint32) {
+	c := newCold(t, deps)
 	if c.ordered = m.keepsOrder(t); c.ordered {
 		r.flags |= flagOrdered
 	}
@@ -170,31 +170,32 @@ func (m *Machine) enterCold(r *record, t *NewTask, line *lineage, by source) (fl
 		r.flags |= flagMember
 	}
 	m.setCold(r, c)
-	return m.flows.acquire(m.flowOf(&c), &m.requirements)
+	return m.dispatchKeys.acquire(m.dispatchKeysOf(&c), &m.requirements)
 }
 
-// keepsOrder reports whether a new task keeps the order of its singleton key. What is reserved for a worker can't: another one comes first.
+// keepsOrder reports whether a new task runs in enqueue order within its singleton key. A task with a sticky key cannot, because later
+// tasks may overtake it while it is reserved for a worker.
 func (m *Machine) keepsOrder(t *NewTask) bool {
 	return t.Ordered && t.SingletonKey != "" && t.StickyKey == "" && m.level >= levelOrderedKeys
 }
 
-// isPlain reports whether a task has nothing that is kept in its cold fields.
+// isPlain reports whether t needs no cold fields.
 func (t *NewTask) isPlain() bool {
 	return t.presence()&^(hasRunAt|hasLimits|hasTimes) == 0 && t.callbackOf == 0
 }
 
-// begin gives a new task its first state.
-func (m *Machine) begin(s slot, r *record, t *NewTask, blocked bool) {
+// setInitialState makes a new task blocked, scheduled or pending.
+func (m *Machine) setInitialState(s slot, r *record, t *NewTask, blocked bool) {
 	at := t.runAt(m.now)
 	if blocked {
-		m.tasks.setAt(r, at) // for when it is unblocked
+		m.tasks.setAt(r, at) // its run time once it is unblocked
 		m.transit(s, r, Blocked)
 		return
 	}
 	m.toScheduled(s, r, at)
 }
 
-// applyLimits resolves a task's limits: its own, else the queue's, else the built-in ones.
+// applyLimits sets a task's limits from its own options, the queue's settings or the built-in defaults, in that order.
 func (m *Machine) applyLimits(r *record, s *shape, t *NewTask, q *QueueSettings) {
 	s.maxAttempts = first(t.MaxAttempts, q.MaxAttempts, defaultMaxAttempts)
 	s.maxDeaths = first(t.MaxWorkerDeaths, q.MaxWorkerDeaths, defaultMaxWorkerDeaths)
@@ -224,7 +225,7 @@ func first[T comparable](values ...T) T {
 	return zero
 }
 
-// runAt is when a new task is to run.
+// runAt returns the run time of a new task.
 func (t *NewTask) runAt(now Time) Time {
 	if t.Delay > 0 {
 		return after(now, t.Delay)
@@ -232,7 +233,8 @@ func (t *NewTask) runAt(now Time) Time {
 	return t.RunAt
 }
 
-// moveExpiry has a task's time to live count from its next run time, before it gets that: what it has left of it goes with it.
+// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL counts from the new run time at. It must be
+// called before the run time is changed.
 func (m *Machine) moveExpiry(r *record, at Time) {
 	from, x := m.now, m.tasks.extra(r)
 	if r.state == Scheduled || r.state == Blocked {
@@ -243,23 +245,23 @@ func (m *Machine) moveExpiry(r *record, at Time) {
 	}
 }
 
-// replacePayload gives a waiting task, or a dead letter, another payload.
+// replacePayload replaces the payload of a waiting task or dead letter.
 func (m *Machine) replacePayload(q *queue, r *record, payload []byte) {
-	if counts(r.state) {
+	if countsForQuota(r.state) {
 		q.bytes += uint64(len(payload)) - uint64(r.payloadLen)
-		m.noteRoom(q)
+		m.recheckWaiters(q)
 	}
 	if r.payload != 0 {
 		m.resident -= int(r.payloadLen)
 		m.arena.release(r.payload)
 	}
 	r.payload, r.payloadLen, r.payloadSum = 0, 0, 0
-	r.flags &^= flagPayloadOnDisk // what the state file has is the old one
+	r.flags &^= flagPayloadOnDisk // the state file has the old payload
 	m.takePayload(r, payload)
 	m.dirty.bytes += len(payload)
 }
 
-// takePayload copies a payload for a task that has none.
+// takePayload stores a copy of payload for a task that has none.
 func (m *Machine) takePayload(r *record, payload []byte) {
 	if n := len(payload); n > 0 {
 		r.payload, r.payloadLen = m.arena.put(payload), uint32(n)

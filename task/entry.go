@@ -6,28 +6,28 @@ import "encoding/binary"
 type Header struct {
 	Time Time   // the proposer's clock
 	Seed uint64 // for jitter
-	Node uint64 // the proposer's random incarnation, and
-	Seq  uint64 // its count of entries: together they name the entry
-	// Timeline is the one that the proposer knew: another timeline's state refuses the entry (ErrRestored). Or AnyTimeline.
+	Node uint64 // the proposer's random incarnation
+	Seq  uint64 // the proposer's entry counter; Node and Seq identify the entry
+	// Timeline is the proposer's timeline, or AnyTimeline. A state in a later timeline refuses the entry with ErrRestored.
 	Timeline uint64
 }
 
-// The versions of the encoding of entries. Before any restore there is only the first: whoever can meet a later timeline's entry
-// is at LevelFeatures.
+// Versions of the entry encoding. The second is used only after a restore. A restore raises the feature level to at least LevelFeatures, so
+// every member that encounters that version can read it.
 const (
 	entryVersion = 1
-	// timelineVersion has the timeline behind the other fields: any but 0.
+	// timelineVersion appends a nonzero timeline to the header.
 	timelineVersion = 2
 )
 
 const (
 	// headerSize is the length of an encoded Header: version, time, seed, node, sequence.
 	headerSize = 1 + 4*8
-	// timelineSize is what a timeline adds.
+	// timelineSize is the additional length of a header with a timeline.
 	timelineSize = 8
 )
 
-// commandOverhead is what an encoded command takes besides its body: number and length.
+// commandOverhead is the size of the opcode and length that precede a command's body.
 const commandOverhead = 1 + 4
 
 // AppendHeader begins an entry at the end of b.
@@ -62,7 +62,7 @@ func ReadHeader(entry []byte) (Header, error) {
 	return h, err
 }
 
-// splitHeader returns an entry's header, and its commands.
+// splitHeader returns an entry's header and its encoded commands.
 func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 	if len(entry) < headerSize || entry[0] != entryVersion && entry[0] != timelineVersion {
 		return Header{}, nil, errCorrupt
@@ -73,7 +73,7 @@ func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 		if len(r.b) < timelineSize {
 			return Header{}, nil, errCorrupt
 		}
-		if h.Timeline = r.fixed64(); h.Timeline == 0 { // the same header would have two encodings
+		if h.Timeline = r.fixed64(); h.Timeline == 0 { // timeline 0 must use entryVersion, so that the encoding is unique
 			return Header{}, nil, errCorrupt
 		}
 	}
@@ -83,7 +83,8 @@ func splitHeader(entry []byte) (h Header, commands []byte, err error) {
 // ReadEntry reads a whole entry. The commands alias its bytes.
 func ReadEntry(entry []byte) (Header, []Command, error) { return readEntry(entry, nil) }
 
-// Enqueued is how many tasks an entry is to enqueue, but for those of schedules and batches. It may refuse some.
+// Enqueued returns the number of tasks in an entry's Enqueue and EnqueueGraph commands, including any that Apply will refuse. It does not
+// count schedule ticks or batch callbacks.
 func Enqueued(entry []byte) (n int) {
 	_, commands, err := ReadEntry(entry)
 	if err != nil {
@@ -100,7 +101,7 @@ func Enqueued(entry []byte) (n int) {
 	return n
 }
 
-// readEntry takes the tasks to enqueue from a spare, if there is one: they are valid until that is used again.
+// readEntry is ReadEntry with the tasks of Enqueue commands allocated from spare, unless that is nil. They are valid until spare is reused.
 func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 	h, b, err := splitHeader(entry)
 	if err != nil {
@@ -117,7 +118,7 @@ func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 	return h, cs, nil
 }
 
-// CheckCommands reports whether members can read commands that are to be in an entry. One that they can't would stop them all, for good.
+// CheckCommands verifies that encoded commands can be decoded. Once committed, an undecodable command would stop every member permanently.
 func CheckCommands(encoded []byte) error {
 	for len(encoded) > 0 {
 		_, rest, err := readCommand(encoded, nil, 0)
@@ -129,7 +130,8 @@ func CheckCommands(encoded []byte) error {
 	return nil
 }
 
-// readCommand reads a command, and what is behind it. carrier is the kind of the command that carries it; 0: none does.
+// readCommand decodes the first command in b, and returns it with the remaining bytes. carrier is the opcode of the enclosing command, or
+// 0.
 func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, error) {
 	if len(b) < commandOverhead {
 		return nil, nil, errCorrupt
@@ -145,7 +147,7 @@ func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, 
 	return c, b[n:], r.done()
 }
 
-// command reads the command that one of the given kind carries. Each kind carries at most once.
+// command decodes the command that is nested in a wrapper with opcode kind. Each kind of wrapper may occur only once in a nesting.
 func (r *reader) command(kind opcode) Command {
 	if len(r.b) == 0 || opcode(r.b[0]) == kind || r.carrier != 0 && opcode(r.b[0]) == r.carrier {
 		r.fail()
@@ -160,11 +162,10 @@ func (r *reader) command(kind opcode) Command {
 	return c
 }
 
-// maxSpareTasks bounds what is kept for the next entry.
+// maxSpareTasks limits the tasks whose memory is kept for the next entry.
 const maxSpareTasks = 4096
 
-// spareTasks is memory for the tasks of Enqueue commands, which is used again for each entry: nobody keeps a NewTask beyond the
-// entry that carried it.
+// spareTasks is reusable memory for the tasks of Enqueue commands. Reuse is safe because no NewTask is retained after its entry is applied.
 type spareTasks struct {
 	all  []NewTask
 	used int
@@ -176,7 +177,7 @@ func (s *spareTasks) take(n int) []NewTask {
 		return make([]NewTask, n)
 	}
 	if s.used+n > len(s.all) {
-		s.all, s.used = make([]NewTask, min(max(n, 2*len(s.all)), maxSpareTasks)), 0 // the part in use stays as it is
+		s.all, s.used = make([]NewTask, min(max(n, 2*len(s.all)), maxSpareTasks)), 0 // tasks in use keep the old array
 	}
 	tasks := s.all[s.used : s.used+n : s.used+n]
 	s.used += n
@@ -184,5 +185,5 @@ func (s *spareTasks) take(n int) []NewTask {
 	return tasks
 }
 
-// reset makes all of it free.
+// reset makes all tasks available for reuse.
 func (s *spareTasks) reset() { s.used = 0 }

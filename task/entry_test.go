@@ -2,8 +2,8 @@ package task
 
 import "testing"
 
-// TestSpareTasks: what an entry's commands are given is empty, and no two of one entry share it.
-func TestSpareTasks(t *testing.T) {
+// TestSpareTasksAreZeroAndDistinct checks that reused tasks are cleared, and that two commands of one entry never share them.
+func TestSpareTasksAreZeroAndDistinct(t *testing.T) {
 	var s spareTasks
 	for _, sizes := range [][]int{{3, 2}, {2, 1, 1}, {maxSpareTasks + 1}, {1}, {5, 4}, {0, 2}} {
 		s.reset()

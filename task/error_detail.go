@@ -37,7 +37,7 @@ func (m *Machine) limitErrorDetail(c *LimitErrorDetail) Result {
 	return Result{}
 }
 
-// trim drops what exceeds the detail, after an error or a progress message was recorded.
+// trim shortens a task's errors and progress message to the detail d. It is called after either is recorded.
 func (d ErrorDetail) trim(c *cold) {
 	if d == DetailFull {
 		return

@@ -29,6 +29,6 @@ func TestLimitErrorDetail(t *testing.T) {
 		if n := len(got.Errors); n != step.errors || got.Errors[n-1].Message != step.last || int(got.Errors[n-1].Attempt) != i+1 {
 			t.Errorf("step %d: errors %+v", i, got.Errors)
 		}
-		d.sound()
+		d.checkInvariants()
 	}
 }

@@ -9,20 +9,20 @@ import (
 	"strings"
 )
 
-// Position is a place in the stream of events, behind the event that it names: the entry of the log, and the event's
-// number among those of the entry, from 0. As members execute the same entries, it is the same on all of them.
+// Position is a point in the event stream, just after the event that it identifies. Index is the log entry, and Ordinal is the event's
+// number within that entry, starting at 0. All members apply the same entries, so positions are the same on all of them.
 type Position struct {
 	Index   uint64
 	Ordinal uint32
 }
 
-// entryEnd is the ordinal behind all events of an entry.
+// entryEnd is the ordinal that follows all events of an entry.
 const entryEnd = math.MaxUint32
 
-// EndOf is the position behind all that an entry of the log did, whether or not it had events.
+// EndOf returns the position after all events of a log entry, which need not have any.
 func EndOf(index uint64) Position { return Position{index, entryEnd} }
 
-// IsEnd reports whether the position is behind all events of its entry.
+// IsEnd reports whether the position is after all events of its entry.
 func (p Position) IsEnd() bool { return p.Ordinal == entryEnd }
 
 // Before reports whether p comes before o.
@@ -30,7 +30,7 @@ func (p Position) Before(o Position) bool {
 	return p.Index < o.Index || p.Index == o.Index && p.Ordinal < o.Ordinal
 }
 
-// String returns the text that ParsePosition reads: "17" behind entry 17, "17.3" behind its fourth event.
+// String returns the text that ParsePosition reads: "17" is the end of entry 17, and "17.3" is after its fourth event.
 func (p Position) String() string {
 	text := strconv.FormatUint(p.Index, 10)
 	if p.Ordinal == entryEnd {
@@ -42,7 +42,7 @@ func (p Position) String() string {
 // ErrBadPosition is returned by ParsePosition for anything that isn't a position.
 var ErrBadPosition = errors.New("not a position: use a position from a response or an event, such as 17 or 17.3")
 
-// ParsePosition reads what String wrote.
+// ParsePosition parses the output of Position.String.
 func ParsePosition(s string) (Position, error) {
 	index, ordinal, some := strings.Cut(s, ".")
 	i, err := strconv.ParseUint(index, 10, 64)
@@ -59,21 +59,21 @@ func ParsePosition(s string) (Position, error) {
 	return Position{i, uint32(o)}, nil
 }
 
-// EventKind is what an event tells.
+// EventKind is the type of an event.
 type EventKind uint8
 
 // The kinds of events.
 const (
-	// EventState: the task went from one state to another, or to the same anew (a scheduled task that was rescheduled). From
-	// None: it is new; to None: it was deleted.
+	// EventState is a state transition. From and To may be equal, as when a scheduled task is rescheduled. From is None for a new task, and
+	// To is None for a deleted task.
 	EventState EventKind = iota
-	// EventMoved: the task is in another queue now, in the state in which it was.
+	// EventMoved means that the task moved to another queue without changing state.
 	EventMoved
-	// EventProgress: the task's worker gave a sign of progress.
+	// EventProgress is a progress report from the task's worker.
 	EventProgress
 )
 
-// Event is something that happened to a task. It is a copy: it stays valid.
+// Event describes a change to a task. It is a copy and remains valid when the machine changes.
 type Event struct {
 	Position  Position
 	Kind      EventKind
@@ -89,7 +89,8 @@ type Event struct {
 	Percent   uint8 // of EventProgress
 }
 
-// eventRecord is an event as the ring has it: 48 bytes without a pointer. The number of a queue is never another's; the number of a kind is held in the interner while the record is in the ring.
+// eventRecord is an event as stored in the ring: 48 bytes without pointers. Its numbers stay valid because queue numbers are never reused,
+// and the record holds a reference to its kind in the interner.
 type eventRecord struct {
 	index     uint64
 	at        Time
@@ -107,24 +108,24 @@ type eventRecord struct {
 
 func (e *eventRecord) position() Position { return Position{e.index, e.ordinal} }
 
-// eventLog has the newest events, in a ring. It is no part of the replicated state: how many there are is each member's own
-// choice, and after a restart the ring begins with what is executed again. What is in it is the same everywhere.
+// eventLog is a ring buffer of the newest events. It is not part of the replicated state: each member chooses its size, and after a restart
+// it starts with the replayed entries. An event at a given position is the same on every member.
 type eventLog struct {
-	ring    []eventRecord     // a power of two
-	total   uint64            // events so far; the newest is at total-1
-	since   uint64            // the entry behind which this machine has seen everything
-	index   uint64            // of the entry that is being, or was last, executed
-	ordinal uint32            // of the entry's next event
-	gone    map[uint32]string // the names of queues that were deleted lately
-	// mostGone is beyond how many of them those without events are forgotten.
-	mostGone int
+	ring          []eventRecord     // its length is a power of two
+	total         uint64            // events so far; the newest is at total-1
+	since         uint64            // this machine has seen all events after this entry
+	index         uint64            // current or last applied entry
+	ordinal       uint32            // of the entry's next event
+	deletedQueues map[uint32]string // names of recently deleted queues
+	// pruneAt is the size of deletedQueues at which the names that no event refers to are removed.
+	pruneAt int
 
-	activity Activity // likewise the member's own
+	activity Activity // also local to the member
 	tally    *tallier // nil until KeepEvents
 }
 
-// KeepEvents makes room for the newest events, a number that is rounded up to a power of two; 0: none are kept. The machine
-// has executed the log up to the entry of the given index. Call it once, before Apply.
+// KeepEvents allocates a buffer for the newest number events, rounded up to a power of two. If number is 0, no events are kept. since is
+// the index of the last entry that the state includes. Call it once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
 	m.events = eventLog{since: since, index: since, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
 	if number > 0 {
@@ -132,29 +133,29 @@ func (m *Machine) KeepEvents(number int, since uint64) {
 	}
 }
 
-// BeginEntry says which entry of the log Apply executes next, for the positions of its events and of audit records. Without it members
-// differ.
+// BeginEntry sets the log index of the entry that is applied next, for the positions of its events and audit records. It must be called
+// before each Apply, or the members' states diverge.
 func (m *Machine) BeginEntry(index uint64) { m.events.index, m.events.ordinal = index, 0 }
 
-// EventsSince is the entry behind which this machine has seen everything. A machine that took the place of another by a
-// snapshot has another one.
+// EventsSince returns the index of the entry after which this machine has seen all events. The value changes when a snapshot replaces the
+// machine.
 func (m *Machine) EventsSince() uint64 { return m.events.since }
 
-// OldestEvents is the position behind which this machine knows everything: from there, nothing that it has is left out.
-func (m *Machine) OldestEvents() Position { return m.events.lost() }
+// OldestEvents returns the oldest position from which Events can read without a gap.
+func (m *Machine) OldestEvents() Position { return m.events.oldestPosition() }
 
-// emit notes that a task changed its state.
+// emit records a state transition in the events and activity counts.
 func (m *Machine) emit(r *record, from, to State) {
 	x := m.tasks.extra(r)
 	q := m.queueOf(r)
-	m.events.activity.note(q, r, x, from, to, m.now)
+	m.events.activity.countTransition(q, r, x, from, to, m.now)
 	m.tallyTransition(q, r, x, from, to)
 	if e := m.nextEvent(r, x); e != nil {
 		e.kind, e.from, e.to, e.detail, e.at = EventState, from, to, uint8(x.reason), m.now
 	}
 }
 
-// emitMoved notes that a task came from another queue.
+// emitMoved records that a task has moved from another queue.
 func (m *Machine) emitMoved(r *record, from *queue) {
 	x := m.tasks.extra(r)
 	if e := m.nextEvent(r, x); e != nil {
@@ -163,7 +164,7 @@ func (m *Machine) emitMoved(r *record, from *queue) {
 	}
 }
 
-// emitProgress notes a sign of progress.
+// emitProgress records a progress report.
 func (m *Machine) emitProgress(r *record, percent uint8) {
 	x := m.tasks.extra(r)
 	if e := m.nextEvent(r, x); e != nil {
@@ -171,7 +172,7 @@ func (m *Machine) emitProgress(r *record, percent uint8) {
 	}
 }
 
-// nextEvent returns the place of the next event, with what a record says; nil: none are kept.
+// nextEvent allocates the next event and fills in the task's fields. It returns nil if no events are kept.
 func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	l := &m.events
 	if len(l.ring) == 0 {
@@ -193,10 +194,10 @@ func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	return e
 }
 
-// lost is the newest position behind which some event isn't known any more: from there on nothing is missing.
-func (l *eventLog) lost() Position {
+// oldestPosition returns the oldest position after which no event is missing.
+func (l *eventLog) oldestPosition() Position {
 	if n := uint64(len(l.ring)); n > 0 && l.total > n {
-		return l.ring[l.total&(n-1)].position() // the oldest that is there may have had others before it
+		return l.ring[l.total&(n-1)].position() // events before the oldest one were overwritten
 	}
 	return EndOf(l.since)
 }
@@ -206,19 +207,19 @@ type EventFilter struct {
 	IDs      map[ID]struct{}
 	Queue    string // moves match by either queue
 	TaskKind string
-	States   []State // the state that it came to
-	Progress bool    // signs of progress too
+	States   []State // matches the event's To
+	Progress bool    // include progress reports
 }
 
-// ErrPositionLost means that events behind the position are no longer, or were never, known here.
+// ErrPositionLost means that this member no longer has, or never had, some of the events after a position.
 var ErrPositionLost = errors.New("the events after this position are no longer available")
 
-// Events returns up to limit events behind a position that the filter selects, having looked at up to scan of them, and the
-// position from which to go on: that of the last entry if there are no more. ErrPositionLost: events are missing.
+// Events returns up to limit events after a position that match the filter, examining at most scan events. It also returns the position
+// from which to continue, which is the end of the last entry if there are no more events. It returns ErrPositionLost if events are missing.
 func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Event, Position, error) {
 	l := &m.events
 	end := EndOf(l.index)
-	if len(l.ring) == 0 || after.Before(l.lost()) {
+	if len(l.ring) == 0 || after.Before(l.oldestPosition()) {
 		return nil, end, ErrPositionLost
 	}
 	if !after.Before(end) {
@@ -245,12 +246,12 @@ func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Eve
 	return out, end, nil
 }
 
-// eventMatch is a filter in the numbers of this machine.
+// eventMatch is an EventFilter with its names resolved to this machine's numbers.
 type eventMatch struct {
 	*EventFilter
 	of          *Machine
 	queue, kind uint32
-	nothing     bool // there is no such kind
+	nothing     bool // the kind is unknown, so no event matches
 	states      uint16
 }
 
@@ -280,40 +281,40 @@ func (c *eventMatch) selects(e *eventRecord) bool {
 	return ok
 }
 
-// named reports whether a queue has the name that is asked for, or had it when it was deleted.
+// named reports whether a queue has the filter's queue name, or had it when it was deleted.
 func (c *eventMatch) named(queue uint32) bool {
 	m := c.of
-	return queue != 0 && (queue == c.queue || m.queues[queue] == m.gone && m.events.gone[queue] == c.Queue)
+	return queue != 0 && (queue == c.queue || m.queues[queue] == m.tombstone && m.events.deletedQueues[queue] == c.Queue)
 }
 
-// bury keeps the name of a queue that is deleted, as long as there are events of it.
-func (l *eventLog) bury(q *queue) {
+// rememberDeleted keeps the name of a deleted queue for as long as events refer to it.
+func (l *eventLog) rememberDeleted(q *queue) {
 	if len(l.ring) == 0 {
 		return
 	}
-	if len(l.gone) >= l.mostGone {
+	if len(l.deletedQueues) >= l.pruneAt {
 		kept := map[uint32]string{}
 		for i := range l.ring {
 			for _, number := range []uint32{l.ring[i].queue, l.ring[i].fromQueue} {
-				if name, ok := l.gone[number]; ok {
+				if name, ok := l.deletedQueues[number]; ok {
 					kept[number] = name
 				}
 			}
 		}
-		l.gone, l.mostGone = kept, 2*len(kept)+maxQueues
+		l.deletedQueues, l.pruneAt = kept, 2*len(kept)+maxQueues
 	}
-	l.gone[q.number] = q.name
+	l.deletedQueues[q.number] = q.name
 }
 
-// nameOf is the name of a queue, or the one that it had.
+// nameOf returns the name of a queue, which may have been deleted.
 func (m *Machine) nameOf(queue uint32) string {
-	if q := m.queues[queue]; q != m.gone {
+	if q := m.queues[queue]; q != m.tombstone {
 		return q.name
 	}
-	return m.events.gone[queue]
+	return m.events.deletedQueues[queue]
 }
 
-// event spells a record out.
+// event converts a record to an Event.
 func (m *Machine) event(e *eventRecord) Event {
 	v := Event{
 		Position: e.position(), Kind: e.kind, At: e.at, ID: e.id, Queue: m.nameOf(e.queue), TaskKind: *m.kinds.at(e.taskKind),

@@ -23,12 +23,12 @@ func TestPositionText(t *testing.T) {
 	}
 }
 
-// TestEventsBound: the ring has the newest events, rounded up; what came before is lost, and said to be. A member that keeps
-// none says so too. The names of kinds are kept as long as an event has them, and no longer.
-func TestEventsBound(t *testing.T) {
+// TestEventRingIsBounded checks that the ring keeps the newest events, and reports older positions as lost, as does a member that keeps
+// none. Kind names must be kept exactly as long as an event refers to them.
+func TestEventRingIsBounded(t *testing.T) {
 	g := newGroup(0)
 	m, none := task.NewMachine(), task.NewMachine()
-	m.KeepEvents(5, 0) // 8
+	m.KeepEvents(5, 0) // rounded up to 8
 	for _, kind := range []string{"a", "b", "c", "d", "e"} {
 		_, entry := g.encode([]task.Command{&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: kind}, {Queue: "q", Kind: kind}}}})
 		for _, m := range []*task.Machine{m, none} {
@@ -47,7 +47,7 @@ func TestEventsBound(t *testing.T) {
 		t.Errorf("without a ring: %v", err)
 	}
 	if _, _, err := m.Events(all, task.EndOf(2), 10, 10); !errors.Is(err, task.ErrPositionLost) {
-		t.Errorf("what was dropped: %v", err)
+		t.Errorf("from a dropped position: %v", err)
 	}
 	events, next, err := m.Events(all, task.Position{Index: 4}, 10, 10)
 	if err != nil || len(events) != 7 || next != task.EndOf(5) || events[0].TaskKind != "d" || events[6].TaskKind != "e" {
@@ -57,9 +57,9 @@ func TestEventsBound(t *testing.T) {
 		t.Errorf("a page of %d events, then %v, %v", len(page), next, err)
 	}
 	if got, next, err := m.Events(all, task.EndOf(9), 10, 10); err != nil || len(got) != 0 || next != task.EndOf(9) {
-		t.Errorf("from a position that is ahead: %d events, then %v, %v", len(got), next, err)
+		t.Errorf("from a future position: %d events, then %v, %v", len(got), next, err)
 	}
 	if got, _, err := m.Events(&task.EventFilter{TaskKind: "a"}, task.Position{Index: 4}, 10, 10); err != nil || len(got) != 0 {
-		t.Errorf("of a kind that is no longer there: %+v, %v", got, err)
+		t.Errorf("events of a released kind: %+v, %v", got, err)
 	}
 }

@@ -24,7 +24,7 @@ const (
 	requestBaseSize  = 120
 )
 
-func (p *producer) size() int { return producerBaseSize + len(p.answers)*responseBaseSize + p.bytes }
+func (p *producer) size() int { return producerBaseSize + len(p.responses)*responseBaseSize + p.bytes }
 
 func (e *requestEntry) size() int { return requestBaseSize + len(e.id) + len(e.items) }
 
@@ -33,7 +33,7 @@ type evictable struct {
 	since Time // when the record finished or was last used
 	id    uint64
 	size  int
-	place int // in the heap, from 1; 0: the record is not queued
+	place int // position in the heap, from 1; 0 if the record is not queued
 }
 
 type byAge struct{}
@@ -41,7 +41,7 @@ type byAge struct{}
 func (byAge) less(a, b *evictable) bool {
 	return a.since < b.since || a.since == b.since && a.id < b.id
 }
-func (byAge) stand(e *evictable, place int) { e.place = place }
+func (byAge) setPosition(e *evictable, place int) { e.place = place }
 
 // evictionQueue orders the records of one kind that may be evicted, oldest first.
 //

@@ -59,7 +59,7 @@ func TestEvictionFollowsFinishOrderAcrossRestarts(t *testing.T) {
 		_, batch := d.machine().Batch(batches[i])
 		same(t, "workflow and batch are kept", []bool{workflow, batch}, []bool{want, want})
 	}
-	d.sound()
+	d.checkInvariants()
 }
 
 func TestWorkflowIsEvictedDuringItsCancellation(t *testing.T) {
@@ -67,7 +67,7 @@ func TestWorkflowIsEvictedDuringItsCancellation(t *testing.T) {
 	id := d.created(oneTaskWorkflow())
 	d.do(&task.CancelWorkflow{ID: id}, &task.Cancel{IDs: []task.ID{id}}, &task.Tick{})
 	same(t, "workflows", len(d.machine().Workflows(0, 10)), 0)
-	d.sound()
+	d.checkInvariants()
 }
 
 func TestBatchWithDeadLetterIsNotEvicted(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Tighten has a machine do so little at once that something is nearly always left for the next Tick.
+// Tighten lowers the limits on work per command, so that work is nearly always left for the next Tick.
 func (m *Machine) Tighten() {
 	m.bounds = bounds{transitions: 5, callbacks: 2, scan: 4, requests: 1, queues: maxQueues, documents: 3, documentBytes: 40, audits: 3, auditBytes: 400}
 	m.bounds.producers, m.bounds.finished, m.bounds.finishedBytes, m.bounds.heldBytes = 2, 1, batchBaseSize+100, 100
@@ -22,32 +22,32 @@ func (m *Machine) TightenHeldBytes(limit uint64) { m.bounds.heldBytes = limit }
 // IndexEntries counts the entries of the structures that must not grow with the amount of past work.
 func (m *Machine) IndexEntries() int {
 	n := len(m.alarms) + len(m.workflows.order) + len(m.batches.order) + len(m.batches.byCallback)
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		n += len(q.history.blocks) + len(q.history.holds)
 	}
 	return n
 }
 
-// TightenQueues has a machine take no more than so many queues.
+// TightenQueues limits the number of queues.
 func (m *Machine) TightenQueues(most int) { m.bounds.queues = most }
 
-// TightenRequests has a machine remember no more than so many requests.
-func (m *Machine) TightenRequests(most int) { m.requests.most = most }
+// TightenRequests limits the number of recorded requests.
+func (m *Machine) TightenRequests(most int) { m.requests.limit = most }
 
-// LookedAtAgain are the queues at which the last Lease would have looked once more, had it gone on.
-func (m *Machine) LookedAtAgain() (n int) {
-	for _, word := range m.fruitful {
+// LeaseCandidates returns the number of queues that the last Lease had not ruled out when it ended.
+func (m *Machine) LeaseCandidates() (n int) {
+	for _, word := range m.leaseCandidates {
 		n += bits.OnesCount64(word)
 	}
 	return n
 }
 
-// Parts are what the state hash is of, each in a line that begins with what it is, for a test to say where two machines differ.
+// Parts returns one labelled line for each input of the state hash, so that a test can show where two machines differ.
 func (m *Machine) Parts() []string {
 	var parts []string
 	add := func(what string, id any, b []byte) { parts = append(parts, fmt.Sprintf("%s %v: %x", what, id, b)) }
 	add("counters", "", m.appendMeta(nil))
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		add("queue", q.name, q.append(nil))
 	}
 	for _, id := range m.sessions.ids() {
@@ -61,7 +61,7 @@ func (m *Machine) Parts() []string {
 		add("task", m.tasks.at(s).id, m.appendTask(nil, m.tasks.at(s)))
 		return true
 	})
-	for t := range m.tenants.each {
+	for t := range m.fairKeys.each {
 		if t.isStored() {
 			add("fair key", t.at, t.append(nil))
 		}
@@ -96,8 +96,8 @@ func (m *Machine) Parts() []string {
 	return parts
 }
 
-// Stored is what a state file must have of the machine but for the payloads and the history: each record encoded anew, whether it changed or not,
-// in a line that begins with its kind and key, or a task's ID.
+// Stored returns the records that the state file must contain, excluding payloads and history. Each is freshly encoded, in a line that
+// starts with its kind and key or its task ID.
 func (m *Machine) Stored() []string {
 	var all []string
 	add := func(kind Kind, key, value []byte) {
@@ -128,7 +128,7 @@ func (m *Machine) Stored() []string {
 	for key := range m.unique {
 		record(recordKey{kind: KindUnique, key: key})
 	}
-	for t := range m.tenants.each {
+	for t := range m.fairKeys.each {
 		record(recordKey{kind: KindTenant, key: t.stored})
 	}
 	for key := range m.sticky.byKey {

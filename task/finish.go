@@ -8,9 +8,8 @@ import (
 // LevelCrashOutcome is the feature level from which OutcomeCrash may be proposed.
 const LevelCrashOutcome = level5
 
-// finish records the outcomes of attempts. Only the holder of the lease's token may say how an attempt ended, and
-// only once: afterwards the task is finished (NotLive: the proposer finds the recorded outcome by its token in the
-// history) or has another token.
+// finish records the outcomes of attempts. An outcome is accepted only with the current lease's token, and therefore only once. A duplicate
+// gets StaleToken or, if the task has finished, NotLive, in which case the proposer finds the recorded outcome in the history by its token.
 func (m *Machine) finish(c *Finish) Result {
 	items := make([]Item, len(c.Outcomes))
 	for i := range c.Outcomes {
@@ -31,7 +30,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	if o.Revoke != NotRevoked && o.Kind != OutcomeComplete {
 		m.revoke(r, o.Revoke)
 	}
-	if o.Kind != OutcomeComplete && m.stopped(s, r) {
+	if o.Kind != OutcomeComplete && m.cancelIfStopping(s, r) {
 		return Item{ID: o.ID, State: Cancelled}
 	}
 	switch o.Kind {
@@ -45,7 +44,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	case OutcomeSnooze:
 		m.snooze(s, r, o.Delay)
 	case OutcomeRelease:
-		m.giveBack(s, r)
+		m.requeue(s, r)
 	case OutcomeSuspend:
 		m.suspendTask(s, r, o)
 	case OutcomeCrash:
@@ -54,20 +53,20 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	return Item{ID: o.ID, State: r.state}
 }
 
-// heldUnder reports whether the task is running under this very token.
+// heldUnder reports whether the task is running under the given token.
 func (m *Machine) heldUnder(r *record, token uint64) bool {
 	return r.state == Running && m.tasks.extra(r).token == token
 }
 
-// fail ends an attempt: the task waits for its next one, or is dead.
-func (m *Machine) fail(s slot, r *record, cause Cause, text string, least Duration) {
+// fail records a failed attempt. The task is retried after its backoff, which is at least minDelay, or becomes a dead letter.
+func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[r.owner].worker
 	m.leave(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
-	c.note(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
+	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
 	m.detail.trim(&c)
 	x.failures = increment(x.failures, m.level)
-	delay := max(m.backoff(r, &c, x.failures), least)
+	delay := max(m.backoff(r, &c, x.failures), minDelay)
 	m.setCold(r, c)
 	q := m.queueOf(r)
 	q.failures++
@@ -89,10 +88,10 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, least Durati
 	}
 }
 
-// snooze puts a running task back for later, as if it hadn't been leased.
+// snooze postpones a running task by d without counting the attempt.
 func (m *Machine) snooze(s slot, r *record, d Duration) {
 	if d <= 0 {
-		m.giveBack(s, r)
+		m.requeue(s, r)
 		return
 	}
 	m.leave(s, r)
@@ -104,14 +103,14 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 
 func (m *Machine) timedOut(s slot, r *record) {
 	m.revoke(r, RevokedTimeout)
-	if m.stopped(s, r) {
+	if m.cancelIfStopping(s, r) {
 		return
 	}
 	timeout := m.tasks.shape(r).timeout
 	m.fail(s, r, CauseTimeout, fmt.Sprintf("attempt timed out after %d.%03d s", timeout/1000, timeout%1000), 0)
 }
 
-// backoff is how long a task waits after its n-th failure.
+// backoff returns how long a task waits after its n-th failure.
 func (m *Machine) backoff(r *record, c *cold, n uint16) Duration {
 	b := c.backoff
 	if b.IsZero() {
@@ -131,7 +130,7 @@ func (m *Machine) backoff(r *record, c *cold, n uint16) Duration {
 	return Jitter(m.seed, r.id, d)
 }
 
-// grow multiplies by thousandths, at most to the limit and without overflowing. It never shrinks.
+// grow multiplies d by thousandths/1000, capped at limit and without overflow. A factor below 1 is treated as 1.
 func grow(d, thousandths, limit Duration) Duration {
 	if d <= 0 {
 		return d
@@ -162,7 +161,7 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// progress notes signs of progress.
+// progress records progress reports.
 func (m *Machine) progress(c *Progress) Result {
 	items := make([]Item, len(c.Items))
 	for i := range c.Items {

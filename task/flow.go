@@ -6,58 +6,63 @@ import (
 	"strings"
 )
 
-// flow is what dispatch looks at in a task besides queue, kind and priority. Tasks that name none of it have flow 0.
-type flow struct {
+// dispatchKeys are the attributes of a task that affect dispatch, besides its queue, kind and priority.
+type dispatchKeys struct {
 	fairKey   string
 	singleton string
 	sticky    string
 	require   []Label // sorted by key
 }
 
-func (f *flow) isZero() bool {
+func (f *dispatchKeys) isZero() bool {
 	return f.fairKey == "" && f.singleton == "" && f.sticky == "" && len(f.require) == 0
 }
 
-// setsApart reports whether a task of this flow has another lane than one of none. A sticky key decides for whom it is reserved,
-// and nothing else.
-func (f *flow) setsApart() bool { return f.fairKey != "" || f.singleton != "" || len(f.require) > 0 }
+// needsOwnLane reports whether the keys separate a task from the lane of tasks without keys. A sticky key does not: it only determines the
+// session for which the task is reserved.
+func (f *dispatchKeys) needsOwnLane() bool {
+	return f.fairKey != "" || f.singleton != "" || len(f.require) > 0
+}
 
-// append encodes a flow, for the table's key.
-func (f *flow) append(b []byte) []byte {
+// append encodes the keys for lookup in a dispatchKeyTable.
+func (f *dispatchKeys) append(b []byte) []byte {
 	return appendLabels(appendBytes(appendBytes(appendBytes(b, f.fairKey), f.singleton), f.sticky), f.require)
 }
 
-// flowOf returns what dispatch looks at of a task with these cold fields. Below its feature level a fair key is a note only.
-func (m *Machine) flowOf(c *cold) flow {
+// dispatchKeysOf returns the dispatch keys in a task's cold fields. Below LevelFeatures there are none, and a fair key is only
+// informational.
+func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 	if m.level < LevelFeatures {
-		return flow{}
+		return dispatchKeys{}
 	}
-	return flow{fairKey: c.fairKey, singleton: c.singleton, sticky: c.sticky, require: c.require}
+	return dispatchKeys{fairKey: c.fairKey, singleton: c.singleton, sticky: c.sticky, require: c.require}
 }
 
-// flows numbers the flows of live tasks. 0 is the number of the empty one.
-type flows struct {
-	numbered[heldFlow]
+// dispatchKeyTable interns the dispatch keys of live tasks. The empty set of keys has the number 0.
+type dispatchKeyTable struct {
+	numbered[internedKeys]
 	byKey map[string]uint32
 	key   []byte
-	bytes int // their footprint
+	bytes int // estimated memory
 }
 
-type heldFlow struct {
-	flow
+type internedKeys struct {
+	dispatchKeys
 	key  string
 	refs uint32
-	// requirement is the number of its required labels among those of all flows: 0: none.
+	// requirement is the interned number of the required labels, or 0 if there are none.
 	requirement uint32
-	// tenant and lane are where its last task went, and most likely the next one goes: whoever uses them looks whether they
-	// still are what is wanted. 0: none.
-	tenant, lane uint32
+	// keyHint and lane cache the fair key and lane of the last task with these keys, or are 0. They may be stale, and must be validated
+	// before use.
+	keyHint, lane uint32
 }
 
-func newFlows() flows { return flows{numbered: newNumbered[heldFlow](), byKey: map[string]uint32{}} }
+func newDispatchKeyTable() dispatchKeyTable {
+	return dispatchKeyTable{numbered: newNumbered[internedKeys](), byKey: map[string]uint32{}}
+}
 
-// acquire returns the number of a flow, for one more use. Its strings may alias anything: they are cloned.
-func (t *flows) acquire(f flow, requirements *interner[string]) uint32 {
+// acquire returns the number of f and adds a reference to it. The strings in f are cloned.
+func (t *dispatchKeyTable) acquire(f dispatchKeys, requirements *interner[string]) uint32 {
 	if f.isZero() {
 		return 0
 	}
@@ -66,8 +71,8 @@ func (t *flows) acquire(f flow, requirements *interner[string]) uint32 {
 		t.at(n).refs++
 		return n
 	}
-	h := heldFlow{key: string(t.key), refs: 1}
-	h.flow = flow{
+	h := internedKeys{key: string(t.key), refs: 1}
+	h.dispatchKeys = dispatchKeys{
 		fairKey: strings.Clone(f.fairKey), singleton: strings.Clone(f.singleton), sticky: strings.Clone(f.sticky), require: cloneLabels(f.require),
 	}
 	if len(f.require) > 0 {
@@ -79,7 +84,7 @@ func (t *flows) acquire(f flow, requirements *interner[string]) uint32 {
 	return n
 }
 
-func (t *flows) release(n uint32, requirements *interner[string]) {
+func (t *dispatchKeyTable) release(n uint32, requirements *interner[string]) {
 	if n == 0 {
 		return
 	}
@@ -95,13 +100,13 @@ func (t *flows) release(n uint32, requirements *interner[string]) {
 	t.drop(n)
 }
 
-// satisfies reports whether a session has all the labels that are required.
-func (s *session) satisfies(require []Label) bool { return carries(s.labels, s.pool, require) }
+// satisfies reports whether the session has all required labels.
+func (s *session) satisfies(require []Label) bool { return matchesLabels(s.labels, s.pool, require) }
 
-// Satisfies reports whether a session's worker has all the labels that are required. The label pool is its pool.
-func (s *Session) Satisfies(require []Label) bool { return carries(s.Labels, s.Pool, require) }
+// Satisfies reports whether the session's worker has all required labels. Its pool counts as the label "pool".
+func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Labels, s.Pool, require) }
 
-func carries(labels []Label, pool string, require []Label) bool {
+func matchesLabels(labels []Label, pool string, require []Label) bool {
 	for _, l := range require {
 		if l.Key == poolLabel && l.Value == pool {
 			continue
@@ -113,11 +118,11 @@ func carries(labels []Label, pool string, require []Label) bool {
 	return true
 }
 
-// poolLabel is the label that every worker has: its pool.
+// poolLabel is the implicit label whose value is a worker's pool.
 const poolLabel = "pool"
 
-// beginFlows has fair keys mean something, once the cluster's feature level is high enough: until then they are notes.
-func (m *Machine) beginFlows() {
+// enableFairKeys makes the fair keys of existing tasks affect dispatch. It runs when the cluster reaches LevelFeatures.
+func (m *Machine) enableFairKeys() {
 	var pending []slot
 	m.index.after(0, func(s slot) bool {
 		r := m.tasks.at(s)
@@ -125,15 +130,15 @@ func (m *Machine) beginFlows() {
 			return true
 		}
 		c := m.coldOf(r)
-		f := m.flowOf(&c)
+		f := m.dispatchKeysOf(&c)
 		if f.isZero() {
 			return true
 		}
-		if r.state == Pending && f.setsApart() {
+		if r.state == Pending && f.needsOwnLane() {
 			pending = append(pending, s)
 			return true
 		}
-		m.setFlow(r, f)
+		m.setDispatchKeys(r, f)
 		if r.state == Running {
 			m.occupy(r)
 		}
@@ -145,14 +150,14 @@ func (m *Machine) beginFlows() {
 		c := m.coldOf(r)
 		m.touch(s, r)
 		m.unlink(r)
-		m.setFlow(r, m.flowOf(&c))
+		m.setDispatchKeys(r, m.dispatchKeysOf(&c))
 		m.link(s, r)
 		m.timers.set(s, m.tasks.deadline(r))
 		m.touchQueue(m.queueOf(r))
 	}
 }
 
-// setFlow gives a task that has none its flow.
-func (m *Machine) setFlow(r *record, f flow) {
-	m.tasks.reshape(r, func(s *shape) { s.flow = m.flows.acquire(f, &m.requirements) })
+// setDispatchKeys sets the dispatch keys of a task that has none.
+func (m *Machine) setDispatchKeys(r *record, f dispatchKeys) {
+	m.tasks.reshape(r, func(s *shape) { s.keys = m.dispatchKeys.acquire(f, &m.requirements) })
 }

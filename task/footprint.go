@@ -23,41 +23,41 @@ func (f Footprint) Total() uint64 {
 // Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares them with the real heap.
 const (
 	// taskFootprint includes the extra record and the timer that a task gets when it runs, because a lease can't be refused.
-	taskFootprint      = 168
-	shapeFootprint     = 88
-	kindFootprint      = 192
-	cohortFootprint    = 80
-	flowFootprint      = 168
-	tenantFootprint    = 288
-	singletonFootprint = 176
-	nodeFootprint      = 96
-	stageFootprint     = 768
-	// laneFootprint is reserved per flow for the dispatch structures that a delayed or blocked task needs when it becomes pending.
-	laneFootprint     = tenantFootprint + 2*nodeFootprint
-	stickyFootprint   = 96
-	parentFootprint   = 96
-	familyFootprint   = 64
-	edgeFootprint     = 10
-	uniqueFootprint   = 64
-	alarmFootprint    = 48
-	scheduleFootprint = 576
-	ledgerFootprint   = 320 // per block
-	queueFootprint    = 2048
-	sessionFootprint  = 1024
-	servedFootprint   = 96 // per queue of a session
-	patternFootprint  = 256
-	labelFootprint    = 32
+	taskFootprint         = 168
+	shapeFootprint        = 88
+	kindFootprint         = 192
+	cohortFootprint       = 80
+	dispatchKeysFootprint = 168
+	fairKeyFootprint      = 288
+	singletonFootprint    = 176
+	nodeFootprint         = 96
+	stageFootprint        = 768
+	// laneFootprint is reserved per set of dispatch keys, for the structures that a delayed or blocked task needs when it becomes pending.
+	laneFootprint            = fairKeyFootprint + 2*nodeFootprint
+	stickyFootprint          = 96
+	parentFootprint          = 96
+	blockedChildrenFootprint = 64
+	edgeFootprint            = 10
+	uniqueFootprint          = 64
+	alarmFootprint           = 48
+	scheduleFootprint        = 576
+	ledgerFootprint          = 320 // per block
+	queueFootprint           = 2048
+	sessionFootprint         = 1024
+	servedFootprint          = 96 // per queue of a session
+	patternFootprint         = 256
+	labelFootprint           = 32
 )
 
 // MemoryFootprint returns the estimate in constant time.
 func (m *Machine) MemoryFootprint() Footprint {
-	dispatch := m.tenants.live()*tenantFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
+	dispatch := m.fairKeys.live()*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
 	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
 	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // the others are held only by events
 	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total +
 		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
-		m.flows.bytes + max(dispatch, m.flows.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
-		len(m.parents.byID)*parentFootprint + len(m.families)*familyFootprint + m.parents.edges*edgeFootprint
+		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
+		len(m.parents.byID)*parentFootprint + len(m.blockedOn)*blockedChildrenFootprint + m.parents.edges*edgeFootprint
 	live, finished := m.GroupBytes()
 	return Footprint{
 		Tasks:      uint64(tasks),
@@ -74,7 +74,7 @@ func (m *Machine) MemoryFootprint() Footprint {
 // LargestQueue returns the queue whose live tasks, including dead letters, need the most memory, and an estimate of that memory
 // without the indexes of keys and dependencies. The name is empty if there are no live tasks.
 func (m *Machine) LargestQueue() (name string, bytes uint64) {
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.of(q.number))
 		if n > bytes {
 			name, bytes = q.name, n
@@ -92,12 +92,12 @@ func (m *Machine) TickFootprint(schedule string) uint64 {
 	if s == nil {
 		return 0
 	}
-	return uint64(len(s.template) + max(s.made, 1)*NewTaskFootprint)
+	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
 }
 
-// footprint counts the key twice: the flow's fields are separate copies of its parts.
-func (h *heldFlow) footprint() int {
-	return flowFootprint + 2*len(h.key) + len(h.require)*labelFootprint
+// footprint counts the key twice, because the embedded dispatchKeys hold separate copies of its parts.
+func (h *internedKeys) footprint() int {
+	return dispatchKeysFootprint + 2*len(h.key) + len(h.require)*labelFootprint
 }
 
 // footprint depends only on fields that don't change while the session is open.

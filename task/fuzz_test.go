@@ -139,7 +139,7 @@ func sampleCommands() []task.Command {
 	}
 }
 
-// sampleReplica is a machine in which a bit of everything has happened, with a checkpoint under way.
+// sampleReplica returns a replica that has used most features and has a checkpoint in progress.
 func sampleReplica(t testing.TB) (*group, *replica) {
 	t.Helper()
 	g := newGroup(1)
@@ -158,8 +158,8 @@ func sampleReplica(t testing.TB) (*group, *replica) {
 	return g, r
 }
 
-// FuzzApply feeds a machine arbitrary bytes as entries. What doesn't decode is refused and changes nothing; what does
-// leaves a machine that can be saved and loaded.
+// FuzzApply applies arbitrary bytes as entries. An entry that does not decode must change nothing, and any other must leave a machine that
+// can be saved and loaded.
 func FuzzApply(f *testing.F) {
 	g, _ := sampleReplica(f)
 	for _, c := range sampleCommands() {
@@ -184,14 +184,14 @@ func FuzzApply(f *testing.F) {
 			t.Fatal(err)
 		}
 		if err := r.restart(); err != nil {
-			t.Fatalf("what was saved doesn't load: %v", err)
+			t.Fatalf("load the saved state: %v", err)
 		}
 		same(t, "state hash after loading", r.machine.Hash(), hash)
 	})
 }
 
-// TestApplyRefusesWhole cuts and garbles an entry of all commands: as soon as one doesn't decode, none is executed.
-func TestApplyRefusesWhole(t *testing.T) {
+// TestApplyRefusesCorruptEntry truncates and corrupts an entry with all commands. If any command fails to decode, none may be applied.
+func TestApplyRefusesCorruptEntry(t *testing.T) {
 	g, r := sampleReplica(t)
 	commands := []task.Command{&task.Enqueue{Tasks: []task.NewTask{{Queue: "new", Kind: "a"}}}, &task.Tick{}, &task.Cancel{IDs: []task.ID{2}}}
 	whole := map[int]bool{} // lengths at which the entry ends between two commands
@@ -206,7 +206,7 @@ func TestApplyRefusesWhole(t *testing.T) {
 			continue
 		}
 		if _, _, err := r.machine.Apply(1, entry[:n], true); err == nil {
-			t.Fatalf("the first %d bytes of the entry are executed", n)
+			t.Fatalf("the first %d bytes of the entry were applied", n)
 		}
 		if r.machine.Hash() != hash {
 			t.Fatalf("%d bytes of the entry don't decode, but change the state", n)
@@ -214,8 +214,8 @@ func TestApplyRefusesWhole(t *testing.T) {
 	}
 }
 
-// FuzzLoader feeds a Loader arbitrary records: an image of a state file in which one record is replaced. It may refuse
-// them, but must not panic, and what it accepts must be a machine that works.
+// FuzzLoader loads a state file in which one record is replaced by arbitrary bytes. The Loader must either refuse it without panicking or
+// return a working machine.
 func FuzzLoader(f *testing.F) {
 	_, r := sampleReplica(f)
 	if err := r.checkpoint(); err != nil {
@@ -245,7 +245,7 @@ func FuzzLoader(f *testing.F) {
 	})
 }
 
-// with returns a copy of the disk in which one record is another: a task's for kind 0.
+// with returns a copy of the disk with one record replaced. Kind 0 selects a task.
 func (d *disk) with(kind byte, key, value []byte) *disk {
 	c := newDisk()
 	for k, records := range d.records {
@@ -291,7 +291,7 @@ func FuzzDecodeTask(f *testing.F) {
 	})
 }
 
-// FuzzReadHeader feeds the header's decoder arbitrary bytes; what it accepts is what AppendHeader writes.
+// FuzzReadHeader checks that every header that ReadHeader accepts is the output of AppendHeader.
 func FuzzReadHeader(f *testing.F) {
 	f.Add(task.AppendHeader(nil, task.Header{Time: start, Seed: 1, Node: 2, Seq: 3}))
 	f.Add(task.AppendHeader(nil, task.Header{Time: start, Seed: 1, Node: 2, Seq: 3, Timeline: 4}))
@@ -307,7 +307,7 @@ func FuzzReadHeader(f *testing.F) {
 	})
 }
 
-// FuzzParseID feeds the ID's parser arbitrary text; what it accepts means the same when written again.
+// FuzzParseID checks that every ID that ParseID accepts survives a round trip through String.
 func FuzzParseID(f *testing.F) {
 	f.Add(task.ID(42).String())
 	f.Add("ZZZZZZZZZZZZZ")

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// EnqueueGraph accepts tasks that depend on each other, all or none of them. An edge names an earlier task of the graph as a
-// member, so that there can be no cycle. The result has Items[i] = {ID, State} for each task, and the first one's ID is the
-// workflow's. A refusal has one item: Other is the number of the task that it is about, from 1 on, or 0, and ID a task that is
-// in its way. ResolveAgain asks for a parent that isn't live.
+// EnqueueGraph creates a workflow: either all of its tasks or none. Member edges may refer only to earlier tasks, which rules out cycles.
+//
+// On success, Items[i] = {ID, State}, and the first task's ID is also the workflow's. If a task is refused, there is one item: Other is the
+// task's position, starting at 1, and ID is the conflicting task, if any. ResolveAgain means that a parent is neither live nor included in
+// the command.
 type EnqueueGraph struct {
 	Name  string
 	Tasks []NewTask
 }
 
-// CancelWorkflow cancels the tasks of a workflow that haven't ended, in steps that Ticks continue. Dead letters stay.
-// Items[0] = {ID, Other: how many haven't ended}.
+// CancelWorkflow has the following Ticks cancel a workflow's unfinished tasks: Items[0] = {ID, Other: their number}. Dead letters are kept.
 type CancelWorkflow struct{ ID ID }
 
 func (c *EnqueueGraph) encode(b []byte) []byte {
@@ -37,7 +37,7 @@ func (c *EnqueueGraph) decode(r *reader) {
 func (c *CancelWorkflow) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelWorkflow) decode(r *reader)       { c.ID = ID(r.uint()) }
 
-// enqueueGraph checks everything before it changes anything.
+// enqueueGraph validates all tasks before it creates any.
 func (m *Machine) enqueueGraph(c *EnqueueGraph) Result {
 	if len(c.Tasks) == 0 || len(c.Tasks) > MaxGraphTasks {
 		return Result{Code: Invalid}
@@ -52,7 +52,7 @@ func (m *Machine) enqueueGraph(c *EnqueueGraph) Result {
 	return m.acceptGraph(c.Name, c.Tasks, tickRef{})
 }
 
-// checkGraph says whether tasks can be accepted together.
+// checkGraph returns a refusal unless all tasks can be accepted together.
 func (m *Machine) checkGraph(g *graphCheck, tasks []NewTask) Result {
 	for i := range tasks {
 		if it := m.checkMember(g, tasks, i); it.Code == ResolveAgain {
@@ -62,7 +62,7 @@ func (m *Machine) checkGraph(g *graphCheck, tasks []NewTask) Result {
 			return Result{Code: it.Code, Items: []Item{it}}
 		}
 	}
-	for _, v := range g.victims { // none may be a parent, whichever task replaces it
+	for _, v := range g.victims { // no task may depend on a task that the graph replaces
 		if slices.Contains(g.parents, v.ID) {
 			return Result{Code: DependencyFailed, Items: []Item{v}}
 		}
@@ -70,26 +70,26 @@ func (m *Machine) checkGraph(g *graphCheck, tasks []NewTask) Result {
 	return Result{}
 }
 
-// graphCheck is what the tasks of a graph want together.
+// graphCheck accumulates the requirements of a graph's tasks during validation.
 type graphCheck struct {
-	queues  map[string]struct{} // that don't exist yet
+	queues  map[string]struct{} // queues to create
 	keys    map[queueNameKey]struct{}
-	parents []ID // outside of the graph
+	parents []ID // parents outside the graph
 	victims []Item
-	fresh   map[string]load // by queue, what it gets
-	leaving *schedule       // whose tasks will have ended by then; nil: none will
+	added   map[string]quotaUsage // additional quota usage by queue
+	ending  *schedule             // schedule whose live tasks are treated as ended; may be nil
 }
 
 func newGraphCheck() graphCheck {
-	return graphCheck{queues: map[string]struct{}{}, keys: map[queueNameKey]struct{}{}, fresh: map[string]load{}}
+	return graphCheck{queues: map[string]struct{}{}, keys: map[queueNameKey]struct{}{}, added: map[string]quotaUsage{}}
 }
 
-// load is what counts for a queue's quota.
-type load struct{ tasks, bytes uint64 }
+// quotaUsage is an amount of a queue's quota.
+type quotaUsage struct{ tasks, bytes uint64 }
 
 type queueNameKey struct{ queue, key string }
 
-// checkMember says whether accept would refuse a task of the graph, if it came after those before it.
+// checkMember predicts whether accept would refuse tasks[i] after the preceding tasks were created.
 func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	t := &tasks[i]
 	if len(t.Payload) > maxPayload {
@@ -110,7 +110,7 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	if code := m.admitToBatch(t); code != OK {
 		return Item{Code: code}
 	}
-	if t.UniqueMode == UniqueDebounce { // it would be another task's end, or none
+	if t.UniqueMode == UniqueDebounce { // it might update an existing task instead of creating a member
 		return Item{Code: Invalid}
 	}
 	if m.level < levelQuotaAfterReplace && !g.admits(q, t, nil) {
@@ -125,11 +125,11 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 			return Item{Code: Invalid}
 		}
 	}
-	line, code := m.resolveParents(&outside)
+	deps, code := m.resolveParents(&outside)
 	if code != OK {
 		return Item{Code: code}
 	}
-	g.parents = append(g.parents, line.waits...)
+	g.parents = append(g.parents, deps.waits...)
 	refusal, replaced := m.checkMemberKey(g, q, t, i)
 	if refusal.Code == OK && m.level >= levelQuotaAfterReplace && !g.admits(q, t, replaced) {
 		return Item{Code: QueueFull}
@@ -137,7 +137,7 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	return refusal
 }
 
-// checkMemberKey says whether a task of a graph may have its unique key, and what it replaces; nil: nothing.
+// checkMemberKey checks that a task of a graph can take its unique key. It also returns the task that would be replaced, or nil.
 func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (Item, *record) {
 	if t.UniqueKey == "" {
 		return Item{}, nil
@@ -152,12 +152,12 @@ func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (It
 	}
 	key := makeUniqueKey(q.number, t.UniqueKey)
 	m.sweepHolder(key, g.parents)
-	answer, victim, free := m.claim(key, t.UniqueMode)
-	if e := m.unique[key]; g.leaving != nil && m.isLive(g.leaving, e.holder) {
-		answer, victim, free = m.claimOf(e, true, t.UniqueMode)
+	resp, victim, free := m.claim(key, t.UniqueMode)
+	if e := m.unique[key]; g.ending != nil && m.isLive(g.ending, e.holder) {
+		resp, victim, free = m.claimOf(e, true, t.UniqueMode)
 	}
 	if !free {
-		return Item{ID: answer.ID, Code: UniqueTaken}, nil
+		return Item{ID: resp.ID, Code: UniqueTaken}, nil
 	}
 	if victim == 0 {
 		return Item{}, nil
@@ -167,15 +167,15 @@ func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (It
 	return Item{}, r
 }
 
-// admits reports whether a queue, nil if it doesn't exist yet, has room for a task of the graph after those before it, once what it replaces has
-// gone, and counts it.
+// admits counts t against the quota of q, and reports whether it fits after the graph's preceding tasks and without the task that it
+// replaces. q is nil if the queue does not exist yet.
 func (g *graphCheck) admits(q *queue, t *NewTask, replaced *record) bool {
-	l := g.fresh[t.Queue]
-	if replaced != nil { // what wraps around comes right when it is added
+	l := g.added[t.Queue]
+	if replaced != nil { // any underflow cancels out when the queue's usage is added
 		l.tasks--
 		l.bytes -= uint64(replaced.payloadLen)
 	}
-	g.fresh[t.Queue] = load{l.tasks + 1, l.bytes + uint64(len(t.Payload))}
+	g.added[t.Queue] = quotaUsage{l.tasks + 1, l.bytes + uint64(len(t.Payload))}
 	return q == nil || q.admitsMore(l, len(t.Payload))
 }
 

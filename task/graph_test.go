@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// chain is a graph whose tasks wait one for the other.
+// chain returns a graph in which each task waits for the previous one.
 func chain(n int) *task.EnqueueGraph {
 	c := &task.EnqueueGraph{Tasks: make([]task.NewTask, n)}
 	for i := range c.Tasks {
@@ -18,7 +18,7 @@ func chain(n int) *task.EnqueueGraph {
 	return c
 }
 
-// TestCancelIsBounded cancels more workflows than one Tick may; a restart in between loses nothing.
+// TestCancelIsBounded cancels more workflow tasks than one Tick may, and checks that a restart between Ticks loses no work.
 func TestCancelIsBounded(t *testing.T) {
 	const workflows = 9
 	d := newDirect(t)
@@ -51,32 +51,32 @@ func TestCancelIsBounded(t *testing.T) {
 	}
 }
 
-// TestGraphBounds: what is too large is refused as a whole.
-func TestGraphBounds(t *testing.T) {
+// TestOversizedGraphIsRefused checks that a graph beyond the limits is refused as a whole.
+func TestOversizedGraphIsRefused(t *testing.T) {
 	const most = 100_000
 	d := newDirect(t)
 	for _, n := range []int{0, task.MaxGraphTasks + 1} {
 		if r := d.do(chain(n))[0]; r.Code != task.Invalid {
-			t.Errorf("a graph of %d tasks: %v", n, r.Code)
+			t.Errorf("a graph of %d tasks: %v, want %v", n, r.Code, task.Invalid)
 		}
 	}
 	for range most {
 		if r := d.do(chain(1))[0]; r.Code != task.OK {
-			t.Fatal(r.Code)
+			t.Fatalf("got %v, want %v", r.Code, task.OK)
 		}
 	}
 	if r := d.do(chain(1))[0]; r.Code != task.TooManyWorkflows {
-		t.Errorf("one workflow more than the bound: %v", r.Code)
+		t.Errorf("workflow beyond the limit: %v, want %v", r.Code, task.TooManyWorkflows)
 	}
 	d.do(&task.Cancel{IDs: []task.ID{1}})
 	d.clock += day
 	d.do(&task.Tick{})
 	if r := d.do(chain(1))[0]; r.Code != task.OK {
-		t.Errorf("when one has been forgotten: %v", r.Code)
+		t.Errorf("after a workflow was dropped: %v, want %v", r.Code, task.OK)
 	}
 }
 
-// TestParentResultsAreBounded: a task gets its parents' results as long as they are 256 KiB together; all are kept.
+// TestParentResultsAreBounded checks that a task receives up to 256 KiB of parent results, although all are kept.
 func TestParentResultsAreBounded(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel}, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
@@ -93,7 +93,7 @@ func TestParentResultsAreBounded(t *testing.T) {
 	for i, it := range d.do(&task.Lease{Session: 1, Max: parents})[0].Items {
 		size := 60 << 10
 		if i == parents-1 {
-			size = 16 << 10 // it has room behind those that have none
+			size = 16 << 10 // fits after larger results were omitted
 		}
 		done.Outcomes = append(done.Outcomes, task.Outcome{ID: it.ID, Token: it.Other, Data: make([]byte, size)})
 	}
@@ -116,9 +116,9 @@ func TestParentResultsAreBounded(t *testing.T) {
 	}
 }
 
-// TestGraphInAFullQueue: a graph is refused where its tasks alone would be, and for the same reason: a taken key comes first, and what a task
-// replaces makes room for it.
-func TestGraphInAFullQueue(t *testing.T) {
+// TestGraphRefusalsMatchEnqueue checks that a full queue refuses a graph for the same reason as its individual tasks. A taken key has
+// precedence over the quota, and a replaced task frees its quota.
+func TestGraphRefusalsMatchEnqueue(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		d.do(&task.SetQueue{Queue: "q", Fields: task.FieldMaxTasks | task.FieldMaxBytes, Settings: task.QueueSettings{MaxTasks: 1, MaxBytes: 10}})
@@ -132,6 +132,6 @@ func TestGraphInAFullQueue(t *testing.T) {
 		taken := graph(n)
 		n.UniqueMode = task.UniqueReplace
 		same(t, "reject, replace with one more, replace", [3]task.Code{taken, graph(n, task.NewTask{Queue: "q"}), graph(n)}, want)
-		d.sound()
+		d.checkInvariants()
 	})
 }

@@ -7,9 +7,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Hash is the state hash: equal on members that have applied the same entries. It covers the live tasks, queues,
-// sessions, schedules, documents, the audit, counters and the history's watermarks. It needs the write lock. Its cost grows with what changed since the
-// last checkpoint or, where it is taken again and again, with what changed last; and with the number of queues and sessions.
+// Hash returns the state hash, which is equal on members that have applied the same entries. It covers the live tasks, queues, sessions,
+// schedules, documents, audit log, counters and history watermarks. It needs the write lock.
+//
+// Its cost grows with the number of queues and sessions, and with the changes since the last checkpoint. If Hash is called regularly,
+// hashAhead has already hashed all but the most recent changes.
 func (m *Machine) Hash() uint64 {
 	d := &m.dirty
 	for _, s := range d.frozen[min(d.next, len(d.frozen)):] {
@@ -17,10 +19,10 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashTasks(0)
 	m.hashedAt = m.now
-	sum := m.hashSum + m.tenants.hashes.take(m) + m.sticky.sum + m.parents.sum + m.workflows.hashes.take(m) + m.batches.hashes.take(m)
+	sum := m.hashSum + m.fairKeys.hashes.total(m) + m.sticky.sum + m.parents.sum + m.workflows.hashes.total(m) + m.batches.hashes.total(m)
 	m.scratch = m.appendMeta(m.scratch[:0])
-	sum += hashOf(0, m.scratch) + m.goneHash
-	for q := range m.named() {
+	sum += hashOf(0, m.scratch) + m.tombstoneHash
+	for q := range m.allQueues() {
 		m.scratch = q.append(m.scratch[:0])
 		sum += hashOf(uint64(q.number), m.scratch)
 	}
@@ -33,42 +35,43 @@ func (m *Machine) Hash() uint64 {
 		m.scratch = appendOwner(appendUint(m.scratch[:0], m.producers[id].floor), m.producers[id].owner)
 		sum += hashOf(id, m.scratch)
 	}
-	return sum + m.schedules.hashes.take(m) + m.operations.hashes.take(m) + m.imports.hash(m) + m.hashArchived() + m.documents.hashes.take(m) + m.audit.hash(m)
+	return sum + m.schedules.hashes.total(m) + m.operations.hashes.total(m) + m.imports.hash(m) + m.hashArchived() + m.documents.hashes.total(m) + m.audit.hash(m)
 }
 
 const (
-	// mostStale is how many records of a kind wait for the next Hash to be hashed. Others wait while it is taken.
-	mostStale = 4096
-	// hashedOften is how long ago the last Hash may be for tasks to be hashed ahead of the next.
-	hashedOften = 60 * second
+	// maxStale limits how many changed records of each kind are left for Hash, which blocks other users of the machine while it runs.
+	maxStale = 4096
+	// hashAheadWindow is how long after a call to Hash tasks are hashed in advance of the next call.
+	hashAheadWindow = 60 * second
 )
 
-// hashAhead hashes what changed longest ago, as far as too much has changed for Hash to do it all. It comes with each entry, and so has
-// as much to do as the entry changed.
+// hashAhead hashes the oldest changes until at most maxStale of each kind remain. It runs after every entry, so its work is proportional to
+// that entry's changes.
 func (m *Machine) hashAhead() {
-	for _, s := range [...]*hashSum{&m.tenants.hashes, &m.workflows.hashes, &m.batches.hashes, &m.schedules.hashes, &m.operations.hashes, &m.documents.hashes} {
-		for s.stale.len() > mostStale {
-			s.settle(m)
+	for _, s := range [...]*hashSum{&m.fairKeys.hashes, &m.workflows.hashes, &m.batches.hashes, &m.schedules.hashes, &m.operations.hashes, &m.documents.hashes} {
+		for s.stale.len() > maxStale {
+			s.rehashOldest(m)
 		}
 	}
-	if m.hashedAt != 0 && m.now-m.hashedAt < hashedOften {
-		m.hashTasks(mostStale)
+	if m.hashedAt != 0 && m.now-m.hashedAt < hashAheadWindow {
+		m.hashTasks(maxStale)
 	}
 }
 
-// hashTasks hashes the tasks that changed since the last Freeze, but for so many of the last ones, and of those that changed again.
-func (m *Machine) hashTasks(most int) {
+// hashTasks hashes the tasks that changed since the last Freeze. It leaves the newest keep entries of dirty.tasks, and likewise of
+// dirty.changedAgain.
+func (m *Machine) hashTasks(keep int) {
 	d := &m.dirty
-	for ; len(d.tasks)-d.hashed > most; d.hashed++ {
+	for ; len(d.tasks)-d.hashed > keep; d.hashed++ {
 		m.rehash(d.tasks[d.hashed])
 	}
-	for d.again.len() > most {
-		m.rehash(*d.again.at(0))
-		d.again.shift()
+	for d.changedAgain.len() > keep {
+		m.rehash(*d.changedAgain.at(0))
+		d.changedAgain.shift()
 	}
 }
 
-// rehash hashes a task that changed since it was hashed last.
+// rehash hashes a task if it has changed since it was last hashed.
 func (m *Machine) rehash(s slot) {
 	if r := m.tasks.at(s); r.flags&flagRehash != 0 {
 		m.scratch = m.appendTask(m.scratch[:0], r)
@@ -76,7 +79,7 @@ func (m *Machine) rehash(s slot) {
 	}
 }
 
-// setHash replaces a task's part in the state hash.
+// setHash updates a task's contribution to the state hash.
 func (m *Machine) setHash(r *record, encoded []byte) {
 	h := hashOf(uint64(r.id), encoded)
 	m.hashSum += h - r.hash
@@ -84,29 +87,29 @@ func (m *Machine) setHash(r *record, encoded []byte) {
 	r.flags &^= flagRehash
 }
 
-// hashed is a record that has a part of its own in the state hash.
+// hashed is a record with its own contribution to the state hash.
 type hashed interface {
 	part() *hashPart
-	// hashNow is the record's part as it is now.
+	// hashNow computes the record's current contribution.
 	hashNow(m *Machine) uint64
 }
 
-// hashPart is what a hashSum keeps with each record.
+// hashPart is the state that a hashSum keeps in each record.
 type hashPart struct {
 	hash  uint64 // as of the last hashing
-	stale bool   // it changed since
+	stale bool   // changed since the last hashing
 	gone  bool
 }
 
 func (p *hashPart) part() *hashPart { return p }
 
-// hashSum is the part of a kind of records in the state hash: the sum of theirs. What it costs follows from what changed.
+// hashSum is the sum of the hashes of all records of one kind. Updating it takes time proportional to the number of changed records.
 type hashSum struct {
 	sum   uint64
 	stale series[hashed] // in the order in which they changed
 }
 
-// changed notes that a record is to be hashed again. It comes with every change, and with a new record.
+// changed marks a record for rehashing. It must be called for every new record and every change.
 func (s *hashSum) changed(x hashed) {
 	if p := x.part(); !p.stale {
 		p.stale = true
@@ -114,23 +117,23 @@ func (s *hashSum) changed(x hashed) {
 	}
 }
 
-// drop takes a record off the sum, which changes no more.
+// drop removes a deleted record from the sum.
 func (s *hashSum) drop(x hashed) {
 	p := x.part()
 	s.sum -= p.hash
 	p.hash, p.gone = 0, true
 }
 
-// take brings the sum up to date.
-func (s *hashSum) take(m *Machine) uint64 {
+// total rehashes all stale records and returns the sum.
+func (s *hashSum) total(m *Machine) uint64 {
 	for s.stale.len() > 0 {
-		s.settle(m)
+		s.rehashOldest(m)
 	}
 	return s.sum
 }
 
-// settle hashes the record that changed first.
-func (s *hashSum) settle(m *Machine) {
+// rehashOldest rehashes the record that has been stale longest.
+func (s *hashSum) rehashOldest(m *Machine) {
 	x := *s.stale.at(0)
 	s.stale.shift()
 	p := x.part()
@@ -142,5 +145,5 @@ func (s *hashSum) settle(m *Machine) {
 	p.hash = h
 }
 
-// hashOf is a record's part in the state hash. Parts are added up, so that the order doesn't matter.
+// hashOf returns a record's contribution to the state hash. Contributions are summed, so their order does not matter.
 func hashOf(id uint64, encoded []byte) uint64 { return mix(xxhash.Sum64(encoded) ^ mix(id)) }

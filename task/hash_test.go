@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestHashAhead: what Hash has to do while everybody waits is little, however much has changed since the last checkpoint; and it is the
-// hash of the state.
-func TestHashAhead(t *testing.T) {
+// TestHashAheadBoundsHash checks that Hash has little left to do however much has changed since the last checkpoint, and that its result is
+// correct.
+func TestHashAheadBoundsHash(t *testing.T) {
 	m, now := NewMachine(), Time(0)
 	apply := func(c Command) {
 		t.Helper()
@@ -26,7 +26,7 @@ func TestHashAhead(t *testing.T) {
 	apply(&RaiseFeatureLevel{Level: SupportedLevel})
 	m.Hash()
 	const perEntry = 500
-	for made := 0; made < 3*mostStale; made += perEntry {
+	for made := 0; made < 3*maxStale; made += perEntry {
 		c, again := &Enqueue{Tasks: make([]NewTask, perEntry)}, &Cancel{}
 		for i := range c.Tasks {
 			c.Tasks[i] = NewTask{Queue: "q", Kind: "k", FairKey: fmt.Sprint(made + i)}
@@ -36,12 +36,12 @@ func TestHashAhead(t *testing.T) {
 			again.IDs = append(again.IDs, id)
 		}
 		apply(again)
-		apply(&Reschedule{ID: ID(made/2 + 2), Delay: second}) // which was hashed, and changes again
-		if tasks, keys := stale(), m.tenants.hashes.stale.len(); tasks > mostStale+m.dirty.again.len() || keys > mostStale {
+		apply(&Reschedule{ID: ID(made/2 + 2), Delay: second}) // changes a task that was already hashed
+		if tasks, keys := stale(), m.fairKeys.hashes.stale.len(); tasks > maxStale+m.dirty.changedAgain.len() || keys > maxStale {
 			t.Fatalf("after %d tasks, %d of them and %d fair keys are left to hash at once", made, tasks, keys)
 		}
 	}
-	if m.dirty.again.len() == 0 {
+	if m.dirty.changedAgain.len() == 0 {
 		t.Error("no task changed again")
 	}
 	m.Hash()
@@ -49,6 +49,6 @@ func TestHashAhead(t *testing.T) {
 		t.Errorf("Hash has left out %d tasks", n)
 	}
 	if found := m.Check(100); len(found) > 0 {
-		t.Errorf("the state isn't sound: %v", found)
+		t.Errorf("Check found problems: %v", found)
 	}
 }

@@ -1,6 +1,6 @@
 package task
 
-// Headline is what the record of a finished task begins with. Its kind is valid as long as the record.
+// Headline holds the leading fields of a finished task's record. Kind aliases the record.
 type Headline struct {
 	ID       ID
 	State    State
@@ -8,26 +8,26 @@ type Headline struct {
 	Kind     string
 }
 
-// EncodedTask is a finished task as it is stored, for a search to sift. The payload's checksum is not verified.
+// EncodedTask is a finished task in its stored form, for filtering by a search. The payload's checksum is not verified.
 type EncodedTask struct {
 	Headline
 	Record, Payload []byte
 }
 
-// ReadHeadline reads the beginning of a record of the history: most of those that a search passes are of no interest to it.
+// ReadHeadline decodes only the start of a history record, which is enough for a search to reject most records.
 func ReadHeadline(b []byte) (h Headline, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
 		return h, errCorrupt
 	}
 	h.State = State(r.byteMax(byte(stateCount - 1)))
-	r.byte() // its reason
+	r.byte() // reason
 	h.Priority = r.byte()
 	r.byte() // worker deaths
-	r.byte() // and how many it may have
+	r.byte() // maximum worker deaths
 	h.ID = ID(r.uint())
-	r.uint() // its queue's number
-	r.uint() // and its place there
+	r.uint() // queue number
+	r.uint() // history sequence
 	r.string()
 	h.Kind = r.string()
 	if r.bad || !h.State.Finished() {

@@ -1,12 +1,12 @@
 package task
 
-// ordered is what a heap holds.
+// ordered is the constraint on the elements of a heap.
 type ordered[T any] interface {
 	*T
 	before(other *T) bool
 }
 
-// heap is a binary heap, the first one at 0.
+// heap is a binary min-heap.
 type heap[T any, P ordered[T]] []T
 
 func (h *heap[T, P]) push(v T) {
@@ -49,29 +49,29 @@ func (h heap[T, P]) rebuild() {
 	}
 }
 
-// keeper orders the items of an indexed heap, and notes where each stands, so that one in the midst can move or leave.
-type keeper[T any] interface {
+// heapOrder orders the items of an indexed heap and records their positions, so that any item can be moved or removed.
+type heapOrder[T any] interface {
 	less(a, b T) bool
-	stand(v T, place int) // from 1 on; 0: it isn't in the heap any more
+	setPosition(v T, place int) // from 1; 0 when v leaves the heap
 }
 
-// indexedArity is the number of children of an item of an indexed heap; four keep siblings in one cache line.
+// indexedArity is the number of children per item of an indexed heap. Four keep siblings in one cache line.
 const indexedArity = 4
 
-// indexed is a heap whose items know their places.
-type indexed[T any, K keeper[T]] []T
+// indexed is a heap whose items record their positions.
+type indexed[T any, K heapOrder[T]] []T
 
 func (h *indexed[T, K]) add(k K, v T) {
 	*h = append(*h, v)
 	h.up(k, len(*h)-1)
 }
 
-// remove takes out what is at i.
+// remove removes the item at index i.
 func (h *indexed[T, K]) remove(k K, i int) {
 	s := *h
 	last := len(s) - 1
 	moved := s[last]
-	k.stand(s[i], 0)
+	k.setPosition(s[i], 0)
 	*h = s[:last]
 	if i < last {
 		s[i] = moved
@@ -79,14 +79,14 @@ func (h *indexed[T, K]) remove(k K, i int) {
 	}
 }
 
-// fix moves what is at i to where it belongs.
+// fix restores the heap order after the item at index i has changed.
 func (h indexed[T, K]) fix(k K, i int) {
 	if !h.up(k, i) {
 		h.down(k, i)
 	}
 }
 
-// up reports whether the item moved.
+// up moves the item at index i toward the root, and reports whether it moved.
 func (h indexed[T, K]) up(k K, i int) bool {
 	v, from := h[i], i
 	for i > 0 {
@@ -95,11 +95,11 @@ func (h indexed[T, K]) up(k K, i int) bool {
 			break
 		}
 		h[i] = h[parent]
-		k.stand(h[i], i+1)
+		k.setPosition(h[i], i+1)
 		i = parent
 	}
 	h[i] = v
-	k.stand(v, i+1)
+	k.setPosition(v, i+1)
 	return i != from
 }
 
@@ -120,9 +120,9 @@ func (h indexed[T, K]) down(k K, i int) {
 			break
 		}
 		h[i] = h[least]
-		k.stand(h[i], i+1)
+		k.setPosition(h[i], i+1)
 		i = least
 	}
 	h[i] = v
-	k.stand(v, i+1)
+	k.setPosition(v, i+1)
 }

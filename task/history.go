@@ -1,15 +1,15 @@
 package task
 
-// history is what the machine keeps of a queue's finished tasks: how many, how many bytes and since when, in blocks,
-// and the watermark below which nothing is read any more. The tasks themselves are on disk.
+// history is the in-memory accounting of a queue's finished tasks: their number, size and age, in blocks. The tasks themselves are on disk.
+// Tasks below the watermark are no longer readable.
 type history struct {
-	first  uint64 // the watermark: the oldest sequence that is kept
-	next   uint64 // the sequence of the next task that finishes
-	bytes  uint64
-	blocks []historyBlock // the last one is open
-	erased []run          // what was deleted last of it; from levelEraseOnce on
-	armed  Time           // of the retention alarm that counts, at or before the deadline of the oldest block; 0: none
-	cut    bool           // the watermark moved since the last Freeze
+	first   uint64 // the watermark: the oldest sequence that is kept
+	next    uint64 // the sequence of the next task that finishes
+	bytes   uint64
+	blocks  []historyBlock  // the last one is open
+	erased  []sequenceRange // most recent deletions; from levelEraseOnce on
+	armed   Time            // time of the valid retention alarm, at or before the oldest block's deadline, or 0
+	trimmed bool            // the watermark moved since the last Freeze
 
 	holds indexed[*resultHold, bySequence] // of unfinished batches
 }
@@ -23,10 +23,10 @@ type historyBlock struct {
 }
 
 const (
-	// maxBlockTasks and maxBlockBytes bound a block, and so how far retention by count and bytes is exceeded.
+	// maxBlockTasks and maxBlockBytes limit a block, and thus how far the history can exceed its retention by count and size.
 	maxBlockTasks = 4096
 	maxBlockBytes = 1 << 20
-	// blockParts is into how many blocks at least a retention by age or count is cut.
+	// blockParts is the minimum number of blocks into which a retention age or count is divided.
 	blockParts = 16
 	// heldBlockParts is the number of blocks beyond which a held history is cut more coarsely. A short retention makes tiny blocks,
 	// which would otherwise accumulate in the queue's record.
@@ -35,10 +35,10 @@ const (
 
 func newHistory() history { return history{first: 1, next: 1} }
 
-// finishedOverhead is about what a finished task takes on disk besides its record and payload.
+// finishedOverhead approximates the size of a finished task on disk, without its record and payload.
 const finishedOverhead = 16
 
-// archive puts a copy of a task that ends into its queue's history.
+// archive appends a task that is finishing to its queue's history.
 func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 	q := m.queueOf(r)
 	if to == Completed {
@@ -48,10 +48,10 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 	}
 	f := Finished{ID: r.id, Sequence: q.history.next}
 	m.scratch = m.appendFinished(m.scratch[:0], r, q, to, worker, result)
-	f.Record = m.dirty.carve(m.scratch)
+	f.Record = m.dirty.copyBytes(m.scratch)
 	switch {
 	case r.payload != 0:
-		f.Payload = m.dirty.carve(m.arena.get(r.payload, int(r.payloadLen)))
+		f.Payload = m.dirty.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
 	case r.payloadLen > 0:
 		f.PayloadOnDisk = true
 	}
@@ -69,7 +69,7 @@ func (m *Machine) enterBlock(q *queue, size uint64) {
 	h := &q.history
 	h.next++
 	h.bytes += size
-	if n := len(h.blocks); n == 0 || m.full(q, &h.blocks[n-1]) {
+	if n := len(h.blocks); n == 0 || m.blockIsFull(q, &h.blocks[n-1]) {
 		h.blocks = append(h.blocks, historyBlock{start: m.now})
 	}
 	b := &h.blocks[len(h.blocks)-1]
@@ -81,7 +81,7 @@ func (m *Machine) enterBlock(q *queue, size uint64) {
 	}
 }
 
-func (m *Machine) full(q *queue, b *historyBlock) bool {
+func (m *Machine) blockIsFull(q *queue, b *historyBlock) bool {
 	limit, span := uint64(maxBlockTasks), q.retentionAge()/blockParts
 	if h := &q.history; len(h.blocks) >= heldBlockParts && h.oldestIsHeld() {
 		span = max(span, MaxResultHoldAge/heldBlockParts)
@@ -95,13 +95,13 @@ func (q *queue) retentionAge() Duration {
 	return first(q.settings.RetentionAge, defaultRetentionAge)
 }
 
-// retain moves the watermark past the blocks that are too many or too old.
+// retain advances the watermark past the blocks that exceed the retention by age, count or size.
 func (m *Machine) retain(q *queue) {
 	h, s := &q.history, &q.settings
 	maxBytes := first(s.RetentionBytes, defaultRetentionBytes)
 	for len(h.blocks) > 0 && !m.suspended() {
 		b := &h.blocks[0]
-		old := q.oldAt() <= m.now
+		old := q.retentionDeadline() <= m.now
 		spare := len(h.blocks) > 1
 		many := spare && s.RetentionTasks > 0 && h.next-h.first-b.count >= s.RetentionTasks
 		large := spare && h.bytes > maxBytes
@@ -114,7 +114,7 @@ func (m *Machine) retain(q *queue) {
 		h.first += b.count
 		h.bytes -= b.bytes
 		h.blocks = h.blocks[1:]
-		h.cut = true
+		h.trimmed = true
 		m.touchQueue(q)
 	}
 	if len(h.blocks) > 0 && h.armed == 0 {
@@ -122,8 +122,8 @@ func (m *Machine) retain(q *queue) {
 	}
 }
 
-// oldAt is when the oldest block is to be dropped.
-func (q *queue) oldAt() Time {
+// retentionDeadline returns when the oldest block expires.
+func (q *queue) retentionDeadline() Time {
 	at := after(q.history.blocks[0].last, q.retentionAge())
 	if q.history.oldestIsHeld() {
 		return after(at, MaxResultHoldAge)
@@ -132,26 +132,28 @@ func (q *queue) oldAt() Time {
 }
 
 func (m *Machine) armRetention(q *queue) {
-	q.history.armed = q.oldAt()
+	q.history.armed = q.retentionDeadline()
 	m.alarms.push(alarm{at: q.history.armed, kind: alarmRetention, id: uint64(q.number)})
 }
 
-// rearmRetention sets another alarm if that of a queue whose retention changed may be too late now.
+// rearmRetention invalidates a queue's retention alarm if a change of retention may have made it too late. The following retain sets a new
+// one.
 func (m *Machine) rearmRetention(q *queue) {
-	if h := &q.history; m.level < levelStableRetentionAlarm || len(h.blocks) == 0 || q.oldAt() < h.armed {
+	if h := &q.history; m.level < levelStableRetentionAlarm || len(h.blocks) == 0 || q.retentionDeadline() < h.armed {
 		h.armed = 0
 	}
 }
 
-// retentionAlarm drops what is too old at the oldest block's own deadline: an alarm that came before it is set again, even if both
-// have passed. So the budget ends a Tick before it, or after, on a member that was restarted as on one that wasn't.
-func (m *Machine) retentionAlarm(q *queue, came Time) {
+// retentionAlarm drops expired history. An alarm that precedes the oldest block's deadline is set again, even if both times have passed. A
+// restarted member has its alarm exactly at that deadline, so this rule makes all members trim at the same point relative to the end of a
+// Tick's budget.
+func (m *Machine) retentionAlarm(q *queue, firedAt Time) {
 	h := &q.history
 	if m.level >= levelStableRetentionAlarm {
-		if came != h.armed {
+		if firedAt != h.armed {
 			return
 		}
-		if len(h.blocks) > 0 && q.oldAt() > came {
+		if len(h.blocks) > 0 && q.retentionDeadline() > firedAt {
 			m.armRetention(q)
 			return
 		}
@@ -160,7 +162,7 @@ func (m *Machine) retentionAlarm(q *queue, came Time) {
 	m.retain(q)
 }
 
-// eraseFinished forgets one finished task, wherever it is by now.
+// eraseFinished deletes a finished task, whether it is on disk or still in memory.
 func (m *Machine) eraseFinished(q *queue, f FinishedRef) {
 	m.dirty.erased = append(m.dirty.erased, f)
 	m.recent.erase(f.ID)
@@ -168,14 +170,14 @@ func (m *Machine) eraseFinished(q *queue, f FinishedRef) {
 	m.touchQueue(q)
 }
 
-// recentRef says where a finished task is that isn't committed to disk yet.
+// recentRef locates a finished task that is not yet committed to disk.
 type recentRef struct {
 	queue uint32
 	seq   uint64
 }
 
-// recentIndex finds finished tasks that aren't committed to disk yet, and those that were deleted and still are on disk:
-// of the generation since the last Freeze, and of the frozen one.
+// recentIndex tracks the history changes that are not yet on disk: newly finished tasks and deletions. It keeps the changes since the last
+// Freeze apart from those in the frozen checkpoint.
 type recentIndex struct {
 	current, frozen       map[ID]recentRef
 	erased, erasingFrozen map[ID]struct{}
@@ -214,35 +216,35 @@ func (x *recentIndex) committed() {
 	clear(x.erasingFrozen)
 }
 
-// Erased reports whether a finished task was deleted by an entry that the state file doesn't have yet.
+// Erased reports whether a finished task was deleted by an entry that the state file does not include yet.
 func (m *Machine) Erased(id ID) bool {
 	_, now := m.recent.erased[id]
 	_, frozen := m.recent.erasingFrozen[id]
 	return now || frozen
 }
 
-// run is a stretch of a queue's history: the sequences from first on, below next.
-type run struct{ first, next uint64 }
+// sequenceRange is the half-open range [first, next) of history sequences.
+type sequenceRange struct{ first, next uint64 }
 
-// maxErased is how many stretches of deleted tasks a queue remembers.
+// maxErased is how many ranges of deleted tasks a queue remembers.
 const maxErased = 1024
 
-// erase notes that a finished task is deleted; false: it has been already. A proposer looks for the task before, so that only those deletions
-// matter that were proposed in between: the last ones are enough.
+// erase records the deletion of a finished task, and returns false for a duplicate. Remembering only recent deletions is enough: a proposer
+// looks the task up first, so a duplicate arises only from a deletion applied between that lookup and its command.
 func (h *history) erase(sequence uint64) bool {
 	for _, e := range h.erased {
 		if e.first <= sequence && sequence < e.next {
 			return false
 		}
 	}
-	if n := len(h.erased); n > 0 && h.erased[n-1].next == sequence { // a bulk operation goes through the history
+	if n := len(h.erased); n > 0 && h.erased[n-1].next == sequence { // bulk operations delete consecutive sequences
 		h.erased[n-1].next++
 		return true
 	}
 	if len(h.erased) == maxErased {
 		h.erased = append(h.erased[:0], h.erased[1:]...)
 	}
-	h.erased = append(h.erased, run{sequence, sequence + 1})
+	h.erased = append(h.erased, sequenceRange{sequence, sequence + 1})
 	return true
 }
 
@@ -255,10 +257,10 @@ func (h *history) appendErased(b []byte) []byte {
 }
 
 func (h *history) readErased(r *reader) {
-	h.erased = make([]run, r.uintMax(maxErased))
+	h.erased = make([]sequenceRange, r.uintMax(maxErased))
 	for i := range h.erased {
 		first := r.uint()
-		e := run{first, first + r.uint()}
+		e := sequenceRange{first, first + r.uint()}
 		if h.erased[i] = e; e.first >= e.next || e.next > h.next {
 			r.fail()
 		}

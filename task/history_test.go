@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestDeletedOnce: two calls that found the same finished task delete it once, also over a restart.
-func TestDeletedOnce(t *testing.T) {
+// TestFinishedTaskIsDeletedOnce checks that two deletions of the same finished task count once, even across a restart.
+func TestFinishedTaskIsDeletedOnce(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		d.enqueue(3, task.NewTask{Queue: "q"})
@@ -24,6 +24,6 @@ func TestDeletedOnce(t *testing.T) {
 		d.reload()
 		same(t, "the second call", [3]task.Code{erase(1), erase(2), erase(3)}, [3]task.Code{again, again, again})
 		same(t, "deleted", d.queue("q").Deleted, uint64(3*(1+b2i(!right))))
-		d.sound()
+		d.checkInvariants()
 	})
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// ID names a task. The machine assigns IDs in increasing order and never uses one twice. The upper 12 bits are reserved for a
-// partition number and are zero today; the others are enough for those that a restore begins with (idsPerSecond) until 2106.
+// ID identifies a task. The machine assigns IDs in increasing order and never reuses one. The upper 12 bits are reserved for a partition
+// number and are currently zero. The other bits suffice for the IDs that follow a restore (see idsPerSecond) until 2106.
 type ID uint64
 
 // idAlphabet is Crockford's base32: no I, L, O or U.
@@ -18,7 +18,7 @@ const idLength = 13
 // ErrBadID is returned by ParseID for anything that isn't a task ID.
 var ErrBadID = errors.New("not a task ID: want 13 characters of Crockford base32, such as 000000000001A")
 
-// String returns the 13 characters of Crockford base32 that people and programs see. Their order is the IDs' order.
+// String returns the ID as 13 characters of Crockford base32. The strings sort in the same order as the IDs.
 func (id ID) String() string {
 	var b [idLength]byte
 	v := uint64(id)
@@ -29,16 +29,16 @@ func (id ID) String() string {
 	return string(b[:])
 }
 
-// MarshalText makes IDs in JSON what String returns.
+// MarshalText encodes the ID as String does.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText is ParseID.
+// UnmarshalText decodes the ID with ParseID.
 func (id *ID) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseID(string(b))
 	return err
 }
 
-// ParseID reads what String wrote. As Crockford asks, it takes lower case, and O for 0, I and L for 1.
+// ParseID parses the output of ID.String. As Crockford specifies, it accepts lower case, O for 0, and I or L for 1.
 func ParseID(s string) (ID, error) {
 	if len(s) != idLength {
 		return 0, ErrBadID

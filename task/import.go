@@ -5,54 +5,57 @@ import "slices"
 // MaxImportTasks is how many tasks one ImportTasks command may have.
 const MaxImportTasks = 1000
 
-// importSlack is how far an imported ID may be above those that a restore at this moment would begin with: about an hour of
-// clocks that differ.
+// importSlack is how far an imported ID may exceed the first ID of a restore at the current time. It allows for about an hour of clock
+// skew.
 const importSlack ID = 1 << 32
 
-// ImportedTask is a task to put back under its own ID, with what had become of it.
+// ImportedTask is a task to import under its own ID, together with its state and attempt history.
 type ImportedTask struct {
 	ID ID
-	// NewTask has what it was enqueued with: its limits as they were resolved, RunAt, UniqueWindow from EnqueuedAt on, and in Edges
-	// and Ended its parents. Those of a blocked task are resolved as an enqueue's, except that Ended with the state None says that the
-	// proposer found the parent nowhere. Of any other task those parents are kept that are live or in Ended: nothing waits for them.
-	// A pending child in Steps has a Deadline if the proposer found it nowhere, and was live otherwise.
-	// Batch, Delay, TTL, Ref, DependsOn and UniqueMode mean nothing here.
+	// NewTask holds the task's options. Its limits are already resolved, and UniqueWindow counts from EnqueuedAt. Batch, Delay, TTL, Ref,
+	// DependsOn and UniqueMode are ignored.
+	//
+	// Edges and Ended describe the parents. For a blocked task they are resolved as in an enqueue, except that the state None in Ended
+	// means that the proposer did not find the parent. Any other task waits for no parent, and keeps only the edges to parents that are
+	// live or in Ended.
+	//
+	// A pending child in Steps has a Deadline if the proposer did not find it. Otherwise the child was live.
 	NewTask
 	State      State  // Scheduled, Blocked, Pending or DeadLetter
 	Reason     Reason // of a dead letter
-	EnqueuedAt Time   // 0: now
-	ExpiresAt  Time   // 0: never
-	DiedAt     Time   // of a dead letter; 0: now
+	EnqueuedAt Time   // 0 means now
+	ExpiresAt  Time   // 0 means never
+	DiedAt     Time   // of a dead letter; 0 means now
 	Attempt    uint16
 	Failures   uint16
 	Deaths     uint8
 	Errors     []AttemptError // oldest first
-	Origin     string         // the queue in which a dead letter died; empty: its own
-	// Found is what the proposer found under the ID: None for nothing, a finished state for a task of the history, and any other
-	// for a live task.
+	Origin     string         // queue in which a dead letter died, if it is not Queue
+	// Found is the result of the proposer's lookup of ID: None if there was no task, a finished state for a task in the history, or the
+	// state of a live task.
 	Found State
 }
 
-// ImportTasks puts tasks back: Items[i] = {ID, Code, State}. Code TaskExists: there is a task with the ID, in State, which isn't
-// replaced; UniqueTaken: Other is the task that has the key. ResolveAgain refuses the whole command, before anything is done: what
-// the proposer found may be out of date.
+// ImportTasks imports tasks: Items[i] = {ID, Code, State}. TaskExists means that a task with the ID exists, in State, and was not replaced.
+// With UniqueTaken, Other is the holder of the key. ResolveAgain refuses the whole command without changes, because the proposer's lookups
+// may be outdated.
 type ImportTasks struct {
 	Tasks []ImportedTask
-	// Replace lets a task take the place of a live one with its ID that isn't running and on which no other depends.
+	// Replace lets a task replace a live task with the same ID, unless that task is running or has dependents.
 	Replace bool
-	// Next and Imports are the machine's ImportMark at the moment of the proposer's look into the history.
+	// Next and Imports are the values of ImportMark when the proposer searched the history.
 	Next    ID
 	Imports uint64
 }
 
-// imports counts the commands that put a task back. What a proposer found nowhere can have come into being since in two ways
-// only: by an import, or as a new task with an ID from nextID on.
+// imports counts the commands that imported at least one task. It helps detect stale lookups: a task that the proposer did not find can
+// have appeared since only through an import, or as a new task with an ID at or above the nextID of that time.
 type imports struct{ count uint64 }
 
-// ImportMark is what an ImportTasks command has to carry from where its proposer looked.
+// ImportMark returns the values for ImportTasks.Next and Imports. The proposer reads them when it looks up the tasks.
 func (m *Machine) ImportMark() (next ID, imports uint64) { return m.nextID, m.imports.count }
 
-// importTasks puts back what it can.
+// importTasks imports or refuses each task of a command.
 func (m *Machine) importTasks(c *ImportTasks) Result {
 	if len(c.Tasks) > MaxImportTasks {
 		return Result{Code: Invalid}
@@ -73,21 +76,21 @@ func (m *Machine) importTasks(c *ImportTasks) Result {
 	return Result{Items: items}
 }
 
-// CheckImport says what ImportTasks would answer to each task if it were alone. It changes nothing.
+// CheckImport returns the result that ImportTasks would have for each task on its own. It changes nothing.
 func (m *Machine) CheckImport(c *ImportTasks) []Item {
 	items := make([]Item, len(c.Tasks))
 	for i := range c.Tasks {
-		items[i], _ = m.judgeImport(c, &c.Tasks[i], m.canAddQueues)
+		items[i], _ = m.validateImport(c, &c.Tasks[i], m.canAddQueues)
 	}
 	return items
 }
 
-// isStale reports whether a task that the proposer didn't find in the history may be there by now.
+// isStale reports whether a task that the proposer did not find in the history may have entered it since.
 func (m *Machine) isStale(c *ImportTasks) bool {
 	before := make(map[ID]struct{}, len(c.Tasks))
 	for i := range c.Tasks {
 		t := &c.Tasks[i]
-		if !t.Found.Finished() && m.index.get(t.ID) == 0 && (t.Found != None || !m.stillNowhere(c, t.ID)) {
+		if !t.Found.Finished() && m.index.get(t.ID) == 0 && (t.Found != None || !m.stillAbsent(c, t.ID)) {
 			return true
 		}
 		if t.State == Blocked && m.parentsAreStale(c, t, before) {
@@ -101,8 +104,8 @@ func (m *Machine) isStale(c *ImportTasks) bool {
 	return false
 }
 
-// stillNowhere reports whether a task that the proposer found nowhere, and that isn't live, can't have come and gone since.
-func (m *Machine) stillNowhere(c *ImportTasks, id ID) bool {
+// stillAbsent reports whether a task that the proposer did not find, and that is not live, cannot have been created and finished since.
+func (m *Machine) stillAbsent(c *ImportTasks, id ID) bool {
 	return c.Imports == m.imports.count && (id < c.Next || id >= m.nextID)
 }
 
@@ -111,78 +114,78 @@ func (m *Machine) parentsAreStale(c *ImportTasks, t *ImportedTask, before map[ID
 		if _, together := before[e.Parent]; together || m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent) {
 			continue
 		}
-		if !t.parentMissing(e.Parent) || !m.stillNowhere(c, e.Parent) {
+		if !t.parentMissing(e.Parent) || !m.stillAbsent(c, e.Parent) {
 			return true
 		}
 	}
 	return false
 }
 
-// parentMissing reports whether the proposer found a parent nowhere.
+// parentMissing reports whether the proposer looked for a parent and did not find it.
 func (t *ImportedTask) parentMissing(id ID) bool {
 	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == None })
 }
 
 func (m *Machine) importOne(c *ImportTasks, t *ImportedTask) Item {
-	item, line := m.judgeImport(c, t, m.evictForQueues)
+	item, deps := m.validateImport(c, t, m.evictForQueues)
 	if item.Code != OK {
 		return item
 	}
 	if s := m.index.get(t.ID); s != 0 {
-		_ = m.delete(s, m.tasks.at(s), None) // it isn't running: nothing refuses
+		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because it is not running
 	}
-	item.State = m.putBack(t, &line)
+	item.State = m.createImported(t, &deps)
 	return item
 }
 
-// putBack makes a task that was accepted, and returns its state.
-func (m *Machine) putBack(t *ImportedTask, line *lineage) State {
-	q, _ := m.queueFor(t.Queue) // there is room
+// createImported creates a task that validateImport has accepted, and returns its state.
+func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
+	q, _ := m.queueFor(t.Queue) // validateImport has made space
 	s, r := m.tasks.alloc()
 	r.id = t.ID
 	m.nextID = max(m.nextID, t.ID+1)
 	shape := shape{queue: q.number, kind: m.kinds.acquire(t.Kind), priority: t.Priority}
-	m.applyLimits(r, &shape, &t.NewTask, &QueueSettings{}) // its own are resolved already
+	m.applyLimits(r, &shape, &t.NewTask, &QueueSettings{}) // its limits are already resolved
 	r.enqueued = notLater(t.EnqueuedAt, m.now)
 	x := extra{expires: t.ExpiresAt, attempt: t.Attempt, failures: t.Failures, deaths: t.Deaths}
-	if m.level >= levelTTLEndsAtLease && x.attempt > 0 { // it has started in time
+	if m.level >= levelTTLEndsAtLease && x.attempt > 0 { // it started before its TTL ended
 		x.expires = 0
 	}
 	m.tasks.setExtra(r, x)
 	m.takePayload(r, t.Payload)
-	if line.never != 0 {
-		line.waits = append(line.waits, line.never)
+	if deps.notNeeded != 0 {
+		deps.waits = append(deps.waits, deps.notNeeded)
 	}
-	m.setCold(r, t.cold(m, line))
+	m.setCold(r, t.cold(m, deps))
 	cold := m.coldOf(r)
 	if cold.ordered {
 		r.flags |= flagOrdered
 	}
-	shape.flow = m.flows.acquire(m.flowOf(&cold), &m.requirements)
+	shape.keys = m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)
 	m.tasks.setShape(r, shape)
 	m.adoptSteps(r, &t.NewTask)
 	m.index.put(r.id, s)
-	m.dirty.back = append(m.dirty.back, r.id)
-	m.livesAgain(r.id)
+	m.dirty.reimported = append(m.dirty.reimported, r.id)
+	m.clearParentOutcome(r.id)
 	q.enqueued++
 	q.live[None]++
 	if t.UniqueKey != "" && t.State != DeadLetter {
 		r.flags |= flagUnique
 		m.takeKey(q, makeUniqueKey(q.number, t.UniqueKey), r.id, cold.windowEnd(r.enqueued)-m.now)
 	}
-	m.adoptNew(r, &t.NewTask, line.parents)
-	m.await(r.id, line.waits)
-	if line.never != 0 {
-		m.neverNeeded(line.never)
+	m.addNewParentRefs(r, &t.NewTask, deps.parents)
+	m.await(r.id, deps.waits)
+	if deps.notNeeded != 0 {
+		m.cascadeNotNeeded(deps.notNeeded)
 	}
-	m.beginAgain(s, r, t, len(line.waits) > 0)
+	m.setImportedState(s, r, t, len(deps.waits) > 0)
 	m.rejoinChildren(s, r, t.Steps)
 	m.rejoinParent(r)
 	return r.state
 }
 
-// livesAgain forgets how a task ended that is put back while others depend on it: it is a live parent again.
-func (m *Machine) livesAgain(id ID) {
+// clearParentOutcome discards the stored outcome of an imported task that has dependents, because it is now a live parent again.
+func (m *Machine) clearParentOutcome(id ID) {
 	p := m.parents.byID[id]
 	if p == nil || !p.ended {
 		return
@@ -193,8 +196,8 @@ func (m *Machine) livesAgain(id ID) {
 	m.dirty.record(KindParent, uint64(id))
 }
 
-// beginAgain gives a task that is put back its first state.
-func (m *Machine) beginAgain(s slot, r *record, t *ImportedTask, blocked bool) {
+// setImportedState gives an imported task its first state.
+func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked bool) {
 	if t.State == DeadLetter {
 		x := m.tasks.extend(r)
 		x.at, x.reason = notLater(t.DiedAt, m.now), t.Reason
@@ -213,23 +216,24 @@ func (m *Machine) beginAgain(s slot, r *record, t *ImportedTask, blocked bool) {
 	m.toScheduled(s, r, at)
 }
 
-// cold are the rarer fields of a task that is put back. It is in no workflow, batch or schedule any more: these have counted its end.
-func (t *ImportedTask) cold(m *Machine, line *lineage) cold {
+// cold returns the cold fields of an imported task. The task does not rejoin its workflow, batch or schedule, which have already counted
+// its end.
+func (t *ImportedTask) cold(m *Machine, deps *resolvedParents) cold {
 	n := t.NewTask
 	n.Batch, n.callbackOf, n.callback = 0, 0, 0
-	c := newCold(&n, line)
+	c := newCold(&n, deps)
 	c.ordered = m.keepsOrder(&n)
 	for _, e := range t.Errors {
-		c.note(e)
+		c.addError(e)
 	}
 	if t.State == DeadLetter && t.Origin != t.Queue && t.Origin != "" {
-		q, _ := m.queueFor(t.Origin, t.Queue) // there is room
+		q, _ := m.queueFor(t.Origin, t.Queue) // validateImport has made space
 		c.origin = q.name
 	}
 	return c
 }
 
-// notLater is a time of the past; now where none is given.
+// notLater returns t, or now if t is unset or in the future.
 func notLater(t, now Time) Time {
 	if t <= 0 || t > now {
 		return now
@@ -237,7 +241,7 @@ func notLater(t, now Time) Time {
 	return t
 }
 
-// minImport is the least number of bytes that an ImportedTask takes.
+// minImport is the smallest encoding of an ImportedTask.
 const minImport = minNewTask + 12
 
 func (c *ImportTasks) encode(b []byte) []byte {
@@ -287,7 +291,7 @@ func (i *imports) read(b []byte) error {
 	return r.done()
 }
 
-// hash is their part in the state hash, which they have from the first one on.
+// hash returns the counter's contribution to the state hash, which is 0 before the first import.
 func (i *imports) hash(m *Machine) uint64 {
 	if i.count == 0 {
 		return 0

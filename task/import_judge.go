@@ -3,8 +3,8 @@ package task
 // queueAdmission reports whether n more queues can be created without evicting one that is spared.
 type queueAdmission func(n int, spared func(name string) bool) bool
 
-// judgeImport decides whether a task can be imported, and returns its dependencies. It changes nothing itself, but admit may.
-func (m *Machine) judgeImport(c *ImportTasks, t *ImportedTask, admit queueAdmission) (Item, lineage) {
+// validateImport decides whether a task can be imported, and returns its dependencies. It changes nothing itself, but admit may.
+func (m *Machine) validateImport(c *ImportTasks, t *ImportedTask, admit queueAdmission) (Item, resolvedParents) {
 	item := Item{ID: t.ID}
 	s := m.index.get(t.ID)
 	switch {
@@ -22,28 +22,29 @@ func (m *Machine) judgeImport(c *ImportTasks, t *ImportedTask, admit queueAdmiss
 	if item.Code == OK {
 		item.Other, item.Code = m.admitKey(t)
 	}
-	var line lineage
+	var deps resolvedParents
 	if item.Code == OK {
-		line, item.Code = m.parentsOf(t)
+		deps, item.Code = m.parentsOf(t)
 	}
 	if item.Code == OK {
 		item.State = None
 	}
-	return item, line
+	return item, deps
 }
 
-// mayReplace decides on a task whose ID a live one has.
+// mayReplace decides whether an imported task may replace r, a live task with the same ID.
 func (m *Machine) mayReplace(c *ImportTasks, r *record) Code {
 	switch {
 	case !c.Replace || r.state == Running:
 		return TaskExists
-	case m.families[r.id] != nil || m.parents.byID[r.id] != nil || m.index.get(m.spawnerOf(r)) != 0: // its end would be theirs
+	// Deleting it would end its dependents' wait.
+	case m.blockedOn[r.id] != nil || m.parents.byID[r.id] != nil || m.index.get(m.spawnerOf(r)) != 0:
 		return HasDependants
 	}
 	return OK
 }
 
-// admitID keeps one wild ID from using up all that are below it.
+// admitID refuses an implausibly high ID, because importing it would use up all lower IDs.
 func (m *Machine) admitID(id ID) Code {
 	if id == 0 || id >= m.nextID && id > ID(m.now/second)<<20+importSlack {
 		return IDOutOfRange
@@ -51,7 +52,7 @@ func (m *Machine) admitID(id ID) Code {
 	return OK
 }
 
-// admitImport is about the queues and the task's own fields.
+// admitImport validates the task's own fields and checks that its queues can accept it.
 func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || t.State == DeadLetter && t.Reason == NoReason {
 		return Invalid
@@ -69,14 +70,14 @@ func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 		return OK
 	case q.mode == QueueDraining:
 		return Draining
-	case !counts(t.State):
+	case !countsForQuota(t.State):
 		return OK
-	case t.ID < q.purgeMark && t.ID > q.purgeCursor: // it would go at once
+	case t.ID < q.purgeMark && t.ID > q.purgeCursor: // the purge would delete it immediately
 		return BeingPurged
 	}
 	var replaced *record
 	if s := m.index.get(t.ID); s != 0 {
-		if r := m.tasks.at(s); m.queueOf(r) == q && counts(r.state) {
+		if r := m.tasks.at(s); m.queueOf(r) == q && countsForQuota(r.state) {
 			replaced = r
 		}
 	}
@@ -86,12 +87,12 @@ func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 	return OK
 }
 
-// importable reports whether a task may be put back in a state.
+// importable reports whether a task may be imported in state s.
 func importable(s State) bool {
 	return s == Scheduled || s == Blocked || s == Pending || s == DeadLetter
 }
 
-// admitKey asks for the unique key of a task, as another would keep it: it returns who has it. A dead letter has none.
+// admitKey checks that an imported task's unique key is available, and otherwise returns its holder. A dead letter needs no key.
 func (m *Machine) admitKey(t *ImportedTask) (holder uint64, code Code) {
 	q := m.queueNames[t.Queue]
 	if t.UniqueKey == "" || t.State == DeadLetter || q == nil {
@@ -105,36 +106,36 @@ func (m *Machine) admitKey(t *ImportedTask) (holder uint64, code Code) {
 	return 0, OK
 }
 
-// parentsOf returns the parents that a task has when it is put back, and must wait for.
-func (m *Machine) parentsOf(t *ImportedTask) (lineage, Code) {
+// parentsOf resolves the dependencies of an imported task.
+func (m *Machine) parentsOf(t *ImportedTask) (resolvedParents, Code) {
 	n := NewTask{Edges: t.Edges, Ended: t.Ended}
 	if t.State == Blocked {
 		for _, e := range t.Edges {
 			if e.Parent == t.ID {
-				return lineage{}, Invalid
+				return resolvedParents{}, Invalid
 			}
 			if m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent) {
-				if m.isBeingTold(t, e.Parent) {
-					return lineage{}, DependencyFailed
+				if m.hasPendingCascade(t, e.Parent) {
+					return resolvedParents{}, DependencyFailed
 				}
 				continue
 			}
-			return lineage{}, ParentMissing
+			return resolvedParents{}, ParentMissing
 		}
 		return m.resolveParents(&n)
 	}
-	var line lineage
+	var deps resolvedParents
 	for _, e := range t.Edges {
 		kept := m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent)
-		if kept && e.Member == 0 && e.Parent != t.ID && line.whenOf(e.Parent) == edgeWhenCount {
-			line.parents = append(line.parents, Edge{Parent: e.Parent, When: e.When})
+		if kept && e.Member == 0 && e.Parent != t.ID && deps.whenOf(e.Parent) == edgeWhenCount {
+			deps.parents = append(deps.parents, Edge{Parent: e.Parent, When: e.When})
 		}
 	}
-	return line, OK
+	return deps, OK
 }
 
-// whenOf is the kind of the edge to a parent; edgeWhenCount: there is none.
-func (l *lineage) whenOf(parent ID) EdgeWhen {
+// whenOf returns the condition of the edge to parent, or edgeWhenCount if there is no such edge.
+func (l *resolvedParents) whenOf(parent ID) EdgeWhen {
 	for _, e := range l.parents {
 		if e.Parent == parent {
 			return e.When
@@ -143,9 +144,9 @@ func (l *lineage) whenOf(parent ID) EdgeWhen {
 	return edgeWhenCount
 }
 
-// isBeingTold reports whether a parent has ended before, and its children with IDs up to some are still to be told: an old ID that
-// comes to wait for the parent's new life would be told with them.
-func (m *Machine) isBeingTold(t *ImportedTask, parent ID) bool {
+// hasPendingCascade reports whether a pending cascade for an earlier end of parent covers t's ID. That cascade would wrongly notify t,
+// which is meant to wait for the parent's next run.
+func (m *Machine) hasPendingCascade(t *ImportedTask, parent ID) bool {
 	for _, c := range m.cascades {
 		if c.parent == parent && t.ID < c.below {
 			return true

@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// importOf is an import whose proposer looks right now and finds nothing.
+// importOf returns an import whose proposer has just looked up the tasks and found none.
 func importOf(d *direct, tasks ...task.ImportedTask) *task.ImportTasks {
 	c := &task.ImportTasks{Tasks: tasks}
 	c.Next, c.Imports = d.machine().ImportMark()
@@ -18,9 +18,9 @@ func pendingAgain(id task.ID) task.ImportedTask {
 	return task.ImportedTask{ID: id, NewTask: task.NewTask{Queue: "q", Kind: "a"}, State: task.Pending}
 }
 
-// TestImportLooksAgain lets tasks come and go between the look of an import's proposer and the import: it has to look again, as the
-// history may have them.
-func TestImportLooksAgain(t *testing.T) {
+// TestStaleImportResolvesAgain creates and finishes tasks between the proposer's lookup and the import. The import must be resolved again,
+// because the history may now contain its IDs.
+func TestStaleImportResolvesAgain(t *testing.T) {
 	for name, between := range map[string]func(d *direct){
 		"an import":  func(d *direct) { d.do(importOf(d, pendingAgain(9))) },
 		"an enqueue": func(d *direct) { d.enqueue(9, task.NewTask{Queue: "q"}) },
@@ -39,11 +39,11 @@ func TestImportLooksAgain(t *testing.T) {
 	}
 }
 
-// TestImportBounds keeps commands and IDs within bounds.
-func TestImportBounds(t *testing.T) {
+// TestImportLimits checks the limits on the size of an import and on its IDs.
+func TestImportLimits(t *testing.T) {
 	d := newDirect(t)
 	if got := d.do(importOf(d, make([]task.ImportedTask, task.MaxImportTasks+1)...))[0].Code; got != task.Invalid {
-		t.Errorf("%d tasks: %v", task.MaxImportTasks+1, got)
+		t.Errorf("%d tasks: %v, want %v", task.MaxImportTasks+1, got, task.Invalid)
 	}
 	highest := task.ID(start/second)<<20 + 1<<32
 	for id, want := range map[task.ID]task.Code{0: task.IDOutOfRange, highest + 1: task.IDOutOfRange, 1 << 63: task.IDOutOfRange} {
@@ -52,18 +52,18 @@ func TestImportBounds(t *testing.T) {
 		}
 	}
 	if next, _ := d.machine().ImportMark(); next != 1 {
-		t.Errorf("the next ID is %d after refusals", next)
+		t.Errorf("the next ID is %d after refusals, want 1", next)
 	}
 	if got := d.do(importOf(d, pendingAgain(highest)))[0].Items[0].Code; got != task.OK {
-		t.Errorf("ID %d: %v", highest, got)
+		t.Errorf("ID %d: %v, want %v", highest, got, task.OK)
 	}
 	if next, _ := d.machine().ImportMark(); next != highest+1 {
 		t.Errorf("the next ID is %d", next)
 	}
 }
 
-// TestImportBetween puts back tasks whose IDs lie anywhere between others, and finds all of them, in order.
-func TestImportBetween(t *testing.T) {
+// TestImportBetweenExistingIDs imports tasks with IDs between those of other tasks, and checks that all are listed in order.
+func TestImportBetweenExistingIDs(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	d := newDirect(t)
 	const most = 200_000
@@ -81,7 +81,7 @@ func TestImportBetween(t *testing.T) {
 		}
 		for _, item := range d.do(importOf(d, tasks...))[0].Items {
 			if item.Code != task.OK {
-				t.Fatalf("task %d: %v", item.ID, item.Code)
+				t.Fatalf("task %d: %v, want %v", item.ID, item.Code, task.OK)
 			}
 		}
 	}
@@ -99,8 +99,8 @@ func TestImportBetween(t *testing.T) {
 	}
 }
 
-// TestCheckImport says what an import would do, and changes nothing.
-func TestCheckImport(t *testing.T) {
+// TestCheckImportChangesNothing checks that CheckImport predicts the result of an import without changing the state.
+func TestCheckImportChangesNothing(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(1, task.NewTask{Queue: "q"})
 	c := importOf(d, pendingAgain(1), pendingAgain(2))

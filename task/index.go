@@ -5,19 +5,19 @@ import "slices"
 const (
 	pageBits = 4
 	pageSize = 1 << pageBits
-	// blockPages is the most pages of a block.
+	// blockPages is the maximum number of pages in a block.
 	blockPages = 1024
 )
 
-// index finds a task's slot by its ID and lists tasks in the order of their IDs. As IDs are handed out in order, it is a
-// sorted list of pages of 16 neighbouring IDs: about five bytes a task where IDs are dense. The pages lie in blocks, so
-// that no change moves more than those of one, however many tasks there are.
+// index maps task IDs to slots and iterates over tasks in ID order. IDs are assigned sequentially, so it is a sorted list of pages of 16
+// consecutive IDs, which takes about five bytes per task where IDs are dense. Pages are grouped into blocks, so that a change moves the
+// pages of at most one block, however many tasks there are.
 type index struct {
 	firsts []uint64 // the first base of each block, ascending
 	blocks []*indexBlock
 }
 
-// indexBlock is a run of neighbouring pages, at least one.
+// indexBlock is a nonempty run of adjacent pages.
 type indexBlock struct {
 	bases []uint64 // ID >> pageBits of each page, ascending
 	pages []indexPage
@@ -29,7 +29,8 @@ type indexPage struct {
 	used  uint32
 }
 
-// seek returns the place of the first page that isn't before base: its block, and its place there, which may be the block's end.
+// seek locates the first page at or after base. It returns the block, the index in that block, which may be its length, and whether the
+// page for base exists.
 func (x *index) seek(base uint64) (b, i int, there bool) {
 	n := len(x.blocks)
 	if n == 0 || base < x.firsts[0] {
@@ -45,7 +46,7 @@ func (x *index) seek(base uint64) (b, i int, there bool) {
 	return b, i, there
 }
 
-// seek is that of the index in a block. A page is mostly where it would be if no page were missing, so that guess is tried first.
+// seek is index.seek within one block. Pages are usually contiguous, so it tries the offset from each end before a binary search.
 func (k *indexBlock) seek(base uint64) (int, bool) {
 	n := len(k.bases)
 	if base > k.bases[n-1] {
@@ -82,13 +83,13 @@ func (x *index) put(id ID, s slot) {
 	k.pages[i].used++
 }
 
-// insert makes an empty page where seek said that it belongs, and returns where it is.
+// insert adds an empty page at the position that seek returned, and returns the page's final position.
 func (x *index) insert(b, i int, base uint64) (int, int) {
 	switch {
 	case len(x.blocks) == 0:
 		x.insertBlock(0, &indexBlock{})
 	case len(x.blocks[b].pages) < blockPages:
-	case i == blockPages: // IDs go on: the block stays full
+	case i == blockPages: // appending: leave the block full and start a new one
 		b, i = b+1, 0
 		x.insertBlock(b, &indexBlock{})
 	default:
@@ -104,7 +105,7 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 	return b, i
 }
 
-// relieve makes room in a full block: it drops the empty pages or, without any, halves the block.
+// relieve frees space in a full block by dropping its empty pages or, if there are none, by splitting it.
 func (x *index) relieve(b int) {
 	k, end := x.blocks[b], blockPages
 	if k.empty == 0 {
@@ -115,7 +116,7 @@ func (x *index) relieve(b int) {
 	x.firsts[b] = x.blocks[b].bases[0]
 }
 
-// insertBlock adds a block. The first base of one without pages is noted when it gets some.
+// insertBlock inserts a block at index b. If the block is empty, the caller sets firsts[b] when it adds a page.
 func (x *index) insertBlock(b int, k *indexBlock) {
 	first := uint64(0)
 	if len(k.bases) > 0 {
@@ -128,7 +129,7 @@ func (x *index) deleteBlock(b int) {
 	x.blocks, x.firsts = slices.Delete(x.blocks, b, b+1), slices.Delete(x.firsts, b, b+1)
 }
 
-// newIndexBlock makes a block of copies of the pages that have tasks.
+// newIndexBlock returns a block with copies of the nonempty pages.
 func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
 	k := &indexBlock{}
 	for i := range pages {
@@ -139,7 +140,7 @@ func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
 	return k
 }
 
-// spareEmpty is how many empty pages the last block may always have: those of the next IDs are made there again and again.
+// spareEmpty is how many empty pages the last block may keep without compaction. New IDs constantly create and empty pages there.
 const spareEmpty = 64
 
 func (x *index) remove(id ID) {
@@ -159,7 +160,7 @@ func (x *index) remove(id ID) {
 	}
 }
 
-// compact drops a block's empty pages, and joins it to the one before if both are small.
+// compact drops a block's empty pages, and merges it into the previous block if both are small.
 func (x *index) compact(b int) {
 	k := newIndexBlock(x.blocks[b].bases, x.blocks[b].pages)
 	if b > 0 && len(x.blocks[b-1].pages)+len(k.pages) <= blockPages/2 {
@@ -174,15 +175,15 @@ func (x *index) compact(b int) {
 	x.blocks[b], x.firsts[b] = k, k.bases[0]
 }
 
-// after calls fn for every task above the ID, in order, until fn returns false.
+// after calls fn for every task with an ID greater than id, in ascending order, until fn returns false.
 func (x *index) after(id ID, fn func(slot) bool) {
 	x.between(id, 0, false, func(_ ID, s slot) bool { return fn(s) })
 }
 
-// between calls fn for every task above one ID and below another (0: without a bound), in order or backwards, until fn returns false. It
-// reports whether it came to the end.
+// between calls fn for every task with an ID strictly between above and below, in ascending or descending order, until fn returns false. If
+// below is 0, there is no upper bound. It reports whether it visited the whole range.
 func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool) bool {
-	first, last := uint64(above)+1, uint64(below)-1 // below 0: the largest there is
+	first, last := uint64(above)+1, uint64(below)-1 // below == 0 wraps to the largest ID
 	if above == ^ID(0) || len(x.blocks) == 0 {
 		return true
 	}

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestIndex compares the index with a plain list, while IDs come in order and in between, and go from anywhere. Most IDs have a page of their own,
-// so that blocks fill up, are halved and joined.
-func TestIndex(t *testing.T) {
+// TestIndexMatchesList compares the index with a plain list under sequential and out-of-order insertions and random removals. Most IDs have
+// a page of their own, so that blocks fill up, split and merge.
+func TestIndexMatchesList(t *testing.T) {
 	for seed := range uint64(3) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		var x index
@@ -45,7 +45,7 @@ func TestIndex(t *testing.T) {
 		}
 		same(t, &x, at, 0, 0)
 		if len(x.blocks) > 1 {
-			t.Errorf("%d blocks are left of no task", len(x.blocks))
+			t.Errorf("%d blocks remain in an empty index", len(x.blocks))
 		}
 	}
 }
@@ -81,7 +81,7 @@ func same(t *testing.T, x *index, at map[ID]slot, above, below ID) {
 	for _, backwards := range []bool{false, true} {
 		var found []ID
 		if !x.between(above, below, backwards, func(id ID, _ slot) bool { found = append(found, id); return true }) {
-			t.Fatal("it didn't come to the end")
+			t.Fatal("between did not reach the end")
 		}
 		if backwards {
 			slices.Reverse(found)

@@ -25,7 +25,7 @@ func (m *Machine) Footprint(c Command) (ids uint64, exact bool) {
 		return 1, false
 	case *Finish:
 		for i := range c.Outcomes {
-			exact = exact && m.standsAlone(c.Outcomes[i].ID)
+			exact = exact && m.isIndependent(c.Outcomes[i].ID)
 		}
 		return 0, exact
 	case *Progress, *MarkSilent, *Checksum, *NoteArchived:
@@ -43,10 +43,10 @@ func (m *Machine) alwaysAccepts(t *NewTask) bool {
 	return q != nil && q.mode != QueueDraining && q.settings.MaxTasks == 0 && q.settings.MaxBytes == 0
 }
 
-// standsAlone reports whether no other task, key, batch, workflow or schedule reacts to the end of a task.
-func (m *Machine) standsAlone(id ID) bool {
+// isIndependent reports whether no other task, key, batch, workflow or schedule reacts to the end of a task.
+func (m *Machine) isIndependent(id ID) bool {
 	s := m.index.get(id)
-	return s == 0 || m.families[id] == nil && m.tasks.at(s).flags&(flagUnique|flagScheduled|flagMember|flagBatch|flagJoined) == 0
+	return s == 0 || m.blockedOn[id] == nil && m.tasks.at(s).flags&(flagUnique|flagScheduled|flagMember|flagBatch|flagJoined) == 0
 }
 
 // Skip consumes the IDs that a command would have assigned, so that later commands assign the same IDs as if it had been applied.

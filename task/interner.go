@@ -1,10 +1,11 @@
 package task
 
-// interner numbers values that many tasks share, such as the names of their kinds. 0 is the number of the zero value.
+// interner assigns numbers to values that many tasks share, such as kind names, and counts their references. The zero value has the number
+// 0.
 type interner[T comparable] struct {
 	held    numbered[held[T]]
 	numbers map[T]uint32
-	last    uint32 // given out, and most likely the next one too
+	last    uint32 // number last acquired, which the next call is likely to need
 	clone   func(T) T
 }
 
@@ -13,7 +14,7 @@ type held[T any] struct {
 	refs  uint32
 }
 
-// newInterner returns an empty one. clone makes a value independent of the memory that it may alias.
+// newInterner returns an empty interner. clone must return a copy that shares no memory with its argument.
 func newInterner[T comparable](clone func(T) T) interner[T] {
 	n := interner[T]{held: newNumbered[held[T]](), numbers: map[T]uint32{}, clone: clone}
 	var zero T
@@ -22,13 +23,13 @@ func newInterner[T comparable](clone func(T) T) interner[T] {
 	return n
 }
 
-// at returns the value of a number, to read.
+// at returns the value with number i, which must not be modified.
 func (n *interner[T]) at(i uint32) *T { return &n.held.at(i).value }
 
-// hold counts one more use of a number that is in use.
+// hold adds a reference to a number that is in use.
 func (n *interner[T]) hold(i uint32) { n.held.at(i).refs++ }
 
-// acquire returns the number of a value, for one more use.
+// acquire returns the number of v and adds a reference to it.
 func (n *interner[T]) acquire(v T) uint32 {
 	if *n.at(n.last) != v {
 		i, known := n.numbers[v]

@@ -16,8 +16,8 @@ type Interruption struct {
 	Worker             string
 }
 
-// noteInterruption records the end of the lease that worker held.
-func (m *Machine) noteInterruption(r *record, worker string) {
+// recordInterruption records the end of the lease that worker held.
+func (m *Machine) recordInterruption(r *record, worker string) {
 	if m.level < levelInterruptions {
 		return
 	}

@@ -207,7 +207,8 @@ func (e entry) storedBytes() int {
 	return e.valueLen()
 }
 
-// deadline is when a sleep ends, a wait times out, or a child that has not been imported counts as lost; 0: never.
+// deadline returns when a sleep ends, a wait times out, or a child that has not been imported counts as lost. It returns 0 if there is no
+// deadline.
 func (e entry) deadline() Time {
 	switch {
 	case e.kind() == EntrySleep || e.kind() == EntrySignal:
@@ -221,7 +222,7 @@ func (e entry) deadline() Time {
 // expectUntil sets the deadline of a pending child.
 func (e entry) expectUntil(t Time) { binary.LittleEndian.PutUint64(e[entryEnded:], uint64(t)) }
 
-// child is the task of a child entry; 0: none.
+// child returns the task of a child entry, or 0 for other kinds.
 func (e entry) child() ID {
 	if e.kind() == EntryChild {
 		return ID(e.ref())

@@ -20,7 +20,7 @@ func (m *Machine) spawn(parent *record, t *NewTask) Item {
 	return m.accept(&child)
 }
 
-// spawnerOf returns the task that spawned r; 0: none.
+// spawnerOf returns the task that spawned r, or 0.
 func (m *Machine) spawnerOf(r *record) ID {
 	if r.flags&flagChild == 0 {
 		return 0

@@ -10,7 +10,7 @@ type WriteJournal struct{ Writes []JournalWrite }
 type JournalWrite struct {
 	ID    ID
 	Token uint64
-	Kind  EntryKind // NoEntry: the write only forgets or cancels
+	Kind  EntryKind // NoEntry if the write only forgets or cancels
 	Name  string
 	Value []byte // of a step or checkpoint
 	// Failed records a step as failed. Value is the error text.
@@ -27,7 +27,7 @@ type JournalWrite struct {
 // Signal delivers a named value to a live task: Items[0] = {ID, Code, State}. Code Existing means that the task already has the signal,
 // and SignalTooLate that its wait has timed out or was cancelled.
 type Signal struct {
-	ID               ID // 0: the holder of UniqueKey in Queue
+	ID               ID // if 0, the task is the holder of UniqueKey in Queue
 	Queue, UniqueKey string
 	Name             string
 	Payload          []byte

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// The functions in this file change the journal of a task that has been touched. Each may move the journal in the arena.
+// The following functions change the journal of a task that has been touched. Each may move the journal in the arena.
 
 // journalOf returns a task's journal, or nil.
 func (m *Machine) journalOf(r *record) journal {
@@ -26,7 +26,7 @@ func (m *Machine) openJournal(r *record) journal {
 	return m.journalOf(r)
 }
 
-// splice replaces n bytes at an offset of j, the task's journal, and returns the new journal. Most calls find room in the arena item.
+// splice replaces n bytes at an offset of j, the task's journal, and returns the new journal. Most changes fit in the existing arena item.
 func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journal {
 	old := m.coldBytes(r)
 	at, size := len(old)-len(j)+offset, len(old)+len(with)-n
@@ -72,7 +72,7 @@ func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, e
 	return m.splice(r, j, offset, len(old), e)
 }
 
-// dropValue takes the value of an entry that is about to be replaced or removed out of the journal's accounts.
+// dropValue releases the value of an entry that is about to be replaced or removed, and updates the journal's size.
 func (m *Machine) dropValue(r *record, j journal, e entry) {
 	j.add(journalValueBytes, -e.storedBytes())
 	if e.has(entryExternal) {
@@ -102,7 +102,7 @@ func (m *Machine) removeEntries(r *record, remove func(entry) bool) {
 	}
 }
 
-// journalUsage is what counts towards the limits of a journal.
+// journalUsage holds the quantities that the limits of a journal apply to.
 type journalUsage struct {
 	entries, bytes, values int
 	last                   uint32
@@ -116,7 +116,7 @@ func (u *journalUsage) remove(e entry) {
 	u.entries, u.bytes, u.values = u.entries-1, u.bytes-len(e), u.values-e.storedBytes()
 }
 
-// admits reports whether the journal has room for one more entry.
+// admits reports whether one more entry fits in the journal.
 func (u journalUsage) admits(b *bounds, name string, value []byte) bool {
 	return u.entries < b.journalEntries && u.bytes+entryHeader+len(name) <= maxJournalBytes &&
 		u.values+len(value) <= b.journalValueBytes && u.last < math.MaxUint32

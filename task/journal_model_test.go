@@ -17,7 +17,7 @@ type journalModel struct {
 	random   *rand.Rand
 	group    *group
 	worker   uint64
-	tasks    map[task.ID]*modelJournal // the live ones
+	tasks    map[task.ID]*modelJournal // live tasks
 	leases   []task.LeaseRef           // including those that have ended
 	orphans  []task.ID                 // children that the next Ticks cancel
 	observed map[string]int
@@ -25,10 +25,10 @@ type journalModel struct {
 
 type modelJournal struct {
 	parent  task.ID
-	token   uint64 // 0: it isn't running
+	token   uint64 // 0 unless it is running
 	last    uint32
 	entries []*task.JournalEntry
-	awaited []*task.JournalEntry // nil: it isn't suspended
+	awaited []*task.JournalEntry // nil unless it is suspended
 	first   bool
 }
 

@@ -1,6 +1,6 @@
 package task
 
-// A child reports only to a live parent. The methods in this file derive the entry of a child whose parent had finished, or had not been
+// A child reports only to a live parent. The following methods derive the entry of a child whose parent had finished, or had not been
 // imported yet, from the child itself.
 
 // IsPendingChild reports whether the entry is a child whose outcome is not recorded.
@@ -11,19 +11,20 @@ func (e *JournalEntry) IsPendingChild() bool {
 // IsChildOf reports whether a task was spawned by another, which an import may have given a new ID.
 func (t *Task) IsChildOf(parent ID) bool { return t.SpawnedBy != 0 && t.SpawnedBy.MayBe(parent) }
 
-// Follow gives a pending entry the outcome of its child, if it has one. A result of more than room bytes is omitted, and an error is cut.
-func (e *JournalEntry) Follow(child *Task, room int) {
+// Follow gives a pending entry the outcome of its child, if it has one. A result of more than maxBytes is omitted, and an error is
+// truncated.
+func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 	e.Deadline = 0
 	switch child.State {
 	case Completed:
 		e.end(EntryDone, child.FinishedAt, child.Result)
-		if len(e.Value) > room {
+		if len(e.Value) > maxBytes {
 			e.Value, e.Omitted = nil, true
 		}
 	case Cancelled:
 		e.end(EntryCancelled, child.FinishedAt, nil)
 	case DeadLetter:
-		e.end(EntryFailed, child.FinishedAt, []byte(cut(deathText(child.Reason, child.Errors), room)))
+		e.end(EntryFailed, child.FinishedAt, []byte(cut(deathText(child.Reason, child.Errors), maxBytes)))
 	}
 }
 

@@ -11,7 +11,7 @@ const neverImported = "the task was not imported with its parent, and its outcom
 // childrenAreStale reports whether a pending child may have finished since the proposer looked for it.
 func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
 	for i := range t.Steps {
-		if e := &t.Steps[i]; e.IsPendingChild() && m.index.get(e.Child) == 0 && (e.Deadline <= 0 || !m.stillNowhere(c, e.Child)) {
+		if e := &t.Steps[i]; e.IsPendingChild() && m.index.get(e.Child) == 0 && (e.Deadline <= 0 || !m.stillAbsent(c, e.Child)) {
 			return true
 		}
 	}
@@ -60,7 +60,7 @@ func (m *Machine) rejoinParent(child *record) {
 	}
 }
 
-// rejoin applies what happened to a parent or its child while they were apart, and returns the parent's journal.
+// rejoin reconciles a child entry with a child that was imported separately from its parent, and returns the parent's journal.
 func (m *Machine) rejoin(s slot, parent *record, j journal, offset int) journal {
 	e := j.at(offset)
 	switch child := m.liveChild(parent, e); {

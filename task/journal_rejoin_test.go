@@ -8,7 +8,7 @@ import (
 
 const importedParent, importedChild task.ID = 7, 8
 
-// importParent imports a task whose pending child the proposer found nowhere, or found live if the deadline is 0.
+// importParent imports a task with a pending child that the proposer did not find or, if deadline is 0, found live.
 func (s *stepping) importParent(deadline task.Time) task.Code {
 	s.t.Helper()
 	child := task.JournalEntry{Kind: task.EntryChild, State: task.EntryPending, Name: "c", Child: importedChild, Deadline: deadline}

@@ -23,7 +23,7 @@ func newStepping(t *testing.T) *stepping {
 func (s *stepping) apply(c task.Command) task.Result {
 	s.t.Helper()
 	r := s.do(c)[0]
-	s.sound()
+	s.checkInvariants()
 	s.reload()
 	return r
 }
@@ -389,7 +389,7 @@ func TestRestoreKeepsJournals(t *testing.T) {
 	running := s.begin(task.NewTask{})
 	s.write(running, stepWrite("a", "1"))
 	same(t, "restore", s.machine().PrepareRestore(task.Restoration{Now: s.clock, Timeline: 1}), nil)
-	s.sound()
+	s.checkInvariants()
 	s.reload()
 	s.is(waiting.ID, "blocked waiting_for_signal")
 	s.is(running.ID, "pending ")
@@ -416,7 +416,7 @@ func TestRepairRunsTheStepOfALostValueAgain(t *testing.T) {
 	_, cp := repairer.Repaired()
 	same(t, "commit", disk.commit(cp), nil)
 	same(t, "restart", s.replicas[0].restart(), nil)
-	s.sound()
+	s.checkInvariants()
 	s.is(l.ID, "pending ")
 	s.journal(l.ID, "kept done 1", "child failed the task is no longer live, and its outcome is unknown")
 }
@@ -451,7 +451,7 @@ func TestTenThousandChildren(t *testing.T) {
 	s := newStepping(t)
 	parent := fanOut(s.direct, n)
 	s.reload()
-	s.sound()
+	s.checkInvariants()
 	entries := s.replicas[0].journal(t, parent)
 	same(t, "entries", len(entries), n)
 	for _, e := range entries {
@@ -585,6 +585,6 @@ func TestDormantTasksKeepNothingCached(t *testing.T) {
 		page, _ := r.machine.Journal(id, 0, 1<<30)
 		same(t, name+": payload and value are cached", [2]bool{!v.PayloadOnDisk, !page.Entries[0].OnDisk}, [2]bool{test.cached, test.cached})
 		r.journal(t, id)
-		s.sound()
+		s.checkInvariants()
 	}
 }

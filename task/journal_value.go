@@ -80,7 +80,7 @@ func (m *Machine) cachedValue(key valueKey) []byte {
 	return nil
 }
 
-// appendValue encodes a record of KindJournalValue; nil: it is deleted.
+// appendValue encodes a record of KindJournalValue. It returns nil if the value was deleted.
 func (m *Machine) appendValue(b []byte, key uniqueKey) []byte {
 	value := m.cachedValue(readValueKey(key[:]))
 	if value == nil {

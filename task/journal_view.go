@@ -16,7 +16,7 @@ const (
 // JournalEntry is a copy of one entry of a journal.
 type JournalEntry struct {
 	Number     uint32
-	Position   uint32 // in the order in which the handler reached the entries; 0: a signal that it has not reached
+	Position   uint32 // order in which the handler reached the entry; 0 for a signal not yet reached
 	Kind       EntryKind
 	State      EntryState
 	Name       string
@@ -68,7 +68,7 @@ func (p *JournalPage) Size() (n int) {
 	return n
 }
 
-// summary is an empty first page.
+// summary returns a page that has the journal's totals but no entries.
 func (j journal) summary() JournalPage {
 	total := j.get(journalCount)
 	if total == 0 {

@@ -94,7 +94,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	if progress && endsIteration { // otherwise occasional failures would add up and end any endless loop
 		x := m.tasks.extend(r)
 		x.attempt, x.failures = 1, 0
-		m.count(s, r, r.state)
+		m.updateSummary(s, r, r.state)
 	}
 	return j.at(offset), OK
 }

@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-// lease grants pending tasks of a session's queues to it: one after the other, the queue by smooth weighted round
-// robin (as nginx does it: every eligible queue gains its weight, the greatest is picked and loses the sum), within it as
-// bestLane says.
+// lease leases pending tasks to a session, one at a time. It selects each task's queue by smooth weighted round robin, as in nginx: every
+// eligible queue gains its weight, and the queue with the highest total is selected and loses the sum of the weights. bestLane selects the
+// task within the queue.
 func (m *Machine) lease(c *Lease, want bool) Result {
 	s, ok := m.sessions.get(c.Session)
 	if !ok {
 		return Result{Code: UnknownSession}
 	}
-	n := min(c.Max, s.room())
+	n := min(c.Max, s.freeSlots())
 	var res Result
-	results := map[ID][]byte{} // of parents: children share them
+	results := map[ID][]byte{} // parent results, shared between the leased tasks
 	if n == 0 || m.suspended() {
 		return res
 	}
 	m.touchSession(s)
 	if len(m.patterns.all) > 0 {
-		m.fruitful = append(m.fruitful[:0], m.patterns.pending...)
+		m.leaseCandidates = append(m.leaseCandidates[:0], m.patterns.pending...)
 	}
 	place := m.sessions.byID[s.id]
 	if want {
@@ -48,7 +48,7 @@ func (m *Machine) lease(c *Lease, want bool) Result {
 
 func (m *Machine) grant(i slot, r *record, owner uint32) {
 	share := m.tree.at(r.owner).parent
-	m.serves(m.queueOf(r), m.tenants.get(m.tree.at(share).key))
+	m.chargeLease(m.queueOf(r), m.fairKeys.get(m.tree.at(share).key))
 	m.leave(i, r)
 	if r.flags&flagJournal != 0 {
 		m.expireEntries(i, r)
@@ -61,7 +61,7 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	x.started = m.now
 	x.at = 0
 	if m.level >= levelTTLEndsAtLease {
-		x.expires = 0 // it has started in time
+		x.expires = 0 // it started before its TTL ended
 	}
 	if timeout := m.tasks.shape(r).timeout; timeout > 0 {
 		x.at = after(m.now, Duration(timeout)*1000)
@@ -70,13 +70,13 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 		r.flags |= flagHolds
 	}
 	m.transit(i, r, Running)
-	if key := m.heldFlow(r).sticky; key != "" {
-		m.noteSticky(m.queueOf(r), key, m.sessions.all[owner], x.token)
+	if key := m.keysOf(r).sticky; key != "" {
+		m.recordSticky(m.queueOf(r), key, m.sessions.all[owner], x.token)
 	}
 }
 
-// next returns the task that the session gets next. What is as good as gone goes on the way; if that is too much for one command, the queue
-// is announced, so that whoever leases comes again.
+// next returns the task that the session receives next. It removes any selected task that a purge or cancellation covers. If that uses up
+// the budget, it returns false and announces the queue, so that the dispatcher tries again.
 func (m *Machine) next(s *session) (slot, bool) {
 	for {
 		l, ok := m.pick(s)
@@ -96,7 +96,7 @@ func (m *Machine) next(s *session) (slot, bool) {
 	}
 }
 
-// pick returns the lane whose head the session gets next.
+// pick returns the lane whose first task the session receives next.
 func (m *Machine) pick(s *session) (uint32, bool) {
 	best, bestLane, total := -1, uint32(0), int64(0)
 	for i := range s.queues {
@@ -122,26 +122,26 @@ func (m *Machine) pick(s *session) (uint32, bool) {
 	return bestLane, true
 }
 
-// entryLane returns the lane from which one of a session's queues serves it next; 0: none. The queues of a pattern take turns. One that
-// has nothing for the session gets nothing while the command lasts, and isn't looked at again: there may be thousands.
+// entryLane returns the next lane for s.queues[i], or 0 if it has no eligible task. The queues of a pattern take turns. A pattern can match
+// thousands of queues, so a queue without an eligible task is skipped for the rest of the command.
 func (m *Machine) entryLane(s *session, i int) (lane uint32) {
-	m.eachOf(m.fruitful, s, i, func(q *queue) bool {
-		if s.roomIn(&s.queues[i], q) > 0 {
+	m.eachOf(m.leaseCandidates, s, i, func(q *queue) bool {
+		if s.freeSlotsIn(&s.queues[i], q) > 0 {
 			lane, _ = m.bestLane(s, q)
 		}
 		if lane == 0 {
-			m.fruitful.remove(q.number)
+			m.leaseCandidates.remove(q.number)
 		}
 		return lane == 0
 	})
 	return lane
 }
 
-// bestLane returns the lane of a queue that the session is served from: the highest priority, or with aging the highest that
-// waiting has made; then whose turn it is; then the oldest; among the kinds that the session takes and the tasks whose required
-// labels it has. One that runs a task that has seen a worker die gets no second such task.
+// bestLane returns the lane of q that serves the session next. It considers only tasks with a kind and required labels that suit the
+// session, and orders them by priority (adjusted for waiting time if aging is enabled), then fair key turn, then ready order. A session
+// that is running a suspect task receives no second one.
 func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
-	if q.room() == 0 {
+	if q.freeSlots() == 0 {
 		return 0, false
 	}
 	best, bestAge := uint32(0), Duration(0)
@@ -164,12 +164,12 @@ func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 	return best, best != 0
 }
 
-// age is how long a task has been ready, and its priority as time.
+// age returns how long a task has been ready, plus the aging bonus for its priority.
 func (m *Machine) age(q *queue, r *record) Duration {
 	return m.now - first(m.tasks.extra(r).ready, r.enqueued) + Duration(m.tasks.shape(r).priority)*q.settings.PriorityAging
 }
 
-// openTo returns the priorities of which a session may have some tasks.
+// openTo returns a bit mask of the priorities that may have tasks for the session.
 func (m *Machine) openTo(s *session, q *queue) (mask uint16) {
 	for _, st := range q.stages {
 		if !m.mayTake(s, st) {
@@ -183,7 +183,7 @@ func (m *Machine) openTo(s *session, q *queue) (mask uint16) {
 	return mask
 }
 
-// bestClass returns the class of a priority that the session is served from; 0: none.
+// bestClass returns the class of priority p that serves the session next, or 0.
 func (m *Machine) bestClass(s *session, q *queue, p uint8) (best uint32) {
 	consider := func(c uint32) {
 		if best == 0 || m.tree.less(c, best) {
@@ -219,8 +219,8 @@ func (m *Machine) bestClass(s *session, q *queue, p uint8) (best uint32) {
 	return best
 }
 
-// room is how many tasks of the queue may start now.
-func (q *queue) room() uint64 {
+// freeSlots returns how many more tasks of the queue may run now.
+func (q *queue) freeSlots() uint64 {
 	if q.mode == QueuePaused || q.limited {
 		return 0
 	}
@@ -230,8 +230,8 @@ func (q *queue) room() uint64 {
 	return math.MaxUint64
 }
 
-// pendingFor counts the tasks each of which the session could lease now. Suspects count as one at most, as one is all that a
-// session gets. Once it has found enough, it looks at no more queues of a pattern.
+// pendingFor counts the tasks that are eligible for the session now. All suspect tasks together count as at most one, because a session
+// runs only one. Once the count reaches enough, the remaining queues of a pattern are skipped.
 func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 	if m.suspended() || s.draining {
 		return 0
@@ -239,15 +239,15 @@ func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 	suspect := false
 	for i := range s.queues {
 		m.eachPending(s, i, func(q *queue) bool {
-			room, ready := min(q.room(), s.roomIn(&s.queues[i], q)), uint64(0)
+			free, ready := min(q.freeSlots(), s.freeSlotsIn(&s.queues[i], q)), uint64(0)
 			for _, st := range q.stages {
-				if room == 0 || !m.mayTake(s, st) {
+				if free == 0 || !m.mayTake(s, st) {
 					continue
 				}
 				ready += m.countReady(s, st, 0)
 				suspect = suspect || m.countReady(s, st, 1) > 0
 			}
-			n += min(ready, room)
+			n += min(ready, free)
 			return n < enough
 		})
 	}
@@ -257,7 +257,8 @@ func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 	return n
 }
 
-// countReady counts the open tasks of a stage of the kinds that a session takes, of suspects or of the others.
+// countReady counts the eligible tasks of a stage whose kinds the session accepts. suspects is 1 to count suspect tasks and 0 to count the
+// others.
 func (m *Machine) countReady(s *session, st *stage, suspects int) (n uint64) {
 	if len(s.kinds) == 0 {
 		return st.ready[suspects]
@@ -284,7 +285,7 @@ func (s *session) takes(kind string) bool {
 	return false
 }
 
-// leased copies what a worker needs.
+// leased returns a copy of the task data that a worker needs.
 func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	s, x := m.tasks.shape(r), m.tasks.extra(r)
 	l := Leased{

@@ -6,19 +6,18 @@ import (
 	"slices"
 )
 
-// SupportedLevel is the highest feature level that this version knows. Every change of what Apply does, or of the formats of
-// records and hash, raises it by one, and takes effect only from there on: all members of a cluster execute the log alike,
-// whichever versions they run.
+// SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
+// state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
 const SupportedLevel uint32 = 5
 
-// BaseLevel is the first level: that of a state that says nothing of it.
+// BaseLevel is the first feature level. A state that records no level has it.
 const BaseLevel uint32 = 1
 
-// The commands that came later, by the level from which on they may be proposed.
+// The feature levels after BaseLevel, named after what they enable.
 const (
 	LevelMarkSilent uint32 = 2
 	LevelChecksum   uint32 = 2
-	// LevelFeatures is that of schedules, workflows, batches, limits and fair keys, bulk operations, quotas, dead letter queues and
+	// LevelFeatures enables schedules, workflows, batches, limits and fair keys, bulk operations, quotas, dead letter queues and
 	// debouncing.
 	LevelFeatures uint32 = 3
 	// LevelCorrected is level 4. Code compares against the named gates in level4.go.
@@ -27,8 +26,8 @@ const (
 	level5 uint32 = 5
 )
 
-// LevelOf is the feature level from which on a command may be proposed: an older version doesn't know it, or ignores what
-// it says.
+// LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
+// its fields.
 func LevelOf(c Command) uint32 {
 	switch c := c.(type) {
 	case *MarkSilent:
@@ -42,7 +41,7 @@ func LevelOf(c Command) uint32 {
 	case *OpenProducer:
 		return ownerLevel(c.Owner)
 	case *OpenSession:
-		if c.isLater() {
+		if c.usesQueuePatterns() {
 			return levelQueuePatterns
 		}
 	case *InstallImage:
@@ -107,15 +106,15 @@ func LevelOf(c Command) uint32 {
 	case *Enqueue:
 		return max(levelOf(c.Tasks), ownerLevel(c.Owner))
 	case *SetQueue:
-		if c.Fields&fieldsLater != 0 || len(c.Settings.appendTags(nil)) > 0 {
+		if c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0 {
 			return LevelFeatures
 		}
 	}
 	return BaseLevel
 }
 
-// isLater reports whether a session has something that came with levelQueuePatterns.
-func (c *OpenSession) isLater() bool {
+// usesQueuePatterns reports whether the command requires levelQueuePatterns.
+func (c *OpenSession) usesQueuePatterns() bool {
 	return slices.ContainsFunc(c.Queues, func(q QueueWeight) bool { return q.MaxRunning > 0 || IsPattern(q.Queue) })
 }
 
@@ -127,28 +126,28 @@ func levelOf(tasks []NewTask) uint32 {
 	return level
 }
 
-// level is the feature level from which on a task may have what it has.
+// level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
 	case len(t.Steps) > 0 || t.SpawnedBy != 0 || t.AddedBy != (LeaseRef{}):
 		return LevelSteps
 	case t.Ordered:
 		return levelOrderedKeys
-	case t.isLater():
+	case t.usesLevelFeatures():
 		return LevelFeatures
 	}
 	return BaseLevel
 }
 
-// isLater reports whether a task has something that came with LevelFeatures.
-func (t *NewTask) isLater() bool {
+// usesLevelFeatures reports whether t has an option that requires LevelFeatures.
+func (t *NewTask) usesLevelFeatures() bool {
 	return t.SingletonKey != "" || t.StickyKey != "" || len(t.Require) > 0 || t.UniqueMode == UniqueDebounce || t.Batch != 0 || t.usesGraph()
 }
 
-// ErrNewerLevel refuses a state, or an entry that leads to one, which a newer version must handle.
+// ErrNewerLevel refuses a state or entry that requires a feature level that this version does not support.
 var ErrNewerLevel = errors.New("written by a newer version")
 
-// FeatureLevel is the level up to which the cluster uses features: all members support it. It never falls.
+// FeatureLevel returns the cluster's feature level, which all members support. It never decreases.
 func (m *Machine) FeatureLevel() uint32 { return m.level }
 
 func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
@@ -158,16 +157,16 @@ func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
 	was := m.level
 	m.level = c.Level
 	if was < LevelFeatures && m.level >= LevelFeatures {
-		m.beginFlows()
+		m.enableFairKeys()
 	}
 	if was < LevelCorrected && m.level >= LevelCorrected {
 		m.wakeStartable()
-		m.spareKeys()
+		m.protectUniqueWindows()
 	}
 	return Result{}
 }
 
-// admit refuses commands that raise the level above what this version supports, before any of their entry is executed.
+// admit refuses an entry that raises the feature level above the supported level, before any of its commands is applied.
 func (m *Machine) admit(cs []Command) error {
 	for _, c := range cs {
 		if c, ok := Inner(c).(*RaiseFeatureLevel); ok {

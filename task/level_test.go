@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestNewerEntryIsRefused: an entry that raises the level above what this version supports changes nothing, whatever else is
-// in it, and however it is wrapped.
+// TestNewerEntryIsRefused checks that an entry that raises the feature level beyond the supported one changes nothing, regardless of its
+// other commands and wrappers.
 func TestNewerEntryIsRefused(t *testing.T) {
 	newer := &task.RaiseFeatureLevel{Level: task.SupportedLevel + 1}
 	for name, c := range map[string]task.Command{"plain": newer, "with a request's ID": &task.Request{ID: "x", Command: newer},
@@ -27,7 +27,8 @@ func TestNewerEntryIsRefused(t *testing.T) {
 	}
 }
 
-// TestNewerStateIsRefused: a version loads a state up to the level that it supports, and what it then executes as well.
+// TestNewerStateIsRefused checks that a loader's supported level limits both the state that it loads and the entries that its machine
+// applies.
 func TestNewerStateIsRefused(t *testing.T) {
 	r := newReplica()
 	raise := func(m *task.Machine, level uint32) error {
@@ -39,7 +40,7 @@ func TestNewerStateIsRefused(t *testing.T) {
 		r.machine.Freeze()
 		for !r.machine.Capture(1) {
 		}
-		value := bytes.Clone(r.machine.Frozen().Records[0].Value) // its memory is the next checkpoint's
+		value := bytes.Clone(r.machine.Frozen().Records[0].Value) // the next checkpoint reuses its memory
 		r.machine.Committed(0)
 		return value
 	}
@@ -75,9 +76,9 @@ func TestNewerStateIsRefused(t *testing.T) {
 	}
 }
 
-// TestLaterFieldsNeedTheirLevel: what uses a field that an older version doesn't know isn't proposed below its level; what
-// doesn't is proposed, and encoded, as ever.
-func TestLaterFieldsNeedTheirLevel(t *testing.T) {
+// TestNewerFieldsRequireFeatureLevel checks that a command with a newer field requires that field's level, and that a command without one
+// keeps its level and encoding.
+func TestNewerFieldsRequireFeatureLevel(t *testing.T) {
 	debounce := &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}, {Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueDebounce}}}
 	for _, x := range []struct {
 		command task.Command
@@ -120,8 +121,8 @@ func TestLaterFieldsNeedTheirLevel(t *testing.T) {
 	}
 }
 
-// TestGraphLevels: what came with graphs isn't proposed before all members know it.
-func TestGraphLevels(t *testing.T) {
+// TestGraphsRequireFeatureLevel checks the feature level of workflows and conditional dependencies.
+func TestGraphsRequireFeatureLevel(t *testing.T) {
 	enqueue := func(n task.NewTask) task.Command { return &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}, n}} }
 	for name, x := range map[string]struct {
 		command task.Command

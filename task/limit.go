@@ -2,17 +2,17 @@ package task
 
 import "cmp"
 
-// bucket is a token bucket as one number, the theoretical arrival time of the generic cell rate algorithm (ITU-T I.371): the
-// time by which what has started would have, at an even pace. 0: it is full.
+// bucket is a token bucket stored as one number, the theoretical arrival time of the generic cell rate algorithm (ITU-T I.371). It is the
+// time at which the bucket will be full again, or 0 if it is full.
 type bucket Time
 
 func (b *bucket) take(r Rate, now Time) { *b = bucket(after(max(Time(*b), now), r.interval())) }
 
-// settle lets a bucket owe no more than an empty one does under a new rate: a queue whose rate was one task an hour waits no
-// hour once it is one a second. It reports whether that changed the bucket.
+// clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without it, a
+// queue whose rate rises from one task per hour to one per second could still wait an hour.
 //
-// Invariant: a bucket is never later than settle lets it be. Who takes from it finds it no later than slack allows.
-func (b *bucket) settle(r Rate, now Time) bool {
+// Invariant: a bucket never exceeds this limit. take preserves that, because it is called only when allows is true.
+func (b *bucket) clamp(r Rate, now Time) bool {
 	if empty := after(now, r.slack()+r.interval()); !r.IsZero() && Time(*b) > empty {
 		*b = bucket(empty)
 		return true
@@ -23,10 +23,10 @@ func (b *bucket) settle(r Rate, now Time) bool {
 // allows reports whether another task may start.
 func (b bucket) allows(r Rate, now Time) bool { return r.IsZero() || b.opensAt(r) <= now }
 
-// opensAt is when the next task may start.
+// opensAt returns when the next task may start.
 func (b bucket) opensAt(r Rate) Time { return Time(b) - r.slack() }
 
-// due is when the bucket must be looked at: as it allows the next task, or else as it is full.
+// due returns when the bucket must next be checked: when it allows the next task if it is closed, and otherwise when it is full.
 func (b bucket) due(r Rate, closed bool) Time {
 	if closed && !r.IsZero() {
 		return b.opensAt(r)
@@ -34,54 +34,54 @@ func (b bucket) due(r Rate, closed bool) Time {
 	return Time(b)
 }
 
-// wake is when a bucket is to be looked at: a tenant's, or without tenant the queue's.
+// wake is a scheduled check of the bucket of a queue or fair key.
 type wake struct {
-	at     Time
-	queue  uint32
-	key    string // of the tenant
-	tenant uint32 // 0: the queue itself
+	at      Time
+	queue   uint32
+	key     string // name of the fair key
+	fairKey uint32 // its number, or 0 for the queue's own bucket
 }
 
 func (w *wake) before(o *wake) bool {
 	return cmp.Or(cmp.Compare(w.at, o.at), cmp.Compare(w.queue, o.queue), cmp.Compare(w.key, o.key)) < 0
 }
 
-// stepWakes looks at the buckets that are due. It comes before an entry's commands, so that whether something is limited
-// follows from state and time alone, and not from when it was last looked at.
+// stepWakes checks the buckets that are due. It runs before an entry's commands, so that throttling depends only on the state and the time,
+// and not on when a bucket was last checked.
 func (m *Machine) stepWakes() {
 	for len(m.wakes) > 0 && m.wakes[0].at <= m.now {
 		w := m.wakes.pop()
 		q := m.queues[w.queue]
-		if w.tenant == 0 {
+		if w.fairKey == 0 {
 			m.wakeQueue(q, w)
-		} else if t := m.tenants.get(w.tenant); t != nil && t.wakeAt == w.at && q != m.gone {
-			m.wakeTenant(q, t, w)
+		} else if t := m.fairKeys.get(w.fairKey); t != nil && t.wakeAt == w.at && q != m.tombstone {
+			m.wakeFairKey(q, t, w)
 		}
 	}
 }
 
-// wakeQueue looks at a queue's bucket, unless it is due later by now.
+// wakeQueue checks a queue's bucket, unless the wake is outdated.
 func (m *Machine) wakeQueue(q *queue, w wake) {
-	if q.wakeAt == w.at && !q.later(m, w, q.settings.Rate, q.limited) {
+	if q.wakeAt == w.at && !q.postpone(m, w, q.settings.Rate, q.limited) {
 		m.limitQueue(q)
 	}
 }
 
-func (m *Machine) wakeTenant(q *queue, t *tenant, w wake) {
-	if !t.later(m, w, q.settings.KeyRate, t.closed) {
-		m.limitTenant(t)
-		m.dropTenant(t)
+func (m *Machine) wakeFairKey(q *queue, t *fairKey, w wake) {
+	if !t.postpone(m, w, q.settings.KeyRate, t.closed) {
+		m.limitFairKey(t)
+		m.dropFairKeyIfUnused(t)
 	}
 }
 
-// limiter is a bucket that is looked at in time.
+// limiter is a bucket with a scheduled check.
 type limiter struct {
 	limit  bucket
-	wakeAt Time // of its entry among the wakes; 0: none
+	wakeAt Time // time of its valid entry in wakes, or 0
 }
 
-// later reports whether the bucket, whose wake has come, is due later by now: then there is another wake.
-func (l *limiter) later(m *Machine, w wake, r Rate, closed bool) bool {
+// postpone handles a wake that has fired. If the bucket is now due at a later time, it schedules a new wake and returns true.
+func (l *limiter) postpone(m *Machine, w wake, r Rate, closed bool) bool {
 	l.wakeAt = 0
 	if w.at = l.limit.due(r, closed); w.at <= m.now {
 		return false
@@ -91,8 +91,8 @@ func (l *limiter) later(m *Machine, w wake, r Rate, closed bool) bool {
 	return true
 }
 
-// watch forgets the bucket when it is full, which it reports, and else sees to it that it is looked at in time.
-func (l *limiter) watch(m *Machine, w wake, r Rate) (full bool) {
+// arm resets a bucket that has become full, and reports whether it did. Otherwise it ensures that a wake is scheduled in time.
+func (l *limiter) arm(m *Machine, w wake, r Rate) (full bool) {
 	if l.limit == 0 {
 		return false
 	}
@@ -107,10 +107,10 @@ func (l *limiter) watch(m *Machine, w wake, r Rate) (full bool) {
 	return false
 }
 
-// limitQueue closes or opens a queue, as its rate says.
+// limitQueue throttles or unthrottles a queue according to its rate.
 func (m *Machine) limitQueue(q *queue) {
 	r := q.settings.Rate
-	if q.watch(m, wake{queue: q.number}, r) {
+	if q.arm(m, wake{queue: q.number}, r) {
 		m.touchQueue(q)
 	}
 	limited := !q.limit.allows(r, m.now)
@@ -120,30 +120,30 @@ func (m *Machine) limitQueue(q *queue) {
 	q.limited = limited
 }
 
-// relimit has a queue's new limits and weights take effect.
-func (m *Machine) relimit(q *queue) {
-	for t := range m.tenants.of(q) {
+// applyQueueLimits applies a queue's changed limits and weights.
+func (m *Machine) applyQueueLimits(q *queue) {
+	for t := range m.fairKeys.of(q) {
 		t.weight = q.settings.weightOf(t.at.key)
-		if t.limit.settle(q.settings.KeyRate, m.now) {
-			m.touchTenant(t)
+		if t.limit.clamp(q.settings.KeyRate, m.now) {
+			m.touchFairKey(t)
 		}
-		m.limitTenant(t)
-		m.dropTenant(t)
+		m.limitFairKey(t)
+		m.dropFairKeyIfUnused(t)
 	}
-	q.limit.settle(q.settings.Rate, m.now) // the caller has touched the queue
+	q.limit.clamp(q.settings.Rate, m.now) // the caller has touched the queue
 	m.limitQueue(q)
 	if q.live[Pending] > 0 {
 		m.announce(q)
 	}
 }
 
-// resumeLimits finds out what is limited in a state that has been loaded.
+// resumeLimits recomputes which queues and fair keys are throttled after loading.
 func (m *Machine) resumeLimits() {
-	for t := range m.tenants.each {
-		m.limitTenant(t)
-		m.dropTenant(t)
+	for t := range m.fairKeys.each {
+		m.limitFairKey(t)
+		m.dropFairKeyIfUnused(t)
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		m.limitQueue(q)
 	}
 	m.endAnnounced()

@@ -6,9 +6,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestCount: a count is that of a list, however few tasks are looked at in one go, and both end behind the last task of the queue and the
-// states that they are about.
-func TestCount(t *testing.T) {
+// TestCountMatchesList checks that Count agrees with List for any scan limit, and that both stop after the last task of the selected queue
+// and states.
+func TestCountMatchesList(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(20, task.NewTask{Queue: "a", Kind: "x"})
 	d.do(&task.Lease{Session: d.session("a"), Max: 5})
@@ -39,13 +39,13 @@ func TestCount(t *testing.T) {
 					f.Below = 1 << 63
 				}
 				counted, listed := uint64(0), uint64(0)
-				for next := task.ID(1); next != 0; turn(&f, next) {
+				for next := task.ID(1); next != 0; setCursor(&f, next) {
 					var n uint64
 					n, next = m.Count(f)
 					f.Limit = 1000
 					tasks, after := m.List(f)
 					if after != next {
-						t.Fatalf("%+v: the count goes on after %d, the list after %d", f, next, after)
+						t.Fatalf("%+v: Count returned the cursor %d, want %d as from List", f, next, after)
 					}
 					counted, listed = counted+n, listed+uint64(len(tasks))
 				}
@@ -55,13 +55,13 @@ func TestCount(t *testing.T) {
 			}
 		}
 	}
-	// The tasks of a are the oldest: those behind them aren't looked at.
+	// Queue a has the oldest tasks, so the scan stops before the others.
 	if n, next := m.Count(task.ListFilter{Queue: "a", Scan: 20}); n != 20 || next != 0 {
-		t.Errorf("one look at 20 tasks counted %d, and goes on after %d", n, next)
+		t.Errorf("a scan of 20 tasks counted %d with the cursor %d, want 20 and 0", n, next)
 	}
 }
 
-// TestCountOfDeadLetters: they are counted in the queue that takes them.
+// TestCountOfDeadLetters checks that dead letters are counted in their dead letter queue.
 func TestCountOfDeadLetters(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.SetQueue{Queue: "a", Fields: task.FieldDeadLetterQueue, Settings: task.QueueSettings{DeadLetterQueue: "dead"}})
@@ -75,8 +75,8 @@ func TestCountOfDeadLetters(t *testing.T) {
 	}
 }
 
-// turn has a filter go on behind a cursor.
-func turn(f *task.ListFilter, next task.ID) {
+// setCursor makes a filter continue after a cursor.
+func setCursor(f *task.ListFilter, next task.ID) {
 	if f.Backwards {
 		f.Below = next
 	} else {

@@ -7,9 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestListRunning: a list of the running tasks is the same whether it goes by their workers or, where too many run, by all tasks; and it
-// doesn't look at those that wait.
-func TestListRunning(t *testing.T) {
+// TestListRunningSkipsWaitingTasks checks that listing running tasks does not scan waiting ones, and that the result is the same when too
+// many are running and the index is scanned instead.
+func TestListRunningSkipsWaitingTasks(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(200, task.NewTask{Queue: "q"})
 	for range 3 {
@@ -44,7 +44,7 @@ func TestListRunning(t *testing.T) {
 	if len(want) != 60 {
 		t.Fatalf("%d tasks run", len(want))
 	}
-	for _, scan := range []int{7, 60, 1000} { // fewer than run, as many, more
+	for _, scan := range []int{7, 60, 1000} { // below, at and above the number of running tasks
 		f := task.ListFilter{States: []task.State{task.Running}, Limit: 25, Scan: scan}
 		if got := list(f); !slices.Equal(got, want) {
 			t.Errorf("looking at %d at a time: %v, not %v", scan, got, want)
@@ -57,6 +57,6 @@ func TestListRunning(t *testing.T) {
 		}
 	}
 	if tasks, next := d.machine().List(task.ListFilter{States: []task.State{task.Running}, Limit: 100, Scan: 60, Backwards: true, Below: 1 << 63}); len(tasks) != 60 || next != 0 {
-		t.Errorf("one look at 60 tasks found %d of them, then %d", len(tasks), next)
+		t.Errorf("a scan of 60 tasks found %d with the cursor %d", len(tasks), next)
 	}
 }

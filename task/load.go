@@ -20,16 +20,16 @@ type Loader struct {
 	pending []orderedSlot
 	running []orderedSlot
 	values  []loadedValue
-	repair  *repair // nil: what doesn't hold together is refused
+	repair  *repair // if nil, inconsistent records are errors
 }
 
 type orderedSlot struct {
 	order   int64
 	slot    slot
-	session uint64 // that a pending task is reserved for
+	session uint64 // session for which a pending task is reserved
 }
 
-// NewLoader returns an empty loader. Its machine refuses what is above the supported feature level: ErrNewerLevel.
+// NewLoader returns an empty loader. The loader and its machine return ErrNewerLevel for feature levels above supported.
 func NewLoader(supported uint32) *Loader {
 	l := &Loader{m: NewMachine()}
 	l.m.loading = true
@@ -37,11 +37,11 @@ func NewLoader(supported uint32) *Loader {
 	return l
 }
 
-// Record takes one record: those of each kind by ascending key, the kinds in the order of Kinds, all before the first
-// task. An error means that the record, or the order, is wrong.
+// Record loads one record. Records must be passed in the order of Kinds, by ascending key within a kind, and before the first task. An
+// error means that the record is invalid or out of order.
 func (l *Loader) Record(k Kind, key, value []byte) error {
 	if err := l.record(k, key, value); err != nil {
-		if errors.Is(err, ErrNewerLevel) { // nothing is wrong with the record
+		if errors.Is(err, ErrNewerLevel) { // the record is not corrupt
 			return err
 		}
 		err = fmt.Errorf("record of kind %d, key %x: %w", k, key, err)
@@ -64,7 +64,7 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 		l.meta = true
 		return m.readMeta(value)
 	case KindTenant:
-		return m.readTenant(value)
+		return m.readFairKey(value)
 	case KindSticky:
 		return m.readSticky(key, value)
 	case KindScheduleLedger:
@@ -150,12 +150,12 @@ func (l *Loader) queue(number uint64, value []byte) error {
 	if err != nil {
 		return err
 	}
-	if q.name == "" { // deleted
-		if !bytes.Equal(value, m.gone.append(nil)) {
+	if q.name == "" { // a deleted queue
+		if !bytes.Equal(value, m.tombstone.append(nil)) {
 			return errCorrupt
 		}
 		m.queues = append(m.queues, nil)
-		m.bury(uint32(number))
+		m.setTombstone(uint32(number))
 		return nil
 	}
 	m.addQueue(q)
@@ -166,7 +166,7 @@ func (l *Loader) queue(number uint64, value []byte) error {
 	return nil
 }
 
-// LoadedTask is the record of a live task on its way into a Loader.
+// LoadedTask is the stored record of a live task, as input to a Loader.
 type LoadedTask struct {
 	ID         ID
 	Record     []byte
@@ -177,14 +177,13 @@ type LoadedTask struct {
 	err    error
 }
 
-// Decode takes the record apart, as far as nothing but the record is needed for it: tasks may be decoded at the same time as others
-// are loaded.
+// Decode parses and hashes the record. It does not use the Loader, so it may run concurrently with the loading of other tasks.
 func (t *LoadedTask) Decode() {
 	t.stored, t.err = readTask(t.Record)
 	t.hash = hashOf(uint64(t.ID), t.Record)
 }
 
-// Task takes one live task, which is decoded, by ascending ID. Its payload stays on disk.
+// Task loads one live task, on which Decode must have been called. Tasks must be passed by ascending ID. The payload stays on disk.
 func (l *Loader) Task(t *LoadedTask) error {
 	id, err := t.ID, t.err
 	if err == nil {
@@ -206,10 +205,10 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	m := l.m
 	id, t, payloadLen := loaded.ID, &loaded.stored, loaded.PayloadLen
 	changed := l.repair != nil && l.repairTask(id, t)
-	if id <= l.last || id >= m.nextID || int(t.payloadLen) != payloadLen || t.queue == 0 || int(t.queue) >= len(m.queues) || m.queues[t.queue] == m.gone {
+	if id <= l.last || id >= m.nextID || int(t.payloadLen) != payloadLen || t.queue == 0 || int(t.queue) >= len(m.queues) || m.queues[t.queue] == m.tombstone {
 		return errCorrupt
 	}
-	if _, ok := m.queueNames[t.origin]; t.origin != "" && !ok && m.goneHash == 0 {
+	if _, ok := m.queueNames[t.origin]; t.origin != "" && !ok && m.tombstoneHash == 0 {
 		return fmt.Errorf("%w: its origin queue does not exist", errCorrupt)
 	}
 	l.last = id
@@ -226,9 +225,9 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	m.setColdBytes(r, t.cold)
 	if r.cold != 0 {
 		c := m.coldOf(r)
-		m.setFlow(r, m.flowOf(&c))
-		m.adopt(r, c.parents)
-		if max(c.rank, c.again) >= m.nextID {
+		m.setDispatchKeys(r, m.dispatchKeysOf(&c))
+		m.addParentRefs(r, c.parents)
+		if max(c.rank, c.blockedRank) >= m.nextID {
 			return errCorrupt
 		}
 		if !m.enroll(r, &c) {
@@ -255,8 +254,8 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	}
 	m.index.put(id, s)
 	m.queueOf(r).live[r.state]++
-	m.count(s, r, r.state)
-	m.queueOf(r).weigh(r, None, r.state)
+	m.updateSummary(s, r, r.state)
+	m.queueOf(r).countBytes(r, None, r.state)
 	r.hash = loaded.hash
 	m.hashSum += r.hash
 	if changed {
@@ -265,7 +264,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	return l.enter(s, r, t)
 }
 
-// enter puts a loaded task into the lists that follow from its state.
+// enter adds a loaded task to the indexes that its state requires.
 func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 	m := l.m
 	if r.flags&flagUnique != 0 {
@@ -273,7 +272,7 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 		m.takeKey(m.queueOf(r), makeUniqueKey(t.queue, c.uniqueKey), r.id, c.windowEnd(r.enqueued)-m.now)
 	}
 	if r.flags&flagHolds != 0 {
-		g := m.singletonFor(m.queueOf(r), m.heldFlow(r).singleton)
+		g := m.singletonFor(m.queueOf(r), m.keysOf(r).singleton)
 		if g == nil || g.holder != 0 {
 			return fmt.Errorf("%w: another task holds its singleton key", errCorrupt)
 		}
@@ -296,7 +295,7 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 	return nil
 }
 
-// Machine returns the machine that was loaded; the loader must not be used any more.
+// Machine finishes loading and returns the machine. No more records or tasks may be loaded afterwards.
 func (l *Loader) Machine() (*Machine, error) {
 	m := l.m
 	if !l.meta && (len(m.queues) > 1 || m.tasks.live > 0) {
@@ -331,17 +330,17 @@ func (l *Loader) Machine() (*Machine, error) {
 	m.loading = false
 	m.resumeLimits()
 	m.resumeWaiters()
-	if err := m.settleSchedules(); err != nil {
+	if err := m.finishLoadingSchedules(); err != nil {
 		return nil, err
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if dead := q.settings.DeadLetterQueue; dead != "" && m.queueNames[dead] == nil {
 			return nil, fmt.Errorf("the dead letter queue of queue %s does not exist: %w", q.name, errCorrupt)
 		}
 	}
 	m.dirty.records = newRecordSet()
 	if l.repair != nil {
-		l.repair.resume(m)
+		l.repair.finish(m)
 	}
 	return m, nil
 }

@@ -1,25 +1,25 @@
 package task
 
-// NoteArchived tells the members that the log up to an entry lies in an archive, so that they need not keep it for one any
-// longer. A member that gets to lead goes on from there. It is proposed now and then, not with each archive, and also while
-// nothing happens: the state's time moves on with it, and what is archived then covers that time.
+// NoteArchived records that the log is archived up to Index, so that members need not retain those entries for archiving, and a new leader
+// continues from there. The leader proposes it periodically, not after every archive write. It also proposes it while the cluster is idle,
+// which advances the state time so that the archive covers the idle period.
 type NoteArchived struct {
-	Index uint64 // of the last entry that is archived
+	Index uint64 // last archived entry
 }
 
-// Archived is how far the log has been archived, as the members were last told. It is zero where nothing ever was.
+// Archived is the last recorded progress of log archiving. It is zero if nothing has been archived.
 type Archived struct {
-	Index uint64 // of an entry of the log; it only grows
-	At    Time   // when it was told
+	Index uint64 // last archived entry; never decreases
+	At    Time   // when it was recorded
 }
 
-// archivedID is the key of the only record of KindArchived, and its place in the state hash: larger than any ID.
+// archivedID is the key of the single KindArchived record, and its ID in the state hash. It is larger than any task ID.
 const archivedID = 1<<64 - 1
 
 // Archived returns how far the log has been archived.
 func (m *Machine) Archived() Archived { return m.archived }
 
-// noteArchived never goes back: an old leader may tell later than a new one.
+// noteArchived refuses a lower index, because a former leader's command may arrive after the new leader's.
 func (m *Machine) noteArchived(c *NoteArchived) Result {
 	if c.Index == 0 || c.Index < m.archived.Index {
 		return Result{Code: Invalid}
@@ -29,7 +29,7 @@ func (m *Machine) noteArchived(c *NoteArchived) Result {
 	return Result{}
 }
 
-// forgetArchived is for a new timeline, of which nothing is archived.
+// forgetArchived resets the archive progress for a new timeline.
 func (m *Machine) forgetArchived() {
 	if m.archived.Index != 0 {
 		m.archived = Archived{}
@@ -53,7 +53,7 @@ func (m *Machine) readArchived(id uint64, b []byte) error {
 	return r.done()
 }
 
-// hashArchived is the record's part in the state hash: none while there is no record.
+// hashArchived returns the record's contribution to the state hash, which is 0 if there is no record.
 func (m *Machine) hashArchived() uint64 {
 	if m.archived.Index == 0 {
 		return 0

@@ -2,11 +2,11 @@ package task
 
 import "strings"
 
-// Bounds of the machine. Members that disagree on one would give different results: a change needs a feature level.
+// Limits of the machine. Members with different limits would diverge, so changing one requires a feature level.
 const (
-	// maxTransitions is how many tasks one Tick changes; the rest waits for the next.
+	// maxTransitions is how many tasks one Tick may change. The rest is left to the next Tick.
 	maxTransitions = 4096
-	// maxQueues is how many queues there may be.
+	// maxQueues is the maximum number of queues.
 	maxQueues = 10_000
 	// maxProducers is how many producers are remembered.
 	maxProducers = 100_000
@@ -16,75 +16,75 @@ const (
 	maxPayload = 1 << 20
 )
 
-// bounds are how much happens at once, where what is left waits for the next Ticks, and how much is kept of some things. They are the same on every member: tests alone
-// have others, which a state meets earlier.
+// bounds holds the limits on the work per command and on retained records. They are the same on every member. Only tests lower them, to
+// reach them with small states.
 type bounds struct {
-	transitions int // that one command makes of what is due
-	callbacks   int // that are enqueued at the end of one command
-	scan        int // tasks that one step of a purge, or of a batch's cancellation, looks at
-	requests    int // that one Tick forgets
-	queues      int // that there may be
+	transitions int // deferred transitions per command
+	callbacks   int // callbacks enqueued at the end of one command
+	scan        int // tasks examined per step of a purge or batch cancellation
+	requests    int // request IDs expired per Tick
+	queues      int // existing queues
 
 	journalEntries    int
 	journalValueBytes int
 
-	documents     int // that there may be
+	documents     int // existing documents
 	documentBytes int
-	audits        int // records that are kept
+	audits        int // retained audit records
 	auditBytes    int
 
 	producers     int
-	finished      int // workflows that are kept after they have finished, and likewise batches
+	finished      int // retained finished workflows, and likewise batches
 	finishedBytes int
-	heldBytes     uint64 // by which batches may extend a queue's history
+	heldBytes     uint64 // bytes by which batches may extend a queue's history
 }
 
-// second in the unit of Duration.
+// second is one second as a Duration.
 const second Duration = 1_000_000
 
-// Machine is the replicated state. It isn't safe for concurrent use: whoever owns it guards it with one RWMutex, under
-// which Apply, Freeze, Capture and Committed need the write lock and everything else the read lock.
+// Machine is the replicated state. It is not safe for concurrent use, so its owner guards it with an RWMutex. Applying entries,
+// checkpointing, restoring, Hash and Check need the write lock. Queries need only the read lock.
 type Machine struct {
 	bounds    bounds
-	supported uint32 // the highest feature level that may be executed here
+	supported uint32 // highest feature level that this member may apply
 	level     uint32 // the cluster's feature level
 
 	counters
 	storage
 	ready
-	calls
+	deduplication
 	dependencies
 
-	queues     []*queue // by number; 0 is none
-	queueNames map[string]*queue
-	gone       *queue         // stands for each that was deleted
-	goneHash   uint64         // their part in the state hash
-	purges     []uint32       // queues that are being purged, by number
-	idle       numberSet      // queues that may be idle: each that is, and some that aren't
-	feeders    map[string]int // how many queues have their dead letters in another, by its name
-	sessions   sessionTable
-	patterns   patterns // of queues that sessions serve
-	unique     map[uniqueKey]uniqueEntry
-	batches    batches
-	schedules  schedules
-	operations operations
-	documents  documents
-	audit      audit
-	timers     timers // of tasks
-	alarms     alarms // of everything else
-	alarmsKept int    // by the last pruning
+	queues            []*queue // by number; index 0 is unused
+	queueNames        map[string]*queue
+	tombstone         *queue         // takes the place of every deleted queue in queues
+	tombstoneHash     uint64         // contribution of the deleted queues to the state hash
+	purges            []uint32       // queues that are being purged, by number
+	idle              numberSet      // superset of the idle queues
+	deadLetterSources map[string]int // by name, how many other queues use a queue for dead letters
+	sessions          sessionTable
+	patterns          patterns // queue patterns that sessions serve
+	unique            map[uniqueKey]uniqueEntry
+	batches           batches
+	schedules         schedules
+	operations        operations
+	documents         documents
+	audit             audit
+	timers            timers // deadlines of tasks
+	alarms            alarms // deadlines of other records
+	alarmsKept        int    // number of alarms after the last pruning
 
 	imports    imports
 	archived   Archived
 	timeline   Timeline
 	suspension Suspension
 
-	events  eventLog // the member's own: no part of the replicated state
+	events  eventLog // local to the member, not replicated
 	loading bool     // a state file is being read
 	step
 }
 
-// counters are those that only grow, so that nothing is given out twice.
+// counters are monotonic, so that no value is issued twice.
 type counters struct {
 	now          Time
 	front        int64 // the next ready order at the front, descending from -1
@@ -95,35 +95,35 @@ type counters struct {
 	lastProducer uint64
 }
 
-// storage is where the live tasks are in memory, and what a checkpoint has to write of them.
+// storage holds the live tasks in memory and tracks their changes for checkpoints.
 type storage struct {
 	tasks        slab
 	index        index
 	summaryIndex summaryIndex
 	arena        arena
 	kinds        interner[string]
-	resident     int                      // bytes of payloads in memory, of parents' results and of values
+	resident     int                      // bytes of cached payloads, parent results and journal values
 	values       map[valueKey]cachedValue // of journal entries
-	hashSum      uint64                   // of the live tasks' hashes
-	hashedAt     Time                     // when Hash was called last; 0: never
+	hashSum      uint64                   // sum of the live tasks' hashes
+	hashedAt     Time                     // time of the last call to Hash, or 0
 	dirty        dirtySet
 	recent       recentIndex
 }
 
-// ready is what decides which pending task is leased next, and to whom.
+// ready holds the structures that select the next task to lease.
 type ready struct {
-	flows        flows
+	dispatchKeys dispatchKeyTable
 	requirements interner[string] // sets of required labels
 	stages       stages
 	tree         tree
-	tenants      tenants
+	fairKeys     fairKeyTable
 	singletons   singletons
 	sticky       stickyTable
-	wakes        heap[wake, *wake] // of the rates
+	wakes        heap[wake, *wake] // scheduled checks of rate limits
 }
 
-// calls are the answers that are kept for calls that may be repeated.
-type calls struct {
+// deduplication holds the responses that are kept for retried requests.
+type deduplication struct {
 	producers map[uint64]*producer
 	requests  requestLog
 
@@ -132,16 +132,16 @@ type calls struct {
 	weightBytes int // footprint of the fair weights of all queues
 }
 
-// dependencies is who depends on whom.
+// dependencies holds the relationships between tasks.
 type dependencies struct {
-	families  map[ID]*family // blocked tasks, by the parent that they wait for
-	cascades  []cascade      // parents that ended, whose children still have to be told
-	abandoned []ID           // children that are still to be cancelled
+	blockedOn map[ID]*blockedChildren // blocked tasks, by the parent that they wait for
+	cascades  []cascade               // ended parents whose children have yet to be notified
+	abandoned []ID                    // children that are still to be cancelled
 	parents   parents
 	workflows workflows
 }
 
-// step is what one entry, or one of its commands, works with. Nothing of it outlives the entry.
+// step is the working state for applying one entry or command. None of it is meaningful after the entry.
 type step struct {
 	term    uint64
 	seed    uint64
@@ -150,8 +150,8 @@ type step struct {
 	detail  ErrorDetail
 	spare   spareTasks
 	scratch []byte
-	// fruitful are the queues with pending tasks in which a Lease hasn't yet looked in vain.
-	fruitful numberSet
+	// leaseCandidates are the queues with pending tasks that the current Lease has not yet ruled out.
+	leaseCandidates numberSet
 	// position and lastChanged locate a panic; see Applying.
 	position    int
 	lastChanged ID
@@ -171,24 +171,24 @@ func NewMachine() *Machine {
 		counters:  counters{front: -1, back: 1, nextID: 1},
 		storage:   storage{tasks: newSlab(), summaryIndex: newSummaryIndex(), kinds: newInterner(strings.Clone), dirty: newDirtySet(), recent: newRecentIndex()},
 		ready: ready{
-			flows: newFlows(), requirements: newInterner(strings.Clone), stages: stages{all: make([]*stage, 1)}, tree: newTree(),
-			tenants: newTenants(), singletons: newSingletons(), sticky: stickyTable{byKey: map[uniqueKey]stickyKey{}},
+			dispatchKeys: newDispatchKeyTable(), requirements: newInterner(strings.Clone), stages: stages{all: make([]*stage, 1)}, tree: newTree(),
+			fairKeys: newFairKeyTable(), singletons: newSingletons(), sticky: stickyTable{byKey: map[uniqueKey]stickyKey{}},
 		},
-		calls:        calls{producers: map[uint64]*producer{}, requests: newRequestLog()},
-		dependencies: dependencies{families: map[ID]*family{}, parents: newParents(), workflows: newWorkflows()},
+		deduplication: deduplication{producers: map[uint64]*producer{}, requests: newRequestLog()},
+		dependencies:  dependencies{blockedOn: map[ID]*blockedChildren{}, parents: newParents(), workflows: newWorkflows()},
 
-		queues:     make([]*queue, 1),
-		queueNames: map[string]*queue{},
-		feeders:    map[string]int{},
-		gone:       newGone(),
-		sessions:   newSessionTable(),
-		patterns:   newPatterns(),
-		unique:     map[uniqueKey]uniqueEntry{},
-		batches:    newBatches(),
-		schedules:  newSchedules(),
-		operations: newOperations(),
-		documents:  newDocuments(),
-		audit:      newAudit(),
+		queues:            make([]*queue, 1),
+		queueNames:        map[string]*queue{},
+		deadLetterSources: map[string]int{},
+		tombstone:         newTombstone(),
+		sessions:          newSessionTable(),
+		patterns:          newPatterns(),
+		unique:            map[uniqueKey]uniqueEntry{},
+		batches:           newBatches(),
+		schedules:         newSchedules(),
+		operations:        newOperations(),
+		documents:         newDocuments(),
+		audit:             newAudit(),
 	}
 	m.timers.tasks = &m.tasks
 	m.values = map[valueKey]cachedValue{}
@@ -198,10 +198,10 @@ func NewMachine() *Machine {
 // Now returns the state time.
 func (m *Machine) Now() Time { return m.now }
 
-// LiveTasks is the number of tasks in memory.
+// LiveTasks returns the number of tasks in memory.
 func (m *Machine) LiveTasks() uint64 { return m.tasks.live }
 
-// after adds without overflowing.
+// after returns t+d, saturating on overflow. A negative d is treated as 0.
 func after(t Time, d Duration) Time {
 	if d <= 0 {
 		return t

@@ -37,7 +37,7 @@ func (m *model) replace(c *task.Replace) task.Result {
 	return r
 }
 
-// amend has a task run as another would, and stay what it is to others.
+// amend changes a task in place for a Replace.
 func (m *model) amend(t *modelTask, to task.NewTask) task.Code {
 	q := m.ensureQueue(to.Queue)
 	_, bytes := m.used(q)
@@ -76,13 +76,12 @@ func (m *model) retryOne(id task.ID) task.Item {
 	return task.Item{ID: id, State: t.State}
 }
 
-// revive gives a dead letter a new life: everything is forgotten but its errors. If its unique key is another's by
-// now, it lives on without.
+// revive retries a dead letter, resetting everything but its errors. If another task has taken its unique key, it runs without the key.
 func (m *model) revive(t *modelTask) {
 	t.Failures, t.WorkerDeaths, t.Attempt = 0, 0, 0
 	t.Reason, t.FinishedAt, t.DependsOn = task.NoReason, 0, nil
 	if t.OriginQueue != "" {
-		m.into(t, m.ensureQueue(t.OriginQueue))
+		m.changeQueue(t, m.ensureQueue(t.OriginQueue))
 		t.OriginQueue = ""
 	}
 	key := modelKey{t.QueueNumber, t.UniqueKey}
@@ -96,7 +95,7 @@ func (m *model) revive(t *modelTask) {
 	if t.ExpiresAt <= m.now {
 		t.ExpiresAt = 0
 	}
-	for _, e := range t.Parents { // those that have been retried too
+	for _, e := range t.Parents { // wait for the parents that were also retried
 		if p, live := m.live[e.Parent]; live && p.State != task.DeadLetter {
 			t.DependsOn = append(t.DependsOn, e.Parent)
 		}
@@ -146,10 +145,10 @@ func (m *model) resetOne(id task.ID) task.Item {
 		return task.Item{ID: id, Code: task.WrongState, State: t.State}
 	}
 	m.revoke(t, task.RevokedReset)
-	if m.stopped(t) {
+	if m.cancelIfStopping(t) {
 		return task.Item{ID: id}
 	}
-	m.giveBack(t)
+	m.requeue(t)
 	return task.Item{ID: id, State: t.State}
 }
 
@@ -176,7 +175,7 @@ func (m *model) reschedule(c *task.Reschedule) task.Item {
 	runAt := c.RunAt
 	switch {
 	case c.KeepTime:
-		runAt = t.RunAt // 0 of a pending task: it stays pending
+		runAt = t.RunAt // 0 for a pending task, which stays pending
 	case c.Delay > 0:
 		runAt = m.now + c.Delay
 	}
@@ -217,10 +216,10 @@ func (m *model) moveOne(id task.ID, to *modelQueue) task.Item {
 	}
 	state := t.State
 	m.unready(t)
-	m.passKey(t, state, task.None)
+	m.releaseSingleton(t, state, task.None)
 	t.State, t.OriginQueue = state, ""
-	m.into(t, to)
-	m.comes(t, task.None)
+	m.changeQueue(t, to)
+	m.rerank(t, task.None)
 	if state == task.Pending {
 		m.queueUp(t, false)
 	}

@@ -9,7 +9,7 @@ import (
 
 const auditKept = 400 * day
 
-// audited executes a command, and notes what came of it unless it was executed before, or has to be proposed again.
+// audited applies a command and records its result, unless it is replayed or must be proposed again.
 func (m *model) audited(c *task.Audited) task.Result {
 	r := task.AuditRecord{Sequence: 1, Position: task.EndOf(m.index), Time: m.now, AuditNote: c.Note}
 	if n := len(m.audits); n > 0 {
@@ -20,7 +20,7 @@ func (m *model) audited(c *task.Audited) task.Result {
 	if c.Command != nil {
 		q, repeatable := c.Command.(*task.Request)
 		repeated := repeatable && m.recorded(q) != nil
-		so := m.isSo(task.Inner(c.Command))
+		so := m.isNoOp(task.Inner(c.Command))
 		if result = m.execute(c.Command); repeated || result.Code == task.ResolveAgain {
 			return result
 		}
@@ -33,13 +33,13 @@ func (m *model) audited(c *task.Audited) task.Result {
 	return result
 }
 
-// isSo reports whether all is as a command wants it.
-func (m *model) isSo(c task.Command) bool {
+// isNoOp reports whether a command requests a setting that is already in effect.
+func (m *model) isNoOp(c task.Command) bool {
 	switch c := c.(type) {
 	case *task.ResumeCluster:
 		return !m.suspended()
 	case *task.SetQueueMode:
-		return slices.ContainsFunc(m.named(), func(q *modelQueue) bool { return q.Name == c.Queue && q.Mode == c.Mode })
+		return slices.ContainsFunc(m.allQueues(), func(q *modelQueue) bool { return q.Name == c.Queue && q.Mode == c.Mode })
 	case *task.SetSchedulePaused:
 		s := m.schedule(c.Name)
 		return s != nil && s.Paused == c.Paused && (s.Paused || s.Ended == task.NotEnded)
@@ -50,7 +50,7 @@ func (m *model) isSo(c task.Command) bool {
 	return false
 }
 
-// outcomeOf is what the audit says of a result: how much was done, or why nothing was.
+// outcomeOf returns the code and the number of changes for a command's audit record.
 func outcomeOf(c task.Command, r task.Result) (task.Code, uint32) {
 	if r.Code.Err() != nil {
 		return r.Code, 0
@@ -74,7 +74,7 @@ func outcomeOf(c task.Command, r task.Result) (task.Code, uint32) {
 	return task.OK, done
 }
 
-// forgetAudits forgets what is too old, but for the newest.
+// forgetAudits drops expired records, except the newest.
 func (m *model) forgetAudits() {
 	for len(m.audits) > 1 && m.audits[0].Time+auditKept <= m.now {
 		m.audits = m.audits[1:]
@@ -93,8 +93,8 @@ func compareAudit(t reporter, r *replica, m *model) {
 		t.Fatalf("verify the audit: %v", err)
 	}
 	var up, down []task.AuditRecord
-	for behind := uint64(0); ; behind = up[len(up)-1].Sequence {
-		page := r.machine.Audit(behind, 3)
+	for cursor := uint64(0); ; cursor = up[len(up)-1].Sequence {
+		page := r.machine.Audit(cursor, 3)
 		if up = append(up, page...); len(page) < 3 {
 			break
 		}
@@ -121,7 +121,7 @@ func (r random) note() task.AuditNote {
 	}
 }
 
-// audited draws a command that is recorded, within a request or around one, or a note alone.
+// audited draws an Audited inside a Request, around a Request, or without a command.
 func (r random) audited() task.Command {
 	c := &task.Audited{Note: r.note()}
 	switch r.number("audited", 0, 4) {

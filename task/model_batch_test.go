@@ -18,18 +18,18 @@ const (
 
 // modelBatch is a batch and all tasks that were ever added to it.
 type modelBatch struct {
-	task.Batch // Counts are not kept up
+	task.Batch // Counts is not maintained
 	members    []*modelTask
 	cancelling bool
-	below      task.ID // of the tasks that are to be cancelled
+	below      task.ID // a cancellation covers tasks with lower IDs
 	active     task.Time
 	seen       task.Counts
-	since      [3]task.Time // of each callback's first refusal
+	since      [3]task.Time // time of each callback's first refusal
 
-	awaited    []*modelTask        // live callback tasks
-	calledBack task.Time           // when one last finished
-	held       []task.Task         // members that finished at level 5 or later
-	noted      map[*modelTask]bool // finished members, at any level
+	awaited            []*modelTask        // live callback tasks
+	callbackFinishedAt task.Time           // when a callback task last finished
+	held               []task.Task         // members that finished at level 5 or later
+	noted              map[*modelTask]bool // finished members, at any level
 }
 
 func (m *model) createBatch(c *task.CreateBatch) task.Result {
@@ -83,17 +83,17 @@ func (m *model) cancelBatch(id task.ID) task.Result {
 	return task.Result{Items: []task.Item{{ID: id, Other: n}}}
 }
 
-// join counts a live task that stands for a new one in the new one's batch, once.
-func (m *model) join(batch task.ID, answer task.Item) task.Item {
-	b, t := m.batches[batch], m.live[answer.ID]
-	if b != nil && t != nil && answer.Code == task.Existing && m.level >= task.LevelCorrected && !slices.Contains(b.members, t) {
+// join adds the existing task that a unique key returned to the requested batch, once.
+func (m *model) join(batch task.ID, resp task.Item) task.Item {
+	b, t := m.batches[batch], m.live[resp.ID]
+	if b != nil && t != nil && resp.Code == task.Existing && m.level >= task.LevelCorrected && !slices.Contains(b.members, t) {
 		b.members = append(b.members, t)
 		t.joined = true
 	}
-	return answer
+	return resp
 }
 
-// cancelMembers cancels what waits and runs of the batches for which that was asked.
+// cancelMembers cancels the waiting and running tasks of the batches that are being cancelled.
 func (m *model) cancelMembers() {
 	for _, id := range slices.Sorted(maps.Keys(m.batches)) {
 		b := m.batches[id]
@@ -106,7 +106,7 @@ func (m *model) cancelMembers() {
 	}
 }
 
-// batchCounts counts a batch's tasks where they are now.
+// batchCounts counts a batch's tasks by their current state.
 func (m *model) batchCounts(b *modelBatch) (c task.Counts) {
 	for _, t := range b.members {
 		switch {
@@ -127,8 +127,8 @@ func (m *model) batchCounts(b *modelBatch) (c task.Counts) {
 	return c
 }
 
-// callBack enqueues the callbacks whose time has come, one after another: those of the oldest batch first.
-func (m *model) callBack() {
+// enqueueCallbacks enqueues the due callbacks, oldest batch first.
+func (m *model) enqueueCallbacks() {
 	for {
 		for _, b := range m.batches {
 			m.followResults(b)
@@ -143,7 +143,7 @@ func (m *model) callBack() {
 			}
 		}
 		m.markDue()
-		b, k := m.roomForCallback()
+		b, k := m.nextWaiter()
 		if b == nil {
 			b, k = m.dueCallback()
 		}
@@ -167,7 +167,7 @@ func (m *model) callBack() {
 	}
 }
 
-// refused has a callback tried again after 1, 2, 4 … seconds, up to a minute, for a week.
+// refused schedules the retry of a callback after 1, 2, 4 … seconds, up to a minute, for a week.
 func (m *model) refused(b *modelBatch, k task.CallbackKind) {
 	c := &b.Callbacks[k]
 	wait := second
@@ -182,11 +182,10 @@ func (m *model) refused(b *modelBatch, k task.CallbackKind) {
 	}
 }
 
-// ageBatches drops batches that ended long ago and are through with their callbacks, closes those that have been idle for too long, and
-// makes callbacks due that are to be tried again.
+// ageBatches drops the batches whose retention has ended, closes idle batches, and marks callbacks whose retry time has come as due.
 func (m *model) ageBatches() {
 	for id, b := range m.batches {
-		if at := b.goesAt(); at != 0 && at <= m.now {
+		if at := b.removalTime(); at != 0 && at <= m.now {
 			delete(m.batches, id)
 		}
 		for k := range b.Callbacks {
@@ -201,9 +200,9 @@ func (m *model) ageBatches() {
 	}
 }
 
-// goesAt is when a batch is dropped; 0: not as long as it hasn't ended, or calls back.
-func (b *modelBatch) goesAt() task.Time {
-	last := max(b.EndedAt, b.calledBack)
+// removalTime returns when a batch is dropped, or 0 while it has not ended or has unfinished callbacks.
+func (b *modelBatch) removalTime() task.Time {
+	last := max(b.EndedAt, b.callbackFinishedAt)
 	for _, c := range b.Callbacks {
 		if c.State == task.CallbackRefused || c.State == task.CallbackDue {
 			return 0
@@ -216,7 +215,7 @@ func (b *modelBatch) goesAt() task.Time {
 	return last + batchKept
 }
 
-// expiry is when an open batch expires; 0: not while some of its tasks wait or run.
+// expiry returns when an open batch expires, or 0 while it has waiting or running tasks.
 func (m *model) expiry(b *modelBatch) task.Time {
 	if b.ClosedAt != 0 || m.batchCounts(b).Unfinished() > 0 {
 		return 0
@@ -224,7 +223,7 @@ func (m *model) expiry(b *modelBatch) task.Time {
 	return b.active + b.Idle
 }
 
-// markDue notes which callbacks are due. They stay so, should they have to wait.
+// markDue marks the callbacks that are due. They stay due until they are attempted.
 func (m *model) markDue() {
 	for _, b := range m.batches {
 		n := m.batchCounts(b)
@@ -240,9 +239,9 @@ func (m *model) markDue() {
 	}
 }
 
-// roomForCallback finds the first callback that its queue refused and takes now: of each queue only that of the oldest batch.
-func (m *model) roomForCallback() (*modelBatch, task.CallbackKind) {
-	for _, q := range m.named() {
+// nextWaiter returns the first refused callback that its queue now accepts. Only the oldest waiter of each queue is considered.
+func (m *model) nextWaiter() (*modelBatch, task.CallbackKind) {
+	for _, q := range m.allQueues() {
 		b, k := m.firstRefused(q.Name)
 		if b != nil && !m.suspended() && q.Mode != task.QueueDraining && m.fits(q, len(b.Callbacks[k].Task.Payload), nil) {
 			return b, k
@@ -295,7 +294,7 @@ func compareBatches(t reporter, r *replica, m *model) {
 	}
 	same(t, "batches", got, want)
 	if b, ok := r.machine.Batch(m.lastID + 1); ok {
-		t.Fatalf("there is a batch too many: %+v", b)
+		t.Fatalf("unexpected batch: %+v", b)
 	}
 }
 
@@ -329,7 +328,7 @@ func (r random) createBatch() task.Command {
 func (r random) closeBatch() task.Command  { return &task.CloseBatch{ID: r.batch()} }
 func (r random) cancelBatch() task.Command { return &task.CancelBatch{ID: r.batch()} }
 
-// tighten gives a queue a quota that is soon exhausted, or lifts it.
+// tighten draws a command that gives a queue a small quota or removes it.
 func (r random) tighten() task.Command {
 	return &task.SetQueue{
 		Queue: some(r, "queue", queueNames...), Fields: task.FieldMaxTasks | task.FieldMaxBytes,
@@ -337,7 +336,7 @@ func (r random) tighten() task.Command {
 	}
 }
 
-// closeOpen closes a batch that is open.
+// closeOpen draws a command that closes an open batch.
 func (r random) closeOpen() task.Command {
 	for _, id := range slices.Sorted(maps.Keys(r.m.batches)) {
 		if r.m.batches[id].ClosedAt == 0 {
@@ -347,8 +346,8 @@ func (r random) closeOpen() task.Command {
 	return r.createBatch()
 }
 
-// finishWell completes what runs.
-func (r random) finishWell() task.Command {
+// completeRunning draws a command that completes running tasks.
+func (r random) completeRunning() task.Command {
 	c := &task.Finish{}
 	for _, t := range r.m.liveWhere(func(t *modelTask) bool { return t.State == task.Running }) {
 		c.Outcomes = append(c.Outcomes, task.Outcome{ID: t.ID, Token: t.Token})
@@ -356,7 +355,7 @@ func (r random) finishWell() task.Command {
 	return c
 }
 
-// refused counts the callbacks that wait for their queue.
+// refusedCallbacks counts the callbacks that wait for their queue.
 func (m *model) refusedCallbacks() (n int) {
 	for _, b := range m.batches {
 		for _, c := range b.Callbacks {
@@ -373,8 +372,8 @@ func b2i(b bool) int {
 	return 0
 }
 
-// TestWaitingCallbacks has callbacks refused by queues that are full or drained, makes room in all ways there are, and restarts a replica in
-// between: it must call back in the same order as the one that remembers.
+// TestWaitingCallbacks makes full and draining queues refuse callbacks, and then frees space in every possible way. A restarted replica
+// must enqueue the callbacks in the same order as one that was not restarted.
 func TestWaitingCallbacks(t *testing.T) {
 	var refused, came int
 	rapid.Check(t, func(t *rapid.T) {
@@ -387,7 +386,7 @@ func TestWaitingCallbacks(t *testing.T) {
 		lease := func() task.Command { return &task.Lease{Session: 1, Max: uint32(r.number("max", 1, 3))} }
 		draws := []func() task.Command{
 			r.createBatch, r.createBatch, r.createBatch, r.closeOpen, r.closeOpen, r.closeOpen, r.closeOpen, r.enqueue, r.tighten, r.tighten, r.tighten, r.setMode, r.setMode,
-			lease, lease, r.finishWell, r.finish, r.cancel, r.delete, r.move, r.purge, r.retry, r.tick, r.cancelBatch, r.resumeCluster,
+			lease, lease, r.completeRunning, r.finish, r.cancel, r.delete, r.move, r.purge, r.retry, r.tick, r.cancelBatch, r.resumeCluster,
 		}
 		for range r.number("entries", 5, 25) {
 			g.clock += some(r, "clock goes on", 0, 0, second, 20*second)

@@ -37,7 +37,7 @@ func (d *direct) enqueue(n int, of task.NewTask) {
 	}
 	for _, item := range d.do(c)[0].Items {
 		if item.Code != task.OK {
-			d.t.Fatalf("enqueue: %v", item.Code)
+			d.t.Fatalf("enqueue: %v, want %v", item.Code, task.OK)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func (d *direct) queue(name string) task.Queue {
 	return q
 }
 
-// settle proposes Ticks as long as one is due at once; none may change more tasks of queue q than the bound.
+// settle applies Ticks while one is due immediately, and checks that none changes more tasks of queue q than the limit.
 func (d *direct) settle() {
 	d.t.Helper()
 	for range 100 {
@@ -70,7 +70,7 @@ func (d *direct) settle() {
 	d.t.Fatalf("a Tick is still due after 100 of them")
 }
 
-// TestTickIsBounded has more due at a moment than one Tick may do; restarts in between lose nothing.
+// TestTickIsBounded makes more work due at once than one Tick may do, and checks that restarts between Ticks lose none of it.
 func TestTickIsBounded(t *testing.T) {
 	const n = 3*maxTransitions + 5
 	plain := task.NewTask{Queue: "q", Kind: "a"}
@@ -78,7 +78,7 @@ func TestTickIsBounded(t *testing.T) {
 	delayed.Delay, mortal.TTL = second, second
 	child := plain
 	child.DependsOn = []task.ID{1}
-	stories := []struct {
+	scenarios := []struct {
 		name  string
 		begin func(*direct)
 		end   [8]uint64 // by state
@@ -105,11 +105,11 @@ func TestTickIsBounded(t *testing.T) {
 			d.do(&task.Finish{Outcomes: []task.Outcome{{ID: 1, Token: 1}}})
 		}, [8]uint64{task.Pending: n}},
 	}
-	for _, story := range stories {
+	for _, scenario := range scenarios {
 		for _, restart := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, restart %v", story.name, restart), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s, restart %v", scenario.name, restart), func(t *testing.T) {
 				d := newDirect(t)
-				story.begin(d)
+				scenario.begin(d)
 				if restart {
 					d.do(&task.Tick{})
 					if err := d.replicas[0].checkpoint(); err != nil {
@@ -120,14 +120,14 @@ func TestTickIsBounded(t *testing.T) {
 					}
 				}
 				d.settle()
-				same(t, "live tasks by state", d.queue("q").Live, story.end)
+				same(t, "live tasks by state", d.queue("q").Live, scenario.end)
 			})
 		}
 	}
 }
 
-// TestProducerWindow keeps the answers of 1,024 sequences.
-func TestProducerWindow(t *testing.T) {
+// TestProducerResponsesAreBounded checks that a producer keeps the responses to 1,024 sequences.
+func TestProducerResponsesAreBounded(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.OpenProducer{Name: "p"})
 	call := func(sequence uint64) task.Result {
@@ -135,7 +135,7 @@ func TestProducerWindow(t *testing.T) {
 	}
 	for s := range uint64(producerWindow + 1) {
 		if r := call(s + 1); r.Code != task.OK {
-			t.Fatalf("sequence %d: %v", s, r.Code)
+			t.Fatalf("sequence %d: %v, want %v", s, r.Code, task.OK)
 		}
 	}
 	same(t, "the sequence that fell out", call(1).Code, task.SequenceForgotten)
@@ -143,7 +143,7 @@ func TestProducerWindow(t *testing.T) {
 	same(t, "tasks", d.machine().LiveTasks(), uint64(producerWindow+1))
 }
 
-// TestDeleteOnlyInState: a deletion that names a state spares a task that has left it, such as a dead letter that was retried.
+// TestDeleteOnlyInState checks that a deletion with Only set skips a task that has left that state, such as a retried dead letter.
 func TestDeleteOnlyInState(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(1, task.NewTask{Queue: "q"})
@@ -154,8 +154,8 @@ func TestDeleteOnlyInState(t *testing.T) {
 	same(t, "as a pending task", remove(task.Pending), task.OK)
 }
 
-// TestQueueBound refuses the queue beyond the bound, and goes on with those that are there.
-func TestQueueBound(t *testing.T) {
+// TestQueueLimit checks that a queue beyond the limit is refused, and that existing queues keep working.
+func TestQueueLimit(t *testing.T) {
 	const most = 10_000
 	d := newDirect(t)
 	c := &task.Enqueue{}
@@ -169,8 +169,8 @@ func TestQueueBound(t *testing.T) {
 	same(t, "a setting", d.do(&task.SetQueue{Queue: "another"})[0].Code, task.TooManyQueues)
 }
 
-// TestRetention drops history by age and by number, in blocks.
-func TestRetention(t *testing.T) {
+// TestRetentionDropsBlocks checks that history is dropped in blocks, by age and by count.
+func TestRetentionDropsBlocks(t *testing.T) {
 	const n = 10_000
 	finishAll := func(d *direct) {
 		d.enqueue(n, task.NewTask{Queue: "q", Kind: "a", Payload: make([]byte, 100)})

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// churn is a crowd of tasks that come and go, to make the machine's slabs, arenas and indexes grow, shrink and reuse
-// what they have. A payload tells its task's number, so that one that gets mixed up is found.
+// churn creates and finishes many tasks, so that the machine's slabs, arenas and indexes grow, shrink and reuse memory. Each payload
+// encodes its task's number, so that a mix-up is detected.
 type churn struct {
 	*direct
 	random *rand.Rand
@@ -19,7 +19,7 @@ type churn struct {
 	leased []task.Leased
 }
 
-// churnPayload is of any length that has a size class of its own somewhere.
+// churnPayload returns the payload of task n. The lengths vary to cover the arena's size classes.
 func churnPayload(n uint64) []byte {
 	length := int(8 + n*2654435761%3000>>(n%7))
 	return bytes.Repeat(binary.BigEndian.AppendUint64(nil, n), length/8)
@@ -77,7 +77,7 @@ func (c *churn) lease(most uint32) {
 	}
 }
 
-// finish ends up to the given number of leases in some way.
+// finish ends up to the given number of leases with various outcomes.
 func (c *churn) finish(most int) {
 	f := &task.Finish{}
 	for range min(most, len(c.leased)) {
@@ -94,7 +94,7 @@ func (c *churn) finish(most int) {
 	c.all(f)
 }
 
-// cleanUp cancels the oldest live tasks but a few.
+// cleanUp cancels about 98% of the live tasks.
 func (c *churn) cleanUp() {
 	c.leased = nil
 	tasks, _ := c.machine().List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
@@ -107,7 +107,7 @@ func (c *churn) cleanUp() {
 	c.all(cancel)
 }
 
-// TestChurn has three replicas that save and load at different moments while tens of thousands of tasks come and go.
+// TestChurn runs tens of thousands of tasks through three replicas that save and load at different times.
 func TestChurn(t *testing.T) {
 	c := &churn{direct: newDirect(t), random: rand.New(rand.NewPCG(1, 2))}
 	c.replicas = append(c.replicas, newReplica(), newReplica())

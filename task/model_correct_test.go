@@ -38,7 +38,7 @@ func (m *model) correct(c *task.Correct) task.Item {
 	if c.Priority != task.KeepPriority && c.Priority != t.Priority {
 		t.Priority = c.Priority
 		if place := t.ready; t.State == task.Pending {
-			if m.toPending(t, false); t.flow.singleton != "" {
+			if m.toPending(t, false); t.keys.singleton != "" {
 				t.ready = place
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// disk is a state file made of maps. It checks what a store relies on: the order of a checkpoint's parts, and that
-// what it takes for granted is there.
+// disk is a state file made of maps. It checks the properties that the real store relies on: a checkpoint is sorted, and the records that
+// it refers to exist.
 type disk struct {
 	records map[task.Kind]map[string][]byte
 	tasks   map[task.ID]diskTask
@@ -33,7 +33,7 @@ func newDisk() *disk {
 	}
 }
 
-// print writes all that the disk has.
+// print writes the disk's entire contents.
 func (d *disk) print(to io.Writer) {
 	for _, kind := range slices.Sorted(maps.Keys(d.records)) {
 		for _, key := range slices.Sorted(maps.Keys(d.records[kind])) {
@@ -170,7 +170,7 @@ func (d *disk) loadWith(l *task.Loader) (*task.Machine, error) {
 	return l.Machine()
 }
 
-// payload returns a task's payload, be it live or finished.
+// payload returns the payload of a live or finished task.
 func (d *disk) payload(id task.ID) ([]byte, error) {
 	if t, ok := d.tasks[id]; ok {
 		return t.payload, nil

@@ -7,15 +7,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// modelTenant is what is remembered of a fair key of a queue besides its tasks.
-type modelTenant struct {
+// modelFairKey is the state of a fair key that cannot be derived from its tasks.
+type modelFairKey struct {
 	turn int64
 	used uint16
-	busy task.Time // of its rate: until when what has started would take at an even pace
+	busy task.Time // when its rate limit's bucket is full again
 }
 
-// modelFlow is what dispatch looks at in a task.
-type modelFlow struct {
+// modelDispatchKeys holds a task's dispatch keys.
+type modelDispatchKeys struct {
 	fairKey   string
 	singleton string
 	sticky    string
@@ -25,41 +25,41 @@ type modelFlow struct {
 // defaultStickyWait is how long a task waits for the worker of its sticky key.
 const defaultStickyWait = 5 * second
 
-// dispatchLevel is the feature level from which on dispatch looks at more than queue, kind and priority.
+// dispatchLevel is the feature level from which dispatch keys take effect.
 const dispatchLevel = 3
 
-func (m *model) flowOf(t *modelTask) modelFlow {
+func (m *model) flowOf(t *modelTask) modelDispatchKeys {
 	if m.level < dispatchLevel {
-		return modelFlow{}
+		return modelDispatchKeys{}
 	}
-	return modelFlow{t.FairKey, t.SingletonKey, t.StickyKey, t.Require}
+	return modelDispatchKeys{t.FairKey, t.SingletonKey, t.StickyKey, t.Require}
 }
 
-// beginFlows has what pending tasks say of their flow take effect, oldest first.
-func (m *model) beginFlows() {
+// enableFairKeys applies the dispatch keys of the pending tasks, oldest first.
+func (m *model) enableFairKeys() {
 	pending := m.liveWhere(func(t *modelTask) bool {
 		return t.State == task.Pending && (t.FairKey+t.SingletonKey != "" || len(t.Require) > 0)
 	})
 	slices.SortFunc(pending, func(a, b *modelTask) int { return cmp.Compare(a.ready, b.ready) })
 	for _, t := range m.live {
 		if !slices.Contains(pending, t) {
-			t.flow = m.flowOf(t)
+			t.keys = m.flowOf(t)
 		}
 	}
 	for _, t := range pending {
 		m.unready(t)
-		t.flow = m.flowOf(t)
+		t.keys = m.flowOf(t)
 		t.State = task.Pending
 		m.makeReady(t)
 	}
 }
 
-func (m *model) tenant(q *modelQueue, key string) *modelTenant {
+func (m *model) fairKey(q *modelQueue, key string) *modelFairKey {
 	k := modelKey{q.Number, key}
-	if m.tenants[k] == nil {
-		m.tenants[k] = &modelTenant{}
+	if m.fairKeys[k] == nil {
+		m.fairKeys[k] = &modelFairKey{}
 	}
-	return m.tenants[k]
+	return m.fairKeys[k]
 }
 
 // inQueue counts the tasks of a queue in a state that ok selects.
@@ -70,15 +70,15 @@ func (m *model) inQueue(q *modelQueue, s task.State, ok func(*modelTask) bool) i
 func all(*modelTask) bool { return true }
 
 func sameKey(key string) func(*modelTask) bool {
-	return func(t *modelTask) bool { return t.flow.fairKey == key }
+	return func(t *modelTask) bool { return t.keys.fairKey == key }
 }
 
-// makeReady gives the fair key of a task that has become pending its place in the round, if it is its first.
+// makeReady adds a newly pending task's fair key to the round if this is the key's first pending task.
 func (m *model) makeReady(t *modelTask) {
 	q := m.queueOf(t)
 	m.reserve(t)
 	m.live[t.ID] = t
-	if m.inQueue(q, task.Pending, sameKey(t.flow.fairKey)) > 1 {
+	if m.inQueue(q, task.Pending, sameKey(t.keys.fairKey)) > 1 {
 		return
 	}
 	if m.inQueue(q, task.Pending, all) == 1 {
@@ -86,48 +86,48 @@ func (m *model) makeReady(t *modelTask) {
 		return
 	}
 	q.turns++
-	m.tenant(q, t.flow.fairKey).turn = q.turns
+	m.fairKey(q, t.keys.fairKey).turn = q.turns
 }
 
-// reserve has a task wait for the worker that ran the last one with its sticky key, if that may have it.
+// reserve reserves a task for the session that last ran its sticky key, if that session is eligible.
 func (m *model) reserve(t *modelTask) {
 	t.reserved, t.reservedUntil = 0, 0
 	q := m.queueOf(t)
-	s := m.session(m.sticky[modelKey{q.Number, t.flow.sticky}])
-	if t.flow.sticky == "" || s == nil || !satisfies(s, t.flow.require) || len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind) ||
+	s := m.session(m.sticky[modelKey{q.Number, t.keys.sticky}])
+	if t.keys.sticky == "" || s == nil || !satisfies(s, t.keys.require) || len(s.Kinds) > 0 && !slices.Contains(s.Kinds, t.Kind) ||
 		m.entry(s, q.Name) < 0 {
 		return
 	}
 	t.reserved, t.reservedUntil = s.ID, m.now+cmp.Or(q.Settings.StickyWait, defaultStickyWait)
 }
 
-// unready takes a task out of the pending ones, if it is one.
+// unready removes a task from dispatch if it is pending.
 func (m *model) unready(t *modelTask) {
 	if t.State != task.Pending {
 		return
 	}
 	t.State = task.None
-	if q := m.queueOf(t); m.inQueue(q, task.Pending, sameKey(t.flow.fairKey)) == 0 {
-		x := m.tenant(q, t.flow.fairKey)
+	if q := m.queueOf(t); m.inQueue(q, task.Pending, sameKey(t.keys.fairKey)) == 0 {
+		x := m.fairKey(q, t.keys.fairKey)
 		x.turn, x.used = 0, 0
 	}
 }
 
-// serve counts a task that is about to run against its key's turn and the rates.
+// serve counts a lease against the fair key's turn and the rate limits.
 func (m *model) serve(t *modelTask, s *modelSession) {
 	q := m.queueOf(t)
-	if t.flow.sticky != "" {
-		m.sticky[modelKey{q.Number, t.flow.sticky}] = s.ID
+	if t.keys.sticky != "" {
+		m.sticky[modelKey{q.Number, t.keys.sticky}] = s.ID
 	}
-	x := m.tenant(q, t.flow.fairKey)
-	if m.inQueue(q, task.Pending, all) > m.inQueue(q, task.Pending, sameKey(t.flow.fairKey)) {
+	x := m.fairKey(q, t.keys.fairKey)
+	if m.inQueue(q, task.Pending, all) > m.inQueue(q, task.Pending, sameKey(t.keys.fairKey)) {
 		x.used++
-		if x.used >= weight(q, t.flow.fairKey) {
+		if x.used >= weight(q, t.keys.fairKey) {
 			q.turns++
 			x.used, x.turn = 0, q.turns
 		}
 	}
-	if r := q.Settings.KeyRate; t.flow.fairKey != "" && r.Tasks > 0 {
+	if r := q.Settings.KeyRate; t.keys.fairKey != "" && r.Tasks > 0 {
 		x.busy = max(x.busy, m.now) + interval(r)
 	}
 	if r := q.Settings.Rate; r.Tasks > 0 {
@@ -146,7 +146,7 @@ func weight(q *modelQueue, key string) uint16 {
 
 func interval(r task.Rate) task.Duration { return max(r.Per/task.Duration(r.Tasks), 1) }
 
-// opens is when a rate lets the next task start.
+// opens returns when a rate lets the next task start.
 func opens(r task.Rate, busy task.Time) task.Time {
 	if r.Tasks == 0 {
 		return 0
@@ -154,7 +154,7 @@ func opens(r task.Rate, busy task.Time) task.Time {
 	return busy - task.Duration(cmp.Or(r.Burst, r.Tasks)-1)*interval(r)
 }
 
-// owed is what a new rate leaves of what was owed under the last one: no more than if all of the burst had just started.
+// owed limits a bucket's debt to a full burst under the new rate r.
 func owed(r task.Rate, busy, now task.Time) task.Time {
 	if r.Tasks == 0 {
 		return 0
@@ -162,7 +162,7 @@ func owed(r task.Rate, busy, now task.Time) task.Time {
 	return min(busy, now+task.Duration(cmp.Or(r.Burst, r.Tasks))*interval(r))
 }
 
-// keyOpens is when the limits of a fair key let the next of its tasks start; false: when one of its tasks ends.
+// keyOpens returns when the limits of a fair key let its next task start. It returns false if a running task must end first.
 func (m *model) keyOpens(q *modelQueue, key string) (task.Time, bool) {
 	if key == "" {
 		return 0, true
@@ -170,33 +170,33 @@ func (m *model) keyOpens(q *modelQueue, key string) (task.Time, bool) {
 	if limit := q.Settings.KeyMaxRunning; limit > 0 && m.inQueue(q, task.Running, sameKey(key)) >= int(limit) {
 		return 0, false
 	}
-	return opens(q.Settings.KeyRate, m.tenant(q, key).busy), true
+	return opens(q.Settings.KeyRate, m.fairKey(q, key).busy), true
 }
 
 // allowed reports whether no limit holds a pending task back.
 func (m *model) allowed(t *modelTask) bool {
 	q := m.queueOf(t)
-	at, ok := m.keyOpens(q, t.flow.fairKey)
+	at, ok := m.keyOpens(q, t.keys.fairKey)
 	if !ok || at > m.now {
 		return false
 	}
-	return t.flow.singleton == "" || m.inQueue(q, task.Running, t.sharesKey) == 0 && m.isTurn(t)
+	return t.keys.singleton == "" || m.inQueue(q, task.Running, t.sharesKey) == 0 && m.isTurn(t)
 }
 
 // sharesKey reports whether another task of the same queue has the same singleton key.
 func (t *modelTask) sharesKey(o *modelTask) bool {
-	return o != t && o.flow.singleton == t.flow.singleton
+	return o != t && o.keys.singleton == t.keys.singleton
 }
 
-// rivals are the pending tasks of a queue that have a task's singleton key too.
+// rivals returns the other pending tasks of a queue with the same singleton key as t.
 func (m *model) rivals(t *modelTask) []*modelTask {
 	return m.liveWhere(func(o *modelTask) bool { return o.State == task.Pending && o.Queue == t.Queue && t.sharesKey(o) })
 }
 
-// keeps reports whether a task that hasn't begun keeps the order of its singleton key.
+// keeps reports whether t is ordered and has not started.
 func (t *modelTask) keeps() bool { return t.Ordered && !t.holds }
 
-// isTurn reports whether a pending task doesn't have to wait for another's next attempt, or for an older task, as the order is kept.
+// isTurn reports whether the order of a pending task's singleton key allows it to run next.
 func (m *model) isTurn(t *modelTask) bool {
 	if t.holds {
 		return true
@@ -209,10 +209,10 @@ func (m *model) isTurn(t *modelTask) bool {
 	return !ordered || !slices.ContainsFunc(others, func(o *modelTask) bool { return o.ready < t.ready })
 }
 
-// passKey lets another task of its singleton key begin when one ends, or waits no longer for its turn.
-func (m *model) passKey(t *modelTask, from, to task.State) {
+// releaseSingleton lets the next task of a singleton key start when t ends or stops waiting for its turn.
+func (m *model) releaseSingleton(t *modelTask, from, to task.State) {
 	others := m.rivals(t)
-	if t.flow.singleton == "" || len(others) == 0 {
+	if t.keys.singleton == "" || len(others) == 0 {
 		t.holds = t.holds && waiting(to)
 		return
 	}
@@ -222,8 +222,8 @@ func (m *model) passKey(t *modelTask, from, to task.State) {
 	t.holds = t.holds && waiting(to)
 }
 
-// room is how many tasks of a queue may start now.
-func (m *model) room(q *modelQueue) int {
+// freeSlots returns how many more tasks of a queue may run now.
+func (m *model) freeSlots(q *modelQueue) int {
 	if q.Mode == task.QueuePaused || opens(q.Settings.Rate, q.busy) > m.now {
 		return 0
 	}
@@ -233,16 +233,16 @@ func (m *model) room(q *modelQueue) int {
 	return 1 << 30
 }
 
-// vacate tells whoever waits for what a running task held, before it stops running.
+// vacate announces the capacity that a running task frees. It is called before the task stops running.
 func (m *model) vacate(t *modelTask) {
 	q := m.queueOf(t)
 	pending := func(ok func(*modelTask) bool) bool { return m.inQueue(q, task.Pending, ok) > 0 }
 	full := q.Settings.MaxRunning > 0 && m.inQueue(q, task.Running, all) == int(q.Settings.MaxRunning) && pending(all)
-	_, keyBefore := m.keyOpens(q, t.flow.fairKey)
+	_, keyBefore := m.keyOpens(q, t.keys.fairKey)
 	t.State = task.None
-	at, keyNow := m.keyOpens(q, t.flow.fairKey)
-	key := !keyBefore && keyNow && at <= m.now && pending(sameKey(t.flow.fairKey))
-	single := t.flow.singleton != "" && pending(t.sharesKey)
+	at, keyNow := m.keyOpens(q, t.keys.fairKey)
+	key := !keyBefore && keyNow && at <= m.now && pending(sameKey(t.keys.fairKey))
+	single := t.keys.singleton != "" && pending(t.sharesKey)
 	t.State = task.Running
 	s := m.session(t.Session)
 	most := int(s.Queues[m.entry(s, q.Name)].MaxRunning)
@@ -252,21 +252,21 @@ func (m *model) vacate(t *modelTask) {
 	}
 }
 
-// opening is something that its rate held back.
+// opening is a queue or fair key that its rate limit throttles.
 type opening struct {
 	at  task.Time
 	q   *modelQueue
 	key string
 }
 
-// openings are the queues and fair keys with pending tasks that their rates hold back, by the time at which they don't.
+// openings returns the throttled queues and fair keys with pending tasks, sorted by when they open.
 func (m *model) openings() []opening {
 	var list []opening
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		if at := opens(q.Settings.Rate, q.busy); at > m.now && m.inQueue(q, task.Pending, all) > 0 {
 			list = append(list, opening{at, q, ""})
 		}
-		for k, x := range m.tenants {
+		for k, x := range m.fairKeys {
 			if at := opens(q.Settings.KeyRate, x.busy); k.queue == q.Number && at > m.now && m.inQueue(q, task.Pending, sameKey(k.key)) > 0 {
 				list = append(list, opening{at, q, k.key})
 			}
@@ -278,7 +278,7 @@ func (m *model) openings() []opening {
 	return list
 }
 
-// pass lets time go on, and tells what rates don't hold back any more.
+// pass advances the time, and announces the queues whose rate limits have opened.
 func (m *model) pass(now task.Time) {
 	list := m.openings()
 	m.now = max(m.now, now)
@@ -290,12 +290,12 @@ func (m *model) pass(now task.Time) {
 			m.announce(o.q.Name)
 		}
 	}
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		if q.busy <= m.now {
 			q.busy = 0
 		}
 	}
-	for _, x := range m.tenants {
+	for _, x := range m.fairKeys {
 		if x.busy <= m.now {
 			x.busy = 0
 		}

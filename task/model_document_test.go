@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// documentSpaces are those that tests use: one that only a newer version knows, too.
+// documentSpaces are the spaces that the tests use, including one that this version does not know.
 var documentSpaces = []task.DocumentSpace{task.SpaceToken, task.SpaceSetting, 200}
 
 var documentNames = []string{"a", "b", "ä", "c/1"}
@@ -24,7 +24,7 @@ func (m *model) document(space task.DocumentSpace, name string) *task.Document {
 	return nil
 }
 
-// expected reports whether a document is what a change expects, and else says what it is.
+// expected reports whether a document satisfies a revision condition, and otherwise returns the refusal.
 func expected(d *task.Document, revision uint64) (task.Item, bool) {
 	now := task.NoRevision
 	if d != nil {
@@ -107,7 +107,7 @@ func (r random) documentName() (task.DocumentSpace, string) {
 	return some(r, "space", documentSpaces...), some(r, "document", documentNames...)
 }
 
-// expectation is mostly one that holds.
+// expectation draws a revision condition, which is usually satisfied.
 func (r random) expectation(d *task.Document) uint64 {
 	if d != nil && r.number("as it is", 0, 2) > 0 {
 		return d.Revision

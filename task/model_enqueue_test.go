@@ -7,17 +7,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// modelProducer is what makes a producer's enqueues idempotent.
+// modelProducer holds the state that makes a producer's enqueues idempotent.
 type modelProducer struct {
-	owner   string
-	seen    task.Time
-	floor   uint64 // sequences below it are forgotten
-	answers map[uint64]map[uint32][]task.Item
+	owner     string
+	seen      task.Time
+	floor     uint64 // sequences below it are forgotten
+	responses map[uint64]map[uint32][]task.Item
 }
 
 func (m *model) openProducer(owner string) task.Result {
 	m.lastProducer++
-	m.producers[m.lastProducer] = &modelProducer{owner: owner, seen: m.now, floor: 1, answers: map[uint64]map[uint32][]task.Item{}}
+	m.producers[m.lastProducer] = &modelProducer{owner: owner, seen: m.now, floor: 1, responses: map[uint64]map[uint32][]task.Item{}}
 	return task.Result{Items: []task.Item{{ID: task.ID(m.lastProducer)}}}
 }
 
@@ -32,11 +32,11 @@ func (m *model) enqueue(c *task.Enqueue) task.Result {
 		if c.Sequence < p.floor {
 			return task.Result{Code: task.SequenceForgotten}
 		}
-		if answer, ok := p.answers[c.Sequence][c.Part]; ok {
-			return task.Result{Items: answer, Replayed: true}
+		if resp, ok := p.responses[c.Sequence][c.Part]; ok {
+			return task.Result{Items: resp, Replayed: true}
 		}
 	}
-	for _, n := range c.Tasks { // one parent that must be looked up refuses all, before anything is done
+	for _, n := range c.Tasks { // an unresolved parent refuses the whole command before any change
 		if _, code := m.unfinishedParents(n); code == task.ResolveAgain {
 			return task.Result{Code: code}
 		}
@@ -45,13 +45,13 @@ func (m *model) enqueue(c *task.Enqueue) task.Result {
 	if c.Producer == 0 {
 		return r
 	}
-	if p.answers[c.Sequence] == nil {
-		p.answers[c.Sequence] = map[uint32][]task.Item{}
+	if p.responses[c.Sequence] == nil {
+		p.responses[c.Sequence] = map[uint32][]task.Item{}
 	}
-	p.answers[c.Sequence][c.Part] = r.Items
-	if len(p.answers) > producerWindow {
+	p.responses[c.Sequence][c.Part] = r.Items
+	if len(p.responses) > producerWindow {
 		oldest := c.Sequence
-		for s := range p.answers {
+		for s := range p.responses {
 			oldest = min(oldest, s)
 		}
 		p.forgetBelow(oldest + 1)
@@ -61,16 +61,16 @@ func (m *model) enqueue(c *task.Enqueue) task.Result {
 
 func (p *modelProducer) forgetBelow(floor uint64) {
 	p.floor = max(p.floor, floor)
-	for s := range p.answers {
+	for s := range p.responses {
 		if s < p.floor {
-			delete(p.answers, s)
+			delete(p.responses, s)
 		}
 	}
 }
 
 func (m *model) enqueueOne(n task.NewTask) task.Item { return m.enqueueFor(n, 0) }
 
-// enqueueFor accepts a task of a workflow, or with 0 of none.
+// enqueueFor accepts a task of a workflow, or a plain task if workflow is 0.
 func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	q := m.ensureQueue(n.Queue)
 	if q.Mode == task.QueueDraining {
@@ -112,7 +112,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		return task.Item{Code: task.QueueFull}
 	case instead != nil:
 		m.toHistory(instead, task.Cancelled, task.ReasonReplaced)
-	case owned: // it is running, and goes on without its key
+	case owned: // it is running, and continues without its key
 		holder.keyless = true
 	}
 	t := m.newTask(q, n)
@@ -129,7 +129,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		b.members = append(b.members, t)
 	}
 	q.Enqueued++
-	if never != 0 { // the next Tick tells it
+	if never != 0 { // the next Tick cancels it
 		waits = append(waits, never)
 		m.cascades = append(m.cascades, modelCascade{never, true, m.lastID + 1})
 	}
@@ -164,7 +164,7 @@ func (m *model) unfinishedParents(n task.NewTask) ([]task.ID, task.Code) {
 	return waits, task.OK
 }
 
-// resolveUnique decides on a new task whose key is taken; OK: it may have the key, whatever becomes of the holder. A task can't replace one that it
+// resolveUnique decides on a new task whose key is taken, and returns OK if the task may take the key. A task cannot replace one that it
 // waits for.
 func (m *model) resolveUnique(holder task.ID, owned bool, mode task.UniqueMode, waits []task.ID) task.Code {
 	switch {
@@ -182,7 +182,7 @@ func (m *model) resolveUnique(holder task.ID, owned bool, mode task.UniqueMode, 
 	return task.OK
 }
 
-// newTask resolves a task's settings: its own, else the queue's, else the built-in ones.
+// newTask resolves a task's settings from its own options, the queue's settings and the built-in defaults, in that order.
 func (m *model) newTask(q *modelQueue, n task.NewTask) *modelTask {
 	m.lastID++
 	t := &modelTask{window: n.UniqueWindow}
@@ -199,7 +199,7 @@ func (m *model) newTask(q *modelQueue, n task.NewTask) *modelTask {
 		t.UniqueWindow = n.UniqueWindow
 	}
 	t.Ordered = n.Ordered && n.SingletonKey != "" && n.StickyKey == "" && m.level >= task.LevelCorrected
-	t.flow = m.flowOf(t)
+	t.keys = m.flowOf(t)
 	if ttl := cmp.Or(n.TTL, q.Settings.TTL); ttl > 0 {
 		t.ExpiresAt = m.now + ttl
 		if m.level >= task.LevelCorrected && n.Delay > 0 {
@@ -211,7 +211,7 @@ func (m *model) newTask(q *modelQueue, n task.NewTask) *modelTask {
 	return t
 }
 
-// delay gives a waiting task another run time: of its time to live, it keeps what it would have had after the one before.
+// delay changes a waiting task's run time, and shifts its expiry so that its remaining TTL is unchanged.
 func (m *model) delay(t *modelTask, runAt task.Time) {
 	left := t.ExpiresAt - m.now
 	if t.State != task.Pending {
@@ -222,7 +222,7 @@ func (m *model) delay(t *modelTask, runAt task.Time) {
 	}
 }
 
-// milliseconds cuts a timeout to what is kept of it, at least one.
+// milliseconds truncates a timeout to whole milliseconds, with a minimum of one.
 func milliseconds(d task.Duration) task.Duration {
 	const millisecond = second / 1000
 	if d <= 0 {

@@ -7,32 +7,31 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// modelEvents is how many events the replicas of the tests keep: few, so that some get lost.
+// modelEvents is the size of the test replicas' event buffers. It is small, so that events are lost.
 const modelEvents = 64
 
-// tell notes an event of a task, as it is now.
-func (m *model) tell(t *modelTask, e task.Event) {
+// emit records an event with the task's current fields.
+func (m *model) emit(t *modelTask, e task.Event) {
 	e.Position = task.Position{Index: m.index, Ordinal: m.ordinal}
 	e.At, e.ID, e.Queue, e.TaskKind, e.Attempt, e.Failures = m.now, t.ID, t.Queue, t.Kind, t.Attempt, t.Failures
 	m.ordinal++
 	m.events = append(m.events, e)
 }
 
-// changed notes that a task came to its state from another.
+// changed records a task's transition to its current state.
 func (m *model) changed(t *modelTask, from task.State) {
-	m.comes(t, from)
-	m.tell(t, task.Event{From: from, To: t.State, Reason: t.Reason})
+	m.rerank(t, from)
+	m.emit(t, task.Event{From: from, To: t.State, Reason: t.Reason})
 }
 
-// into gives a task another queue.
-func (m *model) into(t *modelTask, q *modelQueue) {
+// changeQueue moves a task to another queue.
+func (m *model) changeQueue(t *modelTask, q *modelQueue) {
 	from := t.Queue
 	t.Queue, t.QueueNumber = q.Name, q.Number
-	m.tell(t, task.Event{Kind: task.EventMoved, FromQueue: from, From: t.State, To: t.State, Reason: t.Reason})
+	m.emit(t, task.Event{Kind: task.EventMoved, FromQueue: from, From: t.State, To: t.State, Reason: t.Reason})
 }
 
-// compareEvents holds what a replica tells of events against the model: from the beginning of an entry, and from positions
-// that it may have lost.
+// compareEvents compares a replica's events with the model's, from the start of an entry and from positions that may have been lost.
 func compareEvents(t reporter, r *replica, m *model) {
 	t.Helper()
 	m.compareFrom(t, r, &task.EventFilter{Progress: true}, task.EndOf(m.index-1))
@@ -49,7 +48,7 @@ func compareEvents(t reporter, r *replica, m *model) {
 func (m *model) compareFrom(t reporter, r *replica, f *task.EventFilter, after task.Position) {
 	t.Helper()
 	if slices.ContainsFunc(m.queues, func(q *modelQueue) bool { return q.gone && q.Name == f.Queue }) {
-		return // with a queue, it is forgotten which events were its
+		return // a deleted queue's name is not kept indefinitely
 	}
 	var got []task.Event
 	for at := after; ; {
@@ -57,7 +56,7 @@ func (m *model) compareFrom(t reporter, r *replica, f *task.EventFilter, after t
 		if err != nil {
 			newer := slices.IndexFunc(m.events, func(e task.Event) bool { return after.Before(e.Position) })
 			if at == after && (after.Before(task.EndOf(r.machine.EventsSince())) || newer >= 0 && len(m.events)-newer >= modelEvents) {
-				return // it may have lost them
+				return // the replica may have lost them
 			}
 			t.Fatalf("events after %v are lost at %v, which begin at %v: %v", after, at, r.machine.EventsSince(), err)
 		}
@@ -66,7 +65,7 @@ func (m *model) compareFrom(t reporter, r *replica, f *task.EventFilter, after t
 			break
 		}
 		if !at.Before(next) {
-			t.Fatalf("events after %v go on at %v", at, next)
+			t.Fatalf("events after %v continue at %v", at, next)
 		}
 		at = next
 	}
@@ -79,7 +78,7 @@ func (m *model) compareFrom(t reporter, r *replica, f *task.EventFilter, after t
 	same(t, fmt.Sprintf("events after %v of %+v", after, f), got, want)
 }
 
-// wanted says what each field of an event filter means.
+// wanted is the reference implementation of an event filter.
 func wanted(f *task.EventFilter, e task.Event) bool {
 	_, named := f.IDs[e.ID]
 	return (f.IDs == nil || named) &&

@@ -28,7 +28,7 @@ func (m *model) evictFinished(c *task.EvictFinished) task.Result {
 }
 
 func (m *model) batchFinished(b *modelBatch) bool {
-	return b.goesAt() != 0 && m.batchCounts(b).DeadLetter == 0
+	return b.removalTime() != 0 && m.batchCounts(b).DeadLetter == 0
 }
 
 // followResults records the members and callback tasks of a batch that have just finished.
@@ -42,7 +42,7 @@ func (m *model) followResults(b *modelBatch) {
 	}
 	before := len(b.awaited)
 	if b.awaited = slices.DeleteFunc(b.awaited, func(t *modelTask) bool { return m.live[t.ID] != t }); len(b.awaited) < before {
-		b.calledBack = m.now
+		b.callbackFinishedAt = m.now
 	}
 }
 

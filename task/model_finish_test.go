@@ -20,7 +20,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	if o.Kind != task.OutcomeComplete && o.Revoke != task.NotRevoked {
 		m.revoke(t, o.Revoke)
 	}
-	if o.Kind != task.OutcomeComplete && m.stopped(t) {
+	if o.Kind != task.OutcomeComplete && m.cancelIfStopping(t) {
 		return task.Item{ID: o.ID, State: task.Cancelled}
 	}
 	switch o.Kind {
@@ -33,21 +33,21 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 		m.fail(t, task.CausePermanent, string(o.Data), 0)
 	case task.OutcomeSnooze:
 		if o.Delay <= 0 {
-			m.giveBack(t)
+			m.requeue(t)
 			break
 		}
 		m.endLease(t)
 		t.Attempt--
 		m.toWaiting(t, m.now+o.Delay)
 	case task.OutcomeRelease:
-		m.giveBack(t)
+		m.requeue(t)
 	case task.OutcomeCrash:
 		m.workerDied(t, string(o.Data))
 	}
 	return task.Item{ID: o.ID, State: t.State}
 }
 
-// fail ends an attempt without success: the task backs off, or has no attempt left.
+// fail records a failed attempt. The task backs off, or becomes a dead letter if it has no attempts left.
 func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.Duration) {
 	t.Failures++
 	m.queueOf(t).Failures++
@@ -71,7 +71,7 @@ func (m *model) addError(t *modelTask, cause task.Cause, text string) {
 	}
 }
 
-// backoff is how long a task waits after its last failure.
+// backoff returns how long a task waits after its last failure.
 func (m *model) backoff(t *modelTask) task.Duration {
 	b := t.Backoff
 	if b.IsZero() {
@@ -110,12 +110,12 @@ func (m *model) progressOne(p task.ProgressItem) task.Item {
 		return task.Item{ID: p.ID, Code: task.StaleToken, State: t.State}
 	}
 	t.Progress = task.ProgressNote{At: m.now, Percent: p.Percent, Message: p.Message[:min(len(p.Message), maxProgressText)]}
-	m.tell(t, task.Event{Kind: task.EventProgress, From: t.State, To: t.State, Percent: p.Percent})
+	m.emit(t, task.Event{Kind: task.EventProgress, From: t.State, To: t.State, Percent: p.Percent})
 	return task.Item{ID: p.ID, State: t.State}
 }
 
-// TestBackoff lets a task fail again and again under backoffs of all sizes.
-func TestBackoff(t *testing.T) {
+// TestBackoffMatchesModel fails a task repeatedly under backoffs of all magnitudes.
+func TestBackoffMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGroup(1)
 		b := task.Backoff{
@@ -136,8 +136,8 @@ func TestBackoff(t *testing.T) {
 	})
 }
 
-// TestExtremes sends spans and times at the ends of their ranges: sums must not overflow.
-func TestExtremes(t *testing.T) {
+// TestExtremeTimesDoNotOverflow uses durations and times at the ends of their ranges.
+func TestExtremeTimesDoNotOverflow(t *testing.T) {
 	g := &direct{&group{clock: start, replicas: []*replica{newReplica()}}, t}
 	forever := task.NewTask{
 		Queue: "q", Kind: "a", Delay: math.MaxInt64, Timeout: math.MaxInt64, TTL: math.MaxInt64, UniqueKey: "k",

@@ -15,7 +15,7 @@ const (
 	maxParentResults = 256 << 10
 )
 
-// edgesOf are all dependencies of a new task.
+// edgesOf returns all dependencies of a new task.
 func edgesOf(n task.NewTask) []task.Edge {
 	var edges []task.Edge
 	for _, id := range n.DependsOn {
@@ -24,7 +24,7 @@ func edgesOf(n task.NewTask) []task.Edge {
 	return append(edges, n.Edges...)
 }
 
-// foundEnded says what the proposer found of a parent in the history.
+// foundEnded returns the outcome that the proposer found for a parent in the history.
 func foundEnded(n task.NewTask, id task.ID) (done, gone bool) {
 	done = slices.Contains(n.ParentsDone, id)
 	for _, o := range n.Ended {
@@ -34,7 +34,7 @@ func foundEnded(n task.NewTask, id task.ID) (done, gone bool) {
 	return done, gone
 }
 
-// enterDependencies notes a new task's parents and workflow. never is a parent that completed, although the task is for its failure.
+// enterDependencies records a new task's parents and workflow. never is a completed parent whose failure the task requires.
 func (m *model) enterDependencies(t *modelTask, n task.NewTask, workflow task.ID) (never task.ID) {
 	t.OnParentFailure = n.OnParentFailure
 	if workflow != 0 {
@@ -68,7 +68,7 @@ func (m *model) enterDependencies(t *modelTask, n task.NewTask, workflow task.ID
 	return never
 }
 
-// when says which end of a parent lets the task run.
+// when returns the condition of the task's dependency on parent.
 func (t *modelTask) when(parent task.ID) task.EdgeWhen {
 	for _, e := range t.Parents {
 		if e.Parent == parent {
@@ -84,8 +84,8 @@ func (m *model) hasChild(id task.ID) bool {
 	})) > 0
 }
 
-// outlive keeps the outcome of a task that ends while others depend on it.
-func (m *model) outlive(t *modelTask, to task.State) {
+// retainOutcome stores the outcome of a task that ends while others depend on it.
+func (m *model) retainOutcome(t *modelTask, to task.State) {
 	if !m.hasChild(t.ID) {
 		return
 	}
@@ -99,7 +99,7 @@ func (m *model) outlive(t *modelTask, to task.State) {
 	m.kept[t.ID] = o
 }
 
-// forgetOutcomes drops what no live task depends on.
+// forgetOutcomes drops the outcomes that no live task depends on.
 func (m *model) forgetOutcomes() {
 	for id := range m.kept {
 		if !m.hasChild(id) {
@@ -108,26 +108,26 @@ func (m *model) forgetOutcomes() {
 	}
 }
 
-// outcomes are those of a task's parents.
+// outcomes returns the outcomes of a task's parents.
 func (m *model) outcomes(t task.Task) []task.ParentOutcome {
 	var out []task.ParentOutcome
-	room := maxParentResults
+	remaining := maxParentResults
 	for _, e := range t.Parents {
 		if p, live := m.live[e.Parent]; live {
 			out = append(out, task.ParentOutcome{ID: p.ID, Ref: p.Ref, State: p.State})
 			continue
 		}
 		o := m.kept[e.Parent]
-		if len(o.Result) > room {
+		if len(o.Result) > remaining {
 			o.Result, o.Omitted = nil, true
 		}
-		room -= len(o.Result)
+		remaining -= len(o.Result)
 		out = append(out, o)
 	}
 	return out
 }
 
-// modelWorkflow is what is kept of tasks that were accepted together.
+// modelWorkflow is the model's record of a workflow.
 type modelWorkflow struct {
 	id, last   task.ID
 	name       string
@@ -148,7 +148,7 @@ func (m *model) workflow(id task.ID) *modelWorkflow {
 	return nil
 }
 
-// enqueueGraph tries it on a copy of the rules: each task as if those before it had been accepted.
+// enqueueGraph validates each task as if the preceding ones had been accepted, and then creates them all.
 func (m *model) enqueueGraph(c *task.EnqueueGraph) task.Result {
 	if len(c.Tasks) == 0 || len(c.Tasks) > task.MaxGraphTasks {
 		return task.Result{Code: task.Invalid}
@@ -159,7 +159,7 @@ func (m *model) enqueueGraph(c *task.EnqueueGraph) task.Result {
 	return m.acceptGraph(c)
 }
 
-// refusesGraph says why tasks can't be accepted together.
+// refusesGraph returns the reason why tasks cannot be accepted together, if any.
 func (m *model) refusesGraph(tasks []task.NewTask) task.Result {
 	for i := range tasks {
 		if it := m.refusesMember(tasks, i); it.Code == task.ResolveAgain {
@@ -196,7 +196,7 @@ func (m *model) acceptGraph(c *task.EnqueueGraph) task.Result {
 	})
 }
 
-// refusesMember says why a task of a graph can't be accepted.
+// refusesMember returns the reason why one task of a graph cannot be accepted, if any.
 func (m *model) refusesMember(tasks []task.NewTask, i int) task.Item {
 	n := tasks[i]
 	q := m.queue(n.Queue)
@@ -238,7 +238,7 @@ func (m *model) refusesMember(tasks []task.NewTask, i int) task.Item {
 	return task.Item{}
 }
 
-// refusesKey says whether a task of a graph can't have its unique key.
+// refusesKey returns a refusal if a task of a graph cannot take its unique key.
 func (m *model) refusesKey(tasks []task.NewTask, i int) task.Item {
 	n := tasks[i]
 	q := m.queue(n.Queue)
@@ -268,7 +268,7 @@ func (m *model) refusesKey(tasks []task.NewTask, i int) task.Item {
 	return task.Item{}
 }
 
-// overflows reports whether a queue has too little room for those of some new tasks that are for it.
+// overflows reports whether the given tasks would exceed the quota of q. It ignores tasks for other queues.
 func (m *model) overflows(q *modelQueue, tasks []task.NewTask) bool {
 	n, bytes := uint64(0), uint64(0)
 	for _, t := range m.liveWhere(func(t *modelTask) bool {
@@ -290,7 +290,7 @@ func (m *model) overflows(q *modelQueue, tasks []task.NewTask) bool {
 	return s.MaxTasks > 0 && n > s.MaxTasks || s.MaxBytes > 0 && bytes > s.MaxBytes
 }
 
-// outerParents are the tasks outside of a graph that its tasks wait for.
+// outerParents returns the tasks outside a graph that its tasks wait for.
 func (m *model) outerParents(tasks []task.NewTask) (waits []task.ID) {
 	for _, n := range tasks {
 		n.Edges = slices.DeleteFunc(slices.Clone(n.Edges), func(e task.Edge) bool { return e.Member != 0 })
@@ -300,7 +300,7 @@ func (m *model) outerParents(tasks []task.NewTask) (waits []task.ID) {
 	return waits
 }
 
-// replacesParent finds the first task that would replace one which the graph waits for.
+// replacesParent finds the first task that would replace one of the graph's parents.
 func (m *model) replacesParent(tasks []task.NewTask) task.Item {
 	waits := m.outerParents(tasks)
 	for i, n := range tasks {
@@ -316,7 +316,7 @@ func (m *model) replacesParent(tasks []task.NewTask) task.Item {
 	return task.Item{}
 }
 
-// memberEnded notes the end of a workflow's task.
+// memberEnded records the end of a workflow's task.
 func (m *model) memberEnded(t *modelTask, to task.State) {
 	if t.Workflow == 0 {
 		return
@@ -369,7 +369,7 @@ func (m *model) cancelWorkflow(c *task.CancelWorkflow) task.Result {
 	return task.Result{Items: []task.Item{{ID: w.id, Other: open}}}
 }
 
-// cancelWorkflows cancels what hasn't ended, the last of a workflow's tasks first.
+// cancelWorkflows cancels the unfinished tasks of the cancelled workflows, last task first.
 func (m *model) cancelWorkflows() {
 	for _, w := range m.workflows {
 		if !w.cancelling {
@@ -390,7 +390,7 @@ func (m *model) forgetWorkflows() {
 	})
 }
 
-// compareGraphs checks the workflows, and what is known of parents.
+// compareGraphs compares the workflows and parent outcomes with the model.
 func compareGraphs(t reporter, r *replica, m *model) {
 	t.Helper()
 	var all []task.Workflow
@@ -411,14 +411,14 @@ func compareGraphs(t reporter, r *replica, m *model) {
 	}
 	same(t, "workflows", got, all)
 	if w, ok := r.machine.Workflow(m.lastID + 1); ok {
-		t.Fatalf("there is a workflow too many: %+v", w)
+		t.Fatalf("unexpected workflow: %+v", w)
 	}
 	for id, l := range m.live {
 		same(t, fmt.Sprintf("parents of task %d", id), r.machine.Parents(id), m.outcomes(l.Task))
 	}
 }
 
-// plainGraph draws a graph of tasks that nothing but their parents holds back.
+// plainGraph draws a graph whose tasks wait only for their parents.
 func (r random) plainGraph() task.Command {
 	c := &task.EnqueueGraph{}
 	for i := range r.number("members", 2, 7) {
@@ -432,7 +432,7 @@ func (r random) plainGraph() task.Command {
 	return c
 }
 
-// plainChild draws a task that depends on any others, as a proposer would who has looked a moment ago.
+// plainChild draws a task that depends on existing tasks, as a proposer with a recent view would build it.
 func (r random) plainChild() task.Command {
 	n := task.NewTask{Queue: "q", Kind: "a"}
 	for range r.number("edges", 1, 3) {
@@ -445,7 +445,7 @@ func (r random) plainChild() task.Command {
 	return &task.Enqueue{Tasks: []task.NewTask{n}}
 }
 
-// work draws the ends of some of what runs.
+// work draws outcomes for some of the running tasks.
 func (r random) work() task.Command {
 	c := &task.Finish{}
 	for _, l := range r.m.liveWhere(func(t *modelTask) bool { return t.State == task.Running }) {

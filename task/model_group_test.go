@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// groupOf is what an ID stands for that a schedule follows.
+// groupOf returns whether id identifies a workflow, a batch or neither.
 func (m *model) groupOf(id task.ID) task.GroupKind {
 	if m.workflow(id) != nil {
 		return task.WorkflowGroup
@@ -17,7 +17,7 @@ func (m *model) groupOf(id task.ID) task.GroupKind {
 	return task.NoGroup
 }
 
-// runOf is by which ID a schedule would follow a task: that of its workflow or batch, if a tick made that, or its own.
+// runOf returns the ID under which a schedule would track a task: that of the workflow or batch that a tick created, or its own.
 func (s *modelSchedule) runOf(t *modelTask) task.ID {
 	switch {
 	case t.Workflow != 0:
@@ -28,7 +28,7 @@ func (s *modelSchedule) runOf(t *modelTask) task.ID {
 	return t.ID
 }
 
-// tasksOf are the tasks of a schedule that haven't ended, those of a workflow or batch from the last on.
+// tasksOf returns a schedule's unfinished tasks. Those of a workflow or batch are in descending order.
 func (m *model) tasksOf(s *modelSchedule) []*modelTask {
 	var found []*modelTask
 	for _, id := range s.Live {
@@ -50,7 +50,7 @@ func (m *model) supersede(s *modelSchedule, t *modelTask) {
 	m.toHistory(t, task.Cancelled, task.ReasonSuperseded)
 }
 
-// groupEnd is how a workflow or batch has ended.
+// groupEnd returns the state in which a workflow or batch has ended.
 func (m *model) groupEnd(id task.ID) task.State {
 	var dead, cancelled bool
 	if w := m.workflow(id); w != nil {
@@ -67,7 +67,7 @@ func (m *model) groupEnd(id task.ID) task.State {
 	return task.Completed
 }
 
-// groupAt is what a tick asks for.
+// groupAt returns the group to create for a tick.
 func (s *modelSchedule) groupAt(t modelTick) task.TaskGroup {
 	g := *s.Group
 	fill := func(n task.NewTask) task.NewTask {
@@ -88,7 +88,7 @@ func (s *modelSchedule) groupAt(t modelTick) task.TaskGroup {
 	return g
 }
 
-// makeGroup makes the workflow or batch of a tick, or nothing.
+// makeGroup creates a tick's workflow or batch, either completely or not at all.
 func (m *model) makeGroup(s *modelSchedule, t modelTick) task.Item {
 	g := s.groupAt(t)
 	if r := m.refusesGraph(g.Tasks); r.Code != task.OK {

@@ -7,14 +7,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// importAhead is how far above what a restore would begin with an imported ID may be.
+// importAhead is how far an imported ID may exceed the first ID of a restore at the current time.
 const importAhead = task.ID(1) << 32
 
 func (m *model) importTasks(c *task.ImportTasks) task.Result {
 	if len(c.Tasks) > task.MaxImportTasks {
 		return task.Result{Code: task.Invalid}
 	}
-	certain := func(id task.ID) bool { // what wasn't there still isn't
+	certain := func(id task.ID) bool { // the task cannot have appeared since the lookup
 		_, live := m.live[id]
 		return live || c.Imports == m.imports && (id < c.Next || id > m.lastID)
 	}
@@ -77,10 +77,10 @@ func (m *model) importOne(t task.ImportedTask, replace bool) task.Item {
 		m.remove(old)
 		m.leaveSchedules()
 	}
-	return task.Item{ID: t.ID, State: m.putBack(t, waits)}
+	return task.Item{ID: t.ID, State: m.createImported(t, waits)}
 }
 
-// refusesImport is about the state and the queue.
+// refusesImport validates an imported task's state and queue.
 func (m *model) refusesImport(t task.ImportedTask, old *modelTask) task.Code {
 	waits := waiting(t.State)
 	q := m.queue(t.Queue)
@@ -105,7 +105,7 @@ func (m *model) refusesImport(t task.ImportedTask, old *modelTask) task.Code {
 	return task.OK
 }
 
-// importedParents leaves a task the parents that it keeps, and says for which it waits.
+// importedParents removes the edges that an imported task does not keep, and returns the parents that it waits for.
 func (m *model) importedParents(t *task.ImportedTask) ([]task.ID, task.Code) {
 	if t.State == task.Blocked {
 		for _, e := range t.Edges {
@@ -130,8 +130,8 @@ func (m *model) importedParents(t *task.ImportedTask) ([]task.ID, task.Code) {
 	return nil, task.OK
 }
 
-// putBack makes the task, of which everything was checked.
-func (m *model) putBack(t task.ImportedTask, waits []task.ID) task.State {
+// createImported creates an imported task that has passed all checks.
+func (m *model) createImported(t task.ImportedTask, waits []task.ID) task.State {
 	q := m.ensureQueue(t.Queue)
 	last := max(m.lastID, t.ID)
 	n := t.NewTask
@@ -186,7 +186,7 @@ func (m *model) putBack(t task.ImportedTask, waits []task.ID) task.State {
 	return l.State
 }
 
-// importTasks draws what a proposer would bring that has just looked, and now and then one that hasn't.
+// importTasks draws an import, usually with current lookups and sometimes with stale ones.
 func (r random) importTasks() task.Command {
 	c := &task.ImportTasks{
 		Replace: rapid.Bool().Draw(r.t, "replace"), Next: r.m.lastID + 1, Imports: r.m.imports,

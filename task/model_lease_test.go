@@ -13,9 +13,9 @@ import (
 // modelSession is a worker session. Its leases are the running tasks that name it.
 type modelSession struct {
 	task.Session
-	current []int64  // of the smooth weighted round robin, for each queue
+	current []int64  // weighted round robin state of each queue
 	last    []uint32 // the queue that was served last, for each pattern
-	wild    bool     // patterns are such: it was opened when the cluster knew them
+	wild    bool     // it was opened at a feature level that supports patterns
 }
 
 func (m *model) session(id uint64) *modelSession {
@@ -43,7 +43,7 @@ func (m *model) openSession(c *task.OpenSession) task.Result {
 	return task.Result{Items: []task.Item{{ID: task.ID(s.ID)}}}
 }
 
-// leases are a session's running tasks in the order of their tokens.
+// leases returns a session's running tasks by ascending token.
 func (m *model) leases(session uint64) []*modelTask {
 	held := m.liveWhere(func(t *modelTask) bool { return t.State == task.Running && t.Session == session })
 	slices.SortFunc(held, func(a, b *modelTask) int { return int(a.Token) - int(b.Token) })
@@ -51,26 +51,26 @@ func (m *model) leases(session uint64) []*modelTask {
 }
 
 func (m *model) closeSession(id uint64) task.Result {
-	if m.session(id) == nil { // a repeated call
+	if m.session(id) == nil { // a retried request
 		return task.Result{}
 	}
 	m.forgetSticky(id)
 	m.announceReserved(id)
 	for _, t := range m.leases(id) {
-		if !m.stopped(t) {
-			m.giveBack(t)
+		if !m.cancelIfStopping(t) {
+			m.requeue(t)
 		}
 	}
 	m.dropSession(id)
 	return task.Result{}
 }
 
-// forgetSticky: nothing waits for a session that ends.
+// forgetSticky drops the sticky keys of a session that ends.
 func (m *model) forgetSticky(id uint64) {
 	maps.DeleteFunc(m.sticky, func(_ modelKey, s uint64) bool { return s == id })
 }
 
-// announceReserved: what was reserved for a session that takes no more is anybody's.
+// announceReserved announces the tasks that were reserved for a draining or ending session.
 func (m *model) announceReserved(id uint64) {
 	s := m.session(id)
 	for i := range s.Queues {
@@ -83,22 +83,23 @@ func (m *model) announceReserved(id uint64) {
 	}
 }
 
-// served are the queues that one of a session's entries stands for, in the order of their turns.
+// served returns the queues that one of a session's entries matches, in the order of their turns.
 func (m *model) served(s *modelSession, i int) []string {
-	var behind, before []string
-	for _, q := range m.named() {
+	var later, before []string
+	for _, q := range m.allQueues() {
 		switch {
 		case m.entry(s, q.Name) != i:
 		case q.Number > s.last[i]:
-			behind = append(behind, q.Name)
+			later = append(later, q.Name)
 		default:
 			before = append(before, q.Name)
 		}
 	}
-	return append(behind, before...)
+	return append(later, before...)
 }
 
-// entry is by which of its queues a session serves one: its name, else the longest pattern; -1: none.
+// entry returns the index of the entry through which a session serves a queue, or -1. An exact name takes precedence over the longest
+// pattern.
 func (m *model) entry(s *modelSession, queue string) int {
 	found, length := -1, -1
 	for i, q := range s.Queues {
@@ -133,11 +134,11 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	m.announceReserved(e.Session)
 	for _, t := range m.leases(e.Session) {
 		switch {
-		case m.stopped(t):
+		case m.cancelIfStopping(t):
 		case slices.Contains(e.Started, t.Token):
 			m.workerDied(t, "the worker stopped answering")
 		default:
-			m.giveBack(t)
+			m.requeue(t)
 		}
 	}
 	m.dropSession(e.Session)
@@ -239,9 +240,8 @@ func (m *model) next(s *modelSession) *modelTask {
 	return heads[best]
 }
 
-// head is the task of a queue that the session gets next: of each priority the one whose key has the first turn, then the one
-// with the smallest ready order; of these that of the highest priority, or with aging the one that has waited longest, a
-// priority counting as so much time.
+// head returns the task of a queue that the session receives next. Within each priority, it selects by fair key turn and then by ready
+// order. Among those tasks, it selects the highest priority or, with aging, the longest wait including the priority bonus.
 func (m *model) head(s *modelSession, queue string) *modelTask {
 	q := m.queue(queue)
 	heads := map[uint8]*modelTask{}
@@ -260,7 +260,7 @@ func (m *model) head(s *modelSession, queue string) *modelTask {
 	return first
 }
 
-func (m *model) turn(t *modelTask) int64 { return m.tenant(m.queueOf(t), t.flow.fairKey).turn }
+func (m *model) turn(t *modelTask) int64 { return m.fairKey(m.queueOf(t), t.keys.fairKey).turn }
 
 func (m *model) age(t *modelTask) task.Duration {
 	return m.now - cmp.Or(t.since, t.EnqueuedAt) + task.Duration(t.Priority)*m.queueOf(t).Settings.PriorityAging
@@ -277,11 +277,10 @@ func (m *model) before(a, b *modelTask) bool {
 	return a.Priority > b.Priority
 }
 
-// eligible are the pending tasks of a queue that the session may have now. A session that runs a task which has seen
-// worker deaths gets no second one.
+// eligible returns the pending tasks of a queue that the session may lease now. A session that runs a suspect task receives no second one.
 func (m *model) eligible(s *modelSession, queue string) []*modelTask {
 	q := m.queue(queue)
-	if q == nil || m.room(q) == 0 || s.Draining {
+	if q == nil || m.freeSlots(q) == 0 || s.Draining {
 		return nil
 	}
 	if most := s.Queues[m.entry(s, queue)].MaxRunning; most > 0 && m.running(s, queue) >= int(most) {
@@ -292,17 +291,17 @@ func (m *model) eligible(s *modelSession, queue string) []*modelTask {
 		return t.State == task.Pending && t.Queue == queue &&
 			(len(s.Kinds) == 0 || slices.Contains(s.Kinds, t.Kind)) &&
 			(!suspect || t.WorkerDeaths == 0) &&
-			satisfies(s, t.flow.require) && m.allowed(t) &&
+			satisfies(s, t.keys.require) && m.allowed(t) &&
 			(t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
 	})
 }
 
-// running is how many tasks of a queue a session runs.
+// running returns how many tasks of a queue a session is running.
 func (m *model) running(s *modelSession, queue string) int {
 	return len(m.liveWhere(func(t *modelTask) bool { return t.State == task.Running && t.Session == s.ID && t.Queue == queue }))
 }
 
-// waitsForSession reports whether what is reserved for a session goes on waiting for it.
+// waitsForSession reports whether reservations for a session are still in effect.
 func (m *model) waitsForSession(id uint64) bool {
 	s := m.session(id)
 	return s != nil && (!s.Draining || m.level < task.LevelCorrected)

@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The bounds of bulk operations that the documentation promises.
+// The documented limits of bulk operations.
 const (
 	operationKept      = 7 * day
 	maxOperations      = 100
@@ -47,7 +47,7 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	return task.Result{Items: []task.Item{{ID: o.ID}}}
 }
 
-// unfinishedOperation is the operation of a step or abort, or says why it refuses.
+// unfinishedOperation returns the operation that a step or abort refers to, or the reason for refusing the command.
 func (m *model) unfinishedOperation(id task.ID) (*task.Operation, task.Code) {
 	for _, o := range m.operations {
 		switch {
@@ -61,7 +61,7 @@ func (m *model) unfinishedOperation(id task.ID) (*task.Operation, task.Code) {
 	return nil, task.NoSuchOperation
 }
 
-// stageSize is how many tasks a stage of the canary has; the last stage has no bound.
+// stageSize returns the number of tasks in a canary stage. The last stage is unlimited.
 func stageSize(o *task.Operation) int {
 	switch o.Stage {
 	case 1:
@@ -80,7 +80,7 @@ func (m *model) stepOperation(c *task.StepOperation) task.Result {
 	case m.suspended(), o.Cursor != c.From:
 		return task.Result{Code: task.WrongState}
 	case o.State == task.OperationWaiting:
-		return m.judge(o)
+		return m.evaluateCanary(o)
 	case len(c.Tasks) > min(task.MaxOperationStep, stageSize(o)-len(o.Canary)) || len(c.Failed) > task.MaxOperationStep:
 		return task.Result{Code: task.Invalid}
 	}
@@ -125,7 +125,7 @@ func (m *model) operate(o *task.Operation, t task.OperationTask) {
 		case task.OperationCancel:
 			code = m.cancelOne(t.ID).Code
 		case task.OperationRetry:
-			if m.lostParent(live, o.StartedAt) {
+			if m.parentFailedAgain(live, o.StartedAt) {
 				m.operationFailed(o, task.OperationError{ID: t.ID, Code: task.DependencyFailed, State: t.State})
 				o.Matched--
 				return
@@ -148,11 +148,11 @@ func (m *model) operate(o *task.Operation, t task.OperationTask) {
 	}
 }
 
-// setbacks are a task's attempts that failed, or lost their worker.
+// setbacks returns the sum of a task's failures and worker deaths.
 func setbacks(t *modelTask) uint32 { return uint32(t.Failures) + uint32(t.WorkerDeaths) }
 
-// judge waits for the canary, at most until NextAt, and goes on or stops.
-func (m *model) judge(o *task.Operation) task.Result {
+// evaluateCanary waits for the canary until NextAt at the latest, and then continues or stops the operation.
+func (m *model) evaluateCanary(o *task.Operation) task.Result {
 	open, failed := 0, 0
 	for i, id := range o.Canary {
 		if t, live := m.live[id]; live && (t.State == task.DeadLetter || setbacks(t) > o.CanarySetbacks[i]) {
@@ -191,7 +191,7 @@ func (m *model) endOperation(o *task.Operation, as task.OperationState) {
 	o.State, o.Canary, o.CanarySetbacks, o.NextAt, o.EndedAt, o.UpdatedAt = as, nil, nil, 0, m.now, m.now
 }
 
-// forgetOperations drops those that ended long ago.
+// forgetOperations drops the operations whose retention has ended.
 func (m *model) forgetOperations() {
 	m.operations = slices.DeleteFunc(m.operations, func(o *task.Operation) bool {
 		return o.State.Ended() && o.EndedAt+operationKept <= m.now
@@ -219,12 +219,13 @@ func compareOperations(t reporter, r *replica, m *model) {
 		same(t, "a page of operations", r.machine.Operations(want[0].ID, 1), want[1:2])
 	}
 	if _, ok := r.machine.Operation(m.lastID + 1); ok {
-		t.Fatalf("there is an operation too many")
+		t.Fatalf("unexpected operation")
 	}
 }
 
-// lostParent has a dead letter die anew that needs a task which has died since a bulk retry began.
-func (m *model) lostParent(t *modelTask, since task.Time) bool {
+// parentFailedAgain reports whether a dead letter requires a parent that has died since a bulk retry began. If so, it updates the dead
+// letter's reason and time of death.
+func (m *model) parentFailedAgain(t *modelTask, since task.Time) bool {
 	lost := t.State == task.DeadLetter && m.level >= task.LevelCorrected && slices.ContainsFunc(t.Parents, func(e task.Edge) bool {
 		p, live := m.live[e.Parent]
 		return live && e.When == task.OnSuccess && p.State == task.DeadLetter && p.FinishedAt >= since

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// stored is what the disk has, as Machine.Stored says what it must have.
+// stored returns the disk's contents in the format of Machine.Stored.
 func (d *disk) stored() []string {
 	var all []string
 	for kind, records := range d.records {
@@ -24,15 +24,15 @@ func (d *disk) stored() []string {
 	return all
 }
 
-// saver is a replica whose checkpoints are compared with the state that they are of.
+// saver is a replica whose checkpoints are compared with the state at Freeze.
 type saver struct {
 	tightGroup
 	*replica
-	want []string // what the disk must have after the checkpoint that is under way
+	want []string // expected contents of the disk after the current checkpoint
 }
 
-// goOn applies some entries, each of which may be a Tick.
-func (s *saver) goOn(t *rapid.T) {
+// applySome applies some entries, each of which may be a Tick.
+func (s *saver) applySome(t *rapid.T) {
 	for range rapid.IntRange(0, 3).Draw(t, "entries") {
 		if rapid.IntRange(0, 4).Draw(t, "tick") == 0 {
 			s.tick(t)
@@ -42,11 +42,11 @@ func (s *saver) goOn(t *rapid.T) {
 	}
 }
 
-// freeze encodes some records ahead, a few at a time and each time not of the latest state, and begins a checkpoint.
+// freeze prepares some records, a few at a time with changes in between, and begins a checkpoint.
 func (s *saver) freeze(t *rapid.T) {
 	for range rapid.IntRange(0, 3).Draw(t, "preparations") {
 		s.machine.Prepare(rapid.IntRange(0, 20).Draw(t, "most"))
-		s.goOn(t)
+		s.applySome(t)
 	}
 	s.phase = prepared
 	s.step(t)
@@ -60,39 +60,39 @@ func (s *saver) step(t *rapid.T) {
 	}
 }
 
-// write writes the checkpoint while others change the state, unless the disk is full at first.
+// write writes the checkpoint while the state keeps changing. It may first simulate a full disk.
 func (s *saver) write(t *rapid.T) {
 	for s.phase == capturing {
 		s.step(t)
-		s.goOn(t)
+		s.applySome(t)
 	}
 	for rapid.IntRange(0, 3).Draw(t, "the disk is full") == 0 {
 		s.machine.Frozen()
-		s.goOn(t)
+		s.applySome(t)
 	}
 	s.step(t)
 	got := s.disk.stored()
 	for _, x := range got {
 		if !slices.Contains(s.want, x) {
-			t.Fatalf("the disk has what the state hadn't when the checkpoint began: %s", x)
+			t.Fatalf("the disk has a record that the state lacked at Freeze: %s", x)
 		}
 	}
 	for _, x := range s.want {
 		if !slices.Contains(got, x) {
-			t.Fatalf("the disk lacks what the state had when the checkpoint began: %s", x)
+			t.Fatalf("the disk lacks a record that the state had at Freeze: %s", x)
 		}
 	}
 }
 
-// TestSavesWhatItWas: a checkpoint leaves the state on the disk as it was when the checkpoint began: whichever records were encoded before, whatever
-// changed since then, and however often the disk was full or the member restarted.
-func TestSavesWhatItWas(t *testing.T) {
+// TestCheckpointSavesStateAtFreeze checks that the disk receives the state as of Freeze, regardless of prepared records, later changes,
+// full disks and restarts.
+func TestCheckpointSavesStateAtFreeze(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newTightGroup(2)
 		s := &saver{tightGroup: g, replica: g.replicas[1]}
 		g.apply(t, terms[0], &task.RaiseFeatureLevel{Level: task.SupportedLevel})
 		for range rapid.IntRange(1, 5).Draw(t, "checkpoints") {
-			s.goOn(t)
+			s.applySome(t)
 			s.freeze(t)
 			if rapid.IntRange(0, 9).Draw(t, "dies") > 0 {
 				s.write(t)
@@ -103,7 +103,7 @@ func TestSavesWhatItWas(t *testing.T) {
 				}
 			}
 			for s.phase != idle {
-				s.goOn(t)
+				s.applySome(t)
 				s.step(t)
 			}
 			g.check(t)

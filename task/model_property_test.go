@@ -28,7 +28,7 @@ func newGroup(replicas int) *group {
 	return g
 }
 
-// encode makes an entry of the commands, stamped with the cluster's clock.
+// encode returns an entry with the commands and the cluster's current time.
 func (g *group) encode(commands []task.Command) (task.Header, []byte) {
 	g.entries++
 	h := task.Header{Time: g.clock, Seed: g.entries * 0x9e3779b97f4a7c15, Node: 1, Seq: g.entries}
@@ -42,7 +42,7 @@ func (g *group) encode(commands []task.Command) (task.Header, []byte) {
 	return h, b
 }
 
-// apply executes the commands everywhere and compares results and effects.
+// apply applies the commands to the model and all replicas, and compares the results and effects.
 func (g *group) apply(t reporter, term uint64, commands ...task.Command) []task.Result {
 	t.Helper()
 	h, entry := g.encode(commands)
@@ -74,7 +74,7 @@ func (g *group) check(t reporter) {
 		compare(t, r, g.model)
 		same(t, "state hash", r.machine.Hash(), g.replicas[0].machine.Hash())
 		if found := r.machine.Check(10); len(found) > 0 {
-			t.Fatalf("the machine isn't sound: %v", found)
+			t.Fatalf("Check found problems: %v", found)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func (g *group) entry(t *rapid.T) {
 		g.clock += rapid.SampledFrom([]task.Duration{hour, day}).Draw(t, "pause")
 	}
 	var commands []task.Command
-	if rapid.IntRange(0, 9).Draw(t, "delete finished") == 9 { // before anything that retention drops in this entry
+	if rapid.IntRange(0, 9).Draw(t, "delete finished") == 9 { // first, because retention may drop the task later in this entry
 		commands = append(commands, r.deleteFinished())
 	}
 	for range rapid.IntRange(1, 3).Draw(t, "commands") {
@@ -113,16 +113,16 @@ func TestModel(t *testing.T) {
 			"entry":         g.entry,
 			"another entry": g.entry,
 			"restore":       g.restoreRarely,
-			"outlived":      g.outlived,
+			"outlived":      g.applyStaleEntry,
 		})
 	})
 }
 
-// TestSaveAndLoad has replicas that are fed the same entries, take steps of their checkpoints at different moments,
-// and lose their memory now and then. All must stay equal to the model and to each other.
+// TestSaveAndLoad feeds the same entries to replicas that checkpoint at different times and occasionally restart. All must stay equal to
+// the model and to each other.
 func TestSaveAndLoad(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		g := newGroup(3) // the first one never saves
+		g := newGroup(3) // the first replica never saves
 		g.begin(t)
 		step := func(t *rapid.T) {
 			r := g.replicas[rapid.IntRange(1, 2).Draw(t, "replica")]
@@ -139,7 +139,7 @@ func TestSaveAndLoad(t *testing.T) {
 			"another entry":    g.entry,
 			"checkpoint steps": step,
 			"restore":          g.restoreRarely,
-			"outlived":         g.outlived,
+			"outlived":         g.applyStaleEntry,
 			"restart": func(t *rapid.T) {
 				if err := g.replicas[rapid.IntRange(1, 2).Draw(t, "replica")].restart(); err != nil {
 					t.Fatalf("restart: %v", err)
@@ -151,7 +151,7 @@ func TestSaveAndLoad(t *testing.T) {
 				t.Fatalf("last checkpoint: %v", err)
 			}
 			if len(r.log) != 0 {
-				t.Fatalf("a whole checkpoint leaves %d entries", len(r.log))
+				t.Fatalf("a whole checkpoint leaves %d entries, want 0", len(r.log))
 			}
 			if err := r.restart(); err != nil {
 				t.Fatalf("last restart: %v", err)

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// queueCommand draws a command that gives queues tasks, takes them away, or makes or deletes a queue.
+// queueCommand draws a command that adds or removes tasks, or creates or deletes a queue.
 func (r random) queueCommand() task.Command {
 	return []func() task.Command{
 		r.enqueue, r.enqueue, r.enqueue, r.lease, r.finish, r.delete, r.delete, r.delete, r.deleteQueue, r.deleteQueue, r.setQueue, r.setMode, r.retry,
@@ -18,7 +18,7 @@ func (r random) queueCommand() task.Command {
 	}[r.number("command", 0, 32)]()
 }
 
-// deadLetters draws where a queue has its dead letters.
+// deadLetters draws a command that sets a dead letter queue.
 func (r random) deadLetters() task.Command {
 	return &task.SetQueue{
 		Queue: some(r, "queue", queueNames...), Fields: task.FieldDeadLetterQueue,
@@ -26,7 +26,7 @@ func (r random) deadLetters() task.Command {
 	}
 }
 
-// die draws the end of tasks that run.
+// die draws permanent failures for running tasks.
 func (r random) die() task.Command {
 	c := r.finish().(*task.Finish)
 	for i := range c.Outcomes {
@@ -35,14 +35,14 @@ func (r random) die() task.Command {
 	return c
 }
 
-// unsetQueue draws a return to the defaults.
+// unsetQueue draws a command that resets a queue's settings.
 func (r random) unsetQueue() task.Command {
 	return &task.SetQueue{Queue: some(r, "queue", queueNames...), Fields: 1<<16 - 1}
 }
 
-// TestQueuesMakeWayInTheMidst has members saved and restarted while queues make way for others, are deleted, and come back under the same name. They
-// go on as one that was never restarted, and no queue goes with which something would be lost.
-func TestQueuesMakeWayInTheMidst(t *testing.T) {
+// TestQueueEvictionSurvivesRestarts saves and restarts replicas while queues are evicted, deleted and recreated. They must match a replica
+// that never restarted, and only idle queues may be evicted.
+func TestQueueEvictionSurvivesRestarts(t *testing.T) {
 	unset := fmt.Sprint(task.QueueSettings{})
 	checkOften(t, func(t *rapid.T) {
 		g := tightGroup{newGroup(3)}

@@ -37,9 +37,9 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 			set()
 		}
 	}
-	if c.Fields&(task.FieldMaxTasks-task.FieldMaxRunning) != 0 { // it decides who is served
+	if c.Fields&(task.FieldMaxTasks-task.FieldMaxRunning) != 0 { // these fields affect dispatch
 		q.busy = owed(s.Rate, q.busy, m.now)
-		for k, x := range m.tenants {
+		for k, x := range m.fairKeys {
 			if k.queue == q.Number {
 				x.busy = owed(s.KeyRate, x.busy, m.now)
 			}
@@ -78,7 +78,7 @@ func (m *model) purgeQueue(c *task.PurgeQueue) task.Result {
 	return task.Result{Items: []task.Item{{Other: uint64(n)}}}
 }
 
-// used is what counts for a queue's quota: its live tasks but dead letters, and their payloads' bytes.
+// used returns a queue's quota usage: its live tasks, excluding dead letters, and their payload bytes.
 func (m *model) used(q *modelQueue) (tasks, bytes uint64) {
 	for _, t := range m.live {
 		if t.Queue == q.Name && t.State != task.DeadLetter {
@@ -88,7 +88,7 @@ func (m *model) used(q *modelQueue) (tasks, bytes uint64) {
 	return tasks, bytes
 }
 
-// fits says whether a queue has room for a payload more, less one task that goes for it.
+// fits reports whether a new task fits in the quota once instead, which may be nil, is removed.
 func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 	tasks, bytes := m.used(q)
 	tasks, bytes = tasks+1, bytes+uint64(payload)
@@ -99,7 +99,7 @@ func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 	return (s.MaxTasks == 0 || tasks <= s.MaxTasks) && (s.MaxBytes == 0 || bytes <= s.MaxBytes)
 }
 
-// debounce gives a waiting task a new payload and lets it wait anew.
+// debounce gives a waiting task a new payload and postpones it.
 func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item {
 	_, bytes := m.used(q)
 	limit := q.Settings.MaxBytes
@@ -118,7 +118,7 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 	case t.State == task.Blocked:
 		m.delay(t, runAt)
 		t.RunAt = runAt
-	case t.State == task.Pending && runAt <= m.now: // its time is over: it keeps its place
+	case t.State == task.Pending && runAt <= m.now: // its wait is over, so it keeps its position
 	case t.State == task.Scheduled && t.Failures > 0 && t.RunAt > runAt: // its backoff is longer
 	default:
 		m.delay(t, runAt)
@@ -129,8 +129,8 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 
 func goDuration(d task.Duration) time.Duration { return time.Duration(d) * time.Microsecond }
 
-// followRetention takes the machine's word for where a history begins, within what its retention allows: nothing
-// younger than its age goes unless the history is too long, and once a block is full, what is too old doesn't stay.
+// followRetention adopts the machine's history watermark, and checks that the retention allows it. Unexpired tasks may be dropped only if
+// the history is too long, and a full block must be dropped when it expires.
 func (m *model) followRetention(t reporter, q *modelQueue, first uint64) {
 	t.Helper()
 	if m.suspended() && first != q.History.First {

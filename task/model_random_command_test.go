@@ -106,11 +106,11 @@ func (r random) openProducer() task.Command { return &task.OpenProducer{Name: "p
 
 func (r random) deleteFinished() task.Command {
 	id := r.id("delete finished")
-	f := r.m.finished[id] // or nothing
+	f := r.m.finished[id] // may be the zero value
 	return &task.DeleteFinished{Refs: []task.FinishedRef{{ID: id, Queue: f.QueueNumber, Sequence: f.HistorySequence}}}
 }
 
-// edges gives a task other dependencies than for success, now and then, and says what it does when a parent fails.
+// edges occasionally adds conditional dependencies and a parent failure policy to a task.
 func (r random) edges(n *task.NewTask) {
 	if r.number("edges", 0, 1) == 0 {
 		return
@@ -178,7 +178,7 @@ func (r random) startOperation() task.Command {
 	return &task.StartOperation{Plan: p}
 }
 
-// operationOf draws an operation, mostly one that hasn't ended; false: there is none.
+// operationOf draws an operation, usually an unfinished one. It returns false if there is none.
 func (r random) operationOf() (task.Operation, bool) {
 	var fit []task.Operation
 	for _, o := range r.m.operations {
@@ -192,7 +192,7 @@ func (r random) operationOf() (task.Operation, bool) {
 	return task.Operation{ID: task.ID(r.number("operation", 0, int(r.m.lastID)+1)), Stage: 3}, false
 }
 
-// stepOperation draws a step as the leader proposes it, in whose tasks something has changed now and then.
+// stepOperation draws a step as the leader would propose it, occasionally with outdated tasks.
 func (r random) stepOperation() task.Command {
 	o, _ := r.operationOf()
 	c := &task.StepOperation{ID: o.ID, From: o.Cursor, To: o.Cursor}
@@ -231,7 +231,7 @@ func (r random) abortOperation() task.Command {
 
 var scheduleNames = []string{"hourly", "daily", "sync"}
 
-// scheduleCommand draws a command on schedules; firing is what happens most.
+// scheduleCommand draws a schedule command, most often FireSchedules.
 func (r random) scheduleCommand() task.Command {
 	name := some(r, "schedule", scheduleNames...)
 	switch r.number("on schedules", 0, 9) {
@@ -257,7 +257,7 @@ func (r random) scheduleCommand() task.Command {
 	return c
 }
 
-// nextTick draws a nominal time around another, and when it is due.
+// nextTick draws a nominal time near from, and its due time.
 func (r random) nextTick(label string, from task.Time) (next, due task.Time) {
 	next = from/second*second + some(r, label, 0, second, second, 2*second, 5*second, hour)
 	return next, next + some(r, label+" jitter", 0, 0, second/2)
@@ -291,7 +291,7 @@ func (r random) putSchedule(name string) task.Command {
 	return c
 }
 
-// scheduleTick draws a tick, mostly the one that comes next.
+// scheduleTick draws a tick, usually a schedule's next.
 func (r random) scheduleTick() task.ScheduleTick {
 	t := task.ScheduleTick{Schedule: some(r, "schedule", scheduleNames...), Revision: 1, Nominal: start}
 	if s := r.m.schedule(t.Schedule); s != nil && r.number("right tick", 0, 9) > 0 {

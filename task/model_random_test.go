@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// random draws commands that make sense in the model's state, and now and then some that don't. Its pools are small,
-// so that commands meet each other's tasks.
+// random draws commands that are valid in the model's state, and occasionally invalid ones. It uses few distinct values, so that commands
+// affect the same tasks.
 type random struct {
 	t *rapid.T
 	m *model
@@ -27,7 +27,7 @@ func some[V any](r random, label string, values ...V) V {
 	return rapid.SampledFrom(values).Draw(r.t, label)
 }
 
-// rarely returns the value one time in n, else the zero value.
+// rarely returns a drawn value with probability 1/n, and otherwise the zero value.
 func rarely[V any](r random, n int, label string, draw func() V) (v V) {
 	if rapid.IntRange(0, n-1).Draw(r.t, label+"?") == n-1 {
 		return draw()
@@ -39,12 +39,12 @@ func (r random) number(label string, from, to int) int {
 	return rapid.IntRange(from, to).Draw(r.t, label)
 }
 
-// duration draws a span from the size of the clock's steps.
+// duration draws a duration on the scale of the clock's steps.
 func (r random) duration(label string) task.Duration {
 	return some(r, label, 1, second, 2*second, 5*second, 30*second, hour)
 }
 
-// command draws any command; nested says whether it may carry another.
+// command draws any command. nested says whether it may wrap another.
 func (r random) command(nested bool) task.Command {
 	draws := []func() task.Command{
 		r.enqueue, r.enqueue, r.enqueue, r.lease, r.lease, r.lease, r.finish, r.finish, r.finish,
@@ -70,7 +70,7 @@ func (r random) command(nested bool) task.Command {
 	return draws[r.number("command", 0, len(draws)-1)]()
 }
 
-// id draws a task, mostly one that is live and in one of the states; else any, now and then one that isn't there yet.
+// id draws a task ID, usually of a live task in one of the states. Otherwise it draws any ID, occasionally an unassigned one.
 func (r random) id(label string, states ...task.State) task.ID {
 	var fit []task.ID
 	for _, id := range r.m.liveIDs() {
@@ -101,7 +101,7 @@ func (r random) session() uint64 {
 	return uint64(r.number("session", 0, int(r.m.lastSession)+1))
 }
 
-// token draws a lease's token, the right one if the task is running.
+// token draws a lease token, which is the current one if the task is running.
 func (r random) token(id task.ID) uint64 {
 	if t, ok := r.m.live[id]; ok && t.State == task.Running && r.number("token is right", 0, 9) > 0 {
 		return t.Token
@@ -158,7 +158,7 @@ func (r random) newTask() task.NewTask {
 	return n
 }
 
-// parents lets a third of the tasks depend on others, as a proposer would who has looked a moment ago.
+// parents adds dependencies to a third of the tasks. It looks the parents up in the current state, as a proposer does.
 func (r random) parents(n *task.NewTask) {
 	if r.number("depends", 0, 2) > 0 {
 		return

@@ -7,16 +7,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// replica is a real machine with a disk of its own, which saves and loads at other moments than the others.
+// replica is a real machine with its own disk. Replicas save and load at different times.
 type replica struct {
 	machine *task.Machine
 	disk    *disk
-	log     []logged // since the moment that the disk holds
+	log     []logged // entries after the state on disk
 	frozen  int      // length of the log at Freeze
-	saved   uint64   // the entry up to which the disk has the state
+	saved   uint64   // last entry that the disk includes
 	phase   phase
-	tight   bool // its machine does little at once
-	queues  int  // that a tight one takes at most; 0: as many as any
+	tight   bool // its machine has lowered limits
+	queues  int  // queue limit of a tight replica; 0 is the default
 }
 
 // logged is an entry of the replicated log.
@@ -25,7 +25,7 @@ type logged struct {
 	entry []byte
 }
 
-// phase is how far a checkpoint has come.
+// phase is the progress of a checkpoint.
 type phase int
 
 const (
@@ -33,7 +33,7 @@ const (
 	prepared
 	capturing
 	captured
-	written // but the machine doesn't know yet
+	written // on disk, but Committed has not been called
 )
 
 func newReplica() *replica {
@@ -42,7 +42,7 @@ func newReplica() *replica {
 	return r
 }
 
-// tighten gives the machine bounds that tests meet.
+// tighten lowers the machine's limits so that tests reach them.
 func (r *replica) tighten() {
 	r.tight = true
 	r.machine.Tighten()
@@ -57,7 +57,7 @@ func (r *replica) apply(term uint64, entry []byte) ([]task.Result, task.Effects,
 	return r.machine.Apply(term, entry, true)
 }
 
-// checkpointStep takes the next step of a checkpoint: prepare up to max records, begin, capture up to max tasks, write, tell.
+// checkpointStep performs the next step of a checkpoint: prepare up to max records, freeze, capture up to max tasks, write or commit.
 func (r *replica) checkpointStep(max, payloadBudget int) error {
 	switch r.phase {
 	case idle:
@@ -90,7 +90,7 @@ func (r *replica) checkpointStep(max, payloadBudget int) error {
 	return nil
 }
 
-// checkpoint finishes the checkpoint that is under way, if any, and makes one.
+// checkpoint finishes any checkpoint in progress, and then takes another.
 func (r *replica) checkpoint() error {
 	for r.phase != idle {
 		if err := r.checkpointStep(1, 0); err != nil {
@@ -104,7 +104,7 @@ func (r *replica) checkpoint() error {
 	}
 }
 
-// restart loses what is in memory: the machine is loaded from the disk and the log after it is replayed.
+// restart loads the machine from the disk and replays the rest of the log.
 func (r *replica) restart() error {
 	m, err := r.disk.load()
 	if err != nil {
@@ -133,7 +133,7 @@ func (r *replica) hydrate(t task.Task) (task.Task, error) {
 	return t, err
 }
 
-// hydrateLeased does so for a result's tasks. It must come before the disk goes on.
+// hydrateLeased reads the payloads of leased tasks. It must be called before the disk changes.
 func (r *replica) hydrateLeased(results []task.Result) error {
 	for _, result := range results {
 		for i := range result.Leased {
@@ -164,10 +164,10 @@ func (r *replica) task(want task.Task) (task.Task, bool, error) {
 	return t, true, err
 }
 
-// indexOf is the place of an entry in the log: the tests' entries are numbered.
+// indexOf returns the log index of a test entry, which is stored in its header.
 func indexOf(entry []byte) uint64 {
 	h, err := task.ReadHeader(entry)
-	if err != nil { // of a fuzzer
+	if err != nil { // a fuzzer's input
 		return 0
 	}
 	return h.Seq

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// idsPerSecond is by how much the IDs and tokens of a restored state are ahead for each second, as the documentation promises.
+// idsPerSecond is the documented rate at which the minimum IDs and tokens of a restored state grow.
 const idsPerSecond = 1 << 20
 
 func (m *model) suspended() bool { return m.suspension.Since != 0 }
@@ -18,7 +18,7 @@ func (m *model) resumeCluster() task.Result {
 		return task.Result{Items: []task.Item{{}}}
 	}
 	m.suspension = task.Suspension{}
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		if m.inQueue(q, task.Pending, all) > 0 {
 			m.announce(q.Name)
 		}
@@ -26,7 +26,7 @@ func (m *model) resumeCluster() task.Result {
 	return task.Result{Items: []task.Item{{Other: 1}}}
 }
 
-// installImage asks for another state. Here nobody puts it in this one's place.
+// installImage requests another state. The tests never install it.
 func (m *model) installImage(c *task.InstallImage) task.Result {
 	if c.Term != m.term {
 		return task.Result{Code: task.WrongTerm}
@@ -78,7 +78,7 @@ func (m *model) restore(r task.Restoration) {
 	m.effects, m.events = task.Effects{}, nil
 }
 
-// everyID is every ID that was given out, and some that weren't.
+// everyID returns all assigned IDs and some unassigned ones.
 func (m *model) everyID() []task.ID {
 	var ids []task.ID
 	from := task.ID(0)
@@ -114,7 +114,7 @@ func (r random) installImage() task.Command {
 	return &task.InstallImage{SHA256: [32]byte{1, 31: 2}, Timeline: r.m.timeline.ID + uint64(r.number("timeline", 0, 1)), Term: some(r, "term", terms...)}
 }
 
-// restore gives all replicas the state that one has, as a restored one.
+// restore gives all replicas a restored copy of one replica's state.
 func (g *group) restore(t reporter, restoration task.Restoration) {
 	t.Helper()
 	source := g.replicas[len(g.replicas)-1]
@@ -143,7 +143,7 @@ func (g *group) restore(t reporter, restoration task.Restoration) {
 	}
 }
 
-// restoreRarely begins a new timeline now and then, as others would become rare.
+// restoreRarely occasionally begins a new timeline. Frequent restores would crowd out other behavior.
 func (g *group) restoreRarely(t *rapid.T) {
 	if rapid.IntRange(0, 4).Draw(t, "restore") < 4 {
 		return

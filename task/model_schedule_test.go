@@ -13,12 +13,12 @@ import (
 
 // modelSchedule is a schedule: its view, and its whole ledger.
 type modelSchedule struct {
-	task.Schedule // LedgerFirst is not kept up
+	task.Schedule // LedgerFirst is not maintained
 	queued        modelTick
 	ledger        []task.LedgerEntry
 }
 
-// modelTick is a tick that is being decided on.
+// modelTick is one tick of a schedule.
 type modelTick struct {
 	nominal, due task.Time
 	origin       task.TickOrigin
@@ -55,14 +55,14 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	s.Revision++
 	s.Paused = s.Paused || c.Paused
 	if s.Paused || !sameTimes || over && s.Ended == task.NotEnded {
-		m.leaveTick(s, c.Next)
+		m.resolveDueTick(s, c.Next)
 		s.Next, s.Due = 0, 0
 		if !s.Paused && s.Ended == task.NotEnded {
 			s.Next, s.Due = c.Next, max(c.Due, c.Next)
 		}
 	}
 	if s.Policy.Overlap != was {
-		m.repolicy(s)
+		m.reapplyOverlapPolicy(s)
 	}
 	return task.Result{Items: []task.Item{{ID: s.ID, Other: s.Revision}}}
 }
@@ -71,8 +71,8 @@ func encodeTemplate(t task.NewTask, g *task.TaskGroup) []byte {
 	return task.AppendCommand(nil, &task.PutSchedule{Template: t, Group: g})
 }
 
-// leaveTick decides on a tick whose time has come before it has fired, when another one is to take its place.
-func (m *model) leaveTick(s *modelSchedule, next task.Time) {
+// resolveDueTick fires or records a due tick before it is replaced.
+func (m *model) resolveDueTick(s *modelSchedule, next task.Time) {
 	m.leaveSchedules()
 	if s.Next == 0 || m.now < s.Next || m.level < task.LevelCorrected || !s.Paused && next != 0 && next <= s.Next {
 		return
@@ -88,7 +88,7 @@ func (m *model) leaveTick(s *modelSchedule, next task.Time) {
 	}
 }
 
-// countEnd follows a task that has ended into its schedule's count of failures.
+// countEnd updates a schedule's count of consecutive failures when its task ends.
 func (m *model) countEnd(t *modelTask, as task.State) {
 	s := m.schedule(t.Schedule)
 	if s == nil || !slices.Contains(s.Live, s.runOf(t)) {
@@ -124,13 +124,13 @@ func (m *model) endSchedule(s *modelSchedule, why task.ScheduleEnd) {
 	}
 }
 
-// repolicy treats the tick that waits for tasks as the overlap policy says now.
-func (m *model) repolicy(s *modelSchedule) {
+// reapplyOverlapPolicy applies the current overlap policy to the queued tick.
+func (m *model) reapplyOverlapPolicy(s *modelSchedule) {
 	m.leaveSchedules()
 	t := s.queued
 	switch p := s.Policy.Overlap; {
 	case t.nominal == 0 || len(s.Live) == 0:
-	case p == task.OverlapSkip, p == task.OverlapTerminate && !m.pauses(s, t):
+	case p == task.OverlapSkip, p == task.OverlapTerminate && !m.heldByPause(s, t):
 		s.queued = modelTick{}
 		m.occur(s, t)
 	case p == task.OverlapCancel:
@@ -160,7 +160,7 @@ func (m *model) setSchedulePaused(c *task.SetSchedulePaused) task.Result {
 	}
 	s.Paused = c.Paused
 	if s.Paused {
-		m.leaveTick(s, 0)
+		m.resolveDueTick(s, 0)
 	} else if s.Ended != task.NotEnded {
 		s.Runs, s.Failures, s.Ended = 0, 0, task.NotEnded
 	}
@@ -168,7 +168,7 @@ func (m *model) setSchedulePaused(c *task.SetSchedulePaused) task.Result {
 	if !s.Paused {
 		s.Next, s.Due = c.Next, max(c.Due, c.Next)
 		if s.Policy.Overlap == task.OverlapTerminate {
-			m.repolicy(s)
+			m.reapplyOverlapPolicy(s)
 		}
 	}
 	return task.Result{}
@@ -190,7 +190,7 @@ func (m *model) backfillSchedule(c *task.BackfillSchedule) task.Result {
 	return items(c.Nominals, func(n task.Time) task.Item { return m.makeTask(s, modelTick{n, m.now, task.FromBackfill}) })
 }
 
-// fireOne decides on one tick of a FireSchedules.
+// fireOne processes one tick of a FireSchedules.
 func (m *model) fireOne(t task.ScheduleTick) task.Item {
 	s := m.schedule(t.Schedule)
 	if s == nil {
@@ -221,13 +221,13 @@ func (m *model) fireOne(t task.ScheduleTick) task.Item {
 	return m.occur(s, tick)
 }
 
-// pauses reports whether a tick waits for its schedule to be resumed: not one that was asked for by hand.
-func (m *model) pauses(s *modelSchedule, t modelTick) bool {
+// heldByPause reports whether a tick must wait for its schedule to be resumed. Manual triggers do not wait.
+func (m *model) heldByPause(s *modelSchedule, t modelTick) bool {
 	return s.Paused && (t.origin != task.FromTrigger || m.level < task.LevelCorrected)
 }
 
-// takes reports whether a schedule's queue would make a task if the schedule's others had ended.
-func (m *model) takes(s *modelSchedule, t modelTick) bool {
+// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended.
+func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 	leaving := m.tasksOf(s)
 	if s.Group != nil {
 		m.leaving = leaving
@@ -276,7 +276,7 @@ func (m *model) takes(s *modelSchedule, t modelTick) bool {
 	return (q.Settings.MaxTasks == 0 || tasks < q.Settings.MaxTasks) && (q.Settings.MaxBytes == 0 || bytes+uint64(len(n.Payload)) <= q.Settings.MaxBytes)
 }
 
-// liveTasks are the tasks of a schedule's ticks that haven't ended.
+// liveTasks returns a schedule's unfinished tasks.
 func (m *model) liveTasks(s *modelSchedule) []task.ID {
 	return slices.DeleteFunc(slices.Clone(s.Live), func(id task.ID) bool {
 		if m.groupOf(id) != task.NoGroup {
@@ -292,7 +292,7 @@ func (m *model) unfinished(id task.ID) bool {
 	return len(m.liveWhere(func(t *modelTask) bool { return t.State != task.DeadLetter && (t.Workflow == id || t.Batch == id) })) > 0
 }
 
-// leaveSchedules forgets the tasks that have ended: a dead letter that is revived isn't the schedule's any more.
+// leaveSchedules removes ended tasks from their schedules. A retried dead letter does not rejoin its schedule.
 func (m *model) leaveSchedules() {
 	for _, s := range m.schedules {
 		s.Live = m.liveTasks(s)
@@ -301,10 +301,10 @@ func (m *model) leaveSchedules() {
 
 func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 	m.leaveSchedules()
-	if len(s.Live) == 0 && (s.queued.nominal == 0 || m.pauses(s, s.queued) && !m.pauses(s, t)) {
+	if len(s.Live) == 0 && (s.queued.nominal == 0 || m.heldByPause(s, s.queued) && !m.heldByPause(s, t)) {
 		return m.makeTask(s, t)
 	}
-	if ends := s.Policy.Overlap == task.OverlapTerminate || s.Policy.Overlap == task.OverlapCancel; ends && m.level >= task.LevelCorrected && !m.takes(s, t) {
+	if ends := s.Policy.Overlap == task.OverlapTerminate || s.Policy.Overlap == task.OverlapCancel; ends && m.level >= task.LevelCorrected && !m.wouldAccept(s, t) {
 		return m.makeTask(s, t)
 	}
 	var oldest task.ID
@@ -327,19 +327,19 @@ func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 			m.supersede(s, t)
 		}
 		m.leaveSchedules()
-		if s.queued.nominal != 0 { // from before a change of policy; the newest counts
+		if s.queued.nominal != 0 { // queued under an earlier policy; the new tick replaces it
 			m.note(s, s.queued, task.LedgerEntry{Outcome: task.TickSkipped, Code: task.ScheduleOverlap})
 			s.queued = modelTick{}
 		}
 	}
 	if s.Policy.Overlap == task.OverlapCancel {
-		return m.cancelThenOccur(s, t)
+		return m.cancelThenFire(s, t)
 	}
 	return m.makeTask(s, t)
 }
 
-// cancelThenOccur cancels what doesn't run and asks what runs to stop; the tick waits for that, in place of one that waits already.
-func (m *model) cancelThenOccur(s *modelSchedule, t modelTick) task.Item {
+// cancelThenFire cancels the waiting tasks, asks the running ones to stop, and queues the tick in place of any queued one.
+func (m *model) cancelThenFire(s *modelSchedule, t modelTick) task.Item {
 	m.stopLive(s)
 	m.leaveSchedules()
 	var oldest task.ID
@@ -358,7 +358,7 @@ func (m *model) cancelThenOccur(s *modelSchedule, t modelTick) task.Item {
 	return task.Item{}
 }
 
-// stopLive cancels the tasks that don't run and asks the workers of those that do to stop.
+// stopLive cancels the waiting tasks, and asks the workers of the running tasks to stop.
 func (m *model) stopLive(s *modelSchedule) {
 	for _, l := range m.tasksOf(s) {
 		if l.State != task.Running {
@@ -369,7 +369,7 @@ func (m *model) stopLive(s *modelSchedule) {
 	}
 }
 
-// stopping reports whether a tick with the policy cancel waits for a task that runs.
+// stopping reports whether a tick under OverlapCancel waits for a running task.
 func (m *model) stopping(t *modelTask) bool {
 	for _, s := range m.schedules {
 		if t.State == task.Running && s.Policy.Overlap == task.OverlapCancel && s.queued.nominal != 0 && t.Schedule == s.Name && slices.Contains(s.Live, s.runOf(t)) {
@@ -379,8 +379,8 @@ func (m *model) stopping(t *modelTask) bool {
 	return false
 }
 
-// stopped ends such a task when its attempt ends without success.
-func (m *model) stopped(t *modelTask) bool {
+// cancelIfStopping cancels a stopping task when its attempt ends without success.
+func (m *model) cancelIfStopping(t *modelTask) bool {
 	switch {
 	case m.stopping(t):
 		m.supersede(m.schedule(t.Schedule), t)
@@ -392,7 +392,7 @@ func (m *model) stopped(t *modelTask) bool {
 	return true
 }
 
-// task is what a tick enqueues.
+// task returns the task to enqueue for a tick.
 func (s *modelSchedule) task(t modelTick) task.NewTask {
 	n := s.Template
 	payload := string(n.Payload)
@@ -444,12 +444,12 @@ func (m *model) note(s *modelSchedule, t modelTick, e task.LedgerEntry) {
 	s.ledger = append(s.ledger, e)
 }
 
-// startable reports whether a schedule's queued tick waits for nothing any more.
+// startable reports whether a schedule has a queued tick that can fire now.
 func (m *model) startable(s *modelSchedule) bool {
-	return s.queued.nominal != 0 && !m.pauses(s, s.queued) && (len(m.liveTasks(s)) == 0 || s.Policy.Overlap == task.OverlapAllow)
+	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) && (len(m.liveTasks(s)) == 0 || s.Policy.Overlap == task.OverlapAllow)
 }
 
-// fireQueued makes the tasks of the queued ticks that wait for nothing any more: those of the older schedules first.
+// fireQueued fires the queued ticks that can start, oldest schedule first.
 func (m *model) fireQueued() {
 	for {
 		m.leaveSchedules()
@@ -464,7 +464,7 @@ func (m *model) fireQueued() {
 	}
 }
 
-// compareSchedules holds what is told of schedules against the model.
+// compareSchedules compares the schedule views with the model.
 func compareSchedules(t reporter, r *replica, m *model) {
 	t.Helper()
 	m.leaveSchedules()
@@ -533,7 +533,7 @@ func compareSchedule(t reporter, r *replica, m *model, s *modelSchedule) {
 	same(t, "ledger of "+s.Name, entries, s.ledger[len(s.ledger)-int(kept):])
 }
 
-// compareDue asks for what is due, the earliest first.
+// compareDue compares the due schedules with the model, earliest first.
 func compareDue(t reporter, r *replica, m *model) {
 	t.Helper()
 	due := slices.SortedFunc(slices.Values(m.schedules), func(a, b *modelSchedule) int {

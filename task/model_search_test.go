@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// expression is what a search asks for: something about all tasks of a sort, and where that leaves it open, about a task itself.
+// expression is a search condition. It is evaluated per Sort and, where that is inconclusive, per task.
 type expression struct {
 	chance func(s *task.Sort) task.Chance
 	match  func(t *task.Task) bool
@@ -53,7 +53,7 @@ func chance(all bool) task.Chance {
 	return task.NoChance
 }
 
-// compareSearches counts what matches with a search in steps and by the summaryIndex, and with a loop over all tasks.
+// compareSearches checks that an incremental search through the summary index finds as many matches as a loop over all tasks.
 func compareSearches(t reporter, r *replica, m *model) {
 	t.Helper()
 	for i, x := range expressions {
@@ -86,7 +86,7 @@ func (x *expression) poll(machine *task.Machine, f *task.ListFilter) *task.Poll 
 	return p
 }
 
-// found is how many tasks a search visits, and how many match.
+// found returns how many tasks a search visits and how many match.
 func found(t reporter, machine *task.Machine, f task.ListFilter, x expression) (n [2]uint64) {
 	t.Helper()
 	s := task.Search{ListFilter: f, Poll: x.poll(machine, &f), Tally: true}

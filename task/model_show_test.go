@@ -38,7 +38,7 @@ func showValue(v reflect.Value) string {
 			elements = append(elements, showValue(v.Index(i)))
 		}
 		return "[" + strings.Join(elements, " ") + "]"
-	case reflect.Uint64: // also IDs, which are shorter in decimal
+	case reflect.Uint64: // includes IDs, which are shorter in decimal
 		return fmt.Sprint(v.Uint())
 	}
 	return fmt.Sprintf("%v", v.Interface())

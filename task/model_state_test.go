@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The moves between the states: every change of modelTask.State happens in this file.
+// This file has the model's transitions. Every change of modelTask.State happens here.
 
 // toPending makes a task ready, at the back of its priority or at its front.
 func (m *model) toPending(t *modelTask, front bool) {
@@ -21,7 +21,7 @@ func (m *model) toPending(t *modelTask, front bool) {
 	m.queueUp(t, front)
 }
 
-// queueUp gives a pending task its place.
+// queueUp assigns a pending task its ready order.
 func (m *model) queueUp(t *modelTask, front bool) {
 	if front {
 		m.front--
@@ -34,9 +34,9 @@ func (m *model) queueUp(t *modelTask, front bool) {
 	m.announce(t.Queue)
 }
 
-// announce says that a queue has tasks to lease, once an entry.
+// announce adds a queue to Effects.Ready, once per entry.
 func (m *model) announce(queue string) {
-	if q := m.queue(queue); !m.announced[q] { // one that was deleted may have had the name
+	if q := m.queue(queue); !m.announced[q] { // a deleted queue may have had the same name
 		m.announced[q] = true
 		m.effects.Ready = append(m.effects.Ready, queue)
 	}
@@ -50,7 +50,7 @@ func (m *model) toWaiting(t *modelTask, runAt task.Time) {
 	}
 	from := t.State
 	m.unready(t)
-	m.passKey(t, from, task.Scheduled)
+	m.releaseSingleton(t, from, task.Scheduled)
 	t.State, t.RunAt = task.Scheduled, runAt
 	m.changed(t, from)
 }
@@ -65,7 +65,7 @@ func (m *model) toRunning(t *modelTask, s *modelSession) {
 	t.holds = t.Ordered
 	t.StartedAt, t.Deadline = m.now, 0
 	if m.level >= task.LevelCorrected {
-		t.ExpiresAt = 0 // it has started in time
+		t.ExpiresAt = 0 // it started before its TTL ended
 	}
 	if t.Timeout > 0 {
 		t.Deadline = m.now + t.Timeout
@@ -73,8 +73,7 @@ func (m *model) toRunning(t *modelTask, s *modelSession) {
 	m.changed(t, task.Pending)
 }
 
-// endLease takes a running task from its worker. The caller gives it its next state. What is left of the worker's name
-// is in the errors.
+// endLease takes a running task from its worker. The caller sets its next state. The worker's name remains only in the task's errors.
 func (m *model) endLease(t *modelTask) {
 	if t.State == task.Running {
 		m.vacate(t)
@@ -85,8 +84,8 @@ func (m *model) endLease(t *modelTask) {
 	}
 }
 
-// giveBack ends a lease that doesn't count as an attempt.
-func (m *model) giveBack(t *modelTask) {
+// requeue ends a lease without counting the attempt.
+func (m *model) requeue(t *modelTask) {
 	if m.level >= 5 {
 		run := task.Interruption{StartedAt: t.StartedAt, EndedAt: m.now, Attempt: t.Attempt, Worker: t.Worker}
 		t.Interruptions = append(slices.Clone(t.Interruptions[max(0, len(t.Interruptions)-4):]), run)
@@ -96,23 +95,23 @@ func (m *model) giveBack(t *modelTask) {
 	m.toPending(t, true)
 }
 
-// revoke tells that a lease ended without an outcome of its worker.
+// revoke adds the effect for a lease that ended without an outcome from its worker.
 func (m *model) revoke(t *modelTask, why task.RevokeReason) {
 	m.effects.Revoked = append(m.effects.Revoked, task.Revoked{Session: t.Session, ID: t.ID, Token: t.Token, Why: why})
 }
 
-// toDeadLetter ends a task without success; the tasks that wait for it can't complete any more either.
+// toDeadLetter makes a task a dead letter, and schedules the notification of its dependents.
 func (m *model) toDeadLetter(t *modelTask, why task.Reason) {
 	from, q := t.State, m.queueOf(t)
 	m.unready(t)
-	m.passKey(t, from, task.DeadLetter)
+	m.releaseSingleton(t, from, task.DeadLetter)
 	t.State, t.Reason, t.FinishedAt, t.RunAt = task.DeadLetter, why, m.now, 0
 	m.changed(t, from)
 	q.DeadLettered++
 	m.parentEnded(t.ID, false)
 	m.countEnd(t, task.DeadLetter)
 	if to := m.queue(q.Settings.DeadLetterQueue); to != nil && to != q {
-		m.into(t, to)
+		m.changeQueue(t, to)
 		t.OriginQueue = q.Name
 	}
 }
@@ -126,13 +125,13 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 	q, from := m.queueOf(t), t.State
 	m.endLease(t)
 	m.unready(t)
-	m.passKey(t, from, s)
+	m.releaseSingleton(t, from, s)
 	t.Worker = worker
 	t.State, t.Reason, t.FinishedAt, t.RunAt = s, why, m.now, 0
 	m.changed(t, from)
 	t.HistorySequence = q.History.Next
 	q.History.Next++
-	m.outlive(t, s)
+	m.retainOutcome(t, s)
 	delete(m.live, t.ID)
 	m.memberEnded(t, s)
 	m.forgetOutcomes()
@@ -146,14 +145,14 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 	m.countEnd(t, s)
 }
 
-// remove deletes a task without a trace in the history.
+// remove deletes a task without adding it to the history.
 func (m *model) remove(t *modelTask) {
 	from := t.State
 	m.unready(t)
-	m.passKey(t, from, task.None)
-	m.outlive(t, task.None)
+	m.releaseSingleton(t, from, task.None)
+	m.retainOutcome(t, task.None)
 	delete(m.live, t.ID)
-	m.tell(t, task.Event{From: from, Reason: t.Reason})
+	m.emit(t, task.Event{From: from, Reason: t.Reason})
 	m.memberEnded(t, task.None)
 	m.forgetOutcomes()
 	m.queueOf(t).Deleted++
@@ -161,14 +160,14 @@ func (m *model) remove(t *modelTask) {
 	m.countEnd(t, task.None)
 }
 
-// modelCascade is the children of a task that ended, which are to be told at the next Tick.
+// modelCascade is an ended task whose children the next Tick notifies.
 type modelCascade struct {
 	parent    task.ID
 	completed bool
-	below     task.ID // later ones wait for the parent's new life
+	below     task.ID // children of this rank or higher wait for a retry of the parent
 }
 
-// fails reports whether a child's edge can't come true any more.
+// fails reports whether a child's dependency can no longer be satisfied.
 func (c modelCascade) fails(t *modelTask) bool {
 	switch t.when(c.parent) {
 	case task.OnAny:
@@ -184,7 +183,7 @@ func (t *modelTask) waitsFor(id task.ID) bool {
 	return t.State == task.Blocked && slices.Contains(t.DependsOn, id)
 }
 
-// parentEnded takes down whom to tell that a task completed, or can't any more.
+// parentEnded schedules the notification of an ended task's children.
 func (m *model) parentEnded(id task.ID, completed bool) {
 	children := m.liveWhere(func(c *modelTask) bool { return c.waitsFor(id) })
 	if len(children) > 0 {
@@ -192,8 +191,8 @@ func (m *model) parentEnded(id task.ID, completed bool) {
 	}
 }
 
-// tellChildren unblocks the children of completed tasks and ends those of the others, which may make further ones.
-func (m *model) tellChildren() {
+// notifyChildren unblocks or ends the children of ended tasks, which may add further cascades.
+func (m *model) notifyChildren() {
 	for len(m.cascades) > 0 {
 		c := m.cascades[0]
 		m.cascades = m.cascades[1:]
@@ -216,13 +215,13 @@ func (m *model) tellChildren() {
 	}
 }
 
-// owns reports whether a task has a unique key because it hasn't ended.
+// owns reports whether a task is live and holds a unique key.
 func (m *model) owns(id task.ID, k modelKey) bool {
 	t, live := m.live[id]
 	return live && t.State != task.DeadLetter && !t.keyless && t.UniqueKey == k.key && t.QueueNumber == k.queue
 }
 
-// hold is who has a unique key now; false: it is free.
+// hold returns the current holder of a unique key, or false if the key is free.
 func (m *model) hold(k modelKey) (modelHold, bool) {
 	h, ok := m.keys[k]
 	return h, ok && (m.owns(h.holder, k) || m.now < h.until)

@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// sweep gives a task its turn that is as good as gone: a purge, or a cancellation, is to come to it. Whatever would happen to it doesn't.
+// sweep removes a task that an unfinished purge or cancellation covers, and reports whether it did.
 func (m *model) sweep(t *modelTask) bool {
 	switch {
 	case m.level < task.LevelCorrected:
@@ -21,7 +21,7 @@ func (m *model) sweep(t *modelTask) bool {
 	return true
 }
 
-// beingCancelled reports whether a task hasn't ended, and is to be cancelled with its batch or workflow.
+// beingCancelled reports whether an unfinished cancellation of a task's batch or workflow covers the task.
 func (m *model) beingCancelled(t *modelTask) bool {
 	if t.State == task.DeadLetter || m.level < task.LevelCorrected {
 		return false
@@ -33,16 +33,15 @@ func (m *model) beingCancelled(t *modelTask) bool {
 	return w != nil && w.cancelling
 }
 
-// sweepHolder frees a unique key that a task has which is as good as gone, unless somebody waits for that.
+// sweepHolder sweeps the holder of a unique key, unless the new task waits for it.
 func (m *model) sweepHolder(k modelKey, waits []task.ID) {
 	if h := m.keys[k]; m.owns(h.holder, k) && !slices.Contains(waits, h.holder) {
 		m.sweep(m.live[h.holder])
 	}
 }
 
-// comes gives a task that comes back to wait, or from another queue, a new place among those that wait, if what is under way must not take it
-// for one that waited before.
-func (m *model) comes(t *modelTask, from task.State) {
+// rerank gives a requeued or moved task a new rank, if a purge or cascade in progress would otherwise cover it.
+func (m *model) rerank(t *modelTask, from task.State) {
 	purged := t.ID < m.queueOf(t).purge
 	if m.level >= task.LevelCorrected && waiting(t.State) && !waiting(from) && (purged || from == task.DeadLetter && t.State == task.Blocked) {
 		m.lastID++

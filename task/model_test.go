@@ -31,8 +31,8 @@ const (
 	defaultRetentionAge = day
 )
 
-// model is the machine as one would write it without caring for speed: maps, slices and linear scans, each rule once
-// and in the words of docs/STATES.md. The property tests hold the real machine against it.
+// model is a simple, slow implementation of the machine. It uses maps, slices and linear scans, and states each rule of docs/STATES.md
+// once. The property tests compare the real machine with it.
 type model struct {
 	now  task.Time
 	term uint64 // of the entry being applied
@@ -51,57 +51,57 @@ type model struct {
 	keys      map[modelKey]modelHold
 	sessions  []*modelSession // by ID
 	producers map[uint64]*modelProducer
-	tenants   map[modelKey]*modelTenant
+	fairKeys  map[modelKey]*modelFairKey
 	sticky    map[modelKey]uint64 // the session that ran the key's last task
 	requests  []*modelRequest     // by order of arrival
-	purges    []*modelQueue       // in the order of the calls
-	cascades  []modelCascade      // what the next Tick has to tell to blocked tasks
+	purges    []*modelQueue       // in request order
+	cascades  []modelCascade      // notifications for the next Tick
 	schedules []*modelSchedule    // by age
 	batches   map[task.ID]*modelBatch
-	imports   uint64 // commands that put a task back
+	imports   uint64 // commands that imported a task
 	effects   task.Effects
 	announced map[*modelQueue]bool // in this entry
 
 	timeline   task.Timeline
 	suspension task.Suspension
-	jumps      [][2]task.ID // IDs that no restore left out, from and to; the last run is open
+	jumps      [][2]task.ID // ranges of assigned IDs between restores; the last is open
 
 	operations []*task.Operation // by ID
 	index      uint64            // of the entry being applied
 	ordinal    uint32            // of the entry's next event
 	events     []task.Event
-	kept       map[task.ID]task.ParentOutcome // of ended tasks that live ones depend on
+	kept       map[task.ID]task.ParentOutcome // outcomes of ended tasks that live tasks depend on
 	workflows  []*modelWorkflow               // by ID
 	archived   task.Archived
-	leaving    []*modelTask     // that count as ended while a graph is judged
-	documents  []*task.Document // in the order in which they came
+	leaving    []*modelTask     // tasks that count as ended while a graph is validated
+	documents  []*task.Document // in order of creation
 	audits     []task.AuditRecord
 }
 
-// modelTask is a live task: its view, and what the view doesn't show.
+// modelTask is a live task: its view, and the fields that the view does not show.
 type modelTask struct {
 	task.Task
-	ready   int64     // order among the pending of its priority
-	since   task.Time // when it last became ready; 0: when it was enqueued
+	ready   int64     // ready order within its priority
+	since   task.Time // when it last became ready; 0 means its enqueue time
 	window  task.Duration
-	keyless bool // its unique key went to another while it was a dead letter
+	keyless bool // another task took its unique key while it was a dead letter
 	joined  bool // it is counted in a batch that isn't its own
-	flow    modelFlow
-	holds   bool // it has begun, and has its singleton key until it ends
+	keys    modelDispatchKeys
+	holds   bool // it has started, and holds its singleton key until it ends
 
-	reserved      uint64    // the session that it waits for
-	reservedUntil task.Time // 0: for none
+	reserved      uint64    // session for which it is reserved
+	reservedUntil task.Time // 0 if it is not reserved
 
-	rank  task.ID // since when it waits in its queue, if not since it came
-	again task.ID // since when it waits for tasks that were retried
+	rank  task.ID // see Machine.rank; 0 means its ID
+	again task.ID // see Machine.waitsSince
 }
 
 type modelQueue struct {
-	task.Queue         // Live, OldestAt and History.Bytes are not kept up
-	purge      task.ID // waiting tasks below it are to be deleted; 0: none
+	task.Queue         // Live, OldestAt and History.Bytes are not maintained
+	purge      task.ID // a purge deletes waiting tasks below this ID, or 0
 	turns      int64
-	busy       task.Time       // as modelTenant's
-	erased     map[uint64]bool // of the history
+	busy       task.Time       // as in modelFairKey
+	erased     map[uint64]bool // deleted history sequences
 	gone       bool            // it was deleted
 }
 
@@ -111,7 +111,7 @@ type modelKey struct {
 	key   string
 }
 
-// modelHold is who has a unique key. It counts while the holder hasn't ended, and until the window's end.
+// modelHold is the holder of a unique key. It is in effect until the holder and its window have both ended.
 type modelHold struct {
 	holder task.ID
 	until  task.Time
@@ -124,14 +124,14 @@ func newModel() *model {
 		finished:  map[task.ID]task.Task{},
 		keys:      map[modelKey]modelHold{},
 		producers: map[uint64]*modelProducer{},
-		tenants:   map[modelKey]*modelTenant{},
+		fairKeys:  map[modelKey]*modelFairKey{},
 		sticky:    map[modelKey]uint64{},
 		kept:      map[task.ID]task.ParentOutcome{},
 		batches:   map[task.ID]*modelBatch{},
 	}
 }
 
-// apply executes one entry.
+// apply applies one entry.
 func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]task.Result, task.Effects) {
 	m.term, m.seed, m.effects = term, h.Seed, task.Effects{}
 	m.announced = map[*modelQueue]bool{}
@@ -141,7 +141,7 @@ func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]ta
 	for _, c := range commands {
 		results = append(results, m.execute(c))
 		m.leaveSchedules()
-		m.callBack()
+		m.enqueueCallbacks()
 	}
 	return results, m.effects
 }
@@ -255,7 +255,7 @@ func (m *model) execute(c task.Command) task.Result {
 	panic(fmt.Sprintf("the model lacks %T", c))
 }
 
-// items is the result of a command whose parts have outcomes of their own.
+// items returns the result of a command with one item per part.
 func items[P any](parts []P, one func(P) task.Item) task.Result {
 	var r task.Result
 	for _, p := range parts {
@@ -264,10 +264,10 @@ func items[P any](parts []P, one func(P) task.Item) task.Result {
 	return r
 }
 
-// liveIDs are the live tasks' IDs, ascending.
+// liveIDs returns the IDs of the live tasks in ascending order.
 func (m *model) liveIDs() []task.ID { return slices.Sorted(maps.Keys(m.live)) }
 
-// liveWhere are the live tasks that ok selects, by ascending ID.
+// liveWhere returns the live tasks that ok selects, by ascending ID.
 func (m *model) liveWhere(ok func(*modelTask) bool) []*modelTask {
 	var found []*modelTask
 	for _, id := range m.liveIDs() {
@@ -278,8 +278,8 @@ func (m *model) liveWhere(ok func(*modelTask) bool) []*modelTask {
 	return found
 }
 
-// named are the queues that there are.
-func (m *model) named() []*modelQueue {
+// allQueues returns the existing queues.
+func (m *model) allQueues() []*modelQueue {
 	return slices.DeleteFunc(slices.Clone(m.queues), func(q *modelQueue) bool { return q.gone })
 }
 
@@ -289,21 +289,21 @@ func (m *model) deleteQueue(c *task.DeleteQueue) task.Result {
 		return task.Result{Code: task.NoSuchQueue}
 	}
 	refused, _ := m.firstRefused(q.Name)
-	taker := slices.ContainsFunc(m.named(), func(o *modelQueue) bool { return o != q && o.Settings.DeadLetterQueue == q.Name })
+	taker := slices.ContainsFunc(m.allQueues(), func(o *modelQueue) bool { return o != q && o.Settings.DeadLetterQueue == q.Name })
 	if taker || refused != nil || q.purge != 0 || len(m.liveWhere(func(t *modelTask) bool { return t.Queue == q.Name })) > 0 {
 		return task.Result{Code: task.QueueInUse}
 	}
 	q.gone, q.History.First = true, 1<<62
-	for k := range m.tenants {
+	for k := range m.fairKeys {
 		if k.queue == q.Number {
-			delete(m.tenants, k)
+			delete(m.fairKeys, k)
 		}
 	}
 	return task.Result{}
 }
 
 func (m *model) queue(name string) *modelQueue {
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		if q.Name == name {
 			return q
 		}
@@ -311,7 +311,7 @@ func (m *model) queue(name string) *modelQueue {
 	return nil
 }
 
-// ensureQueue returns the queue, which it creates.
+// ensureQueue returns the named queue, creating it if necessary.
 func (m *model) ensureQueue(name string) *modelQueue {
 	if q := m.queue(name); q != nil {
 		return q
@@ -331,7 +331,7 @@ func (m *model) raiseFeatureLevel(c *task.RaiseFeatureLevel) task.Result {
 	}
 	below := m.level < dispatchLevel
 	if m.level = c.Level; below && m.level >= dispatchLevel {
-		m.beginFlows()
+		m.enableFairKeys()
 	}
 	return task.Result{}
 }

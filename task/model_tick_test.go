@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// modelRequest is the remembered answer to a request.
+// modelRequest is the recorded response to a request.
 type modelRequest struct {
 	id     string
 	owner  string
@@ -17,19 +17,18 @@ type modelRequest struct {
 	leases []task.LeaseRef
 }
 
-// request executes a command, or answers as it did the first time. Of a lease those tasks are told that are still
-// leased under it.
+// request applies a command or replays its recorded response. A replayed Lease returns the tasks that are still leased under it.
 func (m *model) request(c *task.Request) task.Result {
 	if r := m.recorded(c); r != nil {
 		return m.answerAgain(r)
 	}
 	result := m.execute(c.Command)
 	if result.Code == task.ResolveAgain {
-		return result // not an answer: the proposer comes again
+		return result // not recorded, because the proposer tries again
 	}
 	if done := func(i task.Item) bool { return i.Code.Err() == nil }; m.level >= task.LevelCorrected &&
 		(result.Code.Err() != nil || len(result.Items) > 0 && !slices.ContainsFunc(result.Items, done)) {
-		return result // nothing came of it: a repeated call is as good as the first
+		return result // not recorded, because a refused request may be retried
 	}
 	r := &modelRequest{id: c.ID, owner: c.Owner, at: m.now, code: result.Code, items: result.Items}
 	for _, l := range result.Leased {
@@ -49,13 +48,13 @@ func (m *model) answerAgain(r *modelRequest) task.Result {
 	return result
 }
 
-// tick does what is due: first the children of ended tasks are told; then the tasks' timers fire, the earliest first,
-// ties by ID; then come the purges; then what is kept for a time only is forgotten.
+// tick performs the due work: it notifies the children of ended tasks, fires the task timers by time and ID, runs the purges, and drops
+// expired records.
 func (m *model) tick() task.Result {
 	if m.suspended() {
 		return task.Result{}
 	}
-	m.tellChildren()
+	m.notifyChildren()
 	for {
 		t := m.due()
 		if t == nil {
@@ -71,7 +70,7 @@ func (m *model) tick() task.Result {
 	m.cancelWorkflows()
 	m.forgetWorkflows()
 	m.cancelMembers()
-	m.callBack()
+	m.enqueueCallbacks()
 	m.ageBatches()
 	for k, h := range m.keys {
 		if _, taken := m.hold(k); !taken && h.until <= m.now {
@@ -89,7 +88,7 @@ func (m *model) tick() task.Result {
 	return task.Result{}
 }
 
-// timer is when a Tick has something to do for the task; 0: never.
+// timer returns when a Tick must next handle the task, or 0.
 func timer(t *modelTask) task.Time {
 	switch t.State {
 	case task.Running:
@@ -110,7 +109,7 @@ func timer(t *modelTask) task.Time {
 	return 0
 }
 
-// due is the task with the earliest timer that is due.
+// due returns the task with the earliest due timer.
 func (m *model) due() *modelTask {
 	var first *modelTask
 	for _, id := range m.liveIDs() {
@@ -126,15 +125,15 @@ func (m *model) fire(t *modelTask) {
 	switch {
 	case m.sweep(t):
 	case t.State == task.Running:
-		if m.revoke(t, task.RevokedTimeout); m.stopped(t) {
+		if m.revoke(t, task.RevokedTimeout); m.cancelIfStopping(t) {
 			return
 		}
 		m.fail(t, task.CauseTimeout, fmt.Sprintf("attempt timed out after %.3f s", float64(t.Timeout)/float64(second)), 0)
-	case t.ExpiresAt != 0 && t.Token != 0 && m.level >= task.LevelCorrected: // it has started in time
+	case t.ExpiresAt != 0 && t.Token != 0 && m.level >= task.LevelCorrected: // it started before its TTL ended
 		t.ExpiresAt = 0
-	case t.ExpiresAt != 0 && t.ExpiresAt <= m.now: // also if its run time has come as well
+	case t.ExpiresAt != 0 && t.ExpiresAt <= m.now: // even if its run time has also come
 		m.toDeadLetter(t, task.ReasonExpired)
-	case t.State == task.Pending: // its worker didn't come for it
+	case t.State == task.Pending: // its sticky reservation has expired
 		m.unready(t)
 		t.State = task.Pending
 		m.queueUp(t, true)

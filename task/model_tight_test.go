@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// tightGroup is of replicas that do little at once, so that they are saved, and loaded, in the midst of all that takes several Ticks.
-// The model knows no bounds: the first replica, which is never restarted, shows what is right.
+// tightGroup is a group of replicas with low limits on work per command, so that they are saved and loaded in the middle of work that takes
+// several Ticks. The model has no such limits, so the first replica, which is never restarted, is the reference.
 type tightGroup struct {
 	*group
 }
@@ -23,8 +23,8 @@ func newTightGroup(replicas int) tightGroup {
 	return g
 }
 
-// look makes the model what the first replica shows, as far as commands are drawn from it.
-func (g tightGroup) look() {
+// syncModel copies the first replica's views into the model, as far as they are needed to draw commands.
+func (g tightGroup) syncModel() {
 	r, old := g.replicas[0].machine, g.model
 	m := newModel()
 	g.model = m
@@ -73,7 +73,7 @@ func liveTasks(m *model) map[task.ID]task.Task {
 	return tasks
 }
 
-// apply executes the commands everywhere, and compares with the first replica.
+// apply applies the commands to all replicas, and compares the results with the first replica's.
 func (g tightGroup) apply(t reporter, term uint64, commands ...task.Command) {
 	t.Helper()
 	h, entry := g.encode(commands)
@@ -93,10 +93,10 @@ func (g tightGroup) apply(t reporter, term uint64, commands ...task.Command) {
 		}
 		same(t, fmt.Sprintf("replica %d: results and effects of %s", i, show(commands)), got, first)
 	}
-	g.look()
+	g.syncModel()
 }
 
-// differences are the parts of two states that only one has.
+// differences returns the parts in which two states differ.
 func differences(got, want *task.Machine) string {
 	g, w := got.Parts(), want.Parts()
 	text := ""
@@ -113,13 +113,13 @@ func differences(got, want *task.Machine) string {
 	return text
 }
 
-// check holds each replica against the first one, and against itself.
+// check compares each replica with the first, and checks its invariants.
 func (g tightGroup) check(t reporter) {
 	t.Helper()
 	first := g.replicas[0].machine
 	for i, r := range g.replicas {
 		if found := r.machine.Check(10); len(found) > 0 {
-			t.Fatalf("replica %d isn't sound: %v", i, found)
+			t.Fatalf("replica %d: Check found problems: %v", i, found)
 		}
 		if r.machine.Hash() != first.Hash() {
 			t.Fatalf("replica %d differs from the one that was never restarted:\n%s", i, differences(r.machine, first))
@@ -140,10 +140,10 @@ func (g tightGroup) entry(t *rapid.T) {
 	g.apply(t, rapid.SampledFrom(terms).Draw(t, "entry's term"), commands...)
 }
 
-// tick has a Tick proposed, as the leader does. Where a replica says that none is due, one changes nothing: if it led, what
-// is left would stay so.
+// tick applies a Tick as the leader would. If a replica reports that none is due, the Tick must change nothing, because that replica would
+// leave the work undone as leader.
 func (g tightGroup) tick(t *rapid.T) {
-	g.apply(t, terms[0], &task.Checksum{}) // the state time is the clock's
+	g.apply(t, terms[0], &task.Checksum{}) // advances the state time to the clock
 	before := g.replicas[0].machine.Hash()
 	resting := -1
 	for i, r := range g.replicas {
@@ -157,11 +157,11 @@ func (g tightGroup) tick(t *rapid.T) {
 	}
 }
 
-// settled reports whether the cluster has the level from which on a member that was restarted ends with the same state as the others,
-// whatever was under way.
+// settled reports whether the feature level guarantees that a restarted member reaches the same state as the others, whatever work was in
+// progress.
 func (g tightGroup) settled() bool { return g.model.level >= task.LevelCorrected }
 
-// save makes a checkpoint, at once or in steps.
+// save takes a checkpoint, at once or in steps.
 func (g tightGroup) save(t *rapid.T) {
 	if !g.settled() {
 		return
@@ -189,9 +189,9 @@ func (g tightGroup) restart(t *rapid.T) {
 	}
 }
 
-// TestSaveAndLoadInTheMidst has replicas saved and restarted while cascades, purges, callbacks, expiries and cancellations are under way.
-// They go on as one does that was never restarted.
-func TestSaveAndLoadInTheMidst(t *testing.T) {
+// TestRestartDuringDeferredWork saves and restarts replicas while cascades, purges, callbacks, expiries and cancellations are in progress.
+// They must match a replica that never restarted.
+func TestRestartDuringDeferredWork(t *testing.T) {
 	checkOften(t, func(t *rapid.T) {
 		g := newTightGroup(3)
 		if level := rapid.SampledFrom([]uint32{task.LevelFeatures, 4, task.SupportedLevel, task.SupportedLevel}).Draw(t, "level"); level > task.BaseLevel {
@@ -208,7 +208,7 @@ func TestSaveAndLoadInTheMidst(t *testing.T) {
 	})
 }
 
-// checkOften checks more than rapid does by itself: what is met half done is rare.
+// checkOften runs more cases than rapid's default, because half-finished work is rare.
 func checkOften(t *testing.T, prop func(*rapid.T)) {
 	times := 20
 	if testing.Short() {
@@ -219,8 +219,8 @@ func checkOften(t *testing.T, prop func(*rapid.T)) {
 	}
 }
 
-// TestLoadsWhatItSaves: whatever a machine writes, at any feature level and in the midst of anything, loads as what it was.
-func TestLoadsWhatItSaves(t *testing.T) {
+// TestEverySavedStateLoads checks that a saved state loads unchanged, at any feature level and with any work in progress.
+func TestEverySavedStateLoads(t *testing.T) {
 	checkOften(t, func(t *rapid.T) {
 		g := newTightGroup(1)
 		if level := rapid.Uint32Range(task.BaseLevel, task.SupportedLevel).Draw(t, "level"); level > task.BaseLevel {
@@ -234,13 +234,13 @@ func TestLoadsWhatItSaves(t *testing.T) {
 				}
 				m, err := r.disk.load()
 				if err != nil {
-					t.Fatalf("load what was saved: %v", err)
+					t.Fatalf("load the saved state: %v", err)
 				}
 				if found := m.Check(10); len(found) > 0 {
-					t.Fatalf("what was loaded isn't sound: %v", found)
+					t.Fatalf("Check found problems in the loaded state: %v", found)
 				}
 				if m.Hash() != r.machine.Hash() {
-					t.Fatalf("what was loaded isn't what was saved:\n%s", differences(m, r.machine))
+					t.Fatalf("the loaded state differs from the saved state:\n%s", differences(m, r.machine))
 				}
 			},
 			"entry":         g.entry,

@@ -15,7 +15,7 @@ type reporter interface {
 	Fatalf(format string, args ...any)
 }
 
-// same compares what people would see: an empty list is as good as none.
+// same fails the test unless got and want print the same, so an empty list equals nil.
 func same(t reporter, what string, got, want any) {
 	t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
@@ -23,7 +23,7 @@ func same(t reporter, what string, got, want any) {
 	}
 }
 
-// compare holds every view of the machine against the model.
+// compare compares every view of the machine with the model.
 func compare(t reporter, r *replica, m *model) {
 	t.Helper()
 	same(t, "state time", r.machine.Now(), m.now)
@@ -33,7 +33,7 @@ func compare(t reporter, r *replica, m *model) {
 	same(t, "archived", r.machine.Archived(), m.archived)
 	compareRestore(t, r, m)
 	same(t, "number of live tasks", r.machine.LiveTasks(), uint64(len(m.live)))
-	compareQueues(t, r, m) // first, as it follows what retention drops
+	compareQueues(t, r, m) // first, because it adopts the machine's history watermarks
 	compareTasks(t, r, m)
 	compareSessions(t, r, m)
 	compareOperations(t, r, m)
@@ -100,11 +100,11 @@ func comparePosition(t reporter, r *replica, m *model, id task.ID) {
 		if o.State != task.Pending || o.Queue != of.Queue {
 			return false
 		}
-		keys[o.flow.fairKey] = true
-		return o.flow.fairKey == of.flow.fairKey && m.before(o, of)
+		keys[o.keys.fairKey] = true
+		return o.keys.fairKey == of.keys.fairKey && m.before(o, of)
 	})
 	want := task.Place{Ahead: min(most, len(ahead)), Keys: len(keys)}
-	if m.queueOf(of).Settings.PriorityAging > 0 { // it counts along the lanes, of which later ones may be older
+	if m.queueOf(of).Settings.PriorityAging > 0 { // Position counts along each lane, where later tasks may be older
 		got.Ahead = want.Ahead
 	}
 	same(t, fmt.Sprintf("position of task %d", id), got, want)
@@ -114,7 +114,7 @@ func comparePosition(t reporter, r *replica, m *model, id task.ID) {
 func compareList(t reporter, r *replica, m *model) {
 	t.Helper()
 	filters := []task.ListFilter{{Limit: 3, Scan: 5}, {Limit: 100, Scan: 2, States: []task.State{task.Pending, task.Running}}}
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		filters = append(filters, task.ListFilter{Queue: q.Name, Limit: 2, Scan: 1000})
 	}
 	for id := range m.batches {
@@ -159,7 +159,7 @@ func compareList(t reporter, r *replica, m *model) {
 	}
 }
 
-// selects says what each field of a list filter means.
+// selects is the reference implementation of a list filter.
 func selects(f task.ListFilter, t task.Task) bool {
 	return (f.Queue == "" || t.Queue == f.Queue) &&
 		(f.Kind == "" || t.Kind == f.Kind) &&
@@ -173,7 +173,7 @@ func selects(f task.ListFilter, t task.Task) bool {
 
 func compareQueues(t reporter, r *replica, m *model) {
 	t.Helper()
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		got, ok := r.machine.Queue(q.Name)
 		if !ok {
 			t.Fatalf("queue %s is lost", q.Name)
@@ -189,7 +189,7 @@ func compareQueues(t reporter, r *replica, m *model) {
 		same(t, fmt.Sprintf("queue number %d", q.Number), byNumber, want)
 	}
 	if q, ok := r.machine.QueueByNumber(uint32(len(m.queues) + 1)); ok {
-		t.Fatalf("there is a queue too many: %+v", q)
+		t.Fatalf("unexpected queue: %+v", q)
 	}
 	var names []string
 	for page := ""; ; {
@@ -203,7 +203,7 @@ func compareQueues(t reporter, r *replica, m *model) {
 		page = names[len(names)-1]
 	}
 	same(t, "names of the queues", names, slices.Sorted(func(yield func(string) bool) {
-		for _, q := range m.named() {
+		for _, q := range m.allQueues() {
 			if !yield(q.Name) {
 				return
 			}
@@ -211,10 +211,10 @@ func compareQueues(t reporter, r *replica, m *model) {
 	}))
 }
 
-// queueView counts what the machine keeps counts of.
+// queueView computes a queue's view by counting its tasks.
 func (m *model) queueView(q *modelQueue) task.Queue {
 	v := q.Queue
-	firsts := map[string]*modelTask{} // by what makes tasks alike
+	firsts := map[string]*modelTask{} // by lane
 	for _, t := range m.live {
 		if t.Queue != q.Name {
 			continue
@@ -226,7 +226,7 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 		if t.State != task.Pending {
 			continue
 		}
-		line := t.line()
+		line := t.lane()
 		if f := firsts[line]; f == nil || t.ready < f.ready {
 			firsts[line] = t
 		}
@@ -239,9 +239,9 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 	return v
 }
 
-// line is what makes tasks alike for dispatch: the first of a line stands for all.
-func (t *modelTask) line() string {
-	return fmt.Sprint(t.Queue, t.Kind, t.Priority, t.WorkerDeaths > 0, t.flow.fairKey, t.flow.singleton, t.flow.require, t.reserved, t.holds)
+// lane returns a key that is equal for tasks in the same dispatch lane.
+func (t *modelTask) lane() string {
+	return fmt.Sprint(t.Queue, t.Kind, t.Priority, t.WorkerDeaths > 0, t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
 }
 
 func compareSessions(t reporter, r *replica, m *model) {
@@ -266,7 +266,7 @@ func compareSessions(t reporter, r *replica, m *model) {
 		same(t, fmt.Sprintf("held by session %d", s.ID), []any{n, digest, ok}, []any{int(view.Running), view.Digest, true})
 		backlog := m.liveWhere(func(t *modelTask) bool {
 			return t.State == task.Pending && m.entry(s, t.Queue) >= 0 && (len(s.Kinds) == 0 || slices.Contains(s.Kinds, t.Kind)) &&
-				satisfies(s, t.flow.require) && (t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
+				satisfies(s, t.keys.require) && (t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
 		})
 		same(t, fmt.Sprintf("a backlog for session %d", s.ID), r.machine.HasBacklog(s.ID), len(backlog) > 0)
 		same(t, fmt.Sprintf("pending for session %d", s.ID), r.machine.PendingFor(s.ID), m.pendingFor(s))
@@ -278,25 +278,25 @@ func compareSessions(t reporter, r *replica, m *model) {
 	same(t, "an unknown session", []any{there, held, r.machine.PendingFor(unknown), len(r.machine.SessionLeases(unknown))}, []any{false, false, uint64(0), 0})
 }
 
-// pendingFor counts the tasks of the lines from which a session could have one.
+// pendingFor counts the tasks in the lanes that are eligible for a session.
 func (m *model) pendingFor(s *modelSession) uint64 {
 	n, suspects := uint64(0), uint64(0)
 	if m.suspended() {
 		return 0
 	}
-	for _, q := range m.named() {
+	for _, q := range m.allQueues() {
 		i := m.entry(s, q.Name)
 		if i < 0 {
 			continue
 		}
 		open := map[string]bool{}
 		for _, t := range m.eligible(s, q.Name) {
-			open[t.line()] = true
+			open[t.lane()] = true
 		}
 		ready := 0
-		for _, t := range m.liveWhere(func(t *modelTask) bool { return t.State == task.Pending && open[t.line()] }) {
+		for _, t := range m.liveWhere(func(t *modelTask) bool { return t.State == task.Pending && open[t.lane()] }) {
 			if t.WorkerDeaths > 0 {
-				suspects = 1 // it gets one at most
+				suspects = 1 // a session receives at most one
 			} else {
 				ready++
 			}
@@ -305,14 +305,14 @@ func (m *model) pendingFor(s *modelSession) uint64 {
 			ready = min(ready, most-m.running(s, q.Name))
 		}
 		if ready > 0 {
-			n += uint64(min(ready, m.room(q)))
+			n += uint64(min(ready, m.freeSlots(q)))
 		}
 	}
 	return n + suspects
 }
 
-// compareTimer checks that a Tick comes in time for everything that is due at a moment. Housekeeping may ask for one
-// earlier, but never in the past right after a Tick.
+// compareTimer checks that NextTimer is no later than the model's next deadline. Housekeeping may make it earlier, but it must not be in
+// the past right after a Tick.
 func compareTimer(t reporter, r *replica, m *model) {
 	t.Helper()
 	got, ok := r.machine.NextTimer()
@@ -326,7 +326,7 @@ func compareTimer(t reporter, r *replica, m *model) {
 	}
 }
 
-// nextTimer is when the next Tick changes something; 0: never.
+// nextTimer returns when a Tick will next change the state, or 0.
 func (m *model) nextTimer() task.Time {
 	next := task.Time(0)
 	at := func(when task.Time) {
@@ -352,7 +352,7 @@ func (m *model) nextTimer() task.Time {
 		if b.cancelling {
 			at(m.now)
 		}
-		at(b.goesAt())
+		at(b.removalTime())
 		at(m.expiry(b))
 		for _, c := range b.Callbacks {
 			at(c.NextAt)

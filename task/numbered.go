@@ -1,11 +1,11 @@
 package task
 
-// numbered has values by number. Those that are gone leave their numbers to others, so the same value has different ones on two members.
-// Number 0 is none's, and of the zero value.
+// numbered stores values by number. The numbers of dropped values are reused, so a value can have different numbers on different members.
+// Number 0 is reserved and holds the zero value.
 type numbered[T any] struct {
 	all    series[T]
 	free   series[uint32]
-	reused uint64 // how often one got the number of another
+	reused uint64 // how many times a number has been reused
 }
 
 func newNumbered[T any]() (n numbered[T]) {
@@ -14,13 +14,13 @@ func newNumbered[T any]() (n numbered[T]) {
 	return n
 }
 
-// at returns the value of a number. It doesn't move as long as it has it.
+// at returns a pointer to the value with number i. The pointer is valid until the value is dropped.
 func (n *numbered[T]) at(i uint32) *T { return n.all.at(int(i)) }
 
-// get returns a copy of it.
+// get returns a copy of the value with number i.
 func (n *numbered[T]) get(i uint32) T { return *n.at(i) }
 
-// add gives a value a number.
+// add stores v and returns its number.
 func (n *numbered[T]) add(v T) uint32 {
 	if n.free.len() > 0 {
 		i := n.free.pop()
@@ -32,15 +32,15 @@ func (n *numbered[T]) add(v T) uint32 {
 	return uint32(n.all.len() - 1)
 }
 
-// drop takes a value and its number apart.
+// drop removes a value and frees its number.
 func (n *numbered[T]) drop(i uint32) {
 	var none T
 	*n.at(i) = none
 	n.free.push(i)
 }
 
-// top is above all numbers that have been given out.
+// top returns one more than the highest number ever assigned.
 func (n *numbered[T]) top() int { return n.all.len() }
 
-// live is how many have one.
+// live returns the number of stored values.
 func (n *numbered[T]) live() int { return n.all.len() - 1 - n.free.len() }

@@ -1,6 +1,6 @@
 package task
 
-// opcode is a command's number in the log. A number is never used for anything else.
+// opcode identifies a command type in the log. Numbers are never reassigned.
 type opcode byte
 
 const (
@@ -119,7 +119,7 @@ func (*Signal) opcode() opcode            { return opSignal }
 func (*Rewind) opcode() opcode            { return opRewind }
 func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 
-// newCommand returns an empty command to decode into; nil for an unknown number.
+// newCommand returns an empty command to decode into, or nil for an unknown opcode.
 func newCommand(op opcode) decodable {
 	switch op {
 	case opEnqueue:
@@ -238,7 +238,7 @@ func newCommand(op opcode) decodable {
 	return nil
 }
 
-// decodable is a command that can be read back.
+// decodable is a command that can be decoded.
 type decodable interface {
 	Command
 	decode(r *reader)

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// operations are the bulk operations, and their part in the state hash.
+// operations holds all bulk operations.
 type operations struct {
 	all        map[ID]*operation
 	unfinished int
-	newest     ID // of all that were started, or as far as is known after a load
+	newest     ID // last operation started; after loading, the newest one that is retained
 	hashes     hashSum
 }
 
-// operation is one of them with its part in the sum.
+// operation is the machine's record of a bulk operation.
 type operation struct {
 	Operation
 	hashPart
@@ -23,7 +23,7 @@ type operation struct {
 
 func newOperations() operations { return operations{all: map[ID]*operation{}} }
 
-// touchOperation must come with every change of an operation.
+// touchOperation marks an operation for saving and rehashing. It must accompany every change to an operation.
 func (m *Machine) touchOperation(o *operation) {
 	m.operations.hashes.changed(o)
 	if !o.dirty {
@@ -37,7 +37,7 @@ func (o *operation) hashNow(m *Machine) uint64 {
 	return hashOf(uint64(o.ID), m.scratch)
 }
 
-// checkPlan refuses plans that contradict themselves.
+// check returns Invalid for an inconsistent plan.
 func (p *OperationPlan) check() Code {
 	covered := p.Action.Covers()
 	for _, s := range p.States {
@@ -74,7 +74,7 @@ func (m *Machine) startOperation(c *StartOperation) Result {
 	return Result{Items: []Item{{ID: o.ID}}}
 }
 
-// clone makes a plan independent of the entry that it came in.
+// clone returns a copy that does not alias the log entry.
 func (p OperationPlan) clone() OperationPlan {
 	p.Queue, p.Kind, p.Filter, p.Name = strings.Clone(p.Queue), strings.Clone(p.Kind), strings.Clone(p.Filter), strings.Clone(p.Name)
 	p.States = slices.Clone(p.States)
@@ -89,7 +89,7 @@ func (m *Machine) stepOperation(c *StepOperation) Result {
 	case m.suspended(), o.State.Ended() || o.Cursor != c.From:
 		return Result{Code: WrongState}
 	case o.State == OperationWaiting:
-		return m.judgeCanary(o)
+		return m.evaluateCanary(o)
 	case len(c.Tasks) > o.StageLeft() || len(c.Failed) > MaxOperationStep:
 		return Result{Code: Invalid}
 	}
@@ -116,14 +116,15 @@ func (m *Machine) stepOperation(c *StepOperation) Result {
 	return Result{}
 }
 
-// operate changes one task, unless it came after the operation or another call has changed it.
+// operate applies the operation to one task and counts the result.
 func (m *Machine) operate(o *operation, t *OperationTask) {
 	switch code := m.operateOn(o, t); code {
 	case OK:
 		o.Changed++
 		if o.Stage != stageAll {
 			o.Canary = append(o.Canary, t.ID)
-			o.CanarySetbacks = append(o.CanarySetbacks, m.setbacks(m.tasks.at(m.index.get(t.ID)))) // a retry leaves it live
+			// Only retries have a canary, and they leave the task live.
+			o.CanarySetbacks = append(o.CanarySetbacks, m.setbacks(m.tasks.at(m.index.get(t.ID))))
 		}
 	case NotLive:
 		o.Skipped++
@@ -139,7 +140,8 @@ func (o *operation) fail(e OperationError) {
 	}
 }
 
-// operateOn returns NotLive for a task that isn't any more what the step says.
+// operateOn applies the operation's action to one task. It returns NotLive if the task is no longer in the state in which it matched, and
+// Invalid if the task is newer than the operation or the plan does not cover its state.
 func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 	if t.ID >= o.ID || !slices.Contains(o.States, t.State) {
 		return Invalid
@@ -156,8 +158,8 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 	case OperationCancel:
 		return m.cancel(s, r)
 	case OperationRetry:
-		if m.lacksParent(r, o.StartedAt) {
-			m.dieAgain(s, r)
+		if m.parentFailedAgain(r, o.StartedAt) {
+			m.markDependencyFailed(s, r)
 			return DependencyFailed
 		}
 		return m.retry(s, r)
@@ -167,24 +169,26 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 	return Invalid
 }
 
-// lacksParent reports whether a dead letter needs the success of a task that has died since a bulk retry began: the operation retried that one before
-// it, and it failed again.
-func (m *Machine) lacksParent(r *record, since Time) bool {
+// parentFailedAgain reports whether a dead letter requires the success of a parent that has died since the bulk retry began. The operation
+// retries parents first, so such a parent has failed again.
+func (m *Machine) parentFailedAgain(r *record, since Time) bool {
 	return r.state == DeadLetter && m.level >= levelOperationOrder && slices.ContainsFunc(m.coldOf(r).parents, func(e Edge) bool {
 		s := m.index.get(e.Parent)
 		return s != 0 && e.When == OnSuccess && m.tasks.at(s).state == DeadLetter && m.tasks.extra(m.tasks.at(s)).at >= since
 	})
 }
 
-// dieAgain notes that a dead letter couldn't live: what needs it in its turn doesn't run either.
-func (m *Machine) dieAgain(s slot, r *record) {
+// markDependencyFailed updates the reason and time of death of a dead letter that is not retried, so that its own dependents are not
+// retried either.
+func (m *Machine) markDependencyFailed(s slot, r *record) {
 	m.touch(s, r)
 	x := m.tasks.extend(r)
 	x.at, x.reason = m.now, ReasonDependency
 }
 
-// judgeCanary ends a stage of the canary when each of its tasks has ended or failed an attempt, or its time is over.
-func (m *Machine) judgeCanary(o *operation) Result {
+// evaluateCanary ends a canary stage once each of its tasks has ended or failed again, or its wait has elapsed. It stops the operation if
+// too many failed.
+func (m *Machine) evaluateCanary(o *operation) Result {
 	known, failed := m.canary(&o.Operation)
 	if known < len(o.Canary) && m.now < o.NextAt {
 		return Result{Code: WrongState}
@@ -201,14 +205,14 @@ func (m *Machine) judgeCanary(o *operation) Result {
 	return Result{}
 }
 
-// setbacks are the attempts that didn't go well.
+// setbacks returns the sum of a task's failures and worker deaths.
 func (m *Machine) setbacks(r *record) uint32 {
 	x := m.tasks.extra(r)
 	return uint32(x.failures) + uint32(x.deaths)
 }
 
-// canary counts the tasks of the canary of which it is known how they fare, and those of them that have failed again: they are dead
-// letters, or have lost an attempt or a worker since, and wait for the next one. One that failed and has completed by now didn't.
+// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if it is a dead letter, or
+// is still live and has had another failure or worker death. A task that has since left memory counts as a success.
 func (m *Machine) canary(o *Operation) (known, failed int) {
 	for i, id := range o.Canary {
 		s := m.index.get(id)
@@ -240,7 +244,7 @@ func (m *Machine) abortOperation(c *AbortOperation) Result {
 	return Result{}
 }
 
-// endOperation ends an operation, which is kept for a while.
+// endOperation ends an operation. Its record is kept for operationKept.
 func (m *Machine) endOperation(o *operation, as OperationState) {
 	m.touchOperation(o)
 	o.State, o.Canary, o.CanarySetbacks, o.NextAt = as, nil, nil, 0
@@ -250,10 +254,10 @@ func (m *Machine) endOperation(o *operation, as OperationState) {
 	if len(x.all)-x.unfinished > maxEndedOperations {
 		m.dropOperation(x.oldestEnded())
 	}
-	m.keepOperation(o)
+	m.armOperationRemoval(o)
 }
 
-// oldestEnded is the operation that ended first.
+// oldestEnded returns the operation that ended first.
 func (x *operations) oldestEnded() *operation {
 	var oldest *operation
 	for _, id := range slices.Sorted(maps.Keys(x.all)) {
@@ -264,7 +268,7 @@ func (x *operations) oldestEnded() *operation {
 	return oldest
 }
 
-func (m *Machine) keepOperation(o *operation) {
+func (m *Machine) armOperationRemoval(o *operation) {
 	m.alarms.push(alarm{at: after(o.EndedAt, operationKept), kind: alarmOperation, id: uint64(o.ID)})
 }
 
@@ -274,7 +278,7 @@ func (m *Machine) dropOperation(o *operation) {
 	m.dirty.record(KindOperation, uint64(o.ID))
 }
 
-// operationAlarm forgets an operation that has ended long ago.
+// operationAlarm drops an operation whose retention has ended, and reports whether it did.
 func (m *Machine) operationAlarm(id ID) bool {
 	o := m.operations.all[id]
 	if o == nil {
@@ -292,7 +296,7 @@ func (o *operation) view() Operation {
 	return v
 }
 
-// Operation returns a bulk operation; false: there is none, or it ended too long ago.
+// Operation returns a bulk operation, or false if it does not exist or is no longer kept.
 func (m *Machine) Operation(id ID) (Operation, bool) {
 	o := m.operations.all[id]
 	if o == nil {
@@ -301,7 +305,7 @@ func (m *Machine) Operation(id ID) (Operation, bool) {
 	return o.view(), true
 }
 
-// Operations returns up to limit operations, the newest first, of those before an ID; 0: of all.
+// Operations returns up to limit operations with IDs less than before, newest first. If before is 0, it starts at the newest.
 func (m *Machine) Operations(before ID, limit int) []Operation {
 	ids := slices.Sorted(maps.Keys(m.operations.all))
 	var out []Operation
@@ -313,7 +317,7 @@ func (m *Machine) Operations(before ID, limit int) []Operation {
 	return out
 }
 
-// UnfinishedOperations returns those that haven't ended, the oldest first.
+// UnfinishedOperations returns the operations that have not ended, oldest first.
 func (m *Machine) UnfinishedOperations() []Operation {
 	if m.operations.unfinished == 0 {
 		return nil
@@ -327,8 +331,8 @@ func (m *Machine) UnfinishedOperations() []Operation {
 	return out
 }
 
-// NewestOperation is the operation that was started last; 0: none is kept.
+// NewestOperation returns the ID of the last operation that was started, or 0 if none is known.
 func (m *Machine) NewestOperation() ID { return m.operations.newest }
 
-// CanaryOf counts the tasks of an operation's canary that have ended or failed again, and those that have failed again.
+// CanaryOf returns how many of an operation's canary tasks have a known result, and how many of them failed again.
 func (m *Machine) CanaryOf(o *Operation) (known, failed int) { return m.canary(o) }

@@ -1,11 +1,11 @@
 package task
 
-// OperationAction is what a bulk operation does to the tasks that match.
+// OperationAction is the change that a bulk operation applies to matching tasks.
 type OperationAction uint8
 
 // The actions. Their numbers are part of the formats.
 const (
-	// OperationCancel ends tasks that haven't finished.
+	// OperationCancel cancels live tasks.
 	OperationCancel OperationAction = iota
 	// OperationRetry makes dead letters and scheduled tasks pending.
 	OperationRetry
@@ -25,7 +25,7 @@ func (a OperationAction) String() string {
 	return "invalid"
 }
 
-// Covers are the states of the tasks that an action may be applied to.
+// Covers returns the task states to which the action applies.
 func (a OperationAction) Covers() []State {
 	switch a {
 	case OperationCancel:
@@ -38,20 +38,20 @@ func (a OperationAction) Covers() []State {
 	return nil
 }
 
-// OperationState is how far a bulk operation has come.
+// OperationState is the state of a bulk operation.
 type OperationState uint8
 
 // The states. Their numbers are part of the formats.
 const (
-	// OperationRunning goes on.
+	// OperationRunning means that the operation is visiting tasks.
 	OperationRunning OperationState = iota
-	// OperationWaiting waits to see what becomes of the canary: the tasks that were changed first.
+	// OperationWaiting means that the operation waits for the results of its canary, the tasks that it changed first.
 	OperationWaiting
-	// OperationDone has visited all tasks below its mark.
+	// OperationDone means that the operation has visited all tasks with IDs below its own.
 	OperationDone
-	// OperationAborted was ended by a call.
+	// OperationAborted means that a request ended the operation.
 	OperationAborted
-	// OperationStopped ended itself: too much of its canary failed again, or its filter can't be evaluated.
+	// OperationStopped means that too many canary tasks failed again, or that the filter cannot be evaluated.
 	OperationStopped
 
 	operationStateCount
@@ -67,91 +67,91 @@ func (s OperationState) String() string {
 	return "invalid"
 }
 
-// Ended reports whether nothing more comes of an operation in this state.
+// Ended reports whether s is a final state.
 func (s OperationState) Ended() bool { return s >= OperationDone }
 
-// OperationPlan is what a bulk operation is to do. It doesn't change.
+// OperationPlan is the immutable definition of a bulk operation.
 type OperationPlan struct {
 	Action OperationAction
-	Queue  string // only tasks of this queue; "": of any
-	Kind   string // only tasks of this kind; "": of any
-	// States are the states of the tasks meant: some of those that the action covers, either live ones or finished ones.
+	Queue  string // empty matches all queues
+	Kind   string // empty matches all kinds
+	// States selects tasks by state. It must be a subset of the action's Covers, and must not mix live and finished states.
 	States []State
-	Filter string // a CEL expression, for proposers; "": all
-	Name   string // who started it, or what for
-	// Expected is about how many tasks match, as counted before the start.
+	Filter string // CEL expression that the proposer evaluates; empty matches all tasks
+	Name   string // who started it, or why
+	// Expected is the approximate number of matching tasks, counted before the start.
 	Expected uint64
-	Rate     uint32 // tasks per second at most; 0: as fast as possible
-	// CanaryWait makes one task, then one percent of those expected, go before the others: the operation waits for them
-	// to end or to fail an attempt, this long at most, before it goes on. 0: no canary.
+	Rate     uint32 // maximum tasks per second; 0 is unlimited
+	// CanaryWait enables a canary if it is not 0. The operation first changes one task, and then one percent of Expected. After each of
+	// these stages, it waits up to CanaryWait for the tasks to end or fail an attempt.
 	CanaryWait Duration
-	// CanaryFailures is which share of the canary may fail again, in thousandths; more stop the operation.
+	// CanaryFailures is the share of canary tasks that may fail again, in thousandths. A larger share stops the operation.
 	CanaryFailures uint16
 }
 
-// Finished reports whether the plan is for finished tasks: those of the histories.
+// Finished reports whether the plan selects finished tasks.
 func (p *OperationPlan) Finished() bool { return len(p.States) > 0 && p.States[0].Finished() }
 
-// OperationCursor is how far an operation has come: live tasks by ID, A being the last one visited; finished ones by
-// queue, A being its number and B the next sequence of its history.
+// OperationCursor is the progress of an operation. For live tasks, A is the last ID visited. For finished tasks, A is a queue number and B
+// is the next sequence in that queue's history.
 type OperationCursor struct{ A, B uint64 }
 
-// cursorBackwards is B where live tasks are visited from the newest to the oldest. So what is cancelled or deleted goes before the tasks that it
-// waits for: none of it dies, or starts, because these went first. Retries go forwards: a task waits again for those that were retried before it.
+// cursorBackwards is the value of B when live tasks are visited from newest to oldest. Cancellations and deletions use this order to remove
+// a task before its parents, so that it neither dies nor starts because a parent was removed first. Retries go forwards, so that a task
+// waits for the parents that were retried before it.
 const cursorBackwards = 1
 
 // Backwards reports whether a cursor over live tasks goes from the newest to the oldest.
 func (c OperationCursor) Backwards() bool { return c.B == cursorBackwards }
 
-// BackwardsFrom is the cursor of live tasks with smaller IDs, the newest first.
+// BackwardsFrom returns a cursor over the live tasks with IDs less than id, newest first.
 func BackwardsFrom(id ID) OperationCursor { return OperationCursor{A: uint64(id), B: cursorBackwards} }
 
-// Operation is a copy of a bulk operation: a change of many tasks that goes on automatically, in steps, whoever leads.
+// Operation is a copy of a bulk operation: a change to many tasks that the leader applies in steps, and that continues across leader
+// changes.
 //
-// Its set are the tasks with IDs below its own that match when they are visited: IDs of operations and tasks are of one
-// sequence.
+// Its ID comes from the task ID sequence. It affects the tasks with lower IDs that match when they are visited.
 type Operation struct {
 	ID ID
 	OperationPlan
 	State  OperationState
 	Cursor OperationCursor
 
-	Visited uint64 // tasks that were looked at
-	Matched uint64 // of these: changed, skipped or failed
+	Visited uint64 // tasks examined
+	Matched uint64 // sum of Changed, Skipped and Failed
 	Changed uint64
-	Skipped uint64 // those that another call changed between the visit and the step
+	Skipped uint64 // tasks that changed state between the visit and the step
 	Failed  uint64
 
-	// Stage is 1 and 2 for the two stages of the canary and 3 for the rest.
+	// Stage is 1 or 2 during the canary, and 3 afterwards.
 	Stage uint8
-	// Canary are the tasks that the stage has changed, while it is one of the canary's, and CanarySetbacks how many failures and worker
-	// deaths each had had by then.
+	// Canary lists the tasks that the current canary stage has changed. CanarySetbacks has each task's sum of failures and worker deaths at
+	// that time.
 	Canary         []ID
 	CanarySetbacks []uint32
-	// CanaryFailed of CanaryTasks had failed again when a stage was judged last.
+	// CanaryTasks is the size of the last evaluated canary stage, and CanaryFailed is how many of its tasks failed again.
 	CanaryTasks, CanaryFailed uint32
 
-	Errors []OperationError // the first ones
-	Why    string           // it stopped, unless the canary is why
+	Errors []OperationError // the first maxOperationErrors
+	Why    string           // reason for stopping, unless the canary stopped it
 
 	StartedAt Time
 	UpdatedAt Time // of the last step
 	EndedAt   Time
-	NextAt    Time // when the rate allows the next step, or a stage of the canary is over at the latest
+	NextAt    Time // when the rate allows the next step, or when the canary wait ends
 }
 
-// OperationError is a task that an operation couldn't change. Code Invalid: its filter couldn't be evaluated.
+// OperationError identifies a task that an operation could not change. The code is Invalid if the filter could not be evaluated for it.
 type OperationError struct {
 	ID    ID
 	Code  Code
 	State State
 }
 
-// StartOperation begins a bulk operation: Items[0].ID is its ID. Code Invalid: the plan contradicts itself.
+// StartOperation starts a bulk operation. Items[0].ID is its ID. The code is Invalid if the plan is inconsistent.
 type StartOperation struct{ Plan OperationPlan }
 
-// OperationTask is a task to change, in the state in which it was when it matched. Queue and Sequence say where a
-// finished one is in the history.
+// OperationTask is a task to change, with the state in which it matched. Queue and Sequence locate a finished task in the history.
 type OperationTask struct {
 	ID       ID
 	State    State
@@ -159,22 +159,22 @@ type OperationTask struct {
 	Sequence uint64
 }
 
-// StepOperation changes the tasks that were found to match between two cursors. It is ignored (code WrongState) unless
-// the operation is running at From, so that each step is executed once. A task that is in another state by then isn't
-// changed.
+// StepOperation changes the tasks that matched between two cursors. It is ignored with the code WrongState unless the operation's cursor is
+// From, so each step is applied once. Tasks that have since changed state are skipped.
 //
-// In the state OperationWaiting a step without tasks whose cursors are the operation's own has the canary judged: it is
-// ignored as long as a task of the canary has neither ended nor failed an attempt and there is time left.
+// In the state OperationWaiting, a step changes no tasks and evaluates the canary instead. It is ignored while the canary wait has not
+// elapsed and some canary task has neither ended nor failed an attempt.
 type StepOperation struct {
 	ID       ID
 	From, To OperationCursor
 	Visited  uint64
-	Tasks    []OperationTask // at most MaxOperationStep, and what StageLeft leaves
+	Tasks    []OperationTask // at most Operation.StageLeft
 	Failed   []ID            // tasks for which the filter couldn't be evaluated; at most MaxOperationStep
-	End      bool            // nothing is left behind To
+	End      bool            // no tasks remain after To
 }
 
-// AbortOperation ends an operation. With a reason it is the leader's, which can't go on: the operation has stopped.
+// AbortOperation ends an operation. The leader sets Why when it cannot continue the operation, which then ends as OperationStopped instead
+// of OperationAborted.
 type AbortOperation struct {
 	ID  ID
 	Why string // at most 1 KiB
@@ -185,10 +185,10 @@ const (
 	MaxOperationStep = 512
 	// MaxOperations is how many unfinished operations there may be.
 	MaxOperations = 100
-	// MaxCanary is how many tasks the second stage of a canary has at most.
+	// MaxCanary is the maximum number of tasks in the second canary stage.
 	MaxCanary = 1000
 
-	// maxEndedOperations is how many ended ones are kept, and operationKept for how long.
+	// maxEndedOperations is how many ended operations are kept, and operationKept is for how long.
 	maxEndedOperations = 1000
 	operationKept      = 7 * 24 * 3600 * second
 	// maxOperationErrors is how many errors of an operation are kept.
@@ -203,7 +203,7 @@ const (
 	stageAll
 )
 
-// StageLimit is how many tasks the stage changes; 0: no limit.
+// StageLimit returns how many tasks the current stage may change, or 0 if there is no limit.
 func (o *Operation) StageLimit() int {
 	switch o.Stage {
 	case stageOne:
@@ -214,7 +214,7 @@ func (o *Operation) StageLimit() int {
 	return 0
 }
 
-// StageLeft is how many tasks the next step may change.
+// StageLeft returns how many tasks the next step may change.
 func (o *Operation) StageLeft() int {
 	if limit := o.StageLimit(); limit > 0 {
 		return min(limit-len(o.Canary), MaxOperationStep)
@@ -266,7 +266,7 @@ func (c *StepOperation) encode(b []byte) []byte {
 	return appendBool(appendIDs(b, c.Failed), c.End)
 }
 
-// minOperationTask is the least number of bytes that an OperationTask takes.
+// minOperationTask is the smallest encoding of an OperationTask.
 const minOperationTask = 2
 
 func (c *StepOperation) decode(r *reader) {

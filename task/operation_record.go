@@ -60,7 +60,7 @@ func readOperation(id ID, b []byte) (*operation, error) {
 	return o, r.done()
 }
 
-// operation takes the record of a bulk operation.
+// operation loads the record of a bulk operation.
 func (l *Loader) operation(id uint64, value []byte) error {
 	m := l.m
 	o, err := readOperation(ID(id), value)
@@ -74,6 +74,6 @@ func (l *Loader) operation(id uint64, value []byte) error {
 		m.operations.unfinished++
 		return nil
 	}
-	m.keepOperation(o)
+	m.armOperationRemoval(o)
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestBulkRetryOfFailingParent: where a task dies again that a bulk retry has revived, those that depend on its success stay dead letters when their
-// turn comes, however long the line. One that is retried by itself runs.
+// TestBulkRetryOfFailingParent checks that if a task dies again during a bulk retry, its direct and indirect dependents stay dead letters.
+// A dependent that is retried individually still runs.
 func TestBulkRetryOfFailingParent(t *testing.T) {
 	atLevels(t, func(d *direct, corrected bool) {
 		line := &task.EnqueueGraph{Tasks: []task.NewTask{
@@ -49,7 +49,7 @@ func TestBulkRetryOfFailingParent(t *testing.T) {
 			t.Errorf("%d failed, want %d", o.Failed, failed)
 		}
 		if last, _ := d.machine().Task(c); corrected && last.State != task.DeadLetter {
-			t.Errorf("the last of the line is %s", last.State)
+			t.Errorf("the last task of the chain is %s", last.State)
 		}
 		d.do(&task.Retry{IDs: []task.ID{b}})
 		first, _ = d.machine().Task(b)

@@ -10,8 +10,8 @@ func retryDead() *task.StartOperation {
 	return &task.StartOperation{Plan: task.OperationPlan{Action: task.OperationRetry, States: []task.State{task.DeadLetter}}}
 }
 
-// TestOperationBounds: so many operations may be unfinished, and so many that have ended are kept, also over a restart.
-func TestOperationBounds(t *testing.T) {
+// TestOperationLimits checks the limits on unfinished and ended operations, including across a restart.
+func TestOperationLimits(t *testing.T) {
 	d := newDirect(t)
 	var first, last task.ID
 	for range maxOperations {
@@ -45,8 +45,8 @@ func TestOperationBounds(t *testing.T) {
 	}
 }
 
-// TestOperationStepBound: a step that would change more than it may changes nothing.
-func TestOperationStepBound(t *testing.T) {
+// TestOversizedOperationStepIsRefused checks that a step with too many tasks changes nothing.
+func TestOversizedOperationStepIsRefused(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(task.MaxOperationStep+1, task.NewTask{Queue: "q", Kind: "a"})
 	id := d.do(&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationCancel, States: []task.State{task.Pending}}})[0].Items[0].ID
@@ -61,8 +61,8 @@ func TestOperationStepBound(t *testing.T) {
 	same(t, "cancelled", d.queue("q").Cancelled, uint64(task.MaxOperationStep))
 }
 
-// TestOperationsAreOfALevel: an older member never meets what it doesn't know.
-func TestOperationsAreOfALevel(t *testing.T) {
+// TestOperationsRequireFeatureLevel checks the feature level of the bulk operation commands.
+func TestOperationsRequireFeatureLevel(t *testing.T) {
 	for _, c := range []task.Command{retryDead(), &task.StepOperation{}, &task.AbortOperation{}, &task.Request{Command: retryDead()}} {
 		same(t, show([]task.Command{c}), task.LevelOf(c), task.LevelFeatures)
 	}

@@ -5,26 +5,26 @@ import (
 	"strings"
 )
 
-// parent is a task that live tasks depend on. Its outcome is kept for them, whatever becomes of the history.
+// parent is a task that live tasks depend on. Its outcome is kept for them independently of history retention.
 //
-// Invariant: children counts the live tasks that name it in their parents, and a parent exists while there are any. The
-// outcome of one that has ended is a record of the state file, the count follows from the tasks. Results in memory count as cached
-// payloads; see parent_result.go for their bound.
+// Invariant: children counts the live tasks that have an edge to the parent, and the parent exists exactly while that count is positive.
+// The outcome of an ended parent is stored in the state file, and the count is derived from the tasks. Results in memory count as cached
+// payloads, and are limited by maxCachedResults.
 type parent struct {
 	children uint32
 	ended    bool
-	state    State // None: it was deleted
+	state    State // None if it was deleted
 	omitted  bool
-	ref      string // in its workflow
-	result   ref    // 0: none, or on disk only
+	ref      string // its name in its workflow
+	result   ref    // 0 if the result is empty or only on disk
 	length   uint32
 	hash     uint64
 }
 
-// parents has the parents of all live tasks.
+// parents holds the parents of all live tasks.
 type parents struct {
 	byID map[ID]*parent
-	sum  uint64 // of the hashes of those that have ended
+	sum  uint64 // sum of the hashes of the ended parents
 
 	edges  int // the sum of children
 	cached int // bytes of results in memory
@@ -32,8 +32,8 @@ type parents struct {
 
 func newParents() parents { return parents{byID: map[ID]*parent{}} }
 
-// adopt notes the parents of a task that has entered memory.
-func (m *Machine) adopt(r *record, edges []Edge) {
+// addParentRefs registers a task that has entered memory with its parents.
+func (m *Machine) addParentRefs(r *record, edges []Edge) {
 	if len(edges) == 0 {
 		return
 	}
@@ -49,12 +49,12 @@ func (m *Machine) adopt(r *record, edges []Edge) {
 	}
 }
 
-// adoptNew does so for a new task, which knows the outcomes of parents that have left memory.
-func (m *Machine) adoptNew(r *record, t *NewTask, edges []Edge) {
-	m.adopt(r, edges)
+// addNewParentRefs is addParentRefs for a new task. It also stores the outcomes that t carries for parents that have left memory.
+func (m *Machine) addNewParentRefs(r *record, t *NewTask, edges []Edge) {
+	m.addParentRefs(r, edges)
 	for _, e := range edges {
 		if m.index.get(e.Parent) == 0 && !m.parents.byID[e.Parent].ended {
-			o := t.endedAs(e.Parent)
+			o := t.parentOutcome(e.Parent)
 			m.keepOutcome(e.Parent, o.State, o.Ref, o.Result)
 			m.parents.byID[e.Parent].omitted = o.Omitted
 			m.rehashParent(e.Parent, m.parents.byID[e.Parent])
@@ -62,8 +62,8 @@ func (m *Machine) adoptNew(r *record, t *NewTask, edges []Edge) {
 	}
 }
 
-// orphan forgets the parents that a task which leaves memory was the last child of.
-func (m *Machine) orphan(r *record) {
+// releaseParentRefs unregisters a task that is leaving memory, and drops the parents that have no other children.
+func (m *Machine) releaseParentRefs(r *record) {
 	for _, e := range m.coldOf(r).parents {
 		p := m.parents.byID[e.Parent]
 		m.parents.edges--
@@ -79,12 +79,12 @@ func (m *Machine) orphan(r *record) {
 	}
 }
 
-// outlive keeps the outcome of a task that leaves memory, if live tasks depend on it.
-func (m *Machine) outlive(r *record, to State, result []byte) {
+// retainOutcome stores the outcome of a task that is leaving memory, if live tasks depend on it.
+func (m *Machine) retainOutcome(r *record, to State, result []byte) {
 	if len(m.parents.byID) == 0 || m.parents.byID[r.id] == nil {
 		return
 	}
-	if to == None && r.state == DeadLetter { // it died first
+	if to == None && r.state == DeadLetter { // a deleted dead letter still counts as a dead letter
 		to = DeadLetter
 	}
 	_, ref := m.membership(r)
@@ -114,7 +114,7 @@ func (m *Machine) rehashParent(id ID, p *parent) {
 	m.parents.sum += p.hash
 }
 
-// outcomeOf is the outcome of a parent that has ended. Its result aliases the arena.
+// outcomeOf returns the outcome of an ended parent. The result aliases the arena.
 func (m *Machine) outcomeOf(id ID, p *parent) ParentOutcome {
 	o := ParentOutcome{ID: id, Ref: p.ref, State: p.state, Omitted: p.omitted}
 	if p.result != 0 {
@@ -123,8 +123,8 @@ func (m *Machine) outcomeOf(id ID, p *parent) ParentOutcome {
 	return o
 }
 
-// Parents returns how the parents of a live task ended, or what they are now, in the order of its dependencies, with results
-// as long as they are no more than 256 KiB together.
+// Parents returns the final or current states of a live task's parents, in the order of its dependencies. It includes up to 256 KiB of
+// results in total.
 func (m *Machine) Parents(id ID) []ParentOutcome {
 	s := m.index.get(id)
 	if s == 0 {
@@ -133,14 +133,14 @@ func (m *Machine) Parents(id ID) []ParentOutcome {
 	return m.outcomes(m.tasks.at(s), map[ID][]byte{})
 }
 
-// outcomes copies each result once for all tasks that share a map of copies.
+// outcomes implements Parents. Calls that share the map copies also share one copy of each result.
 func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
 	if r.flags&flagParents == 0 {
 		return nil
 	}
 	edges := m.coldOf(r).parents
 	out := make([]ParentOutcome, len(edges))
-	room := maxParentResults
+	remaining := maxParentResults
 	for i, e := range edges {
 		if s := m.index.get(e.Parent); s != 0 {
 			live := m.tasks.at(s)
@@ -151,17 +151,17 @@ func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
 		p := m.parents.byID[e.Parent]
 		o := m.outcomeOf(e.Parent, p)
 		if p.resultOnDisk() {
-			if o.ResultOnDisk = int(p.length) <= room; o.ResultOnDisk {
-				room -= int(p.length)
+			if o.ResultOnDisk = int(p.length) <= remaining; o.ResultOnDisk {
+				remaining -= int(p.length)
 			} else {
 				o.Omitted = true
 			}
 		}
-		if len(o.Result) > room {
+		if len(o.Result) > remaining {
 			o.Result, o.Omitted = nil, true
 		}
 		if n := len(o.Result); n > 0 {
-			room -= n
+			remaining -= n
 			if copies[o.ID] == nil {
 				copies[o.ID] = slices.Clone(o.Result)
 			}
@@ -172,7 +172,7 @@ func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
 	return out
 }
 
-// appendParent encodes a parent's outcome for the state file; nil: it is forgotten.
+// appendParent encodes a parent's outcome for the state file. It returns nil if no outcome is stored.
 func (m *Machine) appendParent(b []byte, id ID) []byte {
 	p := m.parents.byID[id]
 	if p == nil || !p.ended {
@@ -182,7 +182,7 @@ func (m *Machine) appendParent(b []byte, id ID) []byte {
 	return o.append(append(b, recordVersion))
 }
 
-// readParent enters a parent's outcome of the state file.
+// readParent loads a parent's outcome from the state file.
 func (m *Machine) readParent(id ID, b []byte) error {
 	r := reader{b: b}
 	version := r.byte()
@@ -198,7 +198,7 @@ func (m *Machine) readParent(id ID, b []byte) error {
 	return nil
 }
 
-// checkParents reports whether every outcome that was loaded has a child, and no live parent has one.
+// checkParents reports whether every loaded parent has a child, and is either live or has a stored outcome.
 func (m *Machine) checkParents() bool {
 	for id, p := range m.parents.byID {
 		if p.children == 0 || p.ended == (m.index.get(id) != 0) {

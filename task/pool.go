@@ -1,10 +1,9 @@
 package task
 
-// slot is where a value is in its pool; 0 is none. Slots differ between members: nothing that a member tells or decides
-// may depend on one.
+// slot is the position of a value in a pool, or 0 for none. Slots differ between members, so no result or decision may depend on them.
 type slot = uint32
 
-// pooled is what a pool holds. Free places are a list through the slots that link returns.
+// pooled is the constraint on the values of a pool. link returns the field that chains free slots.
 type pooled[T any] interface {
 	*T
 	link() *slot
@@ -15,11 +14,11 @@ const (
 	poolChunk = 1 << poolBits
 )
 
-// pool holds values without pointers, in chunks that never move: the garbage collector never looks at ten million of them.
+// pool stores pointer-free values in chunks that never move, so that the garbage collector need not scan millions of values.
 type pool[T any, P pooled[T]] struct {
 	chunks [][]T
-	free   slot // the first of the list
-	top    slot // slots below have been used
+	free   slot // head of the free list
+	top    slot // first slot that has never been used
 	live   uint64
 }
 
@@ -35,7 +34,7 @@ func (p *pool[T, P]) alloc() (slot, *T) {
 		return i, v
 	}
 	if p.top == 0 {
-		p.top = 1 // slot 0 stays unused: it means none
+		p.top = 1 // slot 0 means none
 	}
 	i := p.top
 	if int(i>>poolBits) == len(p.chunks) {

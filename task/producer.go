@@ -7,31 +7,31 @@ import (
 )
 
 const (
-	// ProducerTTL is how long a producer is remembered after its last call.
+	// ProducerTTL is how long a producer is remembered after its last request.
 	ProducerTTL = 3600 * second
-	// maxAnswers is how many sequences' answers a producer has at most; the lowest go first.
-	maxAnswers = 1024
-	// maxAnswerBytes is how many bytes they take at most.
-	maxAnswerBytes = 1 << 20
+	// maxResponses limits the sequences for which a producer keeps responses. The lowest are dropped first.
+	maxResponses = 1024
+	// maxResponseBytes limits the total size of a producer's responses.
+	maxResponseBytes = 1 << 20
 )
 
-// producer is a client whose calls are executed once (Ongaro, "Consensus: Bridging Theory and Practice", 6.3): the
-// answers that it may still ask for again are kept. Memory grows with producers and their calls in flight, not with
+// producer is a client whose requests are applied at most once (Ongaro, "Consensus: Bridging Theory and Practice", 6.3). It keeps the
+// responses to requests that the client may still retry. Memory grows with the number of producers and their requests in flight, not with
 // tasks.
 type producer struct {
-	id       uint64
-	name     string
-	owner    string // empty: not claimed yet
-	lastUsed Time
-	floor    uint64 // sequences below have no answer any more
-	answers  map[uint64][]answer
-	bytes    int
-	dirty    bool
-	eviction evictable
+	id        uint64
+	name      string
+	owner     string // empty until the producer is claimed
+	lastUsed  Time
+	floor     uint64 // responses to lower sequences have been dropped
+	responses map[uint64][]response
+	bytes     int
+	dirty     bool
+	eviction  evictable
 }
 
-// answer is what one part of a call was told.
-type answer struct {
+// response is the recorded response to one part of a request.
+type response struct {
 	part  uint32
 	items []byte
 }
@@ -44,7 +44,7 @@ func (m *Machine) openProducer(c *OpenProducer) Result {
 		m.evictProducer() // its later requests are refused with UnknownProducer, never applied twice
 	}
 	m.lastProducer++
-	p := &producer{id: m.lastProducer, name: strings.Clone(c.Name), floor: 1, answers: map[uint64][]answer{}}
+	p := &producer{id: m.lastProducer, name: strings.Clone(c.Name), floor: 1, responses: map[uint64][]response{}}
 	p.claim(c.Owner)
 	m.producers[p.id] = p
 	m.touchProducer(p)
@@ -62,13 +62,13 @@ func (m *Machine) touchProducer(p *producer) {
 	}
 }
 
-// recall returns the answer that the call already got, or that it can't be known any more.
-func (p *producer) recall(c *Enqueue) (Result, bool) {
-	p.raise(c.AckedBelow)
+// replay returns the recorded response to c, or SequenceForgotten if the response was dropped. It returns false for a new request.
+func (p *producer) replay(c *Enqueue) (Result, bool) {
+	p.raiseFloor(c.AckedBelow)
 	if c.Sequence < p.floor {
 		return Result{Code: SequenceForgotten}, true
 	}
-	for _, a := range p.answers[c.Sequence] {
+	for _, a := range p.responses[c.Sequence] {
 		if a.part == c.Part {
 			items, err := readItems(a.items)
 			if err != nil {
@@ -80,38 +80,38 @@ func (p *producer) recall(c *Enqueue) (Result, bool) {
 	return Result{}, false
 }
 
-func (p *producer) remember(c *Enqueue, items []Item) {
-	a := answer{part: c.Part, items: appendItems(nil, items)}
-	p.answers[c.Sequence] = append(p.answers[c.Sequence], a)
+func (p *producer) recordResponse(c *Enqueue, items []Item) {
+	a := response{part: c.Part, items: appendItems(nil, items)}
+	p.responses[c.Sequence] = append(p.responses[c.Sequence], a)
 	p.bytes += len(a.items)
-	for len(p.answers) > maxAnswers || (p.bytes > maxAnswerBytes && len(p.answers) > 1) {
-		p.raise(slices.Min(slices.Collect(maps.Keys(p.answers))) + 1)
+	for len(p.responses) > maxResponses || (p.bytes > maxResponseBytes && len(p.responses) > 1) {
+		p.raiseFloor(slices.Min(slices.Collect(maps.Keys(p.responses))) + 1)
 	}
 }
 
-// raise drops the answers below a sequence.
-func (p *producer) raise(floor uint64) {
+// raiseFloor drops the responses to sequences below floor.
+func (p *producer) raiseFloor(floor uint64) {
 	if floor <= p.floor {
 		return
 	}
 	p.floor = floor
-	for seq, answers := range p.answers {
+	for seq, responses := range p.responses {
 		if seq < floor {
-			for _, a := range answers {
+			for _, a := range responses {
 				p.bytes -= len(a.items)
 			}
-			delete(p.answers, seq)
+			delete(p.responses, seq)
 		}
 	}
 }
 
-// producerAlarm forgets a producer that has been idle for too long.
-func (m *Machine) producerAlarm(id uint64, came Time) bool {
+// producerAlarm drops a producer that has been idle for ProducerTTL, and reports whether it did.
+func (m *Machine) producerAlarm(id uint64, firedAt Time) bool {
 	p, ok := m.producers[id]
 	if !ok {
 		return false
 	}
-	if at := after(p.lastUsed, ProducerTTL); m.early(came, at) {
+	if at := after(p.lastUsed, ProducerTTL); m.firedEarly(firedAt, at) {
 		m.alarms.push(alarm{at: at, kind: alarmProducer, id: id})
 		return false
 	}
@@ -125,13 +125,13 @@ func (m *Machine) dropProducer(p *producer) {
 	m.dirty.record(KindProducer, p.id)
 }
 
-// appendItems encodes recorded items. Runs of new tasks with adjoining IDs, which is what most calls get, take a few
-// bytes whatever their length.
+// appendItems encodes the items of a recorded response. A run of consecutive IDs, which is the usual result of an enqueue, takes a few
+// bytes regardless of its length.
 func appendItems(b []byte, items []Item) []byte {
 	b = appendUint(b, uint64(len(items)))
 	for i := 0; i < len(items); {
 		n := 1
-		for i+n < len(items) && items[i+n] == follow(items[i], n) {
+		for i+n < len(items) && items[i+n] == nthInRun(items[i], n) {
 			n++
 		}
 		it := items[i]
@@ -142,8 +142,8 @@ func appendItems(b []byte, items []Item) []byte {
 	return b
 }
 
-// follow is the n-th item after one in a run.
-func follow(it Item, n int) Item {
+// nthInRun returns the item n places after it in a run.
+func nthInRun(it Item, n int) Item {
 	it.ID += ID(n)
 	if it.Other != 0 {
 		it.Other += uint64(n)
@@ -165,11 +165,11 @@ func readItems(b []byte) ([]Item, error) {
 			r.fail()
 		}
 		for k := range int(n) {
-			items = append(items, follow(it, k))
+			items = append(items, nthInRun(it, k))
 		}
 	}
 	return items, r.done()
 }
 
-// maxItems is more than any command has.
+// maxItems exceeds the number of items in any result.
 const maxItems = 1 << 20

@@ -5,55 +5,55 @@ import (
 	"strings"
 )
 
-// queue is a named stream of tasks with its settings and counts. Counts are kept as tasks move, never recomputed.
+// queue is a named set of tasks with its settings and counts. The counts are maintained incrementally.
 type queue struct {
 	number   uint32
 	name     string
 	mode     QueueMode
 	settings QueueSettings
 
-	live         [stateCount]uint64 // tasks in memory, by state; None and the finished states mean nothing
+	live         [stateCount]uint64 // tasks in memory by state; None and the finished states are meaningless
 	enqueued     uint64
 	completed    uint64
 	cancelled    uint64
 	deleted      uint64
 	deadLettered uint64
 	failures     uint64
-	bytes        uint64 // of the payloads of the tasks that count for the quota
+	bytes        uint64 // payload bytes that count toward the quota
 
-	stages  []*stage // of the pending tasks; the first is that of the tasks that anybody may have
-	stageOf map[stageKey]*stage
-	classes []uint32 // all, open or not
-	plain   uint32   // the tenant of the tasks without a fair key
-	tenants uint32   // the first of its fair keys; 0: none
-	active  int      // tenants with pending tasks
-	turns   int64    // the last turn that was given
-	limiter          // of its rate
-	limited bool     // by its rate
+	stages       []*stage // stages[0] has the tasks that any worker may lease
+	stageOf      map[stageKey]*stage
+	classes      []uint32 // all classes, open or not
+	emptyKey     uint32   // number of the fairKey for tasks without a key
+	firstFairKey uint32   // head of its list of fair keys, or 0
+	active       int      // fair keys with pending tasks
+	turns        int64    // last turn assigned to a fair key
+	limiter               // enforces settings.Rate
+	limited      bool     // throttled by settings.Rate
 
 	history     history
-	recent      []Finished // since the last Freeze
-	purgeMark   ID         // waiting tasks below it are being deleted; 0: none
-	purgeCursor ID         // the last one looked at
+	recent      []Finished // tasks finished since the last Freeze
+	purgeMark   ID         // a purge deletes waiting tasks below this ID; 0 if none is in progress
+	purgeCursor ID         // last task that the purge visited
 
-	keysUntil Time // when the last window of a unique key that was taken here is over; from levelIdleQueueEviction on
+	keysUntil Time // end of the latest unique window; from levelIdleQueueEviction on
 
-	timings *timings // of its tasks
+	timings *timings // nil until a task is leased
 
-	waiting waiters // callbacks that were refused by it
-	hasRoom bool    // it is in the list of those that may take the first of them
+	waiting      waiters // refused callbacks that wait for space
+	mayHaveSpace bool    // it is in batches.queuesWithSpace
 
-	announced bool // in this entry's effects already
-	dirty     bool // in the dirty set already
+	announced bool // already in this entry's Effects.Ready
+	dirty     bool // already in the dirty set
 }
 
-// queueFor returns the queue of a name, which may alias anything; it is made if it doesn't exist. Others may make way for it, but not the one
-// that is beside it.
-func (m *Machine) queueFor(name string, beside ...string) (*queue, Code) {
+// queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue limit it may evict an idle queue, but
+// none that is listed in spared.
+func (m *Machine) queueFor(name string, spared ...string) (*queue, Code) {
 	if q, ok := m.queueNames[name]; ok {
 		return q, OK
 	}
-	if !m.evictForQueues(1, func(name string) bool { return slices.Contains(beside, name) }) {
+	if !m.evictForQueues(1, func(name string) bool { return slices.Contains(spared, name) }) {
 		return nil, TooManyQueues
 	}
 	q := &queue{number: uint32(len(m.queues)), name: strings.Clone(name), history: newHistory()}
@@ -62,7 +62,7 @@ func (m *Machine) queueFor(name string, beside ...string) (*queue, Code) {
 	return q, OK
 }
 
-// addQueue takes in a queue that is made or read.
+// addQueue adds a new or loaded queue to the indexes.
 func (m *Machine) addQueue(q *queue) {
 	m.openStages(q)
 	m.queues = append(m.queues, q)
@@ -85,7 +85,7 @@ func (m *Machine) setQueue(c *SetQueue) Result {
 		return Result{Code: code}
 	}
 	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
-		if _, code := m.queueFor(dead, q.name); code != OK { // from now on it is there, whenever a task dies
+		if _, code := m.queueFor(dead, q.name); code != OK { // create it now, so that it exists when a task dies
 			return Result{Code: code}
 		}
 	}
@@ -99,9 +99,9 @@ func (m *Machine) setQueue(c *SetQueue) Result {
 	m.touchQueue(q)
 	m.rearmRetention(q)
 	m.retain(q)
-	m.noteRoom(q)
+	m.recheckWaiters(q)
 	if c.Fields&fieldsLimits != 0 {
-		m.relimit(q)
+		m.applyQueueLimits(q)
 	}
 	return Result{}
 }
@@ -116,11 +116,11 @@ func (m *Machine) setQueueMode(c *SetQueueMode) Result {
 	if q.mode != QueuePaused && q.live[Pending] > 0 {
 		m.announce(q)
 	}
-	m.noteRoom(q)
+	m.recheckWaiters(q)
 	return Result{}
 }
 
-// purgeQueue marks what waits now; Ticks delete it.
+// purgeQueue marks the currently waiting tasks for deletion by the following Ticks.
 func (m *Machine) purgeQueue(c *PurgeQueue) Result {
 	q, ok := m.queueNames[c.Queue]
 	if !ok {
@@ -137,34 +137,34 @@ func (m *Machine) purgeQueue(c *PurgeQueue) Result {
 	return Result{Items: []Item{{Other: waiting}}}
 }
 
-// maxPurgeScan is how many tasks one step of a purge looks at.
+// maxPurgeScan is how many tasks one step of a purge examines.
 const maxPurgeScan = 65_536
 
-// stepPurge goes on with the oldest purge and returns whether it is finished.
+// stepPurge continues the oldest purge, and reports whether it is complete.
 func (m *Machine) stepPurge() bool {
 	q := m.queues[m.purges[0]]
 	scan := m.bounds.scan
-	var doomed []slot
+	var targets []slot
 	finished := true
 	m.index.after(q.purgeCursor, func(s slot) bool {
 		r := m.tasks.at(s)
 		if r.id >= q.purgeMark {
 			return false
 		}
-		if scan == 0 || m.budget == len(doomed) {
+		if scan == 0 || m.budget == len(targets) {
 			finished = false
 			return false
 		}
 		scan--
 		q.purgeCursor = r.id
 		if m.queueOf(r) == q && waits(r.state) && (m.level < levelAtomicSweeps || m.isPurged(q, r)) {
-			doomed = append(doomed, s)
+			targets = append(targets, s)
 		}
 		return true
 	})
-	m.budget -= len(doomed)
-	for _, s := range doomed {
-		_ = m.delete(s, m.tasks.at(s), None) // it isn't running: nothing refuses
+	m.budget -= len(targets)
+	for _, s := range targets {
+		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because it is not running
 	}
 	if finished {
 		q.purgeMark, q.purgeCursor = 0, 0

@@ -5,21 +5,23 @@ import (
 	"slices"
 )
 
-// maxQueueNumbers is how many queues there may ever be. The number of one that was deleted is not used again: what still names it, such as
-// events, old results and windows of unique keys, can't mean another queue.
+// maxQueueNumbers limits the queues created in a cluster's lifetime. The number of a deleted queue is never reused, so that remaining
+// references, such as events, old results and unique windows, cannot refer to another queue.
 const maxQueueNumbers = 4 << 20
 
-// goneMark is the watermark of a deleted queue's history, above all of it.
-const goneMark = 1 << 62
+// tombstoneWatermark is the history watermark of a deleted queue. It is above every sequence.
+const tombstoneWatermark = 1 << 62
 
-// newGone returns what stands in the place of all deleted queues. Nothing changes it.
-func newGone() *queue { return &queue{history: history{first: goneMark, next: goneMark}} }
+// newTombstone returns the immutable placeholder for all deleted queues.
+func newTombstone() *queue {
+	return &queue{history: history{first: tombstoneWatermark, next: tombstoneWatermark}}
+}
 
-// named are the queues that there are, by number.
-func (m *Machine) named() iter.Seq[*queue] {
+// allQueues yields the existing queues by ascending number.
+func (m *Machine) allQueues() iter.Seq[*queue] {
 	return func(yield func(*queue) bool) {
 		for _, q := range m.queues[1:] {
-			if q != m.gone && !yield(q) {
+			if q != m.tombstone && !yield(q) {
 				return
 			}
 		}
@@ -31,20 +33,20 @@ func (m *Machine) deleteQueue(c *DeleteQueue) Result {
 	if !ok {
 		return Result{Code: NoSuchQueue}
 	}
-	if m.isUsed(q) || m.feeders[q.name] > 0 {
+	if m.isUsed(q) || m.deadLetterSources[q.name] > 0 {
 		return Result{Code: QueueInUse}
 	}
 	m.dropQueue(q)
 	return Result{}
 }
 
-// isUsed reports whether a queue has tasks that haven't finished, or something waits for it.
+// isUsed reports whether a queue has live tasks, waiting callbacks or a purge in progress.
 func (m *Machine) isUsed(q *queue) bool {
 	waiter, _, _ := m.firstWaiter(q)
 	return q.hasTasks() || waiter != nil || q.purgeMark != 0
 }
 
-// hasTasks reports whether a queue has tasks that haven't finished.
+// hasTasks reports whether a queue has live tasks.
 func (q *queue) hasTasks() bool {
 	return q.live[Scheduled]+q.live[Blocked]+q.live[Pending]+q.live[Running]+q.live[DeadLetter] > 0
 }
@@ -53,34 +55,34 @@ func (q *queue) hasTasks() bool {
 func (m *Machine) countSettings(q *queue, change int) {
 	m.weightBytes += change * weightsFootprint(q.settings.FairWeights)
 	if dead := q.settings.DeadLetterQueue; dead != "" && dead != q.name {
-		if m.feeders[dead] += change; m.feeders[dead] == 0 {
-			delete(m.feeders, dead)
+		if m.deadLetterSources[dead] += change; m.deadLetterSources[dead] == 0 {
+			delete(m.deadLetterSources, dead)
 			m.idle.add(m.queueNames[dead].number)
 		}
 	}
 }
 
-// dropQueue forgets a queue that isn't used, with its history.
+// dropQueue removes an unused queue and its history.
 func (m *Machine) dropQueue(q *queue) {
-	for t := range m.tenants.of(q) {
-		if t.number != q.plain {
-			m.touchTenant(t)
+	for t := range m.fairKeys.of(q) {
+		if t.number != q.emptyKey {
+			m.touchFairKey(t)
 		}
-		m.forgetTenant(t)
+		m.dropFairKey(t)
 	}
 	m.countSettings(q, -1)
 	m.touchQueue(q)
 	delete(m.queueNames, q.name)
-	m.events.bury(q)
+	m.events.rememberDeleted(q)
 	m.patterns.leave(q)
-	m.bury(q.number)
-	m.dirty.buried = append(m.dirty.buried, HistoryTrim{Queue: q.number, Before: goneMark})
+	m.setTombstone(q.number)
+	m.dirty.deletedQueues = append(m.dirty.deletedQueues, HistoryTrim{Queue: q.number, Before: tombstoneWatermark})
 }
 
-// bury puts the sign of a deleted queue in its place.
-func (m *Machine) bury(number uint32) {
-	m.queues[number] = m.gone
-	m.goneHash += hashOf(uint64(number), m.gone.append(nil))
+// setTombstone replaces a deleted queue with the tombstone.
+func (m *Machine) setTombstone(number uint32) {
+	m.queues[number] = m.tombstone
+	m.tombstoneHash += hashOf(uint64(number), m.tombstone.append(nil))
 }
 
 // canAddQueues predicts the result of evictForQueues without changing anything.
@@ -88,7 +90,7 @@ func (m *Machine) canAddQueues(n int, spared func(name string) bool) bool {
 	excess := len(m.queueNames) + n - m.bounds.queues
 	for i := m.idle.next(m.idle, 1); i != 0 && excess > 0 && m.level >= levelIdleQueueEviction; i = m.idle.next(m.idle, i+1) {
 		q := m.queues[i]
-		if q != m.gone && q.keysUntil <= m.now && m.isIdle(q) && !slices.ContainsFunc(q.waiting, m.stillWaits) && !spared(q.name) {
+		if q != m.tombstone && q.keysUntil <= m.now && m.isIdle(q) && !slices.ContainsFunc(q.waiting, m.stillWaits) && !spared(q.name) {
 			excess--
 		}
 	}
@@ -105,15 +107,15 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 	return len(m.queues)+n <= maxQueueNumbers+1
 }
 
-// dropIdle drops the oldest queue that has no task, history or setting; false: there is none. Whoever asks for a queue at the bound comes here, so
-// that it looks only at those that may have become idle since it last found them in use.
+// dropIdle drops the oldest idle queue that is not spared, and reports whether there was one. At the queue limit, every request for a new
+// queue calls it, so it examines only the queues that may have become idle since it last found them in use.
 func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	for n := m.idle.next(m.idle, 1); n != 0; n = m.idle.next(m.idle, n+1) {
 		q := m.queues[n]
-		if q != m.gone && q.keysUntil > m.now { // no touch says when that is over
+		if q != m.tombstone && q.keysUntil > m.now { // keep it in the set, because nothing touches a queue when a window ends
 			continue
 		}
-		if q == m.gone || !m.isIdle(q) {
+		if q == m.tombstone || !m.isIdle(q) {
 			m.idle.remove(n)
 			continue
 		}
@@ -125,9 +127,10 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	return false
 }
 
-// isIdle reports whether nothing is lost with a queue, but for callbacks that may wait for it, and windows of unique keys.
+// isIdle reports whether a queue has no tasks, history or settings, and no other queue depends on it. It ignores waiting callbacks and
+// unique windows.
 //
-// Invariant: each such queue is in Machine.idle. Whatever can make it one touches the queue after that, or goes through countSettings.
+// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call touchQueue afterwards, or countSettings.
 func (m *Machine) isIdle(q *queue) bool {
-	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.feeders[q.name] == 0 && q.purgeMark == 0 && q.settings.isUnset()
+	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 && q.settings.isUnset()
 }

@@ -12,9 +12,9 @@ func (d *direct) deleteQueue(name string) task.Code {
 	return d.do(&task.DeleteQueue{Queue: name})[0].Code
 }
 
-// TestQueueIsDeleted: a queue goes with its settings, history and unique keys when nothing needs it, and one of its name begins anew. A restart
-// changes nothing of that.
-func TestQueueIsDeleted(t *testing.T) {
+// TestDeleteQueueRemovesItsState checks that deleting an unused queue removes its settings, history and unique keys, so that a new queue of
+// that name starts empty, even after a restart.
+func TestDeleteQueueRemovesItsState(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	once := task.NewTask{Queue: "q", UniqueKey: "u", UniqueWindow: hour, FairKey: "f"}
@@ -36,10 +36,10 @@ func TestQueueIsDeleted(t *testing.T) {
 	same(t, "one that is empty", d.deleteQueue("q"), task.OK)
 	for range 2 {
 		if _, ok := d.machine().Queue("q"); ok || d.machine().QueueCount() != 1 {
-			t.Fatalf("the queue is there, among %d", d.machine().QueueCount())
+			t.Fatalf("the deleted queue exists, among %d queues", d.machine().QueueCount())
 		}
 		if got, ok := d.machine().Task(done.ID); ok {
-			t.Errorf("its history is there: %+v", got)
+			t.Errorf("the deleted queue's history exists: %+v", got)
 		}
 		d.reload()
 	}
@@ -52,15 +52,15 @@ func TestQueueIsDeleted(t *testing.T) {
 	again := d.do(&task.Lease{Session: w, Max: 9})[0].Leased
 	same(t, "tasks of the new queue that run", len(again), 2)
 	if q, _ := d.machine().Queue("q"); !q.Settings.KeyRate.IsZero() || q.Enqueued != 1 {
-		t.Errorf("the new queue has what the old one had: %+v", q)
+		t.Errorf("the recreated queue is not empty: %+v", q)
 	}
 	for _, p := range d.machine().Check(9) {
 		t.Error(p)
 	}
 }
 
-// TestQueuesMakeWay: queues that were used once and have nothing make way for new ones at the bound; others stay.
-func TestQueuesMakeWay(t *testing.T) {
+// TestIdleQueuesAreEvicted checks that only idle queues are evicted at the queue limit.
+func TestIdleQueuesAreEvicted(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	const most = 10_000
@@ -88,13 +88,13 @@ func TestQueuesMakeWay(t *testing.T) {
 	same(t, "queues", d.machine().QueueCount(), most)
 	// A refusal removes the queues that are in use from the idle candidates.
 	same(t, "without an idle one", d.do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "newest"}}})[0].Items[0].Code, task.TooManyQueues)
-	d.do(&task.Delete{IDs: ids[3:4]}) // found although nobody has looked at it since it was in use
+	d.do(&task.Delete{IDs: ids[3:4]}) // makes the queue a candidate again
 	same(t, "with another idle one", d.do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "newest"}}})[0].Items[0].Code, task.OK)
 }
 
-// TestQueueGoesAsItIsAnnounced: one entry may bring a queue its first task, cancel it and delete the queue: calls of several clients travel
-// together.
-func TestQueueGoesAsItIsAnnounced(t *testing.T) {
+// TestQueueDeletedInAnnouncingEntry checks that one entry can give a queue its first task, cancel it and delete the queue. Group commit can
+// combine such requests from several clients.
+func TestQueueDeletedInAnnouncingEntry(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	enqueue := &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}}
@@ -105,7 +105,8 @@ func TestQueueGoesAsItIsAnnounced(t *testing.T) {
 	same(t, "tasks of the one that came after it", d.queue("q").Live[task.Pending], 1)
 }
 
-// TestEventsOfDeletedQueues: who follows a queue by its name misses nothing when it is deleted and comes back, however many go meanwhile.
+// TestEventsOfDeletedQueues checks that a filter by queue name misses no events when the queue is deleted and recreated, however many other
+// queues are deleted meanwhile.
 func TestEventsOfDeletedQueues(t *testing.T) {
 	m, g := task.NewMachine(), &group{clock: start}
 	m.KeepEvents(1<<16, 0)
@@ -128,12 +129,13 @@ func TestEventsOfDeletedQueues(t *testing.T) {
 	same(t, "queues", m.QueueCount(), 1)
 	events, _, err := m.Events(&task.EventFilter{Queue: "q"}, task.EndOf(0), 10, 1<<20)
 	if err != nil || len(events) != 3 {
-		t.Errorf("of 2 events of the queue, and the one that came after it, these are there: %+v (%v)", events, err)
+		t.Errorf("want the 2 events of the deleted queue and that of its successor, got: %+v (%v)", events, err)
 	}
 }
 
-// TestWindowsKeepTheirQueue: a queue doesn't make way while a unique key may be in its window: its task would run twice.
-func TestWindowsKeepTheirQueue(t *testing.T) {
+// TestUniqueWindowPreventsQueueEviction checks that a queue is not evicted while a unique window may be open, because a duplicate task
+// could then run.
+func TestUniqueWindowPreventsQueueEviction(t *testing.T) {
 	for name, raise := range map[string]func(*direct){
 		"taken at this level": func(*direct) {},
 		"taken before":        func(d *direct) { d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected}) },
@@ -159,7 +161,7 @@ func TestWindowsKeepTheirQueue(t *testing.T) {
 			same(t, "the key", d.do(&task.Enqueue{Tasks: []task.NewTask{once}})[0].Items[0].ID, id)
 			d.clock += 5 * day
 			same(t, "a queue more, after the window", d.do(newest)[0].Items[0].Code, task.OK)
-			d.sound()
+			d.checkInvariants()
 		})
 	}
 }

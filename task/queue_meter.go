@@ -1,26 +1,26 @@
 package task
 
-// QueueMeter is what is measured of a queue.
+// QueueMeter holds the metrics of a queue.
 type QueueMeter struct {
-	Number   uint32 // never another queue's
+	Number   uint32 // never reused
 	Name     string
 	Live     [stateCount]uint64 // by State
 	Bytes    uint64             // as in Queue
 	OldestAt Time               // as in Queue
-	Recent   uint64             // tasks that its history holds: how busy it has been lately
+	Recent   uint64             // tasks in its history, a measure of recent activity
 	QueueTotals
 }
 
-// QueueTotals only grow, but for a restore.
+// QueueTotals holds counters that never decrease, except through a restore.
 type QueueTotals struct {
-	Enqueued, Completed, Failures uint64 // since the queue came into being
+	Enqueued, Completed, Failures uint64 // since the queue was created
 
-	// Waited is how long its tasks were ready until they were leased, and Ran how long their attempts took, however they ended. Both are of
-	// what this member has executed since it started, and no part of the replicated state.
+	// Waited is the time from ready to leased, and Ran is the duration of attempts, regardless of outcome. Both cover the entries that this
+	// member has applied since it started, and are not part of the replicated state.
 	Waited, Ran Timing
 }
 
-// timings are those of a queue; nil until one of its tasks is leased.
+// timings holds a queue's histograms for QueueTotals.
 type timings struct{ waited, ran Timing }
 
 func (q *queue) timed() *timings {
@@ -30,14 +30,15 @@ func (q *queue) timed() *timings {
 	return q.timings
 }
 
-// MeterQueues adds what is measured of up to limit queues, from a number on, and returns the number to go on from; 0: these were the last.
+// MeterQueues appends the metrics of up to limit queues to to, starting at the queue number from. It also returns the number from which to
+// continue, or 0 if no queues remain.
 func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueMeter, uint32) {
 	for n := max(from, 1); int(n) < len(m.queues); n++ {
 		if limit == 0 {
 			return to, n
 		}
 		q := m.queues[n]
-		if q == m.gone {
+		if q == m.tombstone {
 			continue
 		}
 		limit--
@@ -53,7 +54,7 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 	return to, 0
 }
 
-// Add adds what was counted between two looks at a queue. Counts that are less than before began anew, as after a restore.
+// Add adds the increase from before to now. A counter that has decreased, as after a restore, is treated as having restarted at zero.
 func (t *QueueTotals) Add(now, before *QueueTotals) {
 	grown := func(now, before uint64) uint64 {
 		if now < before {

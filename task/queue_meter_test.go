@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestMeter: each queue's tasks are timed apart, and all queues are told in steps, without those that were deleted.
-func TestMeter(t *testing.T) {
+// TestMeterQueues checks that each queue has its own timings, and that paging returns all queues except deleted ones.
+func TestMeterQueues(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	d.enqueue(2, task.NewTask{Queue: "a"})
@@ -44,12 +44,12 @@ func TestMeter(t *testing.T) {
 		t.Errorf("its tasks ran %+v", b.Ran)
 	}
 	if a := all[0]; a.Waited.Count() != 0 || a.Live[task.Pending] != 2 || a.Enqueued != 2 || a.OldestAt != d.clock-9*second {
-		t.Errorf("a queue that nobody serves has %+v", a)
+		t.Errorf("a queue without leases has %+v", a)
 	}
 }
 
-// TestTiming: a duration beyond all bounds counts, and so do counts that began anew.
-func TestTiming(t *testing.T) {
+// TestTimingHandlesOverflowAndReset checks durations beyond the last bound, and counts that have restarted at zero.
+func TestTimingHandlesOverflowAndReset(t *testing.T) {
 	var old, now task.Timing
 	old.Buckets[3], old.Sum = 5, 50
 	now.Buckets[3], now.Sum = 7, 90
@@ -57,6 +57,6 @@ func TestTiming(t *testing.T) {
 		t.Errorf("%+v", later)
 	}
 	if later := old.Since(&now); later != old {
-		t.Errorf("%+v, want all that was counted anew", later)
+		t.Errorf("%+v, want all counts since the reset", later)
 	}
 }

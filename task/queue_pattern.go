@@ -2,7 +2,7 @@ package task
 
 import "strings"
 
-// IsPattern reports whether what a worker serves is a pattern: the name of no queue has a '*'.
+// IsPattern reports whether name is a queue pattern. Queue names never contain '*'.
 func IsPattern(name string) bool { return strings.Contains(name, "*") }
 
 // MatchAnyQueue reports whether one of the patterns matches a queue; see MatchQueue.
@@ -15,7 +15,7 @@ func MatchAnyQueue(patterns []string, queue string) bool {
 	return false
 }
 
-// MatchQueue reports whether a worker that serves a name or pattern serves a queue. Each '*' stands for any characters, or none.
+// MatchQueue reports whether a queue name matches a name or pattern. Each '*' matches zero or more characters.
 func MatchQueue(pattern, queue string) bool {
 	first, rest, found := strings.Cut(pattern, "*")
 	if !found {

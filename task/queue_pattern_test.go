@@ -10,7 +10,7 @@ import (
 )
 
 func TestMatchQueue(t *testing.T) {
-	for pattern, names := range map[string][2]string{ // those that match, and those that don't
+	for pattern, names := range map[string][2]string{ // matching and non-matching names
 		"mail":        {"mail", "mails mai"},
 		"*":           {"a tenant-1", ""},
 		"tenant-*":    {"tenant- tenant-1 tenant-a-b", "tenant my-tenant-1"},
@@ -38,8 +38,8 @@ func (d *direct) leased(session uint64, n int) (queues []string) {
 	return queues
 }
 
-// TestQueuePatterns: a worker serves all queues of a pattern, later ones too; they take turns and share the pattern's weight, however many
-// they are; and no queue has more of the worker than the limit.
+// TestQueuePatterns checks that a session serves all queues of a pattern, including new ones. The queues must take turns, share the
+// pattern's weight and each respect the session's limit.
 func TestQueuePatterns(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
@@ -67,9 +67,9 @@ func TestQueuePatterns(t *testing.T) {
 	}
 }
 
-// TestLeaseLooksOnceInVain: a worker that gets many tasks of one queue costs one look at each other queue of its pattern that has only
-// tasks of other kinds, and not one a task: all members stand still meanwhile.
-func TestLeaseLooksOnceInVain(t *testing.T) {
+// TestLeaseSkipsIneligibleQueues checks that a Lease examines each queue without eligible tasks once per command, not once per task,
+// because applying the command blocks every member.
+func TestLeaseSkipsIneligibleQueues(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	c := &task.Enqueue{}
@@ -81,16 +81,16 @@ func TestLeaseLooksOnceInVain(t *testing.T) {
 	open := &task.OpenSession{Worker: "w", Kinds: []string{"k"}, Queues: []task.QueueWeight{{Queue: "tenant-*", Weight: 1}}}
 	w := uint64(d.do(open)[0].Items[0].ID)
 	if got := len(d.leased(w, 400)); got != 400 {
-		t.Fatalf("%d of 400 tasks were leased", got)
+		t.Fatalf("%d of 400 tasks were leased, want 400", got)
 	}
-	if n := d.machine().LookedAtAgain(); n != 1 {
-		t.Errorf("%d queues are looked at for each task, of which one has any", n)
+	if n := d.machine().LeaseCandidates(); n != 1 {
+		t.Errorf("%d queues are examined per task, although only one has eligible tasks, want 1", n)
 	}
 }
 
-// TestPatternBelowItsLevel: an earlier version takes a pattern for the name of a queue that doesn't exist, and so does everybody until
-// all members know patterns.
-func TestPatternBelowItsLevel(t *testing.T) {
+// TestPatternIsLiteralBelowItsLevel checks that below levelQueuePatterns, a pattern is treated as the name of a nonexistent queue, as older
+// versions treat it.
+func TestPatternIsLiteralBelowItsLevel(t *testing.T) {
 	open := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "*", Weight: 1, MaxRunning: 1}}}
 	if task.LevelOf(open) != task.LevelCorrected {
 		t.Errorf("a pattern may be proposed from level %d on", task.LevelOf(open))
@@ -99,13 +99,13 @@ func TestPatternBelowItsLevel(t *testing.T) {
 		d.enqueue(2, task.NewTask{Queue: "q", Kind: "k"})
 		w := uint64(d.do(open)[0].Items[0].ID)
 		if got := len(d.leased(w, 2)); got != map[bool]int{false: 0, true: 1}[corrected] {
-			t.Errorf("it leased %d", got)
+			t.Errorf("leased %d tasks", got)
 		}
 	})
 }
 
-// BenchmarkLeaseByPattern is a task's share of enqueueing, leasing and completing a batch that lies in as many queues, of 10,000: idle
-// ones cost nothing, and those that are full cost a look.
+// BenchmarkLeaseByPattern measures the time per task to enqueue, lease and complete tasks that are spread over some of 10,000 queues. Idle
+// queues should cost nothing, and queues at their limit one check.
 func BenchmarkLeaseByPattern(b *testing.B) {
 	for _, full := range []int{0, 5_000} {
 		b.Run(fmt.Sprintf("full=%d", full), func(b *testing.B) {

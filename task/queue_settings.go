@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// QueueSettings are a queue's defaults. Zero: the built-in default.
+// QueueSettings holds a queue's defaults and limits. A zero field selects the built-in default.
 type QueueSettings struct {
 	MaxAttempts     uint16
 	MaxWorkerDeaths uint8
@@ -18,19 +18,19 @@ type QueueSettings struct {
 	RetentionBytes  uint64
 	RetentionTasks  uint64
 
-	MaxRunning    uint32      // tasks of the queue that run at a time
-	Rate          Rate        // at which its tasks start
-	KeyMaxRunning uint32      // tasks of one fair key that run at a time
-	KeyRate       Rate        // at which the tasks of one fair key start
+	MaxRunning    uint32      // maximum running tasks in the queue
+	Rate          Rate        // limit on task starts in the queue
+	KeyMaxRunning uint32      // maximum running tasks per fair key
+	KeyRate       Rate        // limit on task starts per fair key
 	FairWeights   []KeyWeight // sorted by key; others have weight 1
-	PriorityAging Duration    // the wait that makes up for one priority; 0: priorities are strict
+	PriorityAging Duration    // waiting time that equals one priority level; 0 means strict priorities
 	StickyWait    Duration    // how long a task is reserved for the worker of its sticky key
 
-	// MaxTasks and MaxBytes bound the live tasks that aren't dead letters, and the bytes of their payloads: beyond it no new
-	// ones are accepted. 0: no bound.
+	// MaxTasks and MaxBytes limit the live tasks, excluding dead letters, and their payload bytes. New tasks beyond a limit are refused. 0
+	// is unlimited.
 	MaxTasks uint64
 	MaxBytes uint64
-	// DeadLetterQueue is where tasks go that die in this queue; empty, or the queue itself: they stay.
+	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they stay here.
 	DeadLetterQueue string
 }
 
@@ -40,7 +40,7 @@ type KeyWeight struct {
 	Weight uint16
 }
 
-// SettingsField is a bit for each field of QueueSettings.
+// SettingsField is a bit mask of the fields of QueueSettings.
 type SettingsField uint32
 
 // The fields.
@@ -65,28 +65,28 @@ const (
 	FieldDeadLetterQueue
 
 	fieldsEnd
-	// fieldsLater are those that came with feature level 3, fieldsLimits those of them that decide who is served.
-	fieldsLater  = fieldsEnd - FieldMaxRunning
+	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects dispatch.
+	fieldsLevel3 = fieldsEnd - FieldMaxRunning
 	fieldsLimits = FieldMaxTasks - FieldMaxRunning
 )
 
-// Rate is how fast tasks may start: Tasks in each Per on average, after a pause up to Burst at once. Zero: as fast as they can.
+// Rate limits task starts to an average of Tasks per Per, with bursts of up to Burst. The zero value is unlimited.
 type Rate struct {
 	Tasks uint32
 	Per   Duration
-	Burst uint32 // 0: Tasks
+	Burst uint32 // 0 means Tasks
 }
 
 // IsZero reports whether there is no limit.
 func (r Rate) IsZero() bool { return r.Tasks == 0 }
 
-// interval is the time that a task uses up, to the microsecond.
+// interval returns the average time between starts, which is at least one microsecond.
 func (r Rate) interval() Duration { return max(r.Per/Duration(max(r.Tasks, 1)), 1) }
 
-// slack is how far ahead of time tasks may start.
+// slack returns how far a burst may run ahead of the average rate.
 func (r Rate) slack() Duration { return Duration(first(r.Burst, r.Tasks)-1) * r.interval() }
 
-// Built-in defaults, under the queue's.
+// Built-in defaults for settings that a queue leaves unset.
 const (
 	defaultMaxAttempts     = 25
 	defaultMaxWorkerDeaths = 3
@@ -126,7 +126,7 @@ var settingsFields = []struct {
 	{FieldDeadLetterQueue, func(to, from *QueueSettings) { to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue) }},
 }
 
-// weightOf is how many tasks of a fair key are leased in one turn.
+// weightOf returns how many tasks of a fair key are leased in one turn.
 func (s *QueueSettings) weightOf(key string) uint16 {
 	i, ok := slices.BinarySearchFunc(s.FairWeights, key, func(w KeyWeight, key string) int { return cmp.Compare(w.Key, key) })
 	if !ok {
@@ -156,7 +156,7 @@ func (s *QueueSettings) read(r *reader) {
 	s.RetentionAge, s.RetentionBytes, s.RetentionTasks = r.int(), r.uint(), r.uint()
 }
 
-// Tags of a queue's fields that came later, of which one that is zero takes no byte. They are part of the formats.
+// Tags of a queue's optional fields, which are omitted when zero. They are part of the formats.
 const (
 	tagMaxRunning = iota + 1
 	tagRate

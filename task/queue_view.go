@@ -9,18 +9,18 @@ type Queue struct {
 	Mode         QueueMode
 	Settings     QueueSettings
 	Live         [stateCount]uint64 // by State
-	Enqueued     uint64             // totals since the queue came into being
+	Enqueued     uint64             // this and the following counters are totals since the queue was created
 	Completed    uint64
 	Cancelled    uint64
 	Deleted      uint64
 	DeadLettered uint64
 	Failures     uint64 // failed attempts
-	OldestAt     Time   // the earliest enqueue time among the pending tasks that are the first of their kind, priority and key; 0: none
+	OldestAt     Time   // earliest enqueue time among the first pending tasks of each lane, or 0
 	History      HistoryRange
-	Bytes        uint64 // of the payloads of the live tasks that aren't dead letters
+	Bytes        uint64 // payload bytes of the live tasks, excluding dead letters
 }
 
-// HistoryRange is what the history of a queue holds.
+// HistoryRange describes the extent of a queue's history.
 type HistoryRange struct {
 	First uint64 // the oldest sequence that is kept: the watermark
 	Next  uint64 // the sequence that the next finished task gets
@@ -36,7 +36,7 @@ func (m *Machine) Queue(name string) (Queue, bool) {
 	return m.queueView(q), true
 }
 
-// QueueByNumber returns a queue by its number; one that was deleted has no name, and no history.
+// QueueByNumber returns a queue by its number. A deleted queue has an empty name and history.
 func (m *Machine) QueueByNumber(n uint32) (Queue, bool) {
 	if n == 0 || int(n) >= len(m.queues) {
 		return Queue{}, false
@@ -44,13 +44,13 @@ func (m *Machine) QueueByNumber(n uint32) (Queue, bool) {
 	return m.queueView(m.queues[n]), true
 }
 
-// QueueCount is the number of queues.
+// QueueCount returns the number of queues.
 func (m *Machine) QueueCount() int { return len(m.queueNames) }
 
-// QueueNames returns those of all queues, in order.
+// QueueNames returns the sorted names of all queues.
 func (m *Machine) QueueNames() []string { return sortedKeys(m.queueNames) }
 
-// Queues returns up to limit queues whose names come after the given one, by name.
+// Queues returns up to limit queues whose names sort after the given name, in order.
 func (m *Machine) Queues(after string, limit int) []Queue {
 	names := m.QueueNames()
 	i, found := slices.BinarySearch(names, after)
@@ -78,10 +78,10 @@ func (m *Machine) queueView(q *queue) Queue {
 	return v
 }
 
-// maxLanesSeen bounds how many lanes oldest looks at.
+// maxLanesSeen limits how many lanes oldest and runnable examine.
 const maxLanesSeen = 65_536
 
-// oldest returns the earliest enqueue time among the tasks that are the first of their lane; 0: nothing is pending.
+// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no task is pending.
 func (m *Machine) oldest(q *queue) (at Time) {
 	left := maxLanesSeen
 	for _, class := range q.classes {
@@ -99,16 +99,16 @@ func (m *Machine) oldest(q *queue) (at Time) {
 	return at
 }
 
-// Pace is how many tasks of a queue ended in a stretch of time.
+// Pace is a queue's throughput: Tasks tasks finished within the period Over.
 type Pace struct {
 	Tasks uint64
 	Over  Duration
 }
 
-// paceSpan is how far back Pace looks at most.
+// paceSpan is the longest period that Pace covers.
 const paceSpan = 600 * second
 
-// Pace returns how fast the queue's tasks have ended lately; zero where that isn't known.
+// Pace returns the queue's recent throughput, or the zero value if it is unknown.
 func (m *Machine) Pace(name string) (p Pace) {
 	q, ok := m.queueNames[name]
 	if !ok {
@@ -122,7 +122,7 @@ func (m *Machine) Pace(name string) (p Pace) {
 	return p
 }
 
-// For is how long so many tasks take at this pace; 0: it isn't known.
+// For returns how long the given number of tasks takes at this pace, or 0 if that is unknown.
 func (p Pace) For(tasks uint64) Duration {
 	if p.Tasks == 0 || p.Over <= 0 || tasks > 1<<62/uint64(p.Over) {
 		return 0

@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestQuotaOfACorrectedDeadLetter: a dead letter that gets another payload and runs again counts with that, as on a member that was restarted
-// since. Else members would disagree on whether the queue is full.
+// TestQuotaOfACorrectedDeadLetter checks that a dead letter that is retried with a new payload counts with the new size, as it does after a
+// restart. Otherwise members would disagree on whether the queue is full.
 func TestQuotaOfACorrectedDeadLetter(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
@@ -21,7 +21,7 @@ func TestQuotaOfACorrectedDeadLetter(t *testing.T) {
 		if item := d.do(&task.Replace{ID: id, Task: task.NewTask{Queue: "q", Payload: []byte(payloads[1])}})[0].Items[0]; item.Code != task.OK || item.ID != id {
 			t.Fatalf("correct a dead letter: %+v", item)
 		}
-		d.sound()
-		d.do(&task.Lease{Session: w, Max: 1}) // so that the next one is leased by itself
+		d.checkInvariants()
+		d.do(&task.Lease{Session: w, Max: 1}) // so that the next lease receives only the next task
 	}
 }

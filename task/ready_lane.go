@@ -1,6 +1,6 @@
 package task
 
-// priorities is how many there are: 0 to 9, and 9 is leased first.
+// priorities is the number of priority levels. They range from 0 to 9, and 9 is leased first.
 const priorities = 10
 
 // link inserts a task into its lane.
@@ -9,12 +9,12 @@ const priorities = 10
 // file's tasks are linked by ascending order. Only setPriority inserts between two tasks, and only in the lane of a singleton key.
 func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
 
-// linkFor puts a task into a lane that is reserved for a session; 0: for none.
+// linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if session is 0.
 func (m *Machine) linkFor(s slot, r *record, session uint64) {
 	q := m.queueOf(r)
-	f := m.heldFlow(r)
-	t := m.tenantOf(q, f)
-	m.arrives(q, t)
+	f := m.keysOf(r)
+	t := m.fairKeyOf(q, f)
+	m.addPending(q, t)
 	g := m.singletonFor(q, f.singleton)
 	m.enterLane(s, r, m.laneFor(q, t, g, session, r))
 	m.keepOrder(g, r, +1)
@@ -40,10 +40,10 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 		r.prev = l.tail
 		m.tasks.at(l.tail).next = s
 		l.tail = s
-		m.tree.grown(n, m.stages.all)
+		m.tree.countAppended(n, m.stages.all)
 		return
 	}
-	m.settle(n, was)
+	m.updateNode(n, was)
 }
 
 // successor returns the first task after an order that lies between a lane's head and tail. It searches from both ends.
@@ -58,7 +58,7 @@ func (m *Machine) successor(l *node, order int64) slot {
 	}
 }
 
-// unlink takes a task out of its lane. What is empty then goes.
+// unlink removes a task from its lane, and drops the nodes that become empty.
 func (m *Machine) unlink(r *record) {
 	n := r.owner
 	l := m.tree.at(n)
@@ -75,19 +75,19 @@ func (m *Machine) unlink(r *record) {
 		l.head = r.next
 	}
 	r.owner, r.next, r.prev = 0, 0, 0
-	t, g := m.tenants.get(m.tree.at(l.parent).key), m.singletons.of(l)
-	m.settle(n, was)
+	t, g := m.fairKeys.get(m.tree.at(l.parent).key), m.singletons.of(l)
+	m.updateNode(n, was)
 	if l.count == 0 {
 		m.dropLane(m.queueOf(r), n)
 	}
 	m.keepOrder(g, r, -1)
-	m.departs(t)
+	m.removePending(t)
 }
 
-// laneFor returns the lane of a task, made if need be, with its share and class.
-func (m *Machine) laneFor(q *queue, t *tenant, g *singleton, session uint64, r *record) uint32 {
-	f := m.heldFlow(r)
-	if g == nil && m.leadsTo(f.lane, q, t, session, r) {
+// laneFor returns the lane for a task, creating the lane, share and class if necessary.
+func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r *record) uint32 {
+	f := m.keysOf(r)
+	if g == nil && m.isLaneFor(f.lane, q, t, session, r) {
 		return f.lane
 	}
 	st := m.stageFor(q, stageKey{f.requirement, session}, f.require)
@@ -106,7 +106,7 @@ func (m *Machine) laneFor(q *queue, t *tenant, g *singleton, session uint64, r *
 	if share == 0 {
 		share = m.tree.addParent(node{parent: class, key: t.number, index: uint32(len(t.shares))})
 		t.shares = append(t.shares, share)
-		m.tree.adopt(class, share)
+		m.tree.addChild(class, share)
 	}
 	own := g.laneKey(r)
 	lane := m.tree.child(share, own)
@@ -116,7 +116,7 @@ func (m *Machine) laneFor(q *queue, t *tenant, g *singleton, session uint64, r *
 			m.tree.at(lane).index = uint32(len(g.lanes))
 			g.lanes = append(g.lanes, lane)
 		}
-		m.tree.adopt(share, lane)
+		m.tree.addChild(share, lane)
 	}
 	if g == nil {
 		f.lane = lane
@@ -124,34 +124,34 @@ func (m *Machine) laneFor(q *queue, t *tenant, g *singleton, session uint64, r *
 	return lane
 }
 
-// leadsTo reports whether a node is the lane of a task without a singleton key. It may have become another's since it was.
-func (m *Machine) leadsTo(lane uint32, q *queue, t *tenant, session uint64, r *record) bool {
+// isLaneFor validates a cached lane number for a task without a singleton key. The node may have been reused since it was cached.
+func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r *record) bool {
 	l := m.tree.at(lane)
 	share := m.tree.at(l.parent)
-	if share.parent == 0 || l.kids != nil || l.key != 0 {
+	if share.parent == 0 || l.children != nil || l.key != 0 {
 		return false
 	}
 	n, shape := m.tree.at(share.parent), m.tasks.shape(r)
 	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.suspect == m.tasks.isSuspect(r) && share.key == t.number &&
-		m.stages.all[n.key].key == stageKey{m.flows.at(shape.flow).requirement, session}
+		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, session}
 }
 
-// dropLane forgets an empty lane, and its share and class if they have no other.
+// dropLane removes an empty lane, and also its share and class if they become empty.
 func (m *Machine) dropLane(q *queue, lane uint32) {
 	tr := &m.tree
 	share := tr.at(lane).parent
 	class := tr.at(share).parent
 	if g := m.singletons.of(tr.at(lane)); g != nil {
-		tr.cutOut(&g.lanes, lane)
+		tr.removeFromList(&g.lanes, lane)
 		m.dropSingleton(g)
 	}
-	left := tr.disown(share, lane)
+	left := tr.removeChild(share, lane)
 	tr.release(lane)
 	if left > 0 {
 		return
 	}
-	tr.cutOut(&m.tenants.get(tr.at(share).key).shares, share)
-	left = tr.disown(class, share)
+	tr.removeFromList(&m.fairKeys.get(tr.at(share).key).shares, share)
+	left = tr.removeChild(class, share)
 	tr.release(share)
 	if left > 0 {
 		return
@@ -168,9 +168,9 @@ func (m *Machine) dropLane(q *queue, lane uint32) {
 	tr.release(class)
 }
 
-// settle brings the place of a node, and what is above it, up to date after its tasks changed, or whether it is open. It is
-// given what the node contributed before.
-func (m *Machine) settle(i uint32, was uint32) {
+// updateNode updates the heap positions and counts of node i and its ancestors, after the node's tasks or eligibility changed. was is the
+// node's contribution before the change.
+func (m *Machine) updateNode(i uint32, was uint32) {
 	tr := &m.tree
 	for {
 		n := tr.at(i)
@@ -181,7 +181,7 @@ func (m *Machine) settle(i uint32, was uint32) {
 			s.ready[b2i(n.suspect)] += uint64(tr.contribution(i)) - uint64(was)
 			return
 		}
-		tr.arrange(&tr.at(n.parent).kids.heap, i, open)
+		tr.arrange(&tr.at(n.parent).children.heap, i, open)
 		parent := n.parent
 		before := tr.contribution(parent)
 		tr.at(parent).count += tr.contribution(i) - was
@@ -189,25 +189,25 @@ func (m *Machine) settle(i uint32, was uint32) {
 	}
 }
 
-// refresh takes a node's key from what is below it, and reports whether it is open.
+// refresh recomputes a node's sort key from its first child or task, and reports whether the node is open.
 func (m *Machine) refresh(n *node) bool {
 	switch {
-	case n.kids == nil:
+	case n.children == nil:
 		if n.head == 0 {
 			return false
 		}
 		n.order = m.tasks.at(n.head).order
 		g := m.singletons.of(n)
 		return g == nil || g.admits(n)
-	case len(n.kids.heap) == 0:
+	case len(n.children.heap) == 0:
 		return false
 	}
-	first := m.tree.at(n.kids.heap[0])
+	first := m.tree.at(n.children.heap[0])
 	n.turn, n.order = first.turn, first.order
 	if n.parent == 0 {
 		return true
 	}
-	t := m.tenants.get(n.key)
+	t := m.fairKeys.get(n.key)
 	n.turn = t.turn
 	return !t.closed
 }

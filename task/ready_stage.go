@@ -2,31 +2,31 @@ package task
 
 import "slices"
 
-// stage has the open classes of a queue's pending tasks that require the same labels and are reserved for the same session:
-// what a worker may have is decided once for all of them.
+// stage holds the open classes of a queue whose tasks require the same labels and are reserved for the same session. A worker's eligibility
+// is checked once for the whole stage.
 type stage struct {
 	number   uint32
 	key      stageKey
 	require  []Label
-	heaps    [2][priorities]nodes // by suspicion and priority
-	nonEmpty [2]uint16            // bits of the priorities that have an open class
-	ready    [2]uint64            // tasks that may be leased, by suspicion
-	classes  int                  // open or not
+	heaps    [2][priorities]nodes // indexed by suspect (0 or 1) and priority
+	nonEmpty [2]uint16            // bit mask of the priorities that have an open class
+	ready    [2]uint64            // number of eligible tasks, indexed by suspect
+	classes  int                  // number of classes, open or not
 }
 
-// stageKey is what the tasks of a stage share.
+// stageKey holds the attributes that the tasks of a stage share.
 type stageKey struct {
-	requirement uint32 // the number of the required labels; 0: none
-	session     uint64 // that they are reserved for; 0: none
+	requirement uint32 // interned number of the required labels, or 0
+	session     uint64 // session for which the tasks are reserved, or 0
 }
 
-// stages numbers them. Numbers are reused and differ between members.
+// stages holds all stages by number. Numbers are reused and differ between members.
 type stages struct {
-	all  []*stage // 0 is none
+	all  []*stage // index 0 is unused
 	free []uint32
 }
 
-// newStage makes a queue's stage.
+// newStage adds a stage to a queue.
 func (m *Machine) newStage(q *queue, key stageKey, require []Label) *stage {
 	s := &stage{key: key, require: cloneLabels(require)}
 	t := &m.stages
@@ -44,13 +44,13 @@ func (m *Machine) newStage(q *queue, key stageKey, require []Label) *stage {
 	return s
 }
 
-// openStages gives a queue its first stage.
+// openStages creates a queue's default stage.
 func (m *Machine) openStages(q *queue) {
 	q.stageOf = map[stageKey]*stage{}
 	m.newStage(q, stageKey{}, nil)
 }
 
-// stageFor returns the stage of a task, made if need be.
+// stageFor returns the queue's stage for key, creating it if necessary.
 func (m *Machine) stageFor(q *queue, key stageKey, require []Label) *stage {
 	if key == (stageKey{}) {
 		return q.stages[0]
@@ -61,7 +61,7 @@ func (m *Machine) stageFor(q *queue, key stageKey, require []Label) *stage {
 	return m.newStage(q, key, require)
 }
 
-// leaveStage forgets a stage without classes; that of the tasks that anybody may have stays.
+// leaveStage counts the removal of a class, and drops the stage if it has no more classes. The default stage is never dropped.
 func (m *Machine) leaveStage(q *queue, s *stage) {
 	if s.classes--; s.classes > 0 || s.key == (stageKey{}) {
 		return
@@ -72,7 +72,7 @@ func (m *Machine) leaveStage(q *queue, s *stage) {
 	m.stages.free = append(m.stages.free, s.number)
 }
 
-// arrange puts a class where it belongs.
+// arrange inserts, moves or removes a class in the stage's heaps.
 func (s *stage) arrange(t *tree, class uint32, open bool) {
 	n := t.at(class)
 	h := &s.heaps[b2i(n.suspect)][n.priority]
@@ -84,8 +84,7 @@ func (s *stage) arrange(t *tree, class uint32, open bool) {
 	}
 }
 
-// mayTake reports whether a session may have the tasks of a stage. What is reserved for a session that has ended, or takes no more, is
-// anybody's.
+// mayTake reports whether a session may lease the tasks of a stage. A reservation for a session that has ended or is draining is ignored.
 func (m *Machine) mayTake(s *session, st *stage) bool {
 	if st.key.session != 0 && st.key.session != s.id {
 		if o, open := m.sessions.get(st.key.session); open && (!o.draining || m.level < levelStickyRelease) {

@@ -1,67 +1,69 @@
 package task
 
-// node is a part of the tree in which the pending tasks of a queue wait. Its leaves are lanes: lists of tasks that are alike
-// in all that dispatch looks at, in their ready order. Above them are the shares, one for each fair key that has tasks of a
-// class, and above these the classes, one for each kind. Classes stand in the heaps of a queue's stages.
+// node is a node in the tree of a queue's pending tasks. The tree has three levels below the queue's stages:
+//   - A class holds the tasks of one stage with the same kind, priority and suspect flag. Classes are in the heaps of their stage.
+//   - A share holds the tasks of one class with the same fair key.
+//   - A lane is a list of the tasks of one share with the same singleton key, in ready order.
 //
-// A node that may be served has a place in its parent's heap, by (turn, order): the turn of the fair key, then the ready
-// order. Lanes whose singleton key is taken and shares whose fair key is limited have none, and so cost nothing.
+// A node is open if a task below it may be leased. Open nodes are in their parent's heap, ordered by fair key turn and then by ready order.
+// A lane whose singleton key is taken and a share whose fair key is throttled are in no heap, so they add no cost to dispatch.
 //
-// Invariant: turn and order of a share or class are those of its first child; of a node without open children, anything.
+// Invariant: an open share or class has the order of its first child. A share has the turn of its fair key, and a class that of its first
+// child. Both fields are undefined for a node without open children.
 type node struct {
 	turn   int64
 	order  int64
-	parent uint32 // 0: of a class, whose parent is a stage's heap
-	place  uint32 // in the parent's heap plus one; 0: it isn't open
-	count  uint32 // tasks: of a lane, all; else, of the open children
-	key    uint32 // class: its stage; share: the tenant; lane: the singleton
-	index  uint32 // class: its kind; share, lane: the place in the list of its tenant or singleton
+	parent uint32 // 0 for a class
+	place  uint32 // position in the parent's heap, from 1; 0 if the node is not open
+	count  uint32 // tasks in a lane, or below the open children of a share or class
+	key    uint32 // number of a class's stage, a share's fair key or a lane's singleton key
+	index  uint32 // a class's kind, or the index in fairKey.shares or singleton.lanes
 
-	head, tail uint32 // lane: the first and last slot; class: the queue, and the place in its list
-	kids       *kids
+	head, tail uint32 // a lane's first and last slot; a class's queue and index in queue.classes
+	children   *nodeChildren
 
 	suspect  bool
 	priority uint8
 }
 
-// kids are the children of a share or class.
-type kids struct {
-	heap  nodes  // the open ones
-	n     int    // all of them
-	only  uint32 // the first one, while there was never more than one
+// nodeChildren holds the children of a share or class.
+type nodeChildren struct {
+	heap  nodes  // open children
+	n     int    // number of children, open or not
+	only  uint32 // the single child, used until byKey is needed
 	byKey map[uint32]uint32
 }
 
-// tree has all nodes.
+// tree holds the nodes of all queues.
 type tree struct {
 	numbered[node]
-	spare   []*kids
+	spare   []*nodeChildren
 	classes map[classKey]uint32
 }
 
-// classKey is what the tasks of a class share.
+// classKey holds the attributes that the tasks of a class share.
 type classKey struct {
 	queue    uint32
 	kind     uint32
 	stage    uint32
-	suspect  bool // they have seen a worker die
+	suspect  bool // a worker died while running them
 	priority uint8
 }
 
 func newTree() tree { return tree{numbered: newNumbered[node](), classes: map[classKey]uint32{}} }
 
-// addParent adds a node that has children.
+// addParent adds a share or class.
 func (t *tree) addParent(n node) uint32 {
 	if last := len(t.spare) - 1; last >= 0 {
-		n.kids, t.spare = t.spare[last], t.spare[:last]
+		n.children, t.spare = t.spare[last], t.spare[:last]
 	} else {
-		n.kids = &kids{}
+		n.children = &nodeChildren{}
 	}
 	return t.add(n)
 }
 
 func (t *tree) release(i uint32) {
-	if k := t.at(i).kids; k != nil {
+	if k := t.at(i).children; k != nil {
 		k.only = 0
 		clear(k.byKey)
 		t.spare = append(t.spare, k)
@@ -69,9 +71,9 @@ func (t *tree) release(i uint32) {
 	t.drop(i)
 }
 
-// child returns the child of a key; 0: there is none.
+// child returns the child of parent with the given key, or 0.
 func (t *tree) child(parent, key uint32) uint32 {
-	k := t.at(parent).kids
+	k := t.at(parent).children
 	if k.only != 0 {
 		if t.at(k.only).key == key {
 			return k.only
@@ -81,9 +83,9 @@ func (t *tree) child(parent, key uint32) uint32 {
 	return k.byKey[key]
 }
 
-// adopt enters a child with its parent.
-func (t *tree) adopt(parent, child uint32) {
-	k := t.at(parent).kids
+// addChild registers a child with its parent.
+func (t *tree) addChild(parent, child uint32) {
+	k := t.at(parent).children
 	k.n++
 	switch {
 	case k.n == 1 && k.byKey == nil:
@@ -99,9 +101,9 @@ func (t *tree) adopt(parent, child uint32) {
 	k.byKey[t.at(child).key] = child
 }
 
-// disown forgets a child, which isn't open any more, and returns how many are left.
-func (t *tree) disown(parent, child uint32) int {
-	k := t.at(parent).kids
+// removeChild unregisters a child, which must not be open, and returns the number of remaining children.
+func (t *tree) removeChild(parent, child uint32) int {
+	k := t.at(parent).children
 	k.n--
 	if k.only == child {
 		k.only = 0
@@ -113,8 +115,8 @@ func (t *tree) disown(parent, child uint32) int {
 
 // first returns the lane that is served next below an open node.
 func (t *tree) first(i uint32) uint32 {
-	for t.at(i).kids != nil {
-		i = t.at(i).kids.heap[0]
+	for t.at(i).children != nil {
+		i = t.at(i).children.heap[0]
 	}
 	return i
 }
@@ -127,12 +129,12 @@ func (t *tree) less(a, b uint32) bool {
 	return x.order < y.order
 }
 
-func (t *tree) stand(i uint32, place int) { t.at(i).place = uint32(place) }
+func (t *tree) setPosition(i uint32, place int) { t.at(i).place = uint32(place) }
 
 // nodes is a heap of open nodes.
 type nodes = indexed[uint32, *tree]
 
-// arrange puts a node where it belongs in a heap: open or not, in its order.
+// arrange inserts or repositions an open node in a heap, or removes a closed one.
 func (t *tree) arrange(h *nodes, i uint32, open bool) {
 	switch at := int(t.at(i).place) - 1; {
 	case open && at < 0:
@@ -144,8 +146,8 @@ func (t *tree) arrange(h *nodes, i uint32, open bool) {
 	}
 }
 
-// cutOut takes a node out of the list whose places its index counts.
-func (t *tree) cutOut(list *[]uint32, i uint32) {
+// removeFromList removes node i from a list in which each node's index field is its position.
+func (t *tree) removeFromList(list *[]uint32, i uint32) {
 	at, last := t.at(i).index, len(*list)-1
 	moved := (*list)[last]
 	(*list)[at] = moved
@@ -153,7 +155,7 @@ func (t *tree) cutOut(list *[]uint32, i uint32) {
 	*list = (*list)[:last]
 }
 
-// contribution is how many tasks of a node its parent counts.
+// contribution returns how many of a node's tasks its parent counts: all if the node is open, and otherwise none.
 func (t *tree) contribution(i uint32) uint32 {
 	if n := t.at(i); n.place != 0 {
 		return n.count
@@ -161,8 +163,8 @@ func (t *tree) contribution(i uint32) uint32 {
 	return 0
 }
 
-// grown counts one more task at the end of a lane in all that is above it: no place changes.
-func (t *tree) grown(i uint32, stages []*stage) {
+// countAppended adds a task that was appended to a nonempty lane to the counts of the lane's ancestors. No heap position changes.
+func (t *tree) countAppended(i uint32, stages []*stage) {
 	for {
 		n := t.at(i)
 		switch {
@@ -179,7 +181,7 @@ func (t *tree) grown(i uint32, stages []*stage) {
 
 // each calls fn for every child of a node, open or not, until it returns false.
 func (t *tree) each(parent uint32, fn func(child uint32) bool) {
-	k := t.at(parent).kids
+	k := t.at(parent).children
 	if k.only != 0 {
 		fn(k.only)
 		return

@@ -1,15 +1,15 @@
 package task
 
-// Place is where a pending task stands in its queue.
+// Place is the position of a pending task in its queue.
 type Place struct {
-	// Ahead are the pending tasks with its fair key that are leased before it: of a higher priority, or older. The count ends at
-	// the bound that was given.
+	// Ahead is the number of pending tasks with the same fair key that will be leased first, because they have a higher priority or are
+	// older. It is capped at the requested bound.
 	Ahead int
-	// Keys are the fair keys with pending tasks that take turns in the queue; tasks without a key count as one.
+	// Keys is the number of fair keys with pending tasks in the queue. Tasks without a key count as one key.
 	Keys int
 }
 
-// Position returns the place of a pending task; false: it isn't pending.
+// Position returns the place of a pending task, or false if the task is not pending.
 func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).state != Pending {
@@ -18,7 +18,7 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	r := m.tasks.at(s)
 	q := m.queueOf(r)
 	p := Place{Keys: q.active}
-	t := m.tenants.get(m.tree.at(m.tree.at(r.owner).parent).key)
+	t := m.fairKeys.get(m.tree.at(m.tree.at(r.owner).parent).key)
 	for _, share := range t.shares {
 		m.tree.each(share, func(lane uint32) bool {
 			p.Ahead += m.aheadInLane(q, lane, r, bound-p.Ahead)
@@ -28,7 +28,7 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	return p, true
 }
 
-// aheadInLane counts the tasks of a lane that are leased before one, up to a bound.
+// aheadInLane counts the tasks of a lane that will be leased before r, up to bound.
 func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, bound int) (n int) {
 	priority := m.tasks.shape(r).priority
 	first := m.tasks.shape(m.tasks.at(m.tree.at(lane).head)).priority
@@ -52,27 +52,27 @@ func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, bound int) (n in
 	return n
 }
 
-// Hold is what keeps a pending task from being leased whoever asks for it.
+// Hold lists the conditions that prevent a pending task from being leased.
 type Hold struct {
-	Suspended bool // the cluster is, and hands out nothing
+	Suspended bool // the cluster is suspended
 	Paused    bool
-	// Running is how many tasks of its queue run, where no more may.
+	// Running is the number of running tasks in the queue if that has reached MaxRunning, and otherwise 0.
 	Running uint64
-	// RateUntil is when its queue's rate lets the next task start; 0: now.
+	// RateUntil is when the queue's rate allows the next start, or 0 if it does now.
 	RateUntil Time
-	// KeyRunning and KeyRateUntil say the same of its fair key.
+	// KeyRunning and KeyRateUntil are Running and RateUntil for the task's fair key.
 	KeyRunning   uint32
 	KeyRateUntil Time
-	// Singleton is the task that has its singleton key; 0: none. It runs, or has begun and keeps the order.
+	// Singleton is the task that holds the singleton key, or 0. The holder is running, or is an ordered task between attempts.
 	Singleton ID
-	// Earlier is a pending task with the same singleton key that comes first, as their order is kept; 0: none.
+	// Earlier is a pending task that must run first because the singleton key is ordered, or 0.
 	Earlier ID
-	// ReservedFor is the worker of its sticky key that it waits for, until ReservedUntil.
+	// ReservedFor is the worker for which the sticky key reserves the task until ReservedUntil.
 	ReservedFor   string
 	ReservedUntil Time
 }
 
-// Hold returns what holds a pending task back; nothing for another.
+// Hold returns the conditions that hold back a pending task. It returns the zero value for any other task.
 func (m *Machine) Hold(id ID) (h Hold) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).state != Pending {
@@ -89,7 +89,7 @@ func (m *Machine) Hold(id ID) (h Hold) {
 		h.RateUntil = q.limit.opensAt(q.settings.Rate)
 	}
 	lane := m.tree.at(r.owner)
-	t := m.tenants.get(m.tree.at(lane.parent).key)
+	t := m.fairKeys.get(m.tree.at(lane.parent).key)
 	if limit := q.settings.KeyMaxRunning; t.closed && limit > 0 && t.running >= limit {
 		h.KeyRunning = t.running
 	}
@@ -112,7 +112,7 @@ func (m *Machine) Hold(id ID) (h Hold) {
 	return h
 }
 
-// firstOf is the pending task of a singleton key whose turn it is.
+// firstOf returns the pending task of an ordered singleton key that runs next.
 func (m *Machine) firstOf(g *singleton) ID {
 	for _, l := range g.lanes {
 		if r := m.tasks.at(m.tree.at(l).head); r.order == g.next {
@@ -122,14 +122,14 @@ func (m *Machine) firstOf(g *singleton) ID {
 	return 0
 }
 
-// singletonHolder looks for the running task of a singleton key among all leases.
+// singletonHolder searches all leases for the running task of a singleton key.
 func (m *Machine) singletonHolder(g *singleton) ID {
 	for _, s := range m.sessions.all[1:] {
 		if s == nil {
 			continue
 		}
 		for i := s.head; i != 0; i = m.tasks.at(i).next {
-			if r := m.tasks.at(i); m.tasks.shape(r).queue == g.at.queue && m.heldFlow(r).singleton == g.at.key {
+			if r := m.tasks.at(i); m.tasks.shape(r).queue == g.at.queue && m.keysOf(r).singleton == g.at.key {
 				return r.id
 			}
 		}

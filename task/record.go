@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// recordVersion is the version of the records of the state file, and leveledMeta that of the counters' from feature level 2
-// on: the level follows, which says whether the rest can be read.
+// recordVersion is the base version of state file records. leveledMeta is the version of the meta record from feature level 2 on. It starts
+// with the feature level, which determines whether the rest can be read.
 const (
 	recordVersion = 1
 	leveledMeta   = 2
-	// readyTask is the version of the record of a task that became ready after it was enqueued: it says when.
+	// readyTask is the version of a task record that includes the time at which the task became ready.
 	readyTask = 2
 )
 
-// maxTimeout is the longest time for an attempt, in milliseconds.
+// maxTimeout is the longest attempt timeout, in milliseconds.
 const maxTimeout = (1<<63 - 1) / 1000
 
 // appendTask encodes a live task without its payload: the canonical form, equal on every member.
@@ -47,7 +47,7 @@ func (m *Machine) appendTask(b []byte, r *record) []byte {
 	return append(b, m.coldBytes(r)...)
 }
 
-// The bits of what a task holds, in its record.
+// Bits in a task's stored record for the keys that it holds.
 const (
 	holdsUnique = 1 << iota
 	holdsSingleton
@@ -63,7 +63,7 @@ func (r *record) holdings() (held byte) {
 	return held
 }
 
-// storedTask is a decoded live record: what the slab holds as places in tables is spelled out.
+// storedTask is the decoded record of a live task, with values in place of the numbers that are local to a member.
 type storedTask struct {
 	record
 	extra
@@ -71,7 +71,7 @@ type storedTask struct {
 	kindName string
 	session  uint64
 	cold     []byte
-	origin   string // of the cold fields
+	origin   string // copied from the cold fields
 }
 
 func readTask(b []byte) (storedTask, error) {
@@ -138,7 +138,7 @@ func readTask(b []byte) (storedTask, error) {
 	return t, r.done()
 }
 
-// appendFinished encodes a task that ends, without its payload.
+// appendFinished encodes the history record of a task that is finishing, without its payload.
 func (m *Machine) appendFinished(b []byte, r *record, q *queue, to State, worker string, result []byte) []byte {
 	s, x := m.tasks.shape(r), m.tasks.extra(r)
 	b = append(b, recordVersion, byte(to), byte(x.reason), s.priority, x.deaths, s.maxDeaths)
@@ -155,7 +155,7 @@ func (m *Machine) appendFinished(b []byte, r *record, q *queue, to State, worker
 	return append(b, m.coldBytes(r)...)
 }
 
-// DecodeFinished reads a record of the history. The task keeps nothing of the bytes.
+// DecodeFinished decodes a history record. The result does not alias b.
 func DecodeFinished(b []byte) (Task, error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
@@ -199,7 +199,7 @@ func (t *Task) setCold(c *cold) {
 	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
 }
 
-// appendMeta encodes the counters.
+// appendMeta encodes the meta record: the feature level, counters and pending work.
 func (m *Machine) appendMeta(b []byte) []byte {
 	if m.level == BaseLevel {
 		b = append(b, recordVersion)
@@ -251,7 +251,7 @@ func (m *Machine) readMeta(b []byte) error {
 	return r.done()
 }
 
-// taggedQueue is the version of a queue's record that is followed by tagged fields, as one has that uses what came later.
+// taggedQueue is the version of a queue record that ends with tagged optional fields.
 const taggedQueue = 2
 
 func (q *queue) append(b []byte) []byte {
@@ -304,10 +304,10 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 }
 
 const (
-	// drainingSession is the version of the record of a session that takes no more.
+	// drainingSession is the record version of a draining session.
 	drainingSession = 2
-	// patternSession is that of one that serves patterns or has limits: of its queues there is more behind the rest, and whether it
-	// takes no more.
+	// patternSession is the record version of a session with queue patterns or per-queue limits. The record ends with those fields and the
+	// draining flag.
 	patternSession = 3
 )
 
@@ -372,12 +372,12 @@ func (p *producer) append(b []byte) []byte {
 	b = appendBytes(b, p.name)
 	b = appendUint(appendInt(b, p.lastUsed), p.floor)
 	n := 0
-	for _, seq := range sortedKeys(p.answers) {
-		n += len(p.answers[seq])
+	for _, seq := range sortedKeys(p.responses) {
+		n += len(p.responses[seq])
 	}
 	b = appendUint(b, uint64(n))
-	for _, seq := range sortedKeys(p.answers) {
-		for _, a := range p.answers[seq] {
+	for _, seq := range sortedKeys(p.responses) {
+		for _, a := range p.responses[seq] {
 			b = appendUint(appendUint(b, seq), uint64(a.part))
 			b = appendBytes(b, a.items)
 		}
@@ -390,14 +390,14 @@ func readProducer(id uint64, b []byte) (*producer, error) {
 	if r.byte() != recordVersion {
 		return nil, errCorrupt
 	}
-	p := &producer{id: id, name: strings.Clone(r.string()), lastUsed: r.int(), floor: r.uint(), answers: map[uint64][]answer{}}
+	p := &producer{id: id, name: strings.Clone(r.string()), lastUsed: r.int(), floor: r.uint(), responses: map[uint64][]response{}}
 	for range r.count() {
 		seq := r.uint()
-		a := answer{part: uint32(r.uintMax(1<<32 - 1)), items: slices.Clone(r.bytes())}
+		a := response{part: uint32(r.uintMax(1<<32 - 1)), items: slices.Clone(r.bytes())}
 		if _, err := readItems(a.items); err != nil {
 			return nil, err
 		}
-		p.answers[seq] = append(p.answers[seq], a)
+		p.responses[seq] = append(p.responses[seq], a)
 		p.bytes += len(a.items)
 	}
 	p.owner = strings.Clone(r.owner())
@@ -435,8 +435,7 @@ func readUnique(b []byte) (uniqueEntry, error) {
 	return e, r.done()
 }
 
-// DecodeTask reads the record of a live task, for tools that look at a state file without building a machine. The task
-// keeps nothing of the bytes.
+// DecodeTask decodes the record of a live task, for tools that read a state file without building a machine. The result does not alias b.
 func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, error) {
 	s, err := readTask(b)
 	if err != nil {
@@ -461,7 +460,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	return t, nil
 }
 
-// setTimes says what a record's timer means in its state.
+// setTimes copies extra.at to the field that it represents in state s.
 func (t *Task) setTimes(s State, at Time) {
 	switch s {
 	case Scheduled, Blocked:
@@ -473,8 +472,8 @@ func (t *Task) setTimes(s State, at Time) {
 	}
 }
 
-// DecodeQueue reads the record of a queue, for tools that look at a state file without building a machine: its name, mode, settings,
-// totals and history; Live, OldestAt and Bytes follow from the tasks and are left out.
+// DecodeQueue decodes a queue's name, mode, settings, totals and history range, for tools that read a state file without building a
+// machine. Live, OldestAt and Bytes are derived from the tasks and are not set.
 func DecodeQueue(number uint32, b []byte) (Queue, error) {
 	q, err := readQueue(number, b)
 	if err != nil {
@@ -489,7 +488,7 @@ func DecodeQueue(number uint32, b []byte) (Queue, error) {
 	}, nil
 }
 
-// DecodeWorker reads the name of the worker of a session's record.
+// DecodeWorker returns the worker name in a session's record.
 func DecodeWorker(session uint64, b []byte) (string, error) {
 	s, err := readSession(session, b)
 	if err != nil {

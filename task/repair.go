@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// repair has a Loader drop what it can't take, and make good what is missing for the rest to hold together, where it would else
-// refuse the state. What it changes is no function of the log: a member whose state was repaired is in no cluster with others.
+// repair collects the changes of a repairing Loader. Instead of refusing a damaged state, such a loader drops invalid records and fixes the
+// references to them. These changes do not come from the log, so a repaired member must not share a cluster with other members.
 type repair struct {
 	notes   []string
-	dropped []Record        // that must go from the state file
-	lost    []ID            // tasks that must
-	tasks   []slot          // whose records changed
-	records []Record        // kinds and keys, of records that changed
-	ledgers map[ID][][]byte // the keys of the records of schedules' ledgers
+	dropped []Record        // records to delete from the state file
+	lost    []ID            // tasks to delete from the state file
+	tasks   []slot          // tasks to rewrite
+	records []Record        // kinds and keys of the records to rewrite
+	ledgers map[ID][][]byte // keys of the ledger records, by schedule
 }
 
-// NewRepairer returns a loader that repairs.
+// NewRepairer returns a Loader that repairs a damaged state instead of refusing it.
 func NewRepairer(supported uint32) *Loader {
 	l := NewLoader(supported)
 	l.repair = &repair{ledgers: map[ID][][]byte{}}
@@ -28,7 +28,7 @@ func (d *repair) note(format string, args ...any) {
 	d.notes = append(d.notes, fmt.Sprintf(format, args...))
 }
 
-// Repaired returns what a repairing loader did, and the checkpoint that writes it, after Machine. There may be nothing to write.
+// Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have no changes. Call it after Machine.
 func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
 	m, d := l.m, l.repair
 	m.Freeze()
@@ -49,13 +49,13 @@ func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
 	return d.notes, cp
 }
 
-// drop notes a record that is refused.
+// drop marks an invalid record for deletion.
 func (d *repair) drop(k Kind, key []byte, err error) {
 	d.dropped = append(d.dropped, Record{Kind: k, Key: slices.Clone(key)})
 	d.note("dropped: %v", err)
 }
 
-// queuesUpTo makes queues for numbers whose records are lost, so that their tasks have one.
+// queuesUpTo creates placeholders for lost queues up to the given number, so that their tasks can be loaded.
 func (l *Loader) queuesUpTo(number uint64) {
 	m := l.m
 	for uint64(len(m.queues)) <= number && len(m.queueNames) < maxQueues {
@@ -68,7 +68,7 @@ func (l *Loader) queuesUpTo(number uint64) {
 	}
 }
 
-// repairTask changes a task that stands on something that is lost.
+// repairTask fixes a task whose queue or session is lost, and reports whether its record changed.
 func (l *Loader) repairTask(id ID, t *storedTask) (changed bool) {
 	m := l.m
 	if uint64(t.queue) >= uint64(len(m.queues)) && int(t.queue)-len(m.queues) < maxQueues-len(m.queueNames) {
@@ -86,7 +86,7 @@ func (l *Loader) repairTask(id ID, t *storedTask) (changed bool) {
 	return changed
 }
 
-// repairLinks makes good what the loaded parts lack of each other.
+// repairLinks fixes the inconsistencies between the loaded records.
 func (l *Loader) repairLinks() {
 	l.repairParents()
 	l.repairWorkflows()
@@ -96,8 +96,8 @@ func (l *Loader) repairLinks() {
 	l.repairQueues()
 }
 
-// keep notes a record that is to be written.
-func (d *repair) keep(k Kind, id uint64) {
+// markChanged marks a record for rewriting.
+func (d *repair) markChanged(k Kind, id uint64) {
 	d.records = append(d.records, Record{Kind: k, Key: binary.BigEndian.AppendUint64(nil, id)})
 }
 
@@ -121,7 +121,7 @@ func (l *Loader) repairParents() {
 		default:
 			continue
 		}
-		l.repair.keep(KindParent, uint64(id))
+		l.repair.markChanged(KindParent, uint64(id))
 	}
 	m.index.after(0, func(s slot) bool {
 		r := m.tasks.at(s)
@@ -129,7 +129,7 @@ func (l *Loader) repairParents() {
 			return true
 		}
 		for _, p := range m.coldOf(r).waits {
-			if at := m.index.get(p); (at == 0 || m.tasks.at(at).state == DeadLetter) && !m.told(p, r) {
+			if at := m.index.get(p); (at == 0 || m.tasks.at(at).state == DeadLetter) && !m.cascadePending(p, r) {
 				m.cascades = append(m.cascades, cascade{p, false, m.nextID})
 			}
 		}
@@ -153,7 +153,7 @@ func (l *Loader) repairWorkflows() {
 			m.armWorkflow(w)
 		}
 		m.workflows.hashes.changed(w)
-		l.repair.keep(KindWorkflow, uint64(id))
+		l.repair.markChanged(KindWorkflow, uint64(id))
 	}
 }
 
@@ -171,10 +171,10 @@ func (l *Loader) repairBatches() {
 			c.Deleted += was - is
 		}
 		b.counts = c
-		m.settleBatch(b)
-		m.watchIdle(b)
+		m.updateBatchEnd(b)
+		m.armBatchIdle(b)
 		m.batches.hashes.changed(b)
-		l.repair.keep(KindBatch, uint64(id))
+		l.repair.markChanged(KindBatch, uint64(id))
 	}
 }
 
@@ -207,7 +207,7 @@ func (l *Loader) repairSchedules() {
 		}
 		if len(s.live) != had {
 			m.schedules.hashes.changed(s)
-			l.repair.keep(KindScheduleState, uint64(s.id))
+			l.repair.markChanged(KindScheduleState, uint64(s.id))
 		}
 	}
 }
@@ -215,21 +215,22 @@ func (l *Loader) repairSchedules() {
 func (l *Loader) repairQueues() {
 	m := l.m
 	m.purges = slices.DeleteFunc(m.purges, func(n uint32) bool { return n == 0 || int(n) >= len(m.queues) })
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if dead := q.settings.DeadLetterQueue; dead != "" && m.queueNames[dead] == nil {
 			_, _ = m.queueFor(dead)
 			l.repair.note("queue %s, the dead letter queue of %s, was lost and has been recreated", dead, q.name)
 		}
 	}
-	for q := range m.named() {
-		if q.dirty { // made anew
-			l.repair.keep(KindQueue, uint64(q.number))
+	for q := range m.allQueues() {
+		if q.dirty { // recreated by the repair
+			l.repair.markChanged(KindQueue, uint64(q.number))
 		}
 	}
 }
 
-// resume marks what was repaired as changed, once the loader has forgotten what loading itself has marked.
-func (d *repair) resume(m *Machine) {
+// finish marks the repaired records as changed, and fixes the journals and fair keys that refer to lost tasks. It runs after the loader has
+// cleared the marks left by loading.
+func (d *repair) finish(m *Machine) {
 	for _, r := range d.records {
 		m.dirty.record(r.Kind, binary.BigEndian.Uint64(r.Key))
 	}
@@ -247,11 +248,11 @@ func (d *repair) resume(m *Machine) {
 		return true
 	})
 	m.endAnnounced()
-	for t := range m.tenants.each {
+	for t := range m.fairKeys.each {
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // its tasks are lost
 			t.turn, t.used = 0, 0
-			m.touchTenant(t)
-			m.dropTenant(t)
+			m.touchFairKey(t)
+			m.dropFairKeyIfUnused(t)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// image is all that a state file has of a machine.
+// image is the contents of a state file.
 type image struct {
 	records []Record
 	tasks   []TaskChange
@@ -47,7 +47,7 @@ func (i image) load(l *Loader) (*Machine, error) {
 	return l.Machine()
 }
 
-// with applies a mended checkpoint.
+// with returns the image after a repair's checkpoint is written.
 func (i image) with(cp *Checkpoint) (out image) {
 	records := map[string]Record{}
 	for _, r := range append(slices.Clone(i.records), cp.Records...) {
@@ -76,12 +76,12 @@ func (i image) with(cp *Checkpoint) (out image) {
 	return out
 }
 
-// TestMend loses records of a state at random. What a mender makes of the rest is a sound machine, also after it was written and
-// loaded again; nothing else than what was lost is missing of the tasks; and the machine goes on working.
-func TestMend(t *testing.T) {
+// TestRepairYieldsValidState drops random records from a state and repairs it. The result must pass Check, also after saving and loading,
+// lack only the dropped tasks, and keep working.
+func TestRepairYieldsValidState(t *testing.T) {
 	whole := imageOf(variedMachine(t))
 	if m, err := whole.load(NewLoader(SupportedLevel)); err != nil || len(m.Check(1)) > 0 {
-		t.Fatalf("nothing is lost: %v", err)
+		t.Fatalf("load the undamaged state: %v", err)
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range 400 {

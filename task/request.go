@@ -6,25 +6,25 @@ import (
 )
 
 const (
-	// requestTTL is how long a request's answer is remembered.
+	// requestTTL is how long the response to a request ID is kept.
 	requestTTL = 24 * 3600 * second
-	// maxRequests is how many are remembered at most; the oldest go first.
+	// maxRequests limits the number of kept responses. The oldest are dropped first.
 	maxRequests = 1_000_000
-	// maxRequestExpiry is how many one Tick forgets.
+	// maxRequestExpiry is how many responses one Tick may expire.
 	maxRequestExpiry = 65_536
 )
 
-// requestLog remembers the answers to calls that carried an ID of their own, in order of arrival.
+// requestLog holds the responses to requests with a request ID, in order of arrival.
 type requestLog struct {
-	byID    map[string]uint64    // sequence
-	entries series[requestEntry] // the first has sequence first
+	byID    map[string]uint64    // sequence by request key
+	entries series[requestEntry] // entries[0] has the sequence first
 	first   uint64
 	bytes   int      // estimated memory of the entries
-	most    int      // maxRequests, but in tests
-	saved   uint64   // sequences below are, or are about to be, in the state file
-	gone    []uint64 // sequences in the state file that are forgotten
+	limit   int      // maxRequests, except in tests
+	saved   uint64   // lower sequences are in the state file or in a pending checkpoint
+	deleted []uint64 // dropped sequences that must be deleted from the state file
 
-	evictedUntil Time // of the newest request that EvictFinished has dropped; 0: none
+	evictedUntil Time // time of the newest request that EvictFinished has dropped, or 0
 }
 
 type requestEntry struct {
@@ -35,10 +35,10 @@ type requestEntry struct {
 }
 
 func newRequestLog() requestLog {
-	return requestLog{byID: map[string]uint64{}, first: 1, saved: 1, most: maxRequests}
+	return requestLog{byID: map[string]uint64{}, first: 1, saved: 1, limit: maxRequests}
 }
 
-// end is the sequence of the next one.
+// end returns the sequence of the next request.
 func (l *requestLog) end() uint64 { return l.first + uint64(l.entries.len()) }
 
 func requestKey(sequence uint64) []byte { return binary.BigEndian.AppendUint64(nil, sequence) }
@@ -54,12 +54,12 @@ func (l *requestLog) add(e requestEntry) {
 	l.byID[e.id] = l.first + uint64(l.entries.len())
 	l.entries.push(e)
 	l.bytes += e.size()
-	if l.entries.len() > l.most {
+	if l.entries.len() > l.limit {
 		l.drop()
 	}
 }
 
-// MayHaveForgotten reports whether a request that isn't remembered may have been executed since a time.
+// MayHaveForgotten reports whether a request without a recorded response may nevertheless have been applied at or after since.
 func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	l := &m.requests
 	if _, there := l.byID[id]; there {
@@ -68,8 +68,9 @@ func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	if l.evictedUntil != 0 && since <= l.evictedUntil {
 		return true
 	}
-	// Those that went before their time are older than all that are there; once one of these goes by its age, theirs is over too.
-	return since < m.now-requestTTL || l.entries.len() == l.most && since <= l.entries.at(0).at
+	// Requests dropped for the count limit are older than all retained ones. Once a retained request expires by age, the TTL of those
+	// dropped requests has elapsed too, and the first condition covers them.
+	return since < m.now-requestTTL || l.entries.len() == l.limit && since <= l.entries.at(0).at
 }
 
 func (l *requestLog) drop() {
@@ -77,13 +78,13 @@ func (l *requestLog) drop() {
 	l.bytes -= l.entries.at(0).size()
 	l.entries.shift()
 	if l.first < l.saved {
-		l.gone = append(l.gone, l.first)
+		l.deleted = append(l.deleted, l.first)
 	}
 	l.first++
 }
 
-func (l *requestLog) expire(now Time, most int) {
-	for range most {
+func (l *requestLog) expire(now Time, limit int) {
+	for range limit {
 		if at, ok := l.next(); !ok || at > now {
 			return
 		}
@@ -91,17 +92,17 @@ func (l *requestLog) expire(now Time, most int) {
 	}
 }
 
-// isRefusal reports whether a command came to nothing. It is executed anew when it is repeated: what refused it may have passed, and
-// there is nothing that could happen twice.
+// isRefusal reports whether no part of a command succeeded. A retry of such a command is applied again: the cause of the refusal may be
+// gone, and there is no effect to duplicate.
 func (r *Result) isRefusal() bool {
 	done := func(i Item) bool { return i.Code.Err() == nil }
 	return r.Code.Err() != nil || len(r.Items) > 0 && !slices.ContainsFunc(r.Items, done)
 }
 
-// request executes a command, or returns the answer that its ID got before.
+// request applies a command, or replays the response that is recorded for its request ID.
 func (m *Machine) request(c *Request, want bool) Result {
 	if e := m.recorded(c); e != nil {
-		return m.recallRequest(e, want)
+		return m.replayRequest(e, want)
 	}
 	res := m.execute(c.Command, want)
 	if res.Code != ResolveAgain && (m.level < levelRetryRefusedRequest || !res.isRefusal()) {
@@ -111,7 +112,7 @@ func (m *Machine) request(c *Request, want bool) Result {
 	return res
 }
 
-func (m *Machine) recallRequest(e *requestEntry, want bool) Result {
+func (m *Machine) replayRequest(e *requestEntry, want bool) Result {
 	items, err := readItems(e.items)
 	if err != nil {
 		panic("task: a recorded answer in memory doesn't decode")
@@ -121,7 +122,7 @@ func (m *Machine) recallRequest(e *requestEntry, want bool) Result {
 		return res
 	}
 	results := map[ID][]byte{}
-	for _, it := range items { // of a lease: what is still leased
+	for _, it := range items { // for a Lease, return the tasks that are still leased
 		if s := m.index.get(it.ID); it.State == Running && s != 0 && m.heldUnder(m.tasks.at(s), it.Other) {
 			res.Leased = append(res.Leased, m.leased(m.tasks.at(s), results, true))
 		}

@@ -13,7 +13,7 @@ func (m *Machine) RequestBegun(c Command) bool {
 	e, _ := Inner(c).(*Enqueue)
 	if e != nil && e.Producer != 0 {
 		p := m.producers[e.Producer]
-		return p != nil && (e.Sequence < p.floor || len(p.answers[e.Sequence]) > 0)
+		return p != nil && (e.Sequence < p.floor || len(p.responses[e.Sequence]) > 0)
 	}
 	if a, ok := c.(*Audited); ok {
 		c = a.Command

@@ -57,7 +57,7 @@ func (m *Machine) HasResponse(c *Request) bool { return m.recorded(c) != nil }
 // SharedResponse returns the items of the response that is recorded for a request ID without an owner, if there is one.
 func (m *Machine) SharedResponse(id string) []Item {
 	if e := m.recorded(&Request{ID: id}); e != nil {
-		return m.recallRequest(e, false).Items
+		return m.replayRequest(e, false).Items
 	}
 	return nil
 }

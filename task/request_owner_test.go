@@ -16,7 +16,7 @@ func (r random) request(c task.Command) task.Command {
 	return q
 }
 
-// recorded is the owner's response for a request ID, or else the shared one unless that has the leases of another session.
+// recorded returns the owner's response for a request ID, or otherwise the shared one, unless that has the leases of another session.
 func (m *model) recorded(c *task.Request) (shared *modelRequest) {
 	for _, r := range m.requests {
 		switch {

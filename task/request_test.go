@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestForgottenRequests: requests are forgotten for their age or their number, and of which that may be is known.
-func TestForgottenRequests(t *testing.T) {
+// TestMayHaveForgotten checks that requests dropped by age or count are reported as possibly forgotten.
+func TestMayHaveForgotten(t *testing.T) {
 	d := newDirect(t)
 	m := d.machine()
 	m.TightenRequests(2)
@@ -17,7 +17,7 @@ func TestForgottenRequests(t *testing.T) {
 	}
 	request("a")
 	if m.MayHaveForgotten("b", start) {
-		t.Error("there is room for another, and it may have been forgotten")
+		t.Error("MayHaveForgotten is true below the count limit")
 	}
 	request("b")
 	request("c")
@@ -33,6 +33,6 @@ func TestForgottenRequests(t *testing.T) {
 	d.clock += day
 	d.do(&task.Tick{})
 	if !m.MayHaveForgotten("b", start+hour) || m.MayHaveForgotten("d", d.clock-hour) {
-		t.Error("after a day it isn't the age that counts")
+		t.Error("after a day, MayHaveForgotten does not depend on the age alone")
 	}
 }

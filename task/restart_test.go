@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// reload has a machine saved, lost and loaded.
+// reload saves the machine and loads it again.
 func (d *direct) reload() {
 	d.t.Helper()
 	r := d.replicas[0]
@@ -17,10 +17,10 @@ func (d *direct) reload() {
 	}
 	hash := r.machine.Hash()
 	if err := r.restart(); err != nil {
-		d.t.Fatalf("load what was saved: %v", err)
+		d.t.Fatalf("load the saved state: %v", err)
 	}
 	if r.machine.Hash() != hash {
-		d.t.Fatal("what was loaded isn't what was saved")
+		d.t.Fatal("the loaded state differs from the saved state")
 	}
 }
 
@@ -33,8 +33,8 @@ func (d *direct) refuseCallbacks(n int) {
 	}
 }
 
-// TestDueCallbacksAreSaved: callbacks that are due again, and wait for the next Tick, are loaded as they were saved: because a Tick
-// made more of them due than are enqueued at the end of a command, or had done as much as it may.
+// TestDueCallbacksAreSaved checks that callbacks that are due for a retry but left to the next Tick survive a restart. They are left when a
+// Tick makes more callbacks due than a command may enqueue, or exhausts its budget.
 func TestDueCallbacksAreSaved(t *testing.T) {
 	due := func(d *direct) (n int) {
 		for _, b := range d.machine().Batches(0, 1000) {
@@ -81,9 +81,9 @@ func TestDueCallbacksAreSaved(t *testing.T) {
 	}
 }
 
-// TestRetentionWaitsForItsTurn: the oldest history is dropped in the order of its deadline, on a member that was restarted as on one that
-// wasn't, whose alarm was set when the block was younger. Below level 4 it is dropped as early as the alarm comes.
-func TestRetentionWaitsForItsTurn(t *testing.T) {
+// TestRetentionFollowsDeadlineOrder checks that history is dropped in deadline order, both on a restarted member and on one whose alarm was
+// set when the block was younger. Below level 4, it is dropped as soon as the alarm fires.
+func TestRetentionFollowsDeadlineOrder(t *testing.T) {
 	for _, x := range []struct {
 		level uint32
 		left  uint64
@@ -104,11 +104,11 @@ func TestRetentionWaitsForItsTurn(t *testing.T) {
 			}
 			d.do(cancel)
 		}
-		end(1, task.NewTask{Queue: "a"}) // its alarm comes after 160 s
+		end(1, task.NewTask{Queue: "a"}) // its alarm fires at 160 s
 		d.clock += 8 * second
-		end(1, task.NewTask{Queue: "a"}) // the same block, which is old after 168 s
+		end(1, task.NewTask{Queue: "a"}) // the same block, which now expires at 168 s
 		d.clock += second
-		end(maxTransitions+1, task.NewTask{Queue: "b", UniqueWindow: 155 * second}) // over in between
+		end(maxTransitions+1, task.NewTask{Queue: "b", UniqueWindow: 155 * second}) // these windows end between those times
 		if err := d.replicas[0].checkpoint(); err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func TestRetentionWaitsForItsTurn(t *testing.T) {
 		if err := again.replicas[0].restart(); err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // Ticks, the first of which can't do all
+		for range 2 { // the first Tick exhausts its budget
 			for _, m := range []*direct{d, again} {
 				m.clock = start + 200*second
 				m.do(&task.Tick{})
@@ -132,9 +132,9 @@ func TestRetentionWaitsForItsTurn(t *testing.T) {
 	}
 }
 
-// TestDueCallbackOfOldIsLoaded has the state of a version that couldn't load what it had saved: the callbacks of three batches had been
-// refused, and a Tick has made them due again.
-func TestDueCallbackOfOldIsLoaded(t *testing.T) {
+// TestLoadsDueCallbacksFromOlderVersion loads a state that an older version wrote but could not load: the refused callbacks of three
+// batches are due for a retry.
+func TestLoadsDueCallbacksFromOlderVersion(t *testing.T) {
 	const refused, again = "AQduaWdodGx5gIDygYOJhQaAgPKBg4mFBoCA8oGDiYUGgICdjpojgIDygYOJhQYAAAAAAAAAAAAAAAAEDgADb3BzBnJlcG9ydAAAgJLmg4OJhQYACQKAgPKBg4mFBoCk2oWDiYUG",
 		"AQduaWdodGx5gIDygYOJhQaAgPKBg4mFBoCA8oGDiYUGgICdjpojgIDygYOJhQYAAAAAAAAAAAAAAAACDgADb3BzBnJlcG9ydAAAgIDygYOJhQYACQGAgPKBg4mFBoCJ7IKDiYUG"
 	d := newDirect(t)

@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// Timeline is a stretch of a cluster's life: it begins with the cluster, and anew with every restore. What was recorded in the
-// old one behind the point that was restored never happened in the new one.
+// Timeline is a period of a cluster's history. The first begins with the cluster, and each restore begins a new one. Entries of the parent
+// timeline after the restore point are not part of the new timeline.
 type Timeline struct {
-	ID     uint64 // 0: that of the beginning; a later one is greater
-	Parent uint64 // that it forked from
-	// Index and Time are those of the last entry of the parent that it has, and of the state after it.
+	ID     uint64 // 0 for the first timeline; later ones are greater
+	Parent uint64 // timeline that it forked from
+	// Index is the last entry that it inherits from the parent, and Time is the state time after that entry.
 	Index uint64
 	Time  Time
 }
 
-// Counters are those that must never go back: IDs and tokens are never given out twice.
+// Counters holds the counters that must never decrease, so that IDs and tokens are never issued twice.
 type Counters struct {
 	NextID       ID
 	LastToken    uint64
@@ -25,56 +25,56 @@ type Counters struct {
 	LastProducer uint64
 }
 
-// SpareIDs is by how much the counters of a restored state are ahead of those that are known, for what is given out until then, or
-// was given out behind the backup.
+// SpareIDs is the margin by which the counters of a restored state exceed the known values. It covers the values issued after the backup,
+// or until the restore takes effect.
 const SpareIDs = 1 << 24
 
-// Ahead are the counters of a state that takes the place of one with these.
+// Ahead returns the minimum counters for a state that replaces a state with the counters c.
 func (c Counters) Ahead() Counters {
 	return Counters{
 		NextID: c.NextID + SpareIDs, LastToken: c.LastToken + SpareIDs, LastSession: c.LastSession + SpareIDs, LastProducer: c.LastProducer + SpareIDs,
 	}
 }
 
-// Counters returns the machine's own.
+// Counters returns the machine's current counters.
 func (m *Machine) Counters() Counters {
 	return Counters{m.nextID, m.lastToken, m.lastSession, m.lastProducer}
 }
 
-// Timeline returns the current one.
+// Timeline returns the current timeline.
 func (m *Machine) Timeline() Timeline { return m.timeline }
 
-// Restoration is what makes the state of a backup fit to live again.
+// Restoration holds the parameters of PrepareRestore.
 type Restoration struct {
-	Now Time // of the wall clock; the state time is at least this
-	// Index is of the last entry of the log that the state has.
+	Now Time // wall clock time; the state time is raised to it
+	// Index is the last log entry that the state includes.
 	Index uint64
-	// Timeline is the new one; it is greater than any that there was.
+	// Timeline is the ID of the new timeline, which must exceed all earlier ones.
 	Timeline uint64
-	// Level is the least feature level of the restored state. It is raised to LevelFeatures at least.
+	// Level is the minimum feature level of the restored state, which is always at least LevelFeatures.
 	Level uint32
-	// Counters are the least of the restored state: of the state that it takes the place of, if there is one.
+	// Counters are the minimum counters of the restored state, derived from the state that it replaces, if any.
 	Counters Counters
-	Why      string // that the cluster is suspended; at most 1 KiB
+	Why      string // reason for the suspension; at most 1 KiB
 }
 
-// idsPerSecond is by how much the counters of a restored state are ahead, for each second since 1970: more IDs and tokens than
-// a cluster gives out in a second, so that those of after the backup are never given out again.
+// idsPerSecond converts the Unix time of a restore to the minimum value of its counters. It exceeds the IDs and tokens that a cluster can
+// issue per second, so values issued after the backup are never reissued.
 const idsPerSecond = 1 << 20
 
-// timelineImports is by how many bits the number of imports is apart in two timelines: an import that was prepared with another
-// timeline's state is stale.
+// timelineImports is the shift that gives each timeline its own range of import counts, so that an import prepared in another timeline is
+// stale.
 const timelineImports = 32
 
-// PrepareRestore begins a new timeline with the state of a backup. It isn't a command: it changes a machine that no cluster has
-// yet, whose changes are then written to the state file like any other's.
+// PrepareRestore starts a new timeline from the state of a backup. It is not a command: it changes a machine that is not yet part of a
+// cluster, and the caller then writes the changes as a normal checkpoint.
 //
-//   - Task IDs, session and producer IDs and tokens go on beyond all that can have been given out since the backup.
-//   - Leases are over without an attempt burnt, worker sessions are closed, producers are forgotten: no worker's outcome and no
-//     producer's repeated call of before is taken.
+//   - Task, session and producer IDs and tokens advance past all values that may have been issued since the backup.
+//   - Leases end without counting an attempt, sessions are closed and producers are dropped. Outcomes and producer retries from before the
+//     restore are therefore refused.
 //   - The cluster is suspended.
 //
-// ErrNewerLevel: this version doesn't support the level.
+// It returns ErrNewerLevel if this version does not support the feature level.
 func (m *Machine) PrepareRestore(r Restoration) error {
 	level := max(m.level, r.Level, LevelFeatures)
 	if err := m.admitLevel(level); err != nil {
@@ -87,7 +87,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	m.raiseCounters(r.Counters, r.Now)
 	m.imports.count = m.timeline.ID << timelineImports
 	m.dirty.record(KindImport, 0)
-	for _, p := range m.producers { // in any order: each goes
+	for _, p := range m.producers { // map order does not matter, because all are dropped
 		m.dropProducer(p)
 	}
 	for _, id := range m.sessions.ids() {
@@ -101,14 +101,16 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	return nil
 }
 
-// InstallImage puts a prepared state file, which every member has by then, in the place of the state, behind the entry: whatever
-// else travels in the entry happens before, and is gone. The owner of the machine finds it in Effects; the machine itself
-// changes nothing. Code WrongState: the state has reached that timeline already. Code WrongTerm: another member has led since
-// the files were given out, and may have taken in members that have none.
+// InstallImage replaces the state with a prepared state file, which every member must already have. The replacement happens after the
+// entry, so the changes of other commands in the entry are lost. The machine itself changes nothing, and passes the command to its owner in
+// Effects.
+//
+// The code is WrongState if the state has already reached the timeline. It is WrongTerm if the term has changed since the file was
+// distributed, because another leader may have added members that lack the file.
 type InstallImage struct {
 	SHA256   [32]byte // of the file
-	Timeline uint64   // that it begins
-	Term     uint64   // of the leader that gave out the files
+	Timeline uint64   // timeline that the file begins
+	Term     uint64   // term of the leader that distributed the file
 	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file instead of replacing them. See Machine.Adopts.
 	Adopt Adoption
 }
@@ -124,8 +126,8 @@ func (m *Machine) installImage(c *InstallImage) Result {
 	return Result{}
 }
 
-// Kept are the records of the state file that a restore into a running cluster leaves as they are, as this machine has them: those of
-// access tokens and settings, so that it neither brings revoked tokens back nor locks anybody out, and the audit.
+// Kept returns this machine's records that an online restore preserves: access tokens, settings and the audit log. Restoring old tokens
+// could revive revoked ones or lock users out.
 func (m *Machine) Kept() []Record {
 	var kept []Record
 	for key, d := range m.documents.byKey {
@@ -137,7 +139,7 @@ func (m *Machine) Kept() []Record {
 	return m.audit.appendFrom(kept, 0)
 }
 
-// IsKept reports whether a record is one of those that Kept returns, and so gives way to them in a restored state.
+// IsKept reports whether a record is of a type that Kept returns. A restore replaces such records in the backup with the cluster's own.
 func IsKept(k Kind, key []byte) bool {
 	if k != KindDocument || len(key) == 0 {
 		return k == KindAudit
@@ -146,7 +148,7 @@ func IsKept(k Kind, key []byte) bool {
 	return space == SpaceToken || space == SpaceSetting
 }
 
-// Installs reports whether an entry of the log has an InstallImage.
+// Installs reports whether a log entry contains an InstallImage.
 func Installs(entry []byte) bool {
 	_, cs, err := readEntry(entry, nil)
 	return err == nil && slices.ContainsFunc(cs, func(c Command) bool {
@@ -155,7 +157,7 @@ func Installs(entry []byte) bool {
 	})
 }
 
-// The tags of the counters' fields that came later, of which one that is zero takes no byte. They are part of the formats.
+// Tags of the meta record's optional fields, which are omitted when zero. They are part of the formats.
 const (
 	tagTimeline = iota + 1
 	tagSuspension
@@ -206,22 +208,22 @@ func (m *Machine) readMetaTags(r *reader) {
 	}
 }
 
-// AnyTimeline is the timeline of an entry that says nothing of what its proposer has seen, and is right in all of them. It is
-// for entries that are put into the log of a stopped member.
+// AnyTimeline marks an entry that is valid in every timeline because it does not depend on its proposer's state. It is used for entries
+// that are appended to the log of a stopped member.
 const AnyTimeline = 1<<64 - 1
 
 var (
-	// ErrRestored refuses an entry that was proposed before a restore, and lies behind it in the log: what it names may be something
-	// else in the state that was restored. It is refused wherever it is executed. It changes nothing, and the log goes on behind it.
+	// ErrRestored refuses an entry that was proposed before a restore but follows it in the log. Its IDs could refer to other records in
+	// the restored state. Every member refuses the entry without changes and continues with the next.
 	ErrRestored = errors.New("the cluster was restored before this request was applied: check the current state before retrying")
-	// ErrMissedRestore refuses an entry that was proposed in a timeline which this state hasn't reached. Nothing behind it may be
-	// executed either.
+	// ErrMissedRestore refuses an entry from a timeline that this state has not reached. Later entries must not be applied either.
 	ErrMissedRestore = errors.New("the state predates a restore that the log has already passed")
 )
 
-// judgeTimeline refuses an entry of another timeline than the state's. Invariant: who proposes has the state up to an entry that
-// was committed before, so that the state is never behind the entry's timeline.
-func (m *Machine) judgeTimeline(h Header) error {
+// checkTimeline refuses an entry from a timeline other than the state's. A proposer's state includes only committed entries, so the restore
+// that began an entry's timeline always precedes the entry in the log. A member that has applied the log is therefore never in an earlier
+// timeline.
+func (m *Machine) checkTimeline(h Header) error {
 	switch {
 	case h.Timeline == AnyTimeline || h.Timeline == m.timeline.ID:
 		return nil
@@ -234,12 +236,11 @@ func (m *Machine) judgeTimeline(h Header) error {
 // maxSpare bounds AdvanceCounters.Spare.
 const maxSpare = 1 << 32
 
-// AdvanceCounters has task IDs, session and producer IDs and tokens go on further ahead. It is for a state that lacks the last
-// entries of its cluster: what those gave out is never given out again, and who holds a lease by them is refused. Code Invalid: the
-// spare is too large.
+// AdvanceCounters skips task, session and producer IDs and tokens. It is used when a state lacks its cluster's last entries: the values
+// that those entries issued are then never reissued, and their leases are refused. The code is Invalid if Spare is too large.
 type AdvanceCounters struct {
-	Spare uint64 // how many of each are skipped at least, at most 2^32
-	// Now is the wall clock's time: the counters go on from where those of a restore at that time would.
+	Spare uint64 // minimum number of values to skip; at most 2^32
+	// Now is the wall clock time. The counters advance at least as far as a restore at that time would move them.
 	Now Time
 }
 
@@ -255,7 +256,7 @@ func (m *Machine) advanceCounters(c *AdvanceCounters) Result {
 	return Result{}
 }
 
-// raiseCounters has no counter below the least, nor below what a cluster can have given out by then.
+// raiseCounters raises each counter to its value in least, and past every value that a cluster can have issued by now.
 func (m *Machine) raiseCounters(least Counters, now Time) {
 	floor := uint64(max(now, 0)/second) * idsPerSecond
 	m.nextID = max(m.nextID, least.NextID, ID(floor))

@@ -8,9 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRestoreCounters: what a restored state gives out lies beyond its own counters, those of the state that it takes the place
-// of, and what a cluster could have given out until now.
-func TestRestoreCounters(t *testing.T) {
+// TestRestoreAdvancesCounters checks that a restored state's counters exceed those of the backup, those of the replaced state, and any
+// value that a cluster could have issued by now.
+func TestRestoreAdvancesCounters(t *testing.T) {
 	floor := uint64(start/second) * idsPerSecond
 	for name, x := range map[string]struct {
 		own, other task.Counters
@@ -42,8 +42,9 @@ func TestRestoreCounters(t *testing.T) {
 	}
 }
 
-// TestRestoreLevel: a restored state is at the level of the cluster that takes it, and at that of suspension at least.
-func TestRestoreLevel(t *testing.T) {
+// TestRestoreRaisesFeatureLevel checks that a restored state has at least the target cluster's feature level, and at least the level that
+// supports suspension.
+func TestRestoreRaisesFeatureLevel(t *testing.T) {
 	m := task.NewMachine()
 	if err := m.PrepareRestore(task.Restoration{Now: start, Level: task.SupportedLevel + 1}); !errors.Is(err, task.ErrNewerLevel) {
 		t.Errorf("a level above the supported one: %v", err)
@@ -55,8 +56,8 @@ func TestRestoreLevel(t *testing.T) {
 	same(t, "level", m.FeatureLevel(), task.LevelFeatures)
 }
 
-// TestRetentionOfARestore: history that is too old by now stays until the cluster is resumed.
-func TestRetentionOfARestore(t *testing.T) {
+// TestRetentionPausesUntilResume checks that a restored cluster keeps expired history until it is resumed.
+func TestRetentionPausesUntilResume(t *testing.T) {
 	d := newDirect(t)
 	d.enqueue(3, task.NewTask{Queue: "q", Kind: "a"})
 	d.do(&task.Cancel{IDs: []task.ID{1, 2, 3}})
@@ -73,13 +74,13 @@ func TestRetentionOfARestore(t *testing.T) {
 	same(t, "kept after that", kept(), uint64(1))
 }
 
-// TestResumeNeedsItsLevel: an older member doesn't know the command.
-func TestResumeNeedsItsLevel(t *testing.T) {
+// TestResumeRequiresFeatureLevel checks the feature level of ResumeCluster.
+func TestResumeRequiresFeatureLevel(t *testing.T) {
 	same(t, "level", task.LevelOf(&task.ResumeCluster{}), task.LevelFeatures)
 }
 
-// outlived is an entry that a restore came before: whatever it says, it changes nothing anywhere.
-func (g *group) outlived(t *rapid.T) {
+// applyStaleEntry applies an entry from before a restore, and checks that it changes nothing on any replica.
+func (g *group) applyStaleEntry(t *rapid.T) {
 	now := g.replicas[0].machine.Timeline().ID
 	if now == 0 {
 		return
@@ -103,8 +104,8 @@ func (g *group) outlived(t *rapid.T) {
 	}
 }
 
-// TestTimelineOfEntries: an entry is executed in its own timeline only, or says that it is right in each.
-func TestTimelineOfEntries(t *testing.T) {
+// TestEntryAppliesOnlyInItsTimeline checks that an entry is refused in any other timeline, unless it has AnyTimeline.
+func TestEntryAppliesOnlyInItsTimeline(t *testing.T) {
 	m := task.NewMachine()
 	if err := m.PrepareRestore(task.Restoration{Now: start, Timeline: 5}); err != nil {
 		t.Fatal(err)
@@ -120,8 +121,8 @@ func TestTimelineOfEntries(t *testing.T) {
 	}
 }
 
-// TestHeaderBeforeRestores: what a group writes that never restored is what it always wrote.
-func TestHeaderBeforeRestores(t *testing.T) {
+// TestHeaderIsUnchangedBeforeRestore checks that a cluster that was never restored writes the original header format.
+func TestHeaderIsUnchangedBeforeRestore(t *testing.T) {
 	h := task.Header{Time: 1, Seed: 2, Node: 3, Seq: 4}
 	b := task.AppendHeader(nil, h)
 	same(t, "version", b[0], byte(1))
@@ -140,7 +141,7 @@ func TestHeaderBeforeRestores(t *testing.T) {
 	}
 }
 
-// TestAdvanceCounters: nothing that a lost entry gave out comes again, and nothing goes back.
+// TestAdvanceCounters checks that the counters skip the values that lost entries may have issued, and never decrease.
 func TestAdvanceCounters(t *testing.T) {
 	d := newDirect(t)
 	before := d.machine().Counters()
@@ -158,8 +159,9 @@ func TestAdvanceCounters(t *testing.T) {
 	same(t, "counters after it", d.machine().Counters(), want)
 }
 
-// TestImportOfAnotherTimeline: what an import found nowhere before a restore may be in the history of the restored state.
-func TestImportOfAnotherTimeline(t *testing.T) {
+// TestImportFromEarlierTimelineIsStale checks that an import prepared before a restore is resolved again, because the restored history may
+// contain its tasks.
+func TestImportFromEarlierTimelineIsStale(t *testing.T) {
 	d := newDirect(t)
 	const id = 1
 	d.enqueue(1, task.NewTask{Queue: "q", Kind: "a"})

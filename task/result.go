@@ -19,7 +19,7 @@ type Item struct {
 	State State
 }
 
-// Leased is a task that was granted to a session. It is a copy: it stays valid.
+// Leased is a copy of a task that was leased to a session. It remains valid when the machine changes.
 type Leased struct {
 	ID            ID
 	Token         uint64
@@ -37,16 +37,16 @@ type Leased struct {
 	FairKey       string
 	Labels        []Label
 	TraceContext  string
-	Schedule      string          // that made it; empty: none
+	Schedule      string          // schedule that created it, if any
 	NominalTime   Time            // of the schedule's tick
-	Parents       []ParentOutcome // of a task that depends on others: how they ended, with results up to 256 KiB together
+	Parents       []ParentOutcome // outcomes of its parents, with up to 256 KiB of results in total
 	Batch         ID
 	CallbackOf    ID // the batch that enqueued it
 	Callback      CallbackKind
-	Journal       *JournalPage // the first page; nil: it has no entries
+	Journal       *JournalPage // first page, or nil if the journal is empty
 }
 
-// Revoked is a lease that ended without an outcome of its worker.
+// Revoked is a lease that ended without an outcome from its worker.
 type Revoked struct {
 	Session uint64
 	ID      ID
@@ -54,7 +54,7 @@ type Revoked struct {
 	Why     RevokeReason
 }
 
-// StopRequest asks the session that holds a lease to end the attempt. The lease goes on until it has.
+// StopRequest asks the session that holds a lease to end the attempt. The lease remains valid until it does.
 type StopRequest struct {
 	Session uint64
 	Lease   LeaseRef
@@ -65,7 +65,7 @@ type RevokeReason uint8
 
 // The reasons.
 const (
-	// NotRevoked ended with an outcome of its worker.
+	// NotRevoked means that the worker reported the outcome.
 	NotRevoked RevokeReason = iota
 	RevokedCancelled
 	RevokedTimeout
@@ -85,24 +85,24 @@ func (r RevokeReason) String() string {
 	return "invalid"
 }
 
-// Effects is what the members outside the machine need to know about what an entry did.
+// Effects describes the consequences of an entry that the machine's owner must act on.
 type Effects struct {
-	// Ready are queues that gained pending tasks, each once.
+	// Ready lists the queues that gained tasks to lease, each once.
 	Ready []string
-	// Revoked are leases that ended without an outcome of their worker.
+	// Revoked lists the leases that ended without an outcome from their worker.
 	Revoked []Revoked
-	// Stopping are leases whose workers are asked to stop; they hold them until they have.
+	// Stopping lists the leases whose workers are asked to stop. They remain valid until then.
 	Stopping []StopRequest
-	// Closed are sessions that ended.
+	// Closed lists the sessions that ended.
 	Closed []uint64
-	// Drained are sessions that take no more from now on.
+	// Drained lists the sessions that started draining.
 	Drained []uint64
-	// RefusedCallbacks counts the callbacks of batches that couldn't be enqueued, each time that one was tried.
+	// RefusedCallbacks counts the refused attempts to enqueue batch callbacks.
 	RefusedCallbacks int
-	// ExpiredBatches counts the batches that nobody closed in time.
+	// ExpiredBatches counts the batches that were closed by their idle timeout.
 	ExpiredBatches int
-	// Checksums are the entry's own commands of this kind.
+	// Checksums holds the entry's Checksum commands.
 	Checksums []Checksum
-	// Image is the state file that takes the place of the state behind this entry; of timeline 0: none.
+	// Image identifies the state file that replaces the state after this entry. Its Timeline is 0 if there is none.
 	Image InstallImage
 }

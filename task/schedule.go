@@ -7,43 +7,42 @@ import (
 	"strings"
 )
 
-// schedule makes tasks of a template at nominal times. It fires by commands that name the tick: the machine knows no
-// calendar.
+// schedule creates tasks from a template at nominal times. The machine does no calendar arithmetic: each command specifies the tick and its
+// successor.
 //
-// Invariant: a schedule that is paused has no next tick.
+// Invariant: a paused schedule has no next tick.
 type schedule struct {
-	id       ID
-	name     string
-	revision uint64 // counts the puts
-	spec     ScheduleSpec
-	policy   SchedulePolicy
-	template []byte // an encoded NewTask, or TaskGroup; never changed in place
-	made     int    // how many tasks a tick makes, if the template is a TaskGroup; 0: it isn't
-	created  Time
-	updated  Time // of the last put
+	id        ID
+	name      string
+	revision  uint64 // number of PutSchedule commands applied
+	spec      ScheduleSpec
+	policy    SchedulePolicy
+	template  []byte // encoded NewTask or TaskGroup; never modified in place
+	groupSize int    // tasks per tick if the template is a TaskGroup, and otherwise 0
+	created   Time
+	updated   Time // time of the last PutSchedule
 
-	paused bool
-	next   Time       // the tick that fires next, by its nominal time; 0: none
-	due    Time       // when it does
-	queued occurrence // the tick that waits for the tasks before it; its nominal time is 0: none does
-	live   []ID       // tasks, workflows and batches that haven't ended, ascending; none of the tasks is a dead letter
-	tally  tally
-	ledger ledger
+	paused   bool
+	next     Time       // nominal time of the next tick, or 0
+	due      Time       // when the next tick fires
+	queued   occurrence // tick that waits for earlier tasks; its nominal time is 0 if there is none
+	live     []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
+	progress scheduleProgress
+	ledger   ledger
 
 	hashPart
-	fixed uint64 // the definition's part in the state hash; 0: it isn't known
-	dueAt int    // place in the heap plus one; 0: none
-	dirty bool   // in the dirty set already
+	definitionHash uint64 // cached hash of the definition, or 0
+	heapPosition   int    // position in schedules.due, from 1; 0 if absent
+	dirty          bool   // already in the dirty set
 }
 
-// schedules are all schedules, found by name and in order of names, and those with a next tick in the order in which
-// they are due.
+// schedules indexes all schedules by name and ID, and those with a next tick by due time.
 type schedules struct {
 	byName map[string]*schedule
 	byID   map[ID]*schedule
 	sorted []*schedule // by name
 	due    indexed[*schedule, byDue]
-	wakes  []ID // those whose queued tick may fire at the next Tick, ascending
+	wakes  []ID // schedules whose queued tick may fire at the next Tick, ascending
 	bytes  int  // of definitions
 
 	ledgerBlocks int // of all schedules
@@ -74,24 +73,26 @@ func (x *schedules) remove(s *schedule) {
 	x.hashes.drop(s)
 }
 
-// wake has the next Tick look at a queued tick.
+// wake makes the next Tick check a schedule's queued tick.
 func (x *schedules) wake(id ID) {
 	if i, found := slices.BinarySearch(x.wakes, id); !found {
 		x.wakes = slices.Insert(x.wakes, i, id)
 	}
 }
 
-// startable reports whether a schedule's queued tick needs to wait no longer. A pause doesn't keep one that was asked for by hand.
+// startable reports whether a schedule has a queued tick that can fire now.
 func (m *Machine) startable(s *schedule) bool {
-	return s.queued.nominal != 0 && !m.pauses(s, s.queued) && (len(s.live) == 0 || s.policy.Overlap == OverlapAllow)
+	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) && (len(s.live) == 0 || s.policy.Overlap == OverlapAllow)
 }
 
-// pauses reports whether a tick waits because its schedule is paused.
-func (m *Machine) pauses(s *schedule, o occurrence) bool {
+// heldByPause reports whether a tick must wait because its schedule is paused. From levelTriggerWhilePaused on, manual triggers do not
+// wait.
+func (m *Machine) heldByPause(s *schedule, o occurrence) bool {
 	return s.paused && (o.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
-// wakeStartable has the next Tick look at all ticks that wait for nothing, as one that was loaded would.
+// wakeStartable makes the next Tick check every queued tick that can fire. Loading does the same, so restarted members agree with the
+// others.
 func (m *Machine) wakeStartable() {
 	for _, s := range m.schedules.sorted {
 		if m.startable(s) {
@@ -100,10 +101,10 @@ func (m *Machine) wakeStartable() {
 	}
 }
 
-// size is about what a schedule's definition takes in memory.
+// size estimates the memory of a schedule's definition.
 func (s *schedule) size() int { return len(s.template) + len(s.name) + len(s.spec.Expression) }
 
-// touchSchedule notes a change of a schedule's state.
+// touchSchedule marks a schedule's state for saving and rehashing.
 func (m *Machine) touchSchedule(s *schedule) {
 	m.schedules.hashes.changed(s)
 	if !s.dirty {
@@ -113,18 +114,18 @@ func (m *Machine) touchSchedule(s *schedule) {
 	}
 }
 
-// touchDefinition notes a change of what its owner wrote.
+// touchDefinition marks a schedule's definition and state for saving and rehashing.
 func (m *Machine) touchDefinition(s *schedule) {
 	m.dirty.record(KindSchedule, uint64(s.id))
 	m.dirty.bytes += recordOverhead + s.size()
-	s.fixed = 0
+	s.definitionHash = 0
 	m.touchSchedule(s)
 }
 
-// arm sets a schedule's next tick; 0: none.
+// arm sets a schedule's next tick, or clears it if next is 0.
 func (x *schedules) arm(s *schedule, next, due Time) {
 	s.next, s.due = next, max(due, next)
-	switch i := s.dueAt - 1; {
+	switch i := s.heapPosition - 1; {
 	case next == 0 && i < 0:
 	case next == 0:
 		x.due.remove(byDue{}, i)
@@ -142,15 +143,15 @@ func (byDue) less(a, b *schedule) bool {
 	return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.id, b.id)) < 0
 }
 
-func (byDue) stand(s *schedule, place int) { s.dueAt = place }
+func (byDue) setPosition(s *schedule, place int) { s.heapPosition = place }
 
-// maxScheduleName is how long a schedule's name may be, in bytes.
+// maxScheduleName is the maximum length of a schedule's name in bytes.
 const maxScheduleName = 128
 
-// maxScheduleText is how long its expression and time zone may be, in bytes.
+// maxScheduleText is the maximum length of a schedule's expression and of its time zone, in bytes.
 const maxScheduleText = 1024
 
-// valid checks what the machine relies on; proposers have checked more, and said what is wrong.
+// valid checks only the conditions that the machine relies on. The proposer validates more, with better error messages.
 func (c *PutSchedule) valid() bool {
 	t, p, longest := &c.Template, &c.Policy, maxScheduleText
 	if c.Spec.Dialect == DialectCalendar {
@@ -161,7 +162,7 @@ func (c *PutSchedule) valid() bool {
 		p.CatchUp <= MaxCatchUp && p.Ledger <= MaxScheduleLedger && p.Grace >= 0 && wholeSeconds(c.Next)
 }
 
-// wholeSeconds reports whether a time is a nominal time.
+// wholeSeconds reports whether t is valid as a nominal time.
 func wholeSeconds(t Time) bool { return t >= 0 && t%second == 0 }
 
 func (m *Machine) putSchedule(c *PutSchedule) Result {
@@ -190,31 +191,31 @@ func (m *Machine) putSchedule(c *PutSchedule) Result {
 	policy := c.Policy
 	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
 	same := known && s.spec == c.Spec
-	if !same || s.policy != policy || s.made != made || !bytes.Equal(s.template, template) {
-		same = same && s.tally.ended == NotEnded
-		s.tally = tally{}
+	if !same || s.policy != policy || s.groupSize != made || !bytes.Equal(s.template, template) {
+		same = same && s.progress.ended == NotEnded
+		s.progress = scheduleProgress{}
 	}
 	was := s.policy.Overlap
 	s.spec = c.Spec
 	s.spec.Expression, s.spec.TimeZone = strings.Clone(c.Spec.Expression), strings.Clone(c.Spec.TimeZone)
-	s.policy, s.template, s.made, s.updated = policy, template, made, m.now
+	s.policy, s.template, s.groupSize, s.updated = policy, template, made, m.now
 	s.revision++
 	m.schedules.bytes += s.size() - had
 	s.paused = s.paused || c.Paused
 	switch {
 	case s.paused:
-		m.leaveTick(s, 0, 0)
+		m.resolveDueTick(s, 0, 0)
 		m.schedules.arm(s, 0, 0)
 	case !same:
-		m.leaveTick(s, c.Next, c.Offset)
-		if s.tally.ended == NotEnded {
+		m.resolveDueTick(s, c.Next, c.Offset)
+		if s.progress.ended == NotEnded {
 			m.schedules.arm(s, c.Next, c.Due)
 		}
 	}
 	m.trimLedger(s)
 	m.touchDefinition(s)
 	if s.policy.Overlap != was {
-		m.settleQueued(s)
+		m.reapplyOverlapPolicy(s)
 	}
 	if m.startable(s) {
 		m.schedules.wake(s.id)
@@ -238,9 +239,9 @@ func (m *Machine) deleteSchedule(c *DeleteSchedule) Result {
 	return Result{}
 }
 
-// isSet reports whether a schedule is paused, or goes on, as a command wants it.
-func (s *schedule) isSet(c *SetSchedulePaused) bool {
-	return s.paused == c.Paused && (c.Paused || s.tally.ended == NotEnded)
+// pauseMatches reports whether the schedule is already paused or active as c requests.
+func (s *schedule) pauseMatches(c *SetSchedulePaused) bool {
+	return s.paused == c.Paused && (c.Paused || s.progress.ended == NotEnded)
 }
 
 func (m *Machine) setSchedulePaused(c *SetSchedulePaused) Result {
@@ -252,22 +253,22 @@ func (m *Machine) setSchedulePaused(c *SetSchedulePaused) Result {
 		return Result{Code: Invalid}
 	case c.Revision != 0 && c.Revision != s.revision:
 		return Result{Code: ResolveAgain}
-	case s.isSet(c):
+	case s.pauseMatches(c):
 		return Result{}
 	}
 	s.paused = c.Paused
-	if !s.paused && s.tally.ended != NotEnded {
-		s.tally = tally{}
+	if !s.paused && s.progress.ended != NotEnded {
+		s.progress = scheduleProgress{}
 	}
 	if s.paused {
-		m.leaveTick(s, 0, 0)
+		m.resolveDueTick(s, 0, 0)
 		m.schedules.arm(s, 0, 0)
 	} else {
 		m.schedules.arm(s, c.Next, c.Due)
 	}
 	m.touchSchedule(s)
-	if s.policy.Overlap == OverlapTerminate && !s.paused { // which may have waited for that
-		m.settleQueued(s)
+	if s.policy.Overlap == OverlapTerminate && !s.paused { // the pause may have held back a queued tick
+		m.reapplyOverlapPolicy(s)
 	}
 	if m.startable(s) {
 		m.schedules.wake(s.id)

@@ -1,23 +1,25 @@
 package task
 
-// ScheduleSpec is when a schedule fires, as its owner wrote it. The machine keeps it and doesn't read it: proposers, who
-// know time zones, say which tick comes next.
+// ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without interpreting it. The proposer, which has
+// time zone data, computes the ticks.
 type ScheduleSpec struct {
 	Expression string
 	Dialect    ScheduleDialect
 	TimeZone   string
 	Jitter     Duration
-	Start, End Time // 0: no bound
+	Start, End Time // 0 is unbounded
 }
 
-// ScheduleDialect is how an expression is to be read.
+// ScheduleDialect selects the syntax of a schedule's expression.
 type ScheduleDialect uint8
 
 // The dialects. Their numbers are part of the formats.
 const (
-	// DialectFirst is that of all versions: a day that begins with */ and one of the other field's days match apart from each other.
+	// DialectFirst is the original dialect. If one day field starts with */ and the other is restricted, a day that matches either field
+	// matches.
 	DialectFirst ScheduleDialect = iota
-	// DialectCrond is crond's, with last, nth and nearest days, and several expressions, one a line. It came with LevelScheduleTerms.
+	// DialectCrond follows crond, and adds last, nth and nearest days, and multiple expressions, one per line. It requires
+	// LevelScheduleTerms.
 	DialectCrond
 	// DialectCalendar adds excluded dates, years, intervals in calendar days, and day fields that must both match. It requires
 	// LevelScheduleCalendar.
@@ -26,128 +28,128 @@ const (
 	dialectCount
 )
 
-// MisfirePolicy says what becomes of ticks that are late by more than the grace, as after a time without a leader.
+// MisfirePolicy determines what happens to ticks that are later than the grace period, for example after an outage.
 type MisfirePolicy uint8
 
 // The policies. Their numbers are part of the formats.
 const (
-	// MisfireFireOnce fires the last of the late ticks, in place of all.
+	// MisfireFireOnce fires only the last of the late ticks.
 	MisfireFireOnce MisfirePolicy = iota
-	// MisfireSkip fires none.
+	// MisfireSkip fires none of the late ticks.
 	MisfireSkip
-	// MisfireCatchUp fires up to CatchUp of them, the last ones.
+	// MisfireCatchUp fires the last CatchUp late ticks.
 	MisfireCatchUp
 
 	misfireCount
 )
 
-// OverlapPolicy says what a tick does while a task of an earlier tick hasn't ended.
+// OverlapPolicy determines what a tick does while a task of an earlier tick has not ended.
 type OverlapPolicy uint8
 
 // The policies. Their numbers are part of the formats.
 const (
 	// OverlapSkip skips the tick.
 	OverlapSkip OverlapPolicy = iota
-	// OverlapAllow makes another task.
+	// OverlapAllow creates another task.
 	OverlapAllow
-	// OverlapQueueOne has one tick wait until the tasks before it have ended; further ones are skipped.
+	// OverlapQueueOne queues one tick until the earlier tasks have ended, and skips further ticks.
 	OverlapQueueOne
-	// OverlapTerminate cancels the tasks before it, and doesn't wait for their workers.
+	// OverlapTerminate cancels the earlier tasks without waiting for their workers.
 	OverlapTerminate
-	// OverlapCancel asks the workers of the tasks before it to stop, cancels those that don't run, and has the tick wait until all have
-	// ended; a further one takes its place.
+	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the others to stop, and queues the tick until all
+	// have ended. A further tick replaces the queued one.
 	OverlapCancel
 
 	overlapCount
 )
 
-// SchedulePolicy is how a schedule meets late and overlapping ticks, and how much it remembers.
+// SchedulePolicy configures how a schedule handles late and overlapping ticks, when it ends and how much history it keeps.
 type SchedulePolicy struct {
 	Misfire MisfirePolicy
-	CatchUp uint32   // of MisfireCatchUp: at most this many
-	Grace   Duration // beyond which a tick counts as missed
+	CatchUp uint32   // maximum late ticks to fire under MisfireCatchUp
+	Grace   Duration // a tick that is later than this is a misfire
 	Overlap OverlapPolicy
-	Ledger  uint32 // how many ledger entries are kept at least
-	// MaxRuns is after how many ticks that made their task the schedule ends, and MaxFailures after how many dead letters in a row; 0: never.
+	Ledger  uint32 // minimum number of ledger entries to keep
+	// MaxRuns ends the schedule after that many ticks have created tasks, and MaxFailures after that many consecutive dead letters. 0 is
+	// unlimited.
 	MaxRuns, MaxFailures uint32
 	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires LevelScheduleCalendar.
 	ExpandAll bool
 }
 
-// PutSchedule creates a schedule, or replaces it: Items[0] = {ID, Other: revision}. The tick that comes next stays as it is
-// where the spec does. A schedule that was paused stays so; one that has ended begins anew if anything changes.
+// PutSchedule creates or replaces a schedule: Items[0] = {ID, Other: revision}. If the spec is unchanged, the next tick is kept. A paused
+// schedule stays paused. An ended schedule restarts if its definition changes.
 type PutSchedule struct {
 	Name     string
 	Spec     ScheduleSpec
 	Policy   SchedulePolicy
 	Template NewTask
-	Group    *TaskGroup // in place of Template; nil: a tick makes one task
+	Group    *TaskGroup // replaces Template if it is not nil
 	Paused   bool
-	Next     Time // the first nominal time; 0: none
-	Due      Time // when that fires: later by the jitter
+	Next     Time // first nominal time, or 0 if there is none
+	Due      Time // when that tick fires: Next plus jitter
 	// Offset applies to a due tick of the replaced definition, which the put may fire.
 	Offset ZoneOffset
 }
 
-// DeleteSchedule removes a schedule. Its tasks go on.
+// DeleteSchedule removes a schedule. Its tasks are not affected.
 type DeleteSchedule struct{ Name string }
 
-// SetSchedulePaused pauses a schedule, or resumes it, also one that has ended: then Next and Due are of the tick that comes first. ResolveAgain
-// refuses those of a definition that has been put anew since.
+// SetSchedulePaused pauses a schedule, or resumes a paused or ended one. When resuming, Next and Due describe the first tick. The code is
+// ResolveAgain if the definition has changed since they were computed.
 type SetSchedulePaused struct {
 	Name      string
 	Paused    bool
 	Next, Due Time
-	Revision  uint64 // that Next and Due follow from; 0: any. From LevelScheduleRevision on.
+	Revision  uint64 // for which Next and Due were computed, or 0 for any; requires LevelScheduleRevision
 }
 
-// TriggerSchedule fires a schedule by hand, paused or not: Items[0] = {ID, Code, State, Other: GroupKind}; an ID of 0 with Code OK is a tick
-// that was queued.
+// TriggerSchedule fires a schedule manually, even if it is paused: Items[0] = {ID, Code, State, Other: GroupKind}. The code OK with the ID
+// 0 means that the tick was queued.
 type TriggerSchedule struct {
 	Name   string
 	Offset ZoneOffset
 }
 
-// BackfillSchedule makes the tasks of nominal times of the past, whatever the overlap policy says: Items[i] = {ID, Code,
-// State, Other: GroupKind}.
+// BackfillSchedule creates tasks for past nominal times, ignoring the overlap policy: Items[i] = {ID, Code, State, Other: GroupKind}.
 type BackfillSchedule struct {
 	Name     string
 	Nominals []Time       // ascending, at most 2,000
 	Offsets  []ZoneOffset // one for each of Nominals, or none
 }
 
-// ScheduleTick is one tick to fire, or a run of late ones to note as missed.
+// ScheduleTick is one tick to fire, or a run of late ticks to record as missed.
 type ScheduleTick struct {
 	Schedule string
 	Revision uint64
-	Nominal  Time // must be the schedule's next
-	Next     Time // the nominal time behind it, or behind the run; 0: none
-	Due      Time // of Next
+	Nominal  Time // must be the schedule's next tick
+	Next     Time // nominal time after this tick or run, or 0 if there is none
+	Due      Time // when Next fires
 	Missed   uint32
-	Last     Time       // of a run of Missed ticks that begins with Nominal
+	Last     Time       // last nominal time of the run of Missed ticks that starts at Nominal
 	Offset   ZoneOffset // at Nominal
 }
 
-// FireSchedules fires ticks that are due: Items[i] = {ID, Code, State}. Whatever isn't a schedule's next tick is left alone
-// (WrongState), so that a tick fires once however often it is proposed, and by whom.
+// FireSchedules fires due ticks: Items[i] = {ID, Code, State}. Any tick other than a schedule's next is ignored with the code WrongState,
+// so a tick fires once regardless of how often and by which leader it is proposed.
 type FireSchedules struct{ Ticks []ScheduleTick }
 
-// Bounds of schedules.
+// Limits on schedules.
 const (
-	// MaxSchedules is how many schedules there may be.
+	// MaxSchedules is the maximum number of schedules.
 	MaxSchedules = 100_000
-	// MaxScheduleBytes bounds what their templates take together.
+	// MaxScheduleBytes limits the total size of all schedule definitions.
 	MaxScheduleBytes = 512 << 20
 	// MaxCalendarText is the maximum size of an expression in DialectCalendar, in bytes.
 	MaxCalendarText = 16 << 10
-	// MaxScheduleLive is how many live tasks of one schedule are known, and so allowed.
+	// MaxScheduleLive limits the unfinished tasks, workflows and batches that one schedule tracks. Further ticks are skipped.
 	MaxScheduleLive = 1000
 	// MaxScheduleLedger is how many ledger entries of a schedule can be kept.
 	MaxScheduleLedger = 1000
-	// DefaultScheduleLedger is how many are kept unless the schedule says otherwise.
+	// DefaultScheduleLedger is the default of SchedulePolicy.Ledger.
 	DefaultScheduleLedger = 100
-	// MaxCatchUp is how many late ticks can be caught up with.
+	// MaxCatchUp is the maximum of SchedulePolicy.CatchUp.
 	MaxCatchUp = 1000
-	// MaxBackfill is how many ticks one command backfills.
+	// MaxBackfill is how many ticks one command may backfill.
 	MaxBackfill = 2000
 )

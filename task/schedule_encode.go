@@ -16,7 +16,7 @@ func (p *SchedulePolicy) append(b []byte) []byte {
 	return appendUint(b, uint64(p.Ledger))
 }
 
-// read reports whether more terms follow.
+// read decodes the basic fields of the policy, and reports whether optional terms follow.
 func (p *SchedulePolicy) read(r *reader) (more bool) {
 	misfire := r.byte()
 	if p.Misfire = MisfirePolicy(misfire &^ moreTerms); p.Misfire >= misfireCount {
@@ -28,15 +28,16 @@ func (p *SchedulePolicy) read(r *reader) (more bool) {
 	return misfire&moreTerms != 0
 }
 
-// moreTerms, beside the misfire policy's number, says that what LevelScheduleTerms brought follows. Without any of it the bytes are as before.
+// moreTerms is set in the encoded misfire policy if optional terms follow. Without them, the encoding is the same as below
+// LevelScheduleTerms.
 const moreTerms = 0x80
 
-// Presence bits of what a schedule's terms have since LevelScheduleTerms.
+// Presence bits of a schedule's optional terms, which require LevelScheduleTerms.
 const (
 	hasDialect = 1 << iota
 	hasEnd
 	hasGroup     // the template is a TaskGroup
-	hasExpandAll // since LevelScheduleCalendar
+	hasExpandAll // requires LevelScheduleCalendar
 
 	termsEnd
 )
@@ -57,7 +58,7 @@ func termsPresence(s *ScheduleSpec, p *SchedulePolicy, group bool) (has uint64) 
 	return has
 }
 
-// appendTerms encodes when a schedule fires, and how, and whether it makes several tasks at a time.
+// appendTerms encodes a schedule's spec and policy, and whether its template is a TaskGroup.
 func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, group bool) []byte {
 	b = s.append(b)
 	at := len(b)
@@ -90,7 +91,7 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 		p.MaxRuns, p.MaxFailures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
 	}
 	group, p.ExpandAll = more&hasGroup != 0, more&hasExpandAll != 0
-	if more == 0 || more != termsPresence(s, p, group) { // there is one encoding of each
+	if more == 0 || more != termsPresence(s, p, group) { // the encoding must be canonical
 		r.fail()
 	}
 	return group
@@ -147,7 +148,7 @@ func appendWithOffset(b []byte, n uint64, offset ZoneOffset) []byte {
 	return appendInt(appendUint(b, n|offsetFollows), int64(offset))
 }
 
-// withOffset reads the output of appendWithOffset, whose number is at most limit.
+// withOffset decodes the output of appendWithOffset. It fails if the number exceeds limit.
 func (r *reader) withOffset(limit uint64) (n uint64, offset ZoneOffset) {
 	if n = r.uint(); n&offsetFollows != 0 {
 		n &^= offsetFollows
@@ -171,7 +172,7 @@ func (r *reader) offset() ZoneOffset {
 	return ZoneOffset(seconds)
 }
 
-// revisionFollows, added to whether a schedule is paused, says that Revision is given.
+// revisionFollows is added to the encoded paused flag to indicate that Revision follows.
 const revisionFollows = 2
 
 func (c *SetSchedulePaused) encode(b []byte) []byte {
@@ -224,7 +225,7 @@ func (c *BackfillSchedule) decode(r *reader) {
 	}
 }
 
-// minScheduleTick is the least number of bytes that a ScheduleTick takes.
+// minScheduleTick is the smallest encoding of a ScheduleTick.
 const minScheduleTick = 6
 
 func (c *FireSchedules) encode(b []byte) []byte {

@@ -1,15 +1,15 @@
 package task
 
-// ScheduleEnd is why a schedule has no further ticks, besides its last time.
+// ScheduleEnd is the policy limit that ended a schedule.
 type ScheduleEnd uint8
 
 // The reasons. Their numbers are part of the state file's format.
 const (
-	// NotEnded is that of a schedule that goes on, or whose times are over.
+	// NotEnded means that no limit was reached. The schedule's time range may still be over.
 	NotEnded ScheduleEnd = iota
-	// EndedByRuns has fired as often as it may.
+	// EndedByRuns means that the schedule reached MaxRuns.
 	EndedByRuns
-	// EndedByFailures has made as many dead letters in a row as it may.
+	// EndedByFailures means that the schedule reached MaxFailures.
 	EndedByFailures
 
 	scheduleEnds
@@ -25,56 +25,56 @@ func (e ScheduleEnd) String() string {
 	return "invalid"
 }
 
-// tally is how far a schedule has come towards its end. It counts only what the policy bounds.
+// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is maintained only if its limit is set.
 //
-// Invariant: a schedule that has ended has no next tick, and none that waits but one that was asked for by hand.
-type tally struct {
-	runs     uint32 // ticks that made their task
+// Invariant: an ended schedule has no next tick, and no queued tick except a manual trigger.
+type scheduleProgress struct {
+	runs     uint32 // ticks that created their task
 	failures uint32 // dead letters since the last task that completed
 	ended    ScheduleEnd
 }
 
-func (t *tally) append(b []byte) []byte {
-	if *t == (tally{}) {
+func (t *scheduleProgress) append(b []byte) []byte {
+	if *t == (scheduleProgress{}) {
 		return b
 	}
 	return append(appendUint(appendUint(b, uint64(t.runs)), uint64(t.failures)), byte(t.ended))
 }
 
-func (t *tally) read(r *reader) {
+func (t *scheduleProgress) read(r *reader) {
 	if len(r.b) > 0 {
 		t.runs, t.failures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
 		t.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
 	}
 }
 
-// countRun follows a tick that made its task.
+// countRun counts a tick that created its task toward MaxRuns.
 func (m *Machine) countRun(s *schedule, o occurrence) {
-	if s.policy.MaxRuns == 0 || o.origin != FromTick || s.tally.ended != NotEnded {
+	if s.policy.MaxRuns == 0 || o.origin != FromTick || s.progress.ended != NotEnded {
 		return
 	}
-	if s.tally.runs++; past(s.tally.runs, s.policy.MaxRuns) {
+	if s.progress.runs++; reachedLimit(s.progress.runs, s.policy.MaxRuns) {
 		m.endSchedule(s, EndedByRuns)
 	}
 }
 
-// countEnd follows a task of a schedule that has come to a state in which it has ended.
+// countEnd updates the count of consecutive failures when a run of the schedule ends in state to.
 func (m *Machine) countEnd(s *schedule, to State) {
-	if s.policy.MaxFailures == 0 || s.tally.ended != NotEnded {
+	if s.policy.MaxFailures == 0 || s.progress.ended != NotEnded {
 		return
 	}
 	switch to {
 	case Completed:
-		s.tally.failures = 0
+		s.progress.failures = 0
 	case DeadLetter:
-		if s.tally.failures++; past(s.tally.failures, s.policy.MaxFailures) {
+		if s.progress.failures++; reachedLimit(s.progress.failures, s.policy.MaxFailures) {
 			m.endSchedule(s, EndedByFailures)
 		}
 	}
 }
 
 func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
-	s.tally.ended = why
+	s.progress.ended = why
 	m.schedules.arm(s, 0, 0)
 	if q := s.queued; q.nominal != 0 && q.origin == FromTick {
 		s.queued = occurrence{}
@@ -83,10 +83,10 @@ func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
 	m.touchSchedule(s)
 }
 
-// leaveTick decides on a tick whose nominal time has come, and which hasn't fired only because of its jitter or of a leader who is late, before
-// the schedule's next tick becomes another one: it fires now, or the ledger says why not. next is the first tick under the new terms; one that is
-// no later than the old tick stands for it.
-func (m *Machine) leaveTick(s *schedule, next Time, offset ZoneOffset) {
+// resolveDueTick is called before a schedule's next tick is replaced. If that tick's nominal time has passed, so that only jitter or a late
+// leader has delayed it, it fires now or the ledger records why it did not. next is the first tick of the new definition. If next is no
+// later than the old tick, it takes that tick's place.
+func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
 		return
 	}
@@ -96,11 +96,11 @@ func (m *Machine) leaveTick(s *schedule, next Time, offset ZoneOffset) {
 	case s.paused:
 		m.skip(s, o, Item{Code: SchedulePaused})
 	case m.suspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
-		m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
+		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
 	default:
-		m.occur(s, o)
+		m.applyOverlapPolicy(s, o)
 	}
 }
 
-// past reports whether a count has come to its bound, if it has one.
-func past(n, bound uint32) bool { return bound != 0 && n >= bound }
+// reachedLimit reports whether n has reached bound, where 0 is unlimited.
+func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }

@@ -6,20 +6,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ledger is what became of a schedule's ticks, newest first.
+// ledger returns the schedule's ledger, newest first.
 func (d *direct) ledger() []task.LedgerEntry {
 	entries, _ := d.machine().ScheduleLedger("s", 0, 100)
 	return entries
 }
 
-// TestTickDuringJitter: a tick whose time has come, and which waits for its jitter, fires although its schedule is changed, or the history says
-// that the schedule was paused. Earlier versions lose it.
-func TestTickDuringJitter(t *testing.T) {
+// TestDueTickSurvivesUpdate checks that a tick that is delayed only by jitter fires when its schedule is changed, or is recorded as skipped
+// when it is paused. Below level 4, the tick is lost.
+func TestDueTickSurvivesUpdate(t *testing.T) {
 	spec := task.ScheduleSpec{Expression: "@every 60s", Jitter: 50 * second}
 	policy := task.SchedulePolicy{Grace: 60 * second}
 	for name, x := range map[string]struct {
 		change func(d *direct, next task.Time)
-		want   task.LedgerEntry // of the tick; the task isn't compared
+		want   task.LedgerEntry // the tick's entry; Task is not compared
 	}{
 		"changed": {func(d *direct, next task.Time) {
 			later := spec
@@ -50,7 +50,7 @@ func TestTickDuringJitter(t *testing.T) {
 				same(t, "code", got.Code, x.want.Code)
 				same(t, "nominal time", got.Nominal, first)
 				if made, ok := d.machine().Task(got.Task); ok && made.Queue != "new" {
-					t.Errorf("the task is made as the schedule was before: for queue %s", made.Queue)
+					t.Errorf("the task was created from the old definition, in queue %s", made.Queue)
 				}
 				s, _ := d.machine().Schedule("s")
 				same(t, "next", s.Next, first+60*second)
@@ -59,8 +59,8 @@ func TestTickDuringJitter(t *testing.T) {
 	}
 }
 
-// TestChangeBeforeTick: a tick that is still ahead in the proposer's eyes fires once, although its time comes before the change is applied.
-func TestChangeBeforeTick(t *testing.T) {
+// TestTickFiresOnceDespiteLateUpdate checks that a tick fires once if it becomes due between the proposal of an update and its application.
+func TestTickFiresOnceDespiteLateUpdate(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q"})
@@ -74,12 +74,12 @@ func TestChangeBeforeTick(t *testing.T) {
 	same(t, "entries", len(d.ledger()), 1)
 }
 
-// TestScheduleEnds: after so many runs, or so many dead letters in a row, no tick follows, until the schedule is changed or resumed. A restart
-// in between changes nothing.
-func TestScheduleEnds(t *testing.T) {
+// TestScheduleEndsAtItsLimits checks that no tick follows MaxRuns runs or MaxFailures consecutive dead letters until the schedule is
+// changed or resumed, even across restarts.
+func TestScheduleEndsAtItsLimits(t *testing.T) {
 	for name, x := range map[string]struct {
 		policy   task.SchedulePolicy
-		outcomes string // of the tasks: c completes, f dies
+		outcomes string // one letter per task: c completes, f dies
 		want     task.ScheduleEnd
 	}{
 		"runs":         {task.SchedulePolicy{MaxRuns: 3}, "cfc", task.EndedByRuns},
@@ -97,7 +97,7 @@ func TestScheduleEnds(t *testing.T) {
 			run := func(outcome rune) {
 				t.Helper()
 				if it := d.fire(); it.Code != task.OK {
-					t.Fatalf("a tick is refused: %v", it.Code)
+					t.Fatalf("a tick is refused: %v, want %v", it.Code, task.OK)
 				}
 				leased := d.do(&task.Lease{Session: w, Max: 1})[0].Leased[0]
 				kind := task.OutcomeComplete
@@ -116,7 +116,7 @@ func TestScheduleEnds(t *testing.T) {
 			if x.want == task.NotEnded {
 				return
 			}
-			d.put(x.policy, of) // the same again, as a deployment does
+			d.put(x.policy, of) // an unchanged definition, as in a redeployment
 			s, _ = d.machine().Schedule("s")
 			same(t, "ended after the same put", s.Ended, x.want)
 			of.Kind = "repaired"

@@ -2,7 +2,7 @@ package task
 
 import "slices"
 
-// occurrence is a tick of a schedule that comes to be decided on.
+// occurrence is one tick of a schedule.
 type occurrence struct {
 	nominal Time
 	due     Time
@@ -10,7 +10,7 @@ type occurrence struct {
 	offset  ZoneOffset
 }
 
-// fireSchedules decides on ticks, each once: a tick is the schedule's next or it is none.
+// fireSchedules processes ticks. Each is processed at most once, because only a schedule's next tick is accepted.
 func (m *Machine) fireSchedules(c *FireSchedules) Result {
 	items := make([]Item, len(c.Ticks))
 	for i := range c.Ticks {
@@ -35,7 +35,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{Code: Invalid}
 	case t.Missed > 0 && m.now-last <= s.policy.Grace:
 		return Item{Code: WrongState}
-	case m.budget < min(m.fireCost(s), m.bounds.transitions): // the next proposal goes on with it
+	case m.budget < min(m.fireCost(s), m.bounds.transitions): // the leader proposes the tick again
 		return Item{Code: WrongState}
 	}
 	o := occurrence{nominal: s.next, due: s.due, origin: FromTick, offset: t.Offset}
@@ -43,18 +43,18 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	m.touchSchedule(s)
 	late := m.now - o.due
 	if t.Missed > 0 || late > s.policy.Grace && s.policy.Misfire == MisfireSkip {
-		m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: max(t.Missed, 1), Last: last})
+		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: max(t.Missed, 1), Last: last})
 		return Item{}
 	}
 	m.budget -= m.fireCost(s)
 	if m.level >= levelCatchUpOverlaps && late > s.policy.Grace && s.policy.Misfire == MisfireCatchUp {
-		return m.makeTask(s, o) // beside those before it: else the first one would stand in the way of all others
+		return m.makeTask(s, o) // ignore the overlap policy, or the first late tick would block the others
 	}
-	return m.occur(s, o)
+	return m.applyOverlapPolicy(s, o)
 }
 
-// fireCost is how many transitions a tick makes at most: its tasks, those that these replace through their unique keys, and
-// those that are terminated.
+// fireCost returns the maximum number of transitions of one tick: its new tasks, the tasks that they replace through unique keys, and the
+// tasks that the overlap policy cancels.
 func (m *Machine) fireCost(s *schedule) int {
 	if s.policy.Overlap >= OverlapTerminate {
 		return s.makeCost() + m.countLive(s)
@@ -62,7 +62,7 @@ func (m *Machine) fireCost(s *schedule) int {
 	return s.makeCost()
 }
 
-func (s *schedule) makeCost() int { return 2 * max(s.made, 1) }
+func (s *schedule) makeCost() int { return 2 * max(s.groupSize, 1) }
 
 func (m *Machine) triggerSchedule(c *TriggerSchedule) Result {
 	s, ok := m.schedules.byName[c.Name]
@@ -70,7 +70,7 @@ func (m *Machine) triggerSchedule(c *TriggerSchedule) Result {
 		return Result{Code: NoSuchSchedule}
 	}
 	o := occurrence{nominal: m.now - m.now%second, due: m.now, origin: FromTrigger, offset: c.Offset}
-	return Result{Items: []Item{m.occur(s, o)}}
+	return Result{Items: []Item{m.applyOverlapPolicy(s, o)}}
 }
 
 func (m *Machine) backfillSchedule(c *BackfillSchedule) Result {
@@ -78,7 +78,7 @@ func (m *Machine) backfillSchedule(c *BackfillSchedule) Result {
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	if len(c.Nominals) > MaxBackfill || len(c.Nominals)*s.made > MaxBackfillTasks || slices.ContainsFunc(c.Nominals, func(n Time) bool { return !wholeSeconds(n) }) {
+	if len(c.Nominals) > MaxBackfill || len(c.Nominals)*s.groupSize > MaxBackfillTasks || slices.ContainsFunc(c.Nominals, func(n Time) bool { return !wholeSeconds(n) }) {
 		return Result{Code: Invalid}
 	}
 	items := make([]Item, len(c.Nominals))
@@ -95,13 +95,13 @@ func (c *BackfillSchedule) offset(i int) ZoneOffset {
 	return c.Offsets[i]
 }
 
-// occur has a tick make its task, wait or be skipped, as the overlap policy says.
-func (m *Machine) occur(s *schedule, o occurrence) Item {
-	if len(s.live) == 0 && (s.queued.nominal == 0 || m.pauses(s, s.queued) && !m.pauses(s, o)) {
+// applyOverlapPolicy fires, queues or skips a tick according to the overlap policy.
+func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
+	if len(s.live) == 0 && (s.queued.nominal == 0 || m.heldByPause(s, s.queued) && !m.heldByPause(s, o)) {
 		return m.makeTask(s, o)
 	}
-	if s.policy.Overlap >= OverlapTerminate && m.level >= levelRefusedTickKeepsTasks && !m.takes(s, o) {
-		return m.makeTask(s, o) // it is refused, and nothing ends for it
+	if s.policy.Overlap >= OverlapTerminate && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(s, o) {
+		return m.makeTask(s, o) // records the refusal without cancelling the earlier tasks
 	}
 	switch s.policy.Overlap {
 	case OverlapSkip:
@@ -111,18 +111,18 @@ func (m *Machine) occur(s *schedule, o occurrence) Item {
 			return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleOverlap})
 		}
 		s.queued = o
-		m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickQueued, Origin: o.origin, Late: m.now - o.due, Task: s.oldest()})
+		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickQueued, Origin: o.origin, Late: m.now - o.due, Task: s.oldest()})
 		return Item{}
 	case OverlapTerminate:
 		m.terminateLive(s)
 		m.skipQueued(s)
 	case OverlapCancel:
-		return m.cancelThenOccur(s, o)
+		return m.cancelThenFire(s, o)
 	}
 	return m.makeTask(s, o)
 }
 
-// oldest is the task that is in the way the longest; 0: none.
+// oldest returns the schedule's oldest unfinished task, workflow or batch, or 0.
 func (s *schedule) oldest() ID {
 	if len(s.live) == 0 {
 		return 0
@@ -130,15 +130,15 @@ func (s *schedule) oldest() ID {
 	return s.live[0]
 }
 
-// makeTask makes the tick's task, unless the queue refuses it. A backfilled one isn't followed: it is in nobody's way, and
-// terminated by none.
+// makeTask creates a tick's task or group, or records why it was refused. Backfilled tasks are not tracked, so they neither block later
+// ticks nor are cancelled by them.
 func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	follow := o.origin != FromBackfill
 	if follow && len(s.live) >= MaxScheduleLive {
 		return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleFull})
 	}
 	var item Item
-	if s.made > 0 {
+	if s.groupSize > 0 {
 		item = m.makeGroup(s, o)
 	} else {
 		t := s.task(o)
@@ -150,7 +150,7 @@ func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	if follow {
 		s.live = append(s.live, item.ID)
 	}
-	m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickFired, Origin: o.origin, Task: item.ID, Late: m.now - o.due})
+	m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickFired, Origin: o.origin, Task: item.ID, Late: m.now - o.due})
 	m.countRun(s, o)
 	return item
 }
@@ -159,11 +159,11 @@ func (m *Machine) skip(s *schedule, o occurrence, why Item) Item {
 	if why.Code == ScheduleOverlap || why.Code == ScheduleFull {
 		why.Other = uint64(m.groupOf(why.ID))
 	}
-	m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickSkipped, Origin: o.origin, Code: why.Code, Task: why.ID, Late: m.now - o.due})
+	m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickSkipped, Origin: o.origin, Code: why.Code, Task: why.ID, Late: m.now - o.due})
 	return why
 }
 
-// leaveSchedule tells a schedule that its task has ended, and in which state.
+// leaveSchedule updates a task's schedule, if it has one, when the task ends in state to.
 func (m *Machine) leaveSchedule(r *record, to State) {
 	if r.flags&flagScheduled == 0 {
 		return
@@ -173,7 +173,7 @@ func (m *Machine) leaveSchedule(r *record, to State) {
 		return
 	}
 	i, found := m.runOf(s, r)
-	if !found { // backfilled, an earlier life of a dead letter, or of a schedule that was deleted
+	if !found { // backfilled, a retried dead letter, or from a deleted schedule of the same name
 		return
 	}
 	as, ended := m.endOf(s.live[i], to)
@@ -188,7 +188,7 @@ func (m *Machine) leaveSchedule(r *record, to State) {
 	}
 }
 
-// stepSchedules fires queued ticks whose time has come, as long as the budget lasts.
+// stepSchedules fires the queued ticks that can start, until the budget is used up.
 func (m *Machine) stepSchedules() {
 	x := &m.schedules
 	for len(x.wakes) > 0 && m.budget > 0 {
@@ -198,7 +198,7 @@ func (m *Machine) stepSchedules() {
 		if !ok || !m.startable(s) {
 			continue
 		}
-		if s.made > 0 && m.budget < min(s.makeCost(), m.bounds.transitions) {
+		if s.groupSize > 0 && m.budget < min(s.makeCost(), m.bounds.transitions) {
 			x.wake(id)
 			return
 		}
@@ -210,7 +210,7 @@ func (m *Machine) stepSchedules() {
 	}
 }
 
-// task is what a tick asks the queue to accept. It may alias the template.
+// task returns the task to enqueue for a tick. It may alias the template.
 func (s *schedule) task(o occurrence) NewTask {
 	r := reader{b: s.template}
 	var t NewTask

@@ -2,31 +2,31 @@ package task
 
 import "slices"
 
-// GroupKind is how the tasks of a tick belong together.
+// GroupKind specifies whether a tick creates a single task, a workflow or a batch.
 type GroupKind uint8
 
 // The kinds. Their numbers are part of the formats.
 const (
-	// NoGroup is that of a tick that makes one task.
+	// NoGroup means that a tick creates one task.
 	NoGroup GroupKind = iota
-	// WorkflowGroup depend on each other. The workflow's ID is that of its first task.
+	// WorkflowGroup means that a tick creates a workflow, whose ID is that of its first task.
 	WorkflowGroup
-	// BatchGroup are counted together, in a batch that is closed at once.
+	// BatchGroup means that a tick creates a batch, which is closed immediately.
 	BatchGroup
 
 	groupKinds
 )
 
-// TaskGroup is the template of what a tick makes, all or nothing, where that isn't one task.
+// TaskGroup is the template of a workflow or batch. A tick creates either all of its tasks or none.
 type TaskGroup struct {
 	Kind      GroupKind
 	Name      string
-	Tasks     []NewTask               // as EnqueueGraph has them; those of a batch have no edges
-	Callbacks [callbackKinds]*NewTask // of a batch, as CreateBatch has them
+	Tasks     []NewTask               // as in EnqueueGraph; a batch's tasks have no edges
+	Callbacks [callbackKinds]*NewTask // as in CreateBatch; only for a batch
 }
 
 const (
-	// MaxScheduleGroupLive is how many tasks the workflows and batches of a schedule that haven't ended may have together.
+	// MaxScheduleGroupLive limits the total tasks in a schedule's unfinished workflows and batches.
 	MaxScheduleGroupLive = 2 * MaxGraphTasks
 	// MaxBackfillTasks is how many tasks one command may backfill in workflows or batches.
 	MaxBackfillTasks = 10_000
@@ -66,7 +66,7 @@ func (g *TaskGroup) read(r *reader) {
 	}
 }
 
-// valid checks what the machine relies on.
+// valid checks the conditions that the machine relies on.
 func (g *TaskGroup) valid() bool {
 	if len(g.Tasks) == 0 || len(g.Tasks) > MaxGraphTasks || g.Kind == NoGroup || g.Kind >= groupKinds {
 		return false
@@ -82,7 +82,7 @@ func (g *TaskGroup) valid() bool {
 	for _, t := range g.Callbacks {
 		if t != nil {
 			size += len(t.append(nil))
-			if !t.isTemplate() || !t.canCallBack() || len(t.Edges) > 0 {
+			if !t.isTemplate() || !t.validCallback() || len(t.Edges) > 0 {
 				return false
 			}
 		}
@@ -90,12 +90,13 @@ func (g *TaskGroup) valid() bool {
 	return size <= MaxBatchCallbackBytes && (size == 0 || g.Kind == BatchGroup)
 }
 
-// isTemplate reports whether a task can be made again and again.
+// isTemplate reports whether t can be enqueued repeatedly: its payload is within the limit, and it has no absolute run time, RetryOf,
+// DependsOn or ParentsDone.
 func (t *NewTask) isTemplate() bool {
 	return len(t.Payload) <= maxPayload && t.RunAt == 0 && t.RetryOf == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0
 }
 
-// group decodes the template of a schedule that makes several tasks. It aliases it.
+// group decodes a template that is a TaskGroup. The result aliases the template.
 func (s *schedule) group() *TaskGroup {
 	r := reader{b: s.template}
 	g := &TaskGroup{}
@@ -105,7 +106,7 @@ func (s *schedule) group() *TaskGroup {
 	return g
 }
 
-// groupAt is what a tick asks for.
+// groupAt returns the group to create for a tick, with its placeholders expanded.
 func (s *schedule) groupAt(o occurrence) *TaskGroup {
 	g := s.group()
 	for i := range g.Tasks {
@@ -119,9 +120,9 @@ func (s *schedule) groupAt(o occurrence) *TaskGroup {
 	return g
 }
 
-// makeGroup makes the workflow or batch of a tick, all of it or nothing.
+// makeGroup creates a tick's workflow or batch, either completely or not at all.
 //
-// Invariant: the IDs of a batch's tasks follow that of the batch, as those of a workflow's tasks begin with the workflow's.
+// Invariant: the IDs of the tasks are consecutive. They start at the workflow's ID, or immediately after the batch's.
 func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
 	g := s.groupAt(o)
 	if o.origin != FromBackfill && len(s.live) > 0 && m.countLive(s)+len(g.Tasks) > MaxScheduleGroupLive {
@@ -150,11 +151,11 @@ func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
 			panic("task: a batch that was checked is refused")
 		}
 	}
-	m.shutBatch(m.batches.byID[id])
+	m.markBatchClosed(m.batches.byID[id])
 	return Item{ID: id, Other: uint64(BatchGroup)}
 }
 
-// refusalOf says why no task of a graph was made.
+// refusalOf converts a refusal by checkGraph to an item.
 func refusalOf(r Result) Item {
 	if len(r.Items) == 0 {
 		return Item{Code: r.Code}
@@ -162,19 +163,19 @@ func refusalOf(r Result) Item {
 	return Item{ID: r.Items[0].ID, Code: r.Code}
 }
 
-// takesGroup reports whether a tick's workflow or batch would be made if the schedule's tasks had ended.
-func (m *Machine) takesGroup(s *schedule, o occurrence) bool {
+// wouldAcceptGroup reports whether a tick's workflow or batch would be accepted if the schedule's tasks had ended.
+func (m *Machine) wouldAcceptGroup(s *schedule, o occurrence) bool {
 	check := newGraphCheck()
-	check.leaving = s
+	check.ending = s
 	for _, i := range m.liveTasks(s) {
 		r := m.tasks.at(i)
-		l := check.fresh[m.queueOf(r).name]
-		check.fresh[m.queueOf(r).name] = load{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
+		l := check.added[m.queueOf(r).name]
+		check.added[m.queueOf(r).name] = quotaUsage{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
 	}
 	return m.checkGraph(&check, s.groupAt(o).Tasks).Code == OK
 }
 
-// groupOf is what an ID stands for that a schedule follows, or a tick has made.
+// groupOf returns whether id identifies a workflow, a batch or neither.
 func (m *Machine) groupOf(id ID) GroupKind {
 	switch {
 	case m.workflows.byID[id] != nil:
@@ -185,7 +186,7 @@ func (m *Machine) groupOf(id ID) GroupKind {
 	return NoGroup
 }
 
-// membersOf is how many tasks an ID stands for.
+// membersOf returns the number of tasks in the workflow or batch id, or 1 for a single task.
 func (m *Machine) membersOf(id ID) int {
 	switch m.groupOf(id) {
 	case WorkflowGroup:
@@ -196,7 +197,7 @@ func (m *Machine) membersOf(id ID) int {
 	return 1
 }
 
-// countLive is how many tasks a schedule has made with what hasn't ended.
+// countLive returns the total number of tasks in the schedule's unfinished runs.
 func (m *Machine) countLive(s *schedule) (n int) {
 	for _, id := range s.live {
 		n += m.membersOf(id)
@@ -204,8 +205,8 @@ func (m *Machine) countLive(s *schedule) (n int) {
 	return n
 }
 
-// liveTasks are the tasks of a schedule that haven't ended: of a workflow or batch the last ones first, so that none starts, or dies, because
-// the one before it was cancelled.
+// liveTasks returns the schedule's unfinished tasks. The tasks of a workflow or batch are in descending order, so that cancelling them in
+// this order never starts or dead-letters a task because its parent was cancelled first.
 func (m *Machine) liveTasks(s *schedule) (tasks []slot) {
 	for _, id := range s.live {
 		if m.groupOf(id) == NoGroup {
@@ -225,7 +226,7 @@ func (m *Machine) liveTasks(s *schedule) (tasks []slot) {
 	return tasks
 }
 
-// runOf finds that by which a schedule follows a task: the task itself, or its workflow or batch.
+// runOf returns the index in s.live of a task or of its workflow or batch, and whether the schedule tracks it.
 func (m *Machine) runOf(s *schedule, r *record) (at int, follows bool) {
 	id, _ := m.membership(r)
 	if id == 0 {
@@ -237,7 +238,7 @@ func (m *Machine) runOf(s *schedule, r *record) (at int, follows bool) {
 	return slices.BinarySearch(s.live, id)
 }
 
-// isLive reports whether a task hasn't ended, and is a schedule's.
+// isLive reports whether id is an unfinished task that the schedule tracks.
 func (m *Machine) isLive(s *schedule, id ID) bool {
 	i := m.index.get(id)
 	if i == 0 || m.tasks.at(i).state == DeadLetter {
@@ -247,7 +248,7 @@ func (m *Machine) isLive(s *schedule, id ID) bool {
 	return follows
 }
 
-// endOf reports whether what a schedule follows has ended, and how, when a task of it has come to a state.
+// endOf reports whether the run id has ended, and in which state, after one of its tasks entered state to.
 func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
 	counts, cancelled := Counts{}, false
 	switch m.groupOf(id) {
@@ -271,7 +272,7 @@ func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
 	return Completed, true
 }
 
-// isRun reports whether a schedule may follow an ID: it stands for tasks that haven't ended.
+// isRun reports whether id is valid in schedule.live: an unfinished workflow, batch or task created by a schedule.
 func (m *Machine) isRun(id ID) bool {
 	if m.groupOf(id) != NoGroup {
 		_, ended := m.endOf(id, None)
@@ -281,7 +282,7 @@ func (m *Machine) isRun(id ID) bool {
 	return i != 0 && m.tasks.at(i).flags&flagScheduled != 0 && m.tasks.at(i).state != DeadLetter
 }
 
-// supersede cancels a task because of a later tick of its schedule, and notes it of its workflow or batch.
+// supersede cancels a task in favor of a later tick of its schedule, and marks its workflow or batch as cancelled.
 func (m *Machine) supersede(i slot, r *record) {
 	s := m.schedules.byName[m.coldOf(r).tick.schedule]
 	if at, follows := m.runOf(s, r); follows {

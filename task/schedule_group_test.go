@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// groups are the templates of a workflow and of a batch of the same two tasks, of which the workflow's run one after the other.
+// groups returns templates for a workflow and a batch with the same two tasks. The workflow's tasks run in sequence.
 func groups() map[string]*task.TaskGroup {
 	return map[string]*task.TaskGroup{
 		"workflow": {Kind: task.WorkflowGroup, Name: "w", Tasks: []task.NewTask{
@@ -17,7 +17,7 @@ func groups() map[string]*task.TaskGroup {
 	}
 }
 
-// withGroups runs a test for both kinds, at the level at which there are such schedules.
+// withGroups runs a test for both kinds of group, at a feature level that supports them.
 func withGroups(t *testing.T, policy task.SchedulePolicy, test func(t *testing.T, d *direct, g *task.TaskGroup)) {
 	for name, g := range groups() {
 		t.Run(name, func(t *testing.T) {
@@ -44,9 +44,9 @@ func (d *direct) attempt(as task.OutcomeKind) {
 	d.do(&task.Tick{})
 }
 
-// TestTickMakesGroup: a tick makes all tasks of a workflow or batch, which overlaps with the next ones until all have ended, also over a
-// restart; the history has its ID.
-func TestTickMakesGroup(t *testing.T) {
+// TestTickCreatesGroup checks that a tick creates all tasks of a workflow or batch and records its ID. The group overlaps with later ticks
+// until all its tasks have ended, even across a restart.
+func TestTickCreatesGroup(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{}, func(t *testing.T, d *direct, g *task.TaskGroup) {
 		first := d.fire()
 		same(t, "the first tick", []any{first.Code, first.Other}, []any{task.OK, uint64(g.Kind)})
@@ -67,7 +67,7 @@ func TestTickMakesGroup(t *testing.T) {
 		same(t, "a tick while one task hasn't ended", d.fire(), task.Item{ID: first.ID, Code: task.ScheduleOverlap, Other: uint64(g.Kind)})
 		d.attempt(task.OutcomeComplete)
 		if last := d.fire(); last.Code != task.OK || last.ID == first.ID {
-			t.Errorf("a tick behind the last task: %+v", last)
+			t.Errorf("a tick after the last task ended: %+v", last)
 		}
 		for _, e := range d.ledger() {
 			same(t, "kind in the history", e.Group, g.Kind)
@@ -75,8 +75,8 @@ func TestTickMakesGroup(t *testing.T) {
 	})
 }
 
-// TestGroupIsMadeWhole: where one of its tasks is refused, a tick makes none, and ends nothing for it.
-func TestGroupIsMadeWhole(t *testing.T) {
+// TestGroupIsCreatedAtomically checks that if one task is refused, the tick creates none and cancels none.
+func TestGroupIsCreatedAtomically(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{Overlap: task.OverlapTerminate}, func(t *testing.T, d *direct, _ *task.TaskGroup) {
 		d.fire()
 		d.do(&task.SetQueueMode{Queue: "r", Mode: task.QueueDraining})
@@ -87,7 +87,8 @@ func TestGroupIsMadeWhole(t *testing.T) {
 	})
 }
 
-// TestGroupIsSuperseded: terminate ends all tasks of the workflow or batch before, which doesn't count as completed, and has room where these were.
+// TestGroupIsSuperseded checks that OverlapTerminate cancels all tasks of the previous group, which frees their quota and does not count as
+// a completion.
 func TestGroupIsSuperseded(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{Overlap: task.OverlapTerminate}, func(t *testing.T, d *direct, g *task.TaskGroup) {
 		first := d.fire()
@@ -101,13 +102,13 @@ func TestGroupIsSuperseded(t *testing.T) {
 	})
 }
 
-// TestFailedGroupsEndSchedule: a workflow or batch with a dead letter is one failure, however many there are in it.
+// TestFailedGroupsEndSchedule checks that a workflow or batch with any number of dead letters counts as one failure.
 func TestFailedGroupsEndSchedule(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{MaxFailures: 2}, func(t *testing.T, d *direct, g *task.TaskGroup) {
 		for i, want := range []task.ScheduleEnd{task.NotEnded, task.EndedByFailures} {
 			same(t, "tick", d.fire().Code, task.OK)
 			d.attempt(task.OutcomeFailPermanent)
-			if g.Kind == task.BatchGroup { // of the workflow, the other dies with it
+			if g.Kind == task.BatchGroup { // in the workflow, the second task dies with the first
 				d.attempt(task.OutcomeFailPermanent)
 			}
 			s, _ := d.machine().Schedule("s")
@@ -116,7 +117,7 @@ func TestFailedGroupsEndSchedule(t *testing.T) {
 	})
 }
 
-// TestBackfillOfGroupsIsBounded: a command makes no more tasks than it may, and its groups are in nobody's way.
+// TestBackfillOfGroupsIsBounded checks the limit on backfilled tasks per command, and that backfilled groups do not block ticks.
 func TestBackfillOfGroupsIsBounded(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{}, func(t *testing.T, d *direct, g *task.TaskGroup) {
 		res := d.do(&task.BackfillSchedule{Name: "s", Nominals: []task.Time{start, start + 60*second}})[0]
@@ -133,8 +134,8 @@ func TestBackfillOfGroupsIsBounded(t *testing.T) {
 	})
 }
 
-// TestScheduleGroups has schedules make workflows and batches under all policies, while workers end some of their tasks, and holds the machine
-// against the model.
+// TestScheduleGroups compares the machine with the model while schedules create workflows and batches under all policies, and workers end
+// some of their tasks.
 func TestScheduleGroups(t *testing.T) {
 	seen := map[string]int{}
 	rapid.Check(t, func(t *rapid.T) {

@@ -1,17 +1,17 @@
 package task
 
-// LedgerOutcome is what became of a tick.
+// LedgerOutcome is the outcome of a tick.
 type LedgerOutcome uint8
 
 // The outcomes. Their numbers are part of the state file's format.
 const (
-	// TickFired made a task.
+	// TickFired means that the tick created its task.
 	TickFired LedgerOutcome = iota
-	// TickSkipped made none: of the overlap policy, or because the queue refused the task; the entry's code says which.
+	// TickSkipped means that the overlap policy or the queue refused the tick. The entry's code gives the reason.
 	TickSkipped
-	// TickMissed was too late.
+	// TickMissed means that the tick was too late.
 	TickMissed
-	// TickQueued waits for the tasks before it. Another entry follows when it fires.
+	// TickQueued means that the tick waits for earlier tasks. Another entry follows when it fires.
 	TickQueued
 
 	outcomesOfTicks
@@ -32,11 +32,11 @@ type TickOrigin uint8
 
 // The origins. Their numbers are part of the state file's format.
 const (
-	// FromTick is a nominal time that came.
+	// FromTick is a regular tick.
 	FromTick TickOrigin = iota
-	// FromTrigger was asked for by hand.
+	// FromTrigger is a manual trigger.
 	FromTrigger
-	// FromBackfill was made up for by hand.
+	// FromBackfill is a backfilled tick.
 	FromBackfill
 
 	originCount
@@ -52,18 +52,18 @@ func (o TickOrigin) String() string {
 	return "invalid"
 }
 
-// LedgerEntry says what became of a tick, or of a run of missed ones.
+// LedgerEntry records the outcome of a tick or of a run of missed ticks.
 type LedgerEntry struct {
-	Sequence uint64 // counts the schedule's entries
+	Sequence uint64 // position in the schedule's ledger, from 1
 	Nominal  Time
 	Outcome  LedgerOutcome
 	Origin   TickOrigin
-	Code     Code // of a skipped tick: why
-	Task     ID   // that was made, or that is in the way; or the workflow or batch
+	Code     Code // reason for skipping the tick
+	Task     ID   // the created or conflicting task, workflow or batch
 	Group    GroupKind
-	Late     Duration // after it was due, to the millisecond
-	Missed   uint32   // of TickMissed: how many ticks, the first of which is Nominal
-	Last     Time     // and the last
+	Late     Duration // delay after the due time, with millisecond resolution
+	Missed   uint32   // number of missed ticks, starting at Nominal
+	Last     Time     // nominal time of the last missed tick
 }
 
 // ledgerBlock is a run of entries that is written and dropped as a whole.
@@ -76,7 +76,7 @@ type ledgerBlock struct {
 // ledgerBlockEntries is how many entries a block has when it is full.
 const ledgerBlockEntries = 16
 
-// ledger is the last entries of a schedule, kept encoded: about 15 bytes each.
+// ledger holds a schedule's most recent entries, encoded in about 15 bytes each.
 type ledger struct {
 	next   uint64 // the sequence of the next entry; from 1
 	blocks []ledgerBlock
@@ -132,8 +132,8 @@ func (k *ledgerBlock) entries() ([]LedgerEntry, error) {
 	return out, r.done()
 }
 
-// noteTick appends an entry and drops the oldest block once enough are kept without it.
-func (m *Machine) noteTick(s *schedule, e LedgerEntry) {
+// recordTick appends an entry to the ledger and trims it.
+func (m *Machine) recordTick(s *schedule, e LedgerEntry) {
 	if e.Outcome != TickSkipped || e.Code == ScheduleOverlap || e.Code == ScheduleFull {
 		e.Group = m.groupOf(e.Task)
 	}
@@ -151,7 +151,7 @@ func (m *Machine) noteTick(s *schedule, e LedgerEntry) {
 	m.trimLedger(s)
 }
 
-// trimLedger drops the blocks whose entries needn't be kept.
+// trimLedger drops the oldest blocks while the remaining ones hold at least policy.Ledger entries.
 func (m *Machine) trimLedger(s *schedule) {
 	l := &s.ledger
 	for len(l.blocks) > 1 && l.next-l.blocks[1].first >= uint64(s.policy.Ledger) {

@@ -2,21 +2,21 @@ package task
 
 import "slices"
 
-// settleQueued treats the tick that waits as the overlap policy says now. Under allow, and where no task is in its way any more, a Tick makes its
-// task; as long as the schedule is paused it waits, whatever it would make.
+// reapplyOverlapPolicy applies the current overlap policy to the queued tick. If the policy is OverlapAllow or no earlier task remains, it
+// does nothing, because a Tick fires the queued tick. It never fires a tick that is held by a pause.
 //
-// Invariant: under skip no tick waits for a task.
-func (m *Machine) settleQueued(s *schedule) {
+// Invariant: under OverlapSkip, no queued tick waits for a task.
+func (m *Machine) reapplyOverlapPolicy(s *schedule) {
 	if s.queued.nominal == 0 || len(s.live) == 0 {
 		return
 	}
 	switch s.policy.Overlap {
 	case OverlapTerminate:
-		if m.pauses(s, s.queued) {
+		if m.heldByPause(s, s.queued) {
 			return
 		}
 	case OverlapSkip:
-	case OverlapCancel: // it goes on waiting, for tasks that are asked to stop
+	case OverlapCancel: // the tick keeps waiting while the tasks are stopped
 		m.stopLive(s)
 		return
 	default:
@@ -24,10 +24,10 @@ func (m *Machine) settleQueued(s *schedule) {
 	}
 	o := s.queued
 	s.queued = occurrence{}
-	m.occur(s, o)
+	m.applyOverlapPolicy(s, o)
 }
 
-// terminateLive cancels a schedule's tasks, and doesn't wait for their workers.
+// terminateLive cancels a schedule's tasks without waiting for their workers.
 func (m *Machine) terminateLive(s *schedule) {
 	for _, slot := range m.liveTasks(s) {
 		r := m.tasks.at(slot)
@@ -38,7 +38,7 @@ func (m *Machine) terminateLive(s *schedule) {
 	}
 }
 
-// stopLive cancels the tasks of a schedule that don't run, and asks the workers of those that do to stop.
+// stopLive cancels a schedule's waiting tasks, and asks the workers of its running tasks to stop.
 func (m *Machine) stopLive(s *schedule) {
 	for _, slot := range m.liveTasks(s) {
 		if r := m.tasks.at(slot); r.state != Running {
@@ -49,7 +49,7 @@ func (m *Machine) stopLive(s *schedule) {
 	}
 }
 
-// skipQueued has the tick that waits make way for a newer one.
+// skipQueued skips the queued tick in favor of a newer one.
 func (m *Machine) skipQueued(s *schedule) {
 	if q := s.queued; q.nominal != 0 {
 		s.queued = occurrence{}
@@ -57,14 +57,15 @@ func (m *Machine) skipQueued(s *schedule) {
 	}
 }
 
-// takes reports whether a tick's task would be made if the schedule's tasks had ended. What refuses it then refuses it now.
-func (m *Machine) takes(s *schedule, o occurrence) bool {
-	if s.made > 0 {
-		return m.takesGroup(s, o)
+// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. If not, it is also refused in the current
+// state.
+func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
+	if s.groupSize > 0 {
+		return m.wouldAcceptGroup(s, o)
 	}
 	t := s.task(o)
 	q := m.queueNames[t.Queue]
-	line, code := m.resolveParents(&t)
+	deps, code := m.resolveParents(&t)
 	switch {
 	case len(t.Payload) > maxPayload || m.admitToBatch(&t) != OK || code != OK:
 		return false
@@ -73,7 +74,7 @@ func (m *Machine) takes(s *schedule, o occurrence) bool {
 	case q.mode == QueueDraining:
 		return false
 	}
-	gone := load{}
+	gone := quotaUsage{}
 	leaves := func(r *record) {
 		if m.queueOf(r) == q {
 			gone.tasks++
@@ -91,8 +92,8 @@ func (m *Machine) takes(s *schedule, o occurrence) bool {
 		case !free:
 			return false
 		case victim == 0:
-		case m.tasks.at(victim).state == Running: // of debouncing: it goes on without the key
-		case t.UniqueMode == UniqueDebounce || slices.Contains(line.waits, e.holder):
+		case m.tasks.at(victim).state == Running: // debounce mode: the holder continues without the key
+		case t.UniqueMode == UniqueDebounce || slices.Contains(deps.waits, e.holder):
 			return false
 		default:
 			leaves(m.tasks.at(victim))
@@ -101,24 +102,24 @@ func (m *Machine) takes(s *schedule, o occurrence) bool {
 	return q.admitsAfter(gone, len(t.Payload))
 }
 
-// cancelThenOccur ends a schedule's tasks before a tick makes its own: those that don't run at once; the workers of those that do are asked
-// to stop, and the tick waits. The newest tick counts: one that waits already makes way.
+// cancelThenFire implements OverlapCancel. It cancels the schedule's waiting tasks, asks the workers of its running tasks to stop, and
+// queues the tick until they have. The tick replaces any that is already queued.
 //
-// Invariant: a task that was asked to stop keeps its lease, until its worker says how the attempt ended, or the lease runs out. So the
-// tick's task and those before it never run at the same time.
-func (m *Machine) cancelThenOccur(s *schedule, o occurrence) Item {
+// Invariant: a task that is asked to stop keeps its lease until its worker reports an outcome or the lease ends otherwise. The tick's task
+// therefore never runs concurrently with earlier ones.
+func (m *Machine) cancelThenFire(s *schedule, o occurrence) Item {
 	m.stopLive(s)
 	m.skipQueued(s)
 	if len(s.live) == 0 {
 		return m.makeTask(s, o)
 	}
 	s.queued = o
-	m.noteTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickQueued, Origin: o.origin, Late: m.now - o.due, Task: s.oldest()})
+	m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickQueued, Origin: o.origin, Late: m.now - o.due, Task: s.oldest()})
 	return Item{}
 }
 
-// isStopping reports whether a running task was asked to stop: a tick of its schedule waits for it. It follows from the schedule, so that it
-// is over when the schedule's policy changes, or the schedule is deleted.
+// isStopping reports whether a running task has been asked to stop because a tick is queued after it. This is derived from the schedule, so
+// the request lapses when the overlap policy changes or the schedule is deleted.
 func (m *Machine) isStopping(r *record) bool {
 	if r.flags&flagScheduled == 0 || r.state != Running {
 		return false
@@ -131,9 +132,9 @@ func (m *Machine) isStopping(r *record) bool {
 	return followed
 }
 
-// stopped ends a task that was asked to stop, or is about to be cancelled with its batch or workflow, when its attempt is over without
-// success, however that came; false: it goes on.
-func (m *Machine) stopped(s slot, r *record) bool {
+// cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop or its batch or workflow is
+// being cancelled, and reports whether it did.
+func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 	switch {
 	case m.isStopping(r):
 		m.supersede(s, r)
@@ -145,7 +146,7 @@ func (m *Machine) stopped(s slot, r *record) bool {
 	return true
 }
 
-// Stopping returns the leases of a session whose tasks are to stop, by token.
+// Stopping returns a session's leases whose tasks have been asked to stop, by ascending token.
 func (m *Machine) Stopping(session uint64) []LeaseRef {
 	var out []LeaseRef
 	s, ok := m.sessions.get(session)
@@ -160,7 +161,7 @@ func (m *Machine) Stopping(session uint64) []LeaseRef {
 	return out
 }
 
-// IsStopping reports whether a task runs and was asked to stop.
+// IsStopping reports whether a task is running and has been asked to stop.
 func (m *Machine) IsStopping(id ID) bool {
 	s := m.index.get(id)
 	return s != 0 && m.isStopping(m.tasks.at(s))

@@ -10,9 +10,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestLocalDateAndKeys: every way to fire a tick uses its own zone offset, also after a restart.
-// A schedule without ExpandAll keeps the text.
-func TestLocalDateAndKeys(t *testing.T) {
+// TestPlaceholdersUseTickOffset checks that every way to fire a tick uses that tick's zone offset, even after a restart. Without ExpandAll,
+// the date and key placeholders are left as text.
+func TestPlaceholdersUseTickOffset(t *testing.T) {
 	const west = task.ZoneOffset(-24 * 60 * 60)
 	for _, all := range []bool{false, true} {
 		d := newDirect(t)
@@ -53,7 +53,7 @@ func TestLocalDateAndKeys(t *testing.T) {
 	}
 }
 
-// TestOffsetsRoundTrip: offsets survive encoding, and only commands without them may reach older members.
+// TestOffsetsRoundTrip checks that offsets survive encoding, and that only commands without them may reach older members.
 func TestOffsetsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		offset := task.ZoneOffset(rapid.IntRange(-86400, 86400).Draw(t, "offset"))
@@ -78,6 +78,6 @@ func TestOffsetsRoundTrip(t *testing.T) {
 		}
 	})
 	if got := task.LevelOf(&task.PutSchedule{Spec: task.ScheduleSpec{Dialect: task.DialectCalendar}}); got != task.LevelScheduleCalendar {
-		t.Errorf("the calendar dialect has level %d", got)
+		t.Errorf("the calendar dialect has level %d, want %v", got, task.LevelScheduleCalendar)
 	}
 }

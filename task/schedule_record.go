@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// appendDefinition encodes what a schedule's owner wrote.
+// appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
 	b = appendUint(appendBytes(append(b, recordVersion), s.name), s.revision)
-	b = appendTerms(b, &s.spec, &s.policy, s.made > 0)
+	b = appendTerms(b, &s.spec, &s.policy, s.groupSize > 0)
 	b = appendInt(appendInt(b, s.created), s.updated)
 	return append(b, s.template...)
 }
 
-// appendState encodes what became of it. The ledger has records of its own.
+// appendState encodes the schedule's progress. The ledger has separate records.
 func (s *schedule) appendState(b []byte) []byte {
 	b = appendBool(append(b, recordVersion), s.paused)
 	b = appendInt(appendInt(b, s.next), s.due)
 	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
-	return s.tally.append(appendIDs(appendUint(b, s.ledger.next), s.live))
+	return s.progress.append(appendIDs(appendUint(b, s.ledger.next), s.live))
 }
 
 func (k *ledgerBlock) append(b []byte) []byte {
@@ -38,7 +38,7 @@ func (d *dirtySet) ledger(id ID, first uint64) {
 	d.keyed(KindScheduleLedger, ledgerKey(id, first))
 }
 
-// appendSchedule encodes one of a schedule's records as it is now; nil if it is gone.
+// appendSchedule encodes a schedule's definition or state, depending on k. It returns nil if the schedule was deleted.
 func (m *Machine) appendSchedule(b []byte, k Kind, id ID) []byte {
 	s, ok := m.schedules.byID[id]
 	switch {
@@ -63,13 +63,13 @@ func (m *Machine) appendLedger(b []byte, key uniqueKey) []byte {
 	return k.append(b)
 }
 
-// hashNow adds up the parts of the definition, which is hashed once, of the state, and of the ledger's blocks.
+// hashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash is cached.
 func (s *schedule) hashNow(m *Machine) uint64 {
-	if s.fixed == 0 {
+	if s.definitionHash == 0 {
 		m.scratch = s.appendDefinition(m.scratch[:0])
-		s.fixed = hashOf(uint64(s.id), m.scratch)
+		s.definitionHash = hashOf(uint64(s.id), m.scratch)
 	}
-	h := s.fixed
+	h := s.definitionHash
 	m.scratch = s.appendState(m.scratch[:0])
 	h += hashOf(uint64(s.id), m.scratch)
 	for i := range s.ledger.blocks {
@@ -93,7 +93,7 @@ func (m *Machine) loadSchedule(id ID, value []byte) error {
 	if group {
 		var g TaskGroup
 		g.read(&r)
-		if s.made = len(g.Tasks); !g.valid() {
+		if s.groupSize = len(g.Tasks); !g.valid() {
 			return errCorrupt
 		}
 	} else {
@@ -123,8 +123,8 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	origin, offset := r.withOffset(uint64(originCount - 1))
 	s.queued.origin, s.queued.offset = TickOrigin(origin), offset
 	s.ledger.next, s.live = r.uint(), r.ids()
-	s.tally.read(&r)
-	if r.done() != nil || s.tally.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {
+	s.progress.read(&r)
+	if r.done() != nil || s.progress.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {
 		return errCorrupt
 	}
 	m.schedules.arm(s, next, due)
@@ -153,8 +153,8 @@ func (m *Machine) loadLedger(key, value []byte) error {
 	return nil
 }
 
-// settleSchedules checks what was loaded, and derives what isn't written.
-func (m *Machine) settleSchedules() error {
+// finishLoadingSchedules validates the loaded schedules and rebuilds their indexes.
+func (m *Machine) finishLoadingSchedules() error {
 	x := &m.schedules
 	for _, name := range sortedKeys(x.byName) {
 		s := x.byName[name]

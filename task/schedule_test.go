@@ -6,20 +6,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestScheduleLevel: an older member knows nothing of schedules, whether or not the command has a request's ID.
-func TestScheduleLevel(t *testing.T) {
+// TestSchedulesRequireFeatureLevel checks the feature level of the schedule commands, with and without a request ID.
+func TestSchedulesRequireFeatureLevel(t *testing.T) {
 	for _, c := range []task.Command{
 		&task.PutSchedule{}, &task.DeleteSchedule{}, &task.SetSchedulePaused{}, &task.TriggerSchedule{},
 		&task.BackfillSchedule{}, &task.FireSchedules{},
 	} {
 		if task.LevelOf(c) != 3 || task.LevelOf(&task.Request{ID: "x", Command: c}) != 3 {
-			t.Errorf("%T is of level %d", c, task.LevelOf(c))
+			t.Errorf("%T requires level %d", c, task.LevelOf(c))
 		}
 	}
 }
 
-// TestScheduleBounds: what the machine can't hold is refused, and changes nothing.
-func TestScheduleBounds(t *testing.T) {
+// TestScheduleLimits checks that a schedule beyond the limits is refused without changes.
+func TestScheduleLimits(t *testing.T) {
 	d := newDirect(t)
 	put := func(c task.PutSchedule) task.Code {
 		if c.Name == "" {
@@ -39,29 +39,29 @@ func TestScheduleBounds(t *testing.T) {
 		"a name too long":      {Name: string(make([]byte, 129))},
 	} {
 		if code := put(c); code != task.Invalid {
-			t.Errorf("%s: %v", name, code)
+			t.Errorf("%s: %v, want %v", name, code, task.Invalid)
 		}
 	}
 	if d.machine().Hash() != hash || d.machine().ScheduleCount() != 0 {
-		t.Error("a refused schedule left something")
+		t.Error("a refused schedule changed the state")
 	}
 	if code := put(task.PutSchedule{Template: task.NewTask{Queue: "q"}}); code != task.OK {
-		t.Fatal(code)
+		t.Fatalf("got %v, want %v", code, task.OK)
 	}
 	if r := d.do(&task.BackfillSchedule{Name: "s", Nominals: make([]task.Time, task.MaxBackfill+1)})[0]; r.Code != task.Invalid {
-		t.Errorf("too many ticks at once: %v", r.Code)
+		t.Errorf("too many ticks at once: %v, want %v", r.Code, task.Invalid)
 	}
 }
 
-// TestScheduleLiveBound: a schedule whose tasks nobody runs stops making more, and says so.
-func TestScheduleLiveBound(t *testing.T) {
+// TestScheduleLiveTasksAreBounded checks that a schedule whose tasks never run stops creating more, and records why.
+func TestScheduleLiveTasksAreBounded(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.PutSchedule{
 		Name: "s", Template: task.NewTask{Queue: "q"}, Policy: task.SchedulePolicy{Overlap: task.OverlapAllow},
 	})
 	for range task.MaxScheduleLive {
 		if it := d.do(&task.TriggerSchedule{Name: "s"})[0].Items[0]; it.Code != task.OK {
-			t.Fatal(it.Code)
+			t.Fatalf("got %v, want %v", it.Code, task.OK)
 		}
 	}
 	it := d.do(&task.TriggerSchedule{Name: "s"})[0].Items[0]
@@ -70,8 +70,7 @@ func TestScheduleLiveBound(t *testing.T) {
 	}
 }
 
-// TestTerminateIsBounded: one command makes no more transitions than it may, and leaves the ticks that are too much for it as
-// they are, due.
+// TestTerminateIsBounded checks that one command stays within its budget of transitions, and leaves the remaining ticks due.
 func TestTerminateIsBounded(t *testing.T) {
 	d := newDirect(t)
 	const n = 10

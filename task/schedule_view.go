@@ -9,28 +9,28 @@ import (
 type Schedule struct {
 	ID       ID
 	Name     string
-	Revision uint64 // counts its puts
+	Revision uint64 // number of PutSchedule commands applied
 	Spec     ScheduleSpec
 	Policy   SchedulePolicy
 	Template NewTask
-	Group    *TaskGroup // in place of Template; nil: a tick makes one task
+	Group    *TaskGroup // replaces Template if it is not nil
 	Paused   bool
-	Next     Time // the nominal time that comes next; 0: none
-	Due      Time // when that fires
-	Queued   Time // the nominal time of the tick that waits for the tasks before it; 0: none
-	Live     []ID // its tasks, workflows and batches that haven't ended, oldest first, without backfilled ones
-	// LiveGroups says what the IDs of Live are of; nil: all are of tasks.
+	Next     Time // nominal time of the next tick, or 0
+	Due      Time // when the next tick fires
+	Queued   Time // nominal time of the tick that waits for earlier tasks, or 0
+	Live     []ID // unfinished tasks, workflows and batches, oldest first, excluding backfills
+	// LiveGroups has the kind of each ID in Live. It is nil if all are single tasks.
 	LiveGroups []GroupKind
-	Runs       uint32 // its ticks that made their task, where the policy bounds them
-	Failures   uint32 // its dead letters in a row, where the policy bounds them
+	Runs       uint32 // ticks that created their task; counted only if MaxRuns is set
+	Failures   uint32 // consecutive dead letters; counted only if MaxFailures is set
 	Ended      ScheduleEnd
 	CreatedAt  Time
-	UpdatedAt  Time // of the last put
-	// LedgerFirst and LedgerNext are the oldest ledger entry that is kept, and the one that comes next.
+	UpdatedAt  Time // time of the last PutSchedule
+	// LedgerFirst and LedgerNext are the sequences of the oldest retained ledger entry and of the next entry.
 	LedgerFirst, LedgerNext uint64
 }
 
-// Queues are those for which a schedule makes tasks, callbacks among them, each once.
+// Queues returns the distinct queues of the schedule's tasks and callbacks.
 func (s *Schedule) Queues() []string {
 	if s.Group == nil {
 		return []string{s.Template.Queue}
@@ -50,7 +50,7 @@ func (s *Schedule) Queues() []string {
 	return names
 }
 
-// DueSchedule is what a proposer needs to know of a tick that is due.
+// DueSchedule has the data that a proposer needs to fire a due tick.
 type DueSchedule struct {
 	Name         string
 	Revision     uint64
@@ -63,7 +63,7 @@ func (m *Machine) scheduleView(s *schedule) Schedule {
 	v := Schedule{
 		ID: s.id, Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Paused: s.paused, Next: s.next,
 		Due: s.due, Queued: s.queued.nominal, Live: slices.Clone(s.live),
-		Runs: s.tally.runs, Failures: s.tally.failures, Ended: s.tally.ended,
+		Runs: s.progress.runs, Failures: s.progress.failures, Ended: s.progress.ended,
 		CreatedAt: s.created, UpdatedAt: s.updated,
 		LedgerFirst: s.ledger.next, LedgerNext: s.ledger.next,
 	}
@@ -78,11 +78,11 @@ func (m *Machine) scheduleView(s *schedule) Schedule {
 			v.LiveGroups[i] = k
 		}
 	}
-	if s.made > 0 {
+	if s.groupSize > 0 {
 		v.Group = s.group()
 		return v
 	}
-	r := reader{b: s.template} // which a put replaces and nobody changes: what aliases it stays valid
+	r := reader{b: s.template} // safe to alias, because templates are replaced and never modified
 	v.Template.read(&r)
 	return v
 }
@@ -96,7 +96,7 @@ func (m *Machine) Schedule(name string) (Schedule, bool) {
 	return m.scheduleView(s), true
 }
 
-// Schedules returns up to limit schedules whose names begin with a prefix and come after the given one, by name.
+// Schedules returns up to limit schedules whose names start with prefix and sort after the given name, in order.
 func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
 	i, found := m.schedules.place(max(prefix, after))
 	if found && m.schedules.sorted[i].name == after {
@@ -109,10 +109,10 @@ func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
 	return out
 }
 
-// ScheduleCount is how many schedules there are.
+// ScheduleCount returns the number of schedules.
 func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
 
-// NextSchedule returns when the next tick of a schedule is due; false: none is, as while the cluster is suspended.
+// NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or the cluster is suspended.
 func (m *Machine) NextSchedule() (Time, bool) {
 	if len(m.schedules.due) == 0 || m.suspended() {
 		return 0, false
@@ -120,20 +120,20 @@ func (m *Machine) NextSchedule() (Time, bool) {
 	return m.schedules.due[0].due, true
 }
 
-// DueSchedules returns up to limit schedules whose next tick is due at a time, the earliest first.
+// DueSchedules returns up to limit schedules whose next tick is due at now, earliest first.
 func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 	if m.suspended() {
 		return nil
 	}
 	heap := m.schedules.due
 	var out []DueSchedule
-	var open []int // places in the heap whose parents are in out, by order
+	var open []int // sorted heap indexes whose parents are already in out
 	enter := func(i int) {
 		if i >= len(heap) || heap[i].due > now {
 			return
 		}
 		at, _ := slices.BinarySearchFunc(open, heap[i], func(j int, s *schedule) int {
-			if (byDue{}).less(s, heap[j]) { // the earliest last
+			if (byDue{}).less(s, heap[j]) { // descending, so the earliest is last
 				return -1
 			}
 			return 1
@@ -154,8 +154,8 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 	return out
 }
 
-// ScheduleLedger returns up to limit entries of a schedule's ledger, the newest first, of sequences below before (0: all).
-// To go on, ask before the last one's sequence.
+// ScheduleLedger returns up to limit ledger entries with sequences less than before, newest first. If before is 0, it starts at the newest.
+// To continue, pass the sequence of the last entry returned.
 func (m *Machine) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEntry, bool) {
 	s, ok := m.schedules.byName[name]
 	if !ok {

@@ -5,47 +5,50 @@ import (
 	"slices"
 )
 
-// Sort is what the summaryIndex knows of a task.
+// Sort describes a group of live tasks by the attributes that the summary index records.
 type Sort struct {
 	Queue, Kind string
 	State       State
 	Priority    uint8
-	Failed      bool // false: it has no errors, and no attempt has failed
+	Failed      bool // the tasks have a failed attempt or a recorded error
 }
 
-// Chance is what an expression says of all tasks of a sort.
+// Chance is the result of evaluating an expression for a whole Sort.
 type Chance uint8
 
 // The chances.
 const (
-	leftOut    Chance = iota // of the filter: they aren't asked about
-	NoChance                 // none matches
-	SomeChance               // each has to be looked at
-	FullChance               // all match
+	leftOut    Chance = iota // excluded by the ListFilter, so not evaluated
+	NoChance                 // no task matches
+	SomeChance               // each task must be evaluated
+	FullChance               // all tasks match
 )
 
-// Poll has what an expression says of each sort of live tasks there was at a moment. It is asked while the machine goes on.
+// Poll holds the Chance of an expression for each Sort that existed when the poll was created. It can be evaluated without the machine's
+// lock.
 type Poll struct {
-	sorts  []polled
+	sorts  []pollEntry
 	keys   []cohortKey // by cohort
-	of     []Chance    // by mark; leftOut: it wasn't there
+	of     []Chance    // by mark; leftOut for a Sort that is not in the poll
 	kinds  *interner[string]
-	reused uint64 // of kinds: their numbers meant something else before
+	reused uint64 // the kinds' reuse counter when the poll was created
 }
 
-// holds reports whether what was asked is still true: a machine gives a kind's number to another one, and a restore replaces the machine.
-func (p *Poll) holds(m *Machine) bool { return p.kinds == &m.kinds && p.reused == m.kinds.held.reused }
+// isValid reports whether the poll still applies to m. It becomes invalid when a kind's number is reused or a restore replaces the machine.
+func (p *Poll) isValid(m *Machine) bool {
+	return p.kinds == &m.kinds && p.reused == m.kinds.held.reused
+}
 
-type polled struct {
+type pollEntry struct {
 	Sort
 	mark  mark
 	tasks uint64
 }
 
-// maxSorts is of how many queues, kinds, priorities a poll is made: beyond, each task is looked at.
+// maxSorts is the number of cohorts above which no poll is made, and each task is evaluated instead.
 const maxSorts = 10_000
 
-// Poll takes down what sorts of live tasks there are that a filter selects, to be asked about. Nil: there are too many.
+// Poll returns an unevaluated poll of the Sorts that a filter selects, or nil if there are too many cohorts.
 func (m *Machine) Poll(f *ListFilter) *Poll {
 	c := &m.summaryIndex
 	if c.cohorts.top() > maxSorts {
@@ -54,29 +57,29 @@ func (m *Machine) Poll(f *ListFilter) *Poll {
 	p := &Poll{
 		keys: make([]cohortKey, c.cohorts.top()), of: make([]Chance, c.cohorts.top()<<markStates), kinds: &m.kinds, reused: m.kinds.held.reused,
 	}
-	ch := m.choose(&Search{ListFilter: *f})
+	ch := m.selectCohorts(&Search{ListFilter: *f})
 	for k, chance := range ch.of {
 		if chance == leftOut {
 			continue
 		}
 		n, st := k>>markStates, State(k&(1<<markStates-1))
-		those := c.cohorts.at(uint32(n))
-		p.keys[n] = those.cohortKey
-		p.sorts = append(p.sorts, polled{
-			Sort: Sort{m.queues[those.queue].name, *m.kinds.at(those.kind), st, those.priority, those.failed}, mark: mark(k), tasks: uint64(those.live[st]),
+		group := c.cohorts.at(uint32(n))
+		p.keys[n] = group.cohortKey
+		p.sorts = append(p.sorts, pollEntry{
+			Sort: Sort{m.queues[group.queue].name, *m.kinds.at(group.kind), st, group.priority, group.failed}, mark: mark(k), tasks: uint64(group.live[st]),
 		})
 	}
 	return p
 }
 
-// Ask asks about each sort.
+// Ask calls chance for each Sort and stores the results.
 func (p *Poll) Ask(chance func(s *Sort) Chance) {
 	for i := range p.sorts {
 		p.of[p.sorts[i].mark] = chance(&p.sorts[i].Sort)
 	}
 }
 
-// Total is how many tasks there were, and how many of them match, if that takes no look at any; false: it does.
+// Total returns the number of polled tasks and how many of them match. known is false if that requires evaluating individual tasks.
 func (p *Poll) Total() (all, match uint64, known bool) {
 	for i := range p.sorts {
 		s := &p.sorts[i]
@@ -91,20 +94,20 @@ func (p *Poll) Total() (all, match uint64, known bool) {
 	return all, match, true
 }
 
-// Search is what a search through live tasks is about, and what it found. It goes by the summaryIndex: it looks at the records of those tasks only
-// that may match, and copies none.
+// Search holds the parameters and counters of a search of the live tasks. The search uses the summary index to read only the records that
+// may match, and copies none.
 type Search struct {
-	ListFilter // without Limit; it ends where look returns false
+	ListFilter // Limit is ignored; the search ends when look returns false
 
-	Poll  *Poll  // about the same filter, or nil
-	Other Chance // of tasks that it doesn't know; SomeChance where not given
-	Tally bool   // tasks that match for sure are counted, and not looked at
+	Poll  *Poll  // a poll for the same filter, or nil
+	Other Chance // for tasks that Poll does not cover; defaults to SomeChance
+	Tally bool   // count certain matches in Sure instead of passing them to look
 
-	Visited uint64 // tasks that the filter selects
-	Sure    uint64 // of them those that match for sure, and weren't looked at
+	Visited uint64 // tasks that the filter selects by queue, kind and state
+	Sure    uint64 // visited tasks that were counted as certain matches
 }
 
-// chance is what is known of a cohort's tasks in a state.
+// chance returns the Chance of the tasks of cohort n in state st.
 func (s *Search) chance(n int, key cohortKey, st State) Chance {
 	if p := s.Poll; p != nil && n < len(p.keys) && p.keys[n] == key && p.of[n<<markStates|int(st)] != leftOut {
 		return p.of[n<<markStates|int(st)]
@@ -112,31 +115,31 @@ func (s *Search) chance(n int, key cohortKey, st State) Chance {
 	return max(s.Other, SomeChance)
 }
 
-// skips are how many tasks are passed over in the time of a look at one.
-const skips = 32
+// skipsPerVisit is how many tasks can be skipped in the time that examining one takes.
+const skipsPerVisit = 32
 
-// Search calls look for the tasks that may match, in the order of their IDs, or backwards, until it returns false, and returns the cursor after
-// which to go on; 0: there are no more.
+// Search calls look for each task that may match, in ascending or descending ID order, until look returns false. It returns the cursor from
+// which to continue, or 0 if no tasks remain.
 func (m *Machine) Search(s *Search, look func(t *Sight) (more bool)) (cursor ID) {
 	sight := Sight{m: m}
 	return m.search(s, func(r *record) bool {
-		sight.show(r)
+		sight.load(r)
 		return look(&sight)
 	})
 }
 
-// choice is what the summaryIndex says of a search.
-type choice struct {
+// selection is the result of matching a search against the summary index.
+type selection struct {
 	of    []Chance          // by mark
-	later func(mark) Chance // in place of it
-	tasks uint64            // that the filter selects by queue, kind and state
+	lazy  func(mark) Chance // computes the chance on demand if of is nil
+	tasks uint64            // tasks that the filter selects by queue, kind and state
 }
 
-func (m *Machine) choose(s *Search) (ch choice) {
-	if s.Poll != nil && !s.Poll.holds(m) {
+func (m *Machine) selectCohorts(s *Search) (ch selection) {
+	if s.Poll != nil && !s.Poll.isValid(m) {
 		s.Poll = nil
 	}
-	var queue, kind uint32 // 0: any
+	var queue, kind uint32 // 0 matches all
 	if s.Queue != "" {
 		q := m.queueNames[s.Queue]
 		if q == nil {
@@ -154,13 +157,13 @@ func (m *Machine) choose(s *Search) (ch choice) {
 	within := m.queuesWithin(s.Within)
 	ch.of = make([]Chance, c.cohorts.top()<<markStates)
 	for n := range c.cohorts.top() {
-		those := c.cohorts.at(uint32(n))
-		if queue != 0 && those.queue != queue || kind != 0 && those.kind != kind || !within.has(those.queue) {
+		group := c.cohorts.at(uint32(n))
+		if queue != 0 && group.queue != queue || kind != 0 && group.kind != kind || !within.has(group.queue) {
 			continue
 		}
-		for st, live := range those.live {
+		for st, live := range group.live {
 			if live != 0 && states&(1<<st) != 0 {
-				ch.of[n<<markStates|st] = s.chance(n, those.cohortKey, State(st))
+				ch.of[n<<markStates|st] = s.chance(n, group.cohortKey, State(st))
 				ch.tasks += uint64(live)
 			}
 		}
@@ -178,13 +181,13 @@ func (m *Machine) queuesWithin(patterns []string) queueSet {
 		return nil
 	}
 	set := make(queueSet, len(m.queues))
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		set[q.number] = MatchAnyQueue(patterns, q.name)
 	}
 	return set
 }
 
-// statesOf are the bits of states; without any, of all.
+// statesOf returns the bit mask of the listed states, or of all states if the list is empty.
 func statesOf(list []State) uint16 {
 	if len(list) == 0 {
 		return 1<<stateCount - 1
@@ -192,14 +195,15 @@ func statesOf(list []State) uint16 {
 	return states(list...)
 }
 
-// chooseLater is choose for where there are so many cohorts that to go through all takes longer than most searches, which see few.
-func (m *Machine) chooseLater(s *Search) (ch choice) {
+// selectLazily is selectCohorts without the pass over all cohorts. With very many cohorts, that pass takes longer than a typical search,
+// which encounters few of them.
+func (m *Machine) selectLazily(s *Search) (ch selection) {
 	only, states := m.queueNames[s.Queue], statesOf(s.States)
 	if only == nil && s.Queue != "" {
 		return ch
 	}
 	within := m.queuesWithin(s.Within)
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		if only != nil && q != only || !within.has(q.number) {
 			continue
 		}
@@ -209,7 +213,7 @@ func (m *Machine) chooseLater(s *Search) (ch choice) {
 			}
 		}
 	}
-	ch.later = func(k mark) Chance {
+	ch.lazy = func(k mark) Chance {
 		queue := m.summaryIndex.cohorts.at(uint32(k >> markStates)).queue
 		if only != nil && queue != only.number || !within.has(queue) || states&(1<<(k&(1<<markStates-1))) == 0 {
 			return leftOut
@@ -219,22 +223,22 @@ func (m *Machine) chooseLater(s *Search) (ch choice) {
 	return ch
 }
 
-// bySummary reports whether a filter asks for nothing that the summaryIndex doesn't know.
+// bySummary reports whether the summary index alone can evaluate the filter.
 func (f *ListFilter) bySummary() bool {
 	return f.Batch == 0 && f.Worker == "" && f.QuietFor == 0 && f.Label.Key == ""
 }
 
-// Total is how many live tasks a filter selects by queue, kind and states.
-func (m *Machine) Total(f *ListFilter) uint64 { return m.choose(&Search{ListFilter: *f}).tasks }
+// Total returns how many live tasks a filter selects by queue, kind and state.
+func (m *Machine) Total(f *ListFilter) uint64 { return m.selectCohorts(&Search{ListFilter: *f}).tasks }
 
 // search calls look for the records of the tasks that may match.
 func (m *Machine) search(s *Search, look func(r *record) (more bool)) (cursor ID) {
-	choose := m.choose
+	choose := m.selectCohorts
 	if m.summaryIndex.cohorts.top() > maxSorts && s.Kind == "" {
-		choose = m.chooseLater
+		choose = m.selectLazily
 	}
 	ch := choose(s)
-	t := tour{m: m, of: ch.of, later: ch.later, left: ch.tasks, most: min(s.Scan, math.MaxInt/skips) * skips}
+	t := taskIterator{m: m, of: ch.of, lazy: ch.lazy, remaining: ch.tasks, maxSteps: min(s.Scan, math.MaxInt/skipsPerVisit) * skipsPerVisit}
 	if ch.tasks == 0 {
 		return 0
 	}
@@ -242,16 +246,16 @@ func (m *Machine) search(s *Search, look func(r *record) (more bool)) (cursor ID
 	if s.Label.Key != "" {
 		bits = s.Label.bits()
 	}
-	t.meet = func(i slot, chance Chance) {
+	t.visit = func(i slot, chance Chance) {
 		s.Visited++
 		switch {
 		case chance == NoChance || bits != 0 && !m.summaryIndex.mayHave(i, bits):
 		case chance == FullChance && tally:
 			s.Sure++
 		default:
-			t.steps += skips - 1
+			t.steps += skipsPerVisit - 1
 			if r := m.tasks.at(i); m.matches(r, &s.ListFilter) && !look(r) {
-				t.steps = t.most
+				t.steps = t.maxSteps
 			}
 		}
 	}
@@ -261,21 +265,21 @@ func (m *Machine) search(s *Search, look func(r *record) (more bool)) (cursor ID
 	return t.cursor
 }
 
-// tour is a way through the live tasks.
-type tour struct {
-	m      *Machine
-	of     []Chance          // by mark
-	later  func(mark) Chance // in place of it
-	left   uint64            // tasks that it is still to meet
-	most   int               // steps
-	steps  int
-	cursor ID // the last task that it passed
-	meet   func(s slot, chance Chance)
+// taskIterator walks the live tasks for a search.
+type taskIterator struct {
+	m         *Machine
+	of        []Chance          // by mark
+	lazy      func(mark) Chance // computes the chance on demand if of is nil
+	remaining uint64            // selected tasks not yet visited
+	maxSteps  int               // limit on steps
+	steps     int
+	cursor    ID // last task passed
+	visit     func(s slot, chance Chance)
 }
 
-// pass passes the next task, and meets it if the tour is about it. It returns false where the tour ends.
-func (t *tour) pass(id ID, s slot) bool {
-	if t.left == 0 || t.steps >= t.most {
+// advance moves to the next task, and visits it if it is selected. It returns false when the iteration must stop.
+func (t *taskIterator) advance(id ID, s slot) bool {
+	if t.remaining == 0 || t.steps >= t.maxSteps {
 		return false
 	}
 	t.steps++
@@ -285,17 +289,18 @@ func (t *tour) pass(id ID, s slot) bool {
 	if t.of != nil {
 		chance = t.of[k]
 	} else {
-		chance = t.later(k)
+		chance = t.lazy(k)
 	}
 	if chance != leftOut {
-		t.left--
-		t.meet(s, chance)
+		t.remaining--
+		t.visit(s, chance)
 	}
 	return true
 }
 
-// run passes the tasks between a filter's bounds, in its order, or those of them that run, if that is enough. It reports whether none is left.
-func (t *tour) run(f *ListFilter) (end bool) {
+// run iterates over the filter's ID range in the filter's direction, and reports whether no selected task remains. If the filter selects
+// only running tasks, it reads the sessions' leases instead of the index where that is within the scan limit.
+func (t *taskIterator) run(f *ListFilter) (end bool) {
 	m := t.m
 	if f.Backwards && f.Below == 0 {
 		return true
@@ -306,39 +311,39 @@ func (t *tour) run(f *ListFilter) (end bool) {
 				slices.Reverse(running)
 			}
 			for _, s := range running {
-				if !t.pass(m.tasks.at(s).id, s) {
-					return t.left == 0
+				if !t.advance(m.tasks.at(s).id, s) {
+					return t.remaining == 0
 				}
 			}
 			return true
 		}
 	}
-	return m.index.between(f.After, f.Below, f.Backwards, t.pass) || t.left == 0
+	return m.index.between(f.After, f.Below, f.Backwards, t.advance) || t.remaining == 0
 }
 
-// Sight is a live task as a search sees it. It is valid, and so is all that it refers to, until the next one is looked at: what stays is copied
-// by Copy, or goes into a Portion.
+// Sight is a view of a live task during a search. It and all data that it refers to are valid only until the search moves to the next task.
+// Use Copy or a Portion to keep a task.
 type Sight struct {
-	Task // at first only what its record has
+	Task // initially only the fields of the task's record
 
-	m       *Machine // nil: it is in a portion
+	m       *Machine // nil in a Portion
 	r       *record
-	shape   uint32 // whose fields the task has; 0: none
-	cold    []byte // of one in a portion
+	shape   uint32 // shape whose fields are in Task, or 0
+	cold    []byte // encoded cold fields, in a Portion
 	payload []byte
-	filled  bool    // cold fields
-	labels  []Label // memory for the next task's
+	filled  bool    // the cold fields have been decoded
+	labels  []Label // reused for the next task
 	errors  []AttemptError
 }
 
-// show puts another task before the eyes: of it what its record has.
-func (t *Sight) show(r *record) {
-	if t.r = r; t.filled { // with what another has
+// load points the view at another task, and sets the fields of its record.
+func (t *Sight) load(r *record) {
+	if t.r = r; t.filled { // clear the previous task's cold fields
 		t.filled = false
 		t.setCold(&cold{})
 	}
 	t.Errors, t.Payload, t.PayloadOnDisk = nil, nil, false
-	if r.shape != t.shape { // most are like the one before
+	if r.shape != t.shape { // consecutive tasks usually share a shape
 		t.shape = r.shape
 		t.m.outlineShape(&t.Task, t.m.tasks.shape(r))
 	}
@@ -355,7 +360,7 @@ func (t *Sight) coldBytes() []byte {
 // Encoded returns the encoding of the fields that Fill adds.
 func (t *Sight) Encoded() []byte { return t.coldBytes() }
 
-// Fill adds the fields that most tasks don't have, or that are needed rarely.
+// Fill decodes the task's cold fields, such as its keys, labels and errors.
 func (t *Sight) Fill() {
 	if t.filled {
 		return
@@ -376,7 +381,7 @@ func (t *Sight) Fill() {
 	t.filled = true
 }
 
-// FillLastError adds the last error alone, for who needs no other of the fields that Fill adds: it takes a third of the time.
+// FillLastError decodes only the last error. It takes a third of the time of Fill.
 func (t *Sight) FillLastError() {
 	b := t.coldBytes()
 	if b == nil {
@@ -396,7 +401,7 @@ func (t *Sight) FillLastError() {
 	}
 }
 
-// FillPayload adds the payload; it may be on disk.
+// FillPayload sets Payload, or PayloadOnDisk if the payload is not in memory.
 func (t *Sight) FillPayload() {
 	if t.m == nil {
 		t.Payload, t.PayloadOnDisk = t.payload, t.payload == nil && t.PayloadLen > 0
@@ -408,31 +413,31 @@ func (t *Sight) FillPayload() {
 	}
 }
 
-// Copy returns the task as Machine.Task does, with the payload or without.
+// Copy returns a copy of the task as Machine.Task does. It includes the payload only if payload is true.
 func (t *Sight) Copy(payload bool) Task { return t.m.listed(t.r, &ListFilter{OmitPayload: !payload}) }
 
-// Portion has copies of live tasks that a search has seen, for looks that take longer than the machine may stand still.
+// Portion holds copies of tasks from a search, for evaluations that are too slow to run under the machine's lock.
 type Portion struct {
 	sights []Sight
-	bytes  []byte // that they refer to, or the last of it
+	bytes  []byte // current buffer for the tasks' cold fields and payloads
 	size   int
 }
 
-// Reset empties it. What it had isn't valid any more.
+// Reset empties the portion and invalidates its previous contents.
 func (p *Portion) Reset() { p.sights, p.bytes, p.size = p.sights[:0], p.bytes[:0], 0 }
 
-// Len is how many tasks it has.
+// Len returns the number of tasks.
 func (p *Portion) Len() int { return len(p.sights) }
 
-// Size is how many bytes it took besides their records.
+// Size returns the total bytes of the copied cold fields and payloads.
 func (p *Portion) Size() int { return p.size }
 
-// Add takes in the task that a search looks at, with its payload or without.
+// Add copies the search's current task into the portion. It includes the payload only if payload is true.
 func (p *Portion) Add(t *Sight, payload bool) {
 	n := len(p.sights)
 	p.sights = slices.Grow(p.sights, 1)[:n+1]
 	c := &p.sights[n]
-	*c = Sight{labels: c.labels[:0], errors: c.errors[:0]} // their memory
+	*c = Sight{labels: c.labels[:0], errors: c.errors[:0]} // reuse their memory
 	t.m.outline(&c.Task, t.r)
 	c.cold = p.keep(t.coldBytes())
 	if payload && t.r.payload != 0 {
@@ -440,7 +445,7 @@ func (p *Portion) Add(t *Sight, payload bool) {
 	}
 }
 
-// keep copies bytes behind the others. Where there is no room left for them, the others stay where they are.
+// keep copies b into the buffer. When the buffer is full, it starts a new one, so that earlier copies stay valid.
 func (p *Portion) keep(b []byte) []byte {
 	if len(b) == 0 {
 		return nil
@@ -454,10 +459,10 @@ func (p *Portion) keep(b []byte) []byte {
 	return p.bytes[at:len(p.bytes):len(p.bytes)]
 }
 
-// At is one of its tasks, to look at as in a search.
+// At returns a view of the i-th task.
 func (p *Portion) At(i int) *Sight { return &p.sights[i] }
 
-// Task returns one of its tasks to keep, with the payload if it has been filled in.
+// Task returns an independent copy of the i-th task, including the payload if FillPayload was called.
 func (p *Portion) Task(i int) Task {
 	t := &p.sights[i]
 	out := t.Task

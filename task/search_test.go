@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestSearchOfManyKinds: where each task is of a kind of its own, a search asks about those that it meets, and finds what it would find among few.
+// TestSearchOfManyKinds checks that when every task has its own kind, a search evaluates cohorts lazily and finds the same tasks.
 func TestSearchOfManyKinds(t *testing.T) {
 	d := newDirect(t)
 	const tasks = 10_500
@@ -27,14 +27,14 @@ func TestSearchOfManyKinds(t *testing.T) {
 	of := func(queue string, states ...task.State) task.ListFilter {
 		return task.ListFilter{Scan: 1000, Queue: queue, States: states}
 	}
-	even := uint64(90 + 9000) // of two digits, or four
+	even := uint64(90 + 9000) // numbers with two or four digits
 	for _, c := range []struct {
 		f             task.ListFilter
 		visits, finds uint64
 	}{
 		{of(""), tasks, even},
 		{of("b"), tasks / 3, even / 3},
-		{of("a", task.Pending), tasks/3 - 5, even/3 - 1}, // 0, 3, 6, 9 and 12 run
+		{of("a", task.Pending), tasks/3 - 5, even/3 - 1}, // 0, 3, 6, 9 and 12 are running
 		{of("a", task.Running), 5, 1},
 		{of("d"), 0, 0},
 		{of("c", task.DeadLetter), 0, 0},
@@ -42,12 +42,12 @@ func TestSearchOfManyKinds(t *testing.T) {
 		same(t, fmt.Sprintf("%+v", c.f), found(t, m, c.f, x), [2]uint64{c.visits, c.finds})
 	}
 	if p := m.Poll(&task.ListFilter{}); p != nil {
-		t.Error("it asks about each kind before it finds the first task")
+		t.Error("the search evaluates every kind before it finds the first task")
 	}
 }
 
-// TestPollAfterANewKind: what was asked of a kind isn't said of another one that got its number meanwhile.
-func TestPollAfterANewKind(t *testing.T) {
+// TestPollIgnoresReusedKindNumber checks that a poll's result for one kind is not applied to another kind that has since taken its number.
+func TestPollIgnoresReusedKindNumber(t *testing.T) {
 	d := newDirect(t)
 	enqueue := func(kind string) task.ID {
 		return d.do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: kind}}})[0].Items[0].ID
@@ -57,7 +57,7 @@ func TestPollAfterANewKind(t *testing.T) {
 	p := m.Poll(&task.ListFilter{})
 	p.Ask(func(s *task.Sort) task.Chance { return chance(s.Kind == "old") })
 	d.do(&task.Delete{IDs: []task.ID{old}})
-	for range modelEvents { // they hold kinds too
+	for range modelEvents { // events also hold references to kinds
 		d.do(&task.Delete{IDs: []task.ID{enqueue("other")}})
 	}
 	enqueue("new")
@@ -65,12 +65,12 @@ func TestPollAfterANewKind(t *testing.T) {
 	looked := 0
 	m.Search(&s, func(*task.Sight) bool { looked++; return true })
 	if looked != 1 || s.Sure != 0 {
-		t.Errorf("%d tasks are looked at, and %d match for sure", looked, s.Sure)
+		t.Errorf("%d tasks were examined, and %d counted as certain matches", looked, s.Sure)
 	}
 }
 
-// TestLastErrorAlone: it is the last one that the task has, whatever else it has.
-func TestLastErrorAlone(t *testing.T) {
+// TestFillLastError checks that FillLastError returns a task's last error, whichever other cold fields it has.
+func TestFillLastError(t *testing.T) {
 	d := newDirect(t)
 	retry := task.Backoff{Delays: []task.Duration{1}}
 	for _, n := range []task.NewTask{

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSeries compares a series with a slice, while it grows and shrinks beyond its chunks.
-func TestSeries(t *testing.T) {
+// TestSeriesMatchesSlice compares a series with a slice while it grows and shrinks across chunk boundaries.
+func TestSeriesMatchesSlice(t *testing.T) {
 	var l series[int]
 	var want []int
 	r := rand.New(rand.NewPCG(1, 2))

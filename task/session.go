@@ -7,43 +7,43 @@ import (
 	"strings"
 )
 
-// session is an open worker session. Its leases are a list through the records of its running tasks, oldest first, so
-// that their number can't leak: there is no other count of who runs what.
+// session is an open worker session. Its leases form a linked list through the records of its running tasks, oldest first. That list is the
+// only record of which worker runs which task, so leases cannot leak.
 type session struct {
 	id       uint64
 	worker   string
 	pool     string
 	queues   []servedQueue
-	kinds    []string // empty: any
+	kinds    []string // empty means all kinds
 	labels   []Label
 	openedAt Time
-	silent   Time // since when its worker hasn't been heard of; 0: it isn't known to be silent
-	draining bool // it gets no more leases
+	silent   Time // start of the worker's recorded silence, or 0
+	draining bool // it receives no new leases
 
 	head, tail  slot
 	running     uint32
-	suspects    uint32 // leases of tasks that have seen a worker die: at most one
+	suspects    uint32 // leases of suspect tasks; at most one
 	digest      uint64
-	runs        map[uint32]uint32 // leases by queue; nil where no queue has maxRunning
-	stickyUses  []stickyUse       // the sticky keys that it ran last, oldest first; some may be another's by now
-	stickyCount int               // how many aren't
+	runs        map[uint32]uint32 // leases by queue; nil if no queue has maxRunning
+	stickyUses  []stickyUse       // its uses of sticky keys, oldest first; some may be superseded
+	stickyCount int               // uses that are not superseded
 	dirty       bool
 }
 
-// servedQueue is a queue of a session, or a pattern of queues, with its state of the smooth weighted round robin.
+// servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round robin.
 type servedQueue struct {
 	name       string
 	weight     int64
 	current    int64
-	maxRunning uint32   // tasks of each queue that the session may run at once; 0: any number
+	maxRunning uint32   // the session's limit on running tasks per queue; 0 is unlimited
 	wild       bool     // name is a pattern
-	pattern    *pattern // of a wild one
+	pattern    *pattern // set if wild
 	last       uint32   // queue of the pattern that was served last
 }
 
-// sessionTable has the open sessions. Their places in it are reused and differ between members.
+// sessionTable holds the open sessions. Their indexes are reused and differ between members.
 type sessionTable struct {
-	all  []*session // by place; 0 is none
+	all  []*session // index 0 is unused
 	free []uint32
 	byID map[uint64]uint32
 
@@ -89,7 +89,7 @@ func (t *sessionTable) remove(s *session) {
 
 func (t *sessionTable) ids() []uint64 { return slices.Sorted(maps.Keys(t.byID)) }
 
-// link puts a running task at the end of its owner's leases. Tokens ascend along the list.
+// link appends a running task to its session's leases. Tokens ascend along the list.
 func (t *sessionTable) link(tasks *slab, i slot, r *record) {
 	s := t.all[r.owner]
 	r.prev, r.next = s.tail, 0
@@ -160,7 +160,7 @@ func (m *Machine) touchSession(s *session) {
 	}
 }
 
-// closeSession ends a session in an orderly way. A session that is gone already is no error: the call may be a repeat.
+// closeSession ends a session gracefully. An unknown session is not an error, because the request may be a retry.
 func (m *Machine) closeSession(c *CloseSession) Result {
 	if s, ok := m.sessions.get(c.Session); ok {
 		m.endSession(s, nil)
@@ -211,19 +211,19 @@ func (m *Machine) markSilent(c *MarkSilent) Result {
 	return Result{Items: items}
 }
 
-// endSession gives a session's leases back and removes it. Tasks that had been started count a worker's death.
+// endSession removes a session and requeues its tasks. Each task whose token is in started counts a worker death.
 func (m *Machine) endSession(s *session, started map[uint64]bool) {
-	m.dropAllSticky(s) // nothing is reserved for it any more
+	m.dropAllSticky(s) // first, so that the requeued tasks are not reserved for it
 	m.announceReserved(s)
 	for s.head != 0 {
 		i := s.head
 		r := m.tasks.at(i)
 		switch {
-		case m.stopped(i, r):
+		case m.cancelIfStopping(i, r):
 		case started[m.tasks.extra(r).token]:
 			m.workerDied(i, r, s.worker, "the worker stopped answering")
 		default:
-			m.giveBack(i, r)
+			m.requeue(i, r)
 		}
 	}
 	m.patterns.release(s)
@@ -232,11 +232,11 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	m.effects.Closed = append(m.effects.Closed, s.id)
 }
 
-// giveBack makes a running task pending as if it hadn't been leased, before all others of its priority.
-func (m *Machine) giveBack(s slot, r *record) {
+// requeue makes a running task pending at the front of its priority, without counting the attempt.
+func (m *Machine) requeue(s slot, r *record) {
 	worker := m.sessions.all[r.owner].worker
 	m.leave(s, r)
-	m.noteInterruption(r, worker)
+	m.recordInterruption(r, worker)
 	m.tasks.extend(r).attempt--
 	m.placeFirst(r)
 	m.transit(s, r, Pending)
@@ -246,10 +246,10 @@ func (m *Machine) giveBack(s slot, r *record) {
 func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.leave(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
-	if m.madeProgress(r) { // a long task outlives many workers, and is poison only if it gets nowhere
+	if m.madeProgress(r) { // a long task may outlive many workers, so only deaths without progress add up
 		x.deaths = 0
 	}
-	c.note(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
+	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
 	m.detail.trim(&c)
 	m.setCold(r, c)
 	x.deaths = increment(x.deaths, m.level)
@@ -262,13 +262,13 @@ func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.transit(s, r, Pending)
 }
 
-// revoke tells, through the effects, the session that runs a task that it lost the lease.
+// revoke adds an effect that tells a running task's session that it has lost the lease.
 func (m *Machine) revoke(r *record, why RevokeReason) {
 	s := m.sessions.all[r.owner]
 	m.effects.Revoked = append(m.effects.Revoked, Revoked{Session: s.id, ID: r.id, Token: m.tasks.extra(r).token, Why: why})
 }
 
-// drainSession marks a session. Nothing waits for it from then on, and what is reserved for it already is anybody's.
+// drainSession marks a session as draining. No more tasks are reserved for it, and its existing reservations are released.
 func (m *Machine) drainSession(c *DrainSession) Result {
 	item := Item{ID: ID(c.Session)}
 	s, ok := m.sessions.get(c.Session)
@@ -285,25 +285,25 @@ func (m *Machine) drainSession(c *DrainSession) Result {
 	return Result{Items: []Item{item}}
 }
 
-// roomIn is how many more tasks of a queue the session may run, by the limit of the entry that serves it.
-func (s *session) roomIn(sq *servedQueue, q *queue) uint64 {
+// freeSlotsIn returns how many more tasks of q the session may run under the limit of sq.
+func (s *session) freeSlotsIn(sq *servedQueue, q *queue) uint64 {
 	if sq.maxRunning == 0 {
 		return math.MaxUint64
 	}
 	return uint64(sq.maxRunning - min(s.runs[q.number], sq.maxRunning))
 }
 
-// isFull reports whether the session runs as many tasks of a queue as it may by its limit for that queue.
+// isFull reports whether the session has reached its limit on running tasks of q.
 func (s *session) isFull(q *queue) bool {
 	if s.runs == nil {
 		return false
 	}
-	i := s.entry(q) // none where a repair gave the queue another name
-	return i >= 0 && s.roomIn(&s.queues[i], q) == 0
+	i := s.entry(q) // -1 if a repair has renamed the queue
+	return i >= 0 && s.freeSlotsIn(&s.queues[i], q) == 0
 }
 
-// room is how many more leases the session may get.
-func (s *session) room() uint32 {
+// freeSlots returns how many more leases the session may receive.
+func (s *session) freeSlots() uint32 {
 	if s.draining {
 		return 0
 	}

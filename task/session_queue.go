@@ -2,14 +2,14 @@ package task
 
 import "math/bits"
 
-// pattern is one that sessions serve, with the queues that it stands for: those that come later join it.
+// pattern is a queue pattern that sessions serve, with the set of matching queues. New queues are added to the set as they are created.
 type pattern struct {
 	text     string
 	sessions int
 	queues   numberSet
 }
 
-// patterns has those that some session serves.
+// patterns holds the patterns that at least one session serves.
 type patterns struct {
 	all     map[string]*pattern
 	pending numberSet // the queues with pending tasks
@@ -17,7 +17,7 @@ type patterns struct {
 
 func newPatterns() patterns { return patterns{all: map[string]*pattern{}} }
 
-// acquire gives a session that is opened, or read, the patterns that it serves.
+// acquire attaches a new or loaded session to its patterns, creating them if necessary.
 func (p *patterns) acquire(s *session, queues []*queue) {
 	for i := range s.queues {
 		sq := &s.queues[i]
@@ -37,7 +37,7 @@ func (p *patterns) acquire(s *session, queues []*queue) {
 	}
 }
 
-// release forgets the patterns that nobody serves any more when a session ends.
+// release detaches an ending session from its patterns, and drops the patterns that no other session serves.
 func (p *patterns) release(s *session) {
 	for i := range s.queues {
 		if x := s.queues[i].pattern; x != nil {
@@ -48,14 +48,14 @@ func (p *patterns) release(s *session) {
 	}
 }
 
-// join gives a new queue its place in the patterns that stand for it.
+// join adds a new queue to the patterns that match it.
 func (p *patterns) join(q *queue) {
 	for _, x := range p.all {
 		x.join(q)
 	}
 }
 
-// leave takes a queue that is deleted out of them.
+// leave removes a deleted queue from all patterns.
 func (p *patterns) leave(q *queue) {
 	for _, x := range p.all {
 		x.queues.remove(q.number)
@@ -68,7 +68,7 @@ func (x *pattern) join(q *queue) {
 	}
 }
 
-// PendingIn reports whether a queue, or one that a pattern stands for, has pending tasks and isn't paused.
+// PendingIn reports whether the named queue, or any queue that matches the pattern, has pending tasks and is not paused.
 func (m *Machine) PendingIn(name string) bool {
 	if q, ok := m.queueNames[name]; ok {
 		return q.mode != QueuePaused && q.live[Pending] > 0
@@ -85,13 +85,13 @@ func (m *Machine) PendingIn(name string) bool {
 	return false
 }
 
-// eachPending calls fn with the queues with pending tasks that the i-th of a session's queues stands for, until fn returns false.
-// Those of a pattern come in the order in which they were made, beginning behind the one that was served last.
+// eachPending calls fn for the queues that s.queues[i] serves, until fn returns false. For a pattern, it visits only queues with pending
+// tasks, in order of creation, starting after the queue that was served last and wrapping around.
 func (m *Machine) eachPending(s *session, i int, fn func(q *queue) bool) {
 	m.eachOf(m.patterns.pending, s, i, fn)
 }
 
-// eachOf is eachPending with some of the queues with pending tasks, from which fn may take the one that it is called with.
+// eachOf is eachPending with a pattern's queues restricted to the set some. fn may remove the current queue from the set.
 func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bool) {
 	sq := &s.queues[i]
 	if sq.pattern == nil {
@@ -113,7 +113,8 @@ func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bo
 	}
 }
 
-// entry returns by which of its queues a session serves one: by its name, else by the longest pattern; -1: not at all.
+// entry returns the index in s.queues through which the session serves q, or -1. An exact name takes precedence over patterns, and a longer
+// pattern over a shorter one.
 func (s *session) entry(q *queue) int {
 	found := -1
 	for i := range s.queues {
@@ -128,7 +129,7 @@ func (s *session) entry(q *queue) int {
 	return found
 }
 
-// numberSet is a set of numbers from 1.
+// numberSet is a bit set of positive numbers.
 type numberSet []uint64
 
 func (s *numberSet) add(n uint32) {
@@ -146,7 +147,7 @@ func (s numberSet) remove(n uint32) {
 
 func (s numberSet) has(n uint32) bool { return int(n/64) < len(s) && s[n/64]&(1<<(n%64)) != 0 }
 
-// next returns the first number from one on that both sets have; 0: none.
+// next returns the lowest number at or above from that is in both sets, or 0.
 func (s numberSet) next(other numberSet, from uint32) uint32 {
 	word := int(from / 64)
 	mask := ^uint64(0) << (from % 64)

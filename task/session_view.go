@@ -14,9 +14,9 @@ type Session struct {
 	Kinds    []string
 	Labels   []Label
 	OpenedAt Time
-	// SilentSince is since when the worker hasn't been heard of, by what the log says; 0: it isn't known to be silent.
+	// SilentSince is when the worker became silent according to the log, or 0 if no silence is recorded.
 	SilentSince Time
-	Draining    bool // it gets no more leases
+	Draining    bool // it receives no new leases
 	Running     uint32
 	Digest      uint64 // XOR of LeaseDigest over its leases
 }
@@ -26,14 +26,13 @@ func (s *Session) Serves(queue string) bool {
 	return slices.ContainsFunc(s.Queues, func(q QueueWeight) bool { return MatchQueue(q.Queue, queue) })
 }
 
-// LeaseRef names a lease.
+// LeaseRef identifies a lease.
 type LeaseRef struct {
 	ID    ID
 	Token uint64
 }
 
-// LeaseDigest is a lease's part in the digest that heartbeats carry: the 64-bit finalizer of MurmurHash3 over the
-// token.
+// LeaseDigest returns a lease's contribution to the digest in heartbeats: the 64-bit MurmurHash3 finalizer of its token.
 func LeaseDigest(token uint64) uint64 {
 	x := token
 	x ^= x >> 33
@@ -70,7 +69,7 @@ func (m *Machine) Sessions() []Session {
 	return out
 }
 
-// SessionDrains reports whether a session gets no more leases.
+// SessionDrains reports whether a session is draining.
 func (m *Machine) SessionDrains(id uint64) bool {
 	s, ok := m.sessions.get(id)
 	return ok && s.draining
@@ -89,7 +88,7 @@ func (m *Machine) SessionLeases(id uint64) []LeaseRef {
 	return out
 }
 
-// SessionHeld is how many leases a session holds, and their digest.
+// SessionHeld returns the number and digest of a session's leases.
 func (m *Machine) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
 	s, ok := m.sessions.get(id)
 	if !ok {
@@ -98,11 +97,11 @@ func (m *Machine) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
 	return int(s.running), s.digest, true
 }
 
-// enoughPending is how many tasks PendingFor looks for among the queues of a pattern.
+// enoughPending is the count at which PendingFor stops examining the queues of a pattern.
 const enoughPending = 1024
 
-// PendingFor is the number of pending tasks that a session could lease now; 0 for an unknown one. For a session that serves a pattern
-// of queues there may be more, beyond enoughPending.
+// PendingFor returns the number of pending tasks that are eligible for a session, or 0 for an unknown session. If the session serves a
+// pattern, a result of enoughPending or more is a lower bound.
 func (m *Machine) PendingFor(session uint64) uint64 {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -111,7 +110,7 @@ func (m *Machine) PendingFor(session uint64) uint64 {
 	return m.pendingFor(s, enoughPending)
 }
 
-// HasBacklog reports whether tasks are pending that a session could have, now or when a limit or a pause no longer holds them back.
+// HasBacklog reports whether any pending task suits a session, including tasks that a limit or pause holds back.
 func (m *Machine) HasBacklog(session uint64) bool {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -130,11 +129,11 @@ func (m *Machine) HasBacklog(session uint64) bool {
 	return found
 }
 
-// unblockedLooks is at how many tasks HasUnblocked looks at most. Where there are more it says yes, and the next Ticks leave fewer.
-const unblockedLooks = 10_000
+// maxUnblockedScan limits how many tasks HasUnblocked examines. Beyond it, the result is true until Ticks have reduced the backlog.
+const maxUnblockedScan = 10_000
 
-// HasUnblocked reports whether a session could have one of the tasks whose parents have ended: the next Tick makes them pending, or tells them that
-// they can't run any more.
+// HasUnblocked reports whether a task that suits the session is blocked on a parent that has already ended. The next Tick resolves that
+// dependency, which may make the task pending.
 func (m *Machine) HasUnblocked(session uint64) bool {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -142,12 +141,12 @@ func (m *Machine) HasUnblocked(session uint64) bool {
 	}
 	looks := 0
 	for _, c := range m.cascades {
-		f := m.families[c.parent]
+		f := m.blockedOn[c.parent]
 		if f == nil {
 			continue
 		}
 		for _, id := range f.children {
-			if looks++; looks > unblockedLooks {
+			if looks++; looks > maxUnblockedScan {
 				return true
 			}
 			if i := m.index.get(id); i != 0 {
@@ -160,5 +159,5 @@ func (m *Machine) HasUnblocked(session uint64) bool {
 	return false
 }
 
-// SessionAssigned reports whether no session that is opened from now on gets the ID.
+// SessionAssigned reports whether id has already been assigned or skipped, so that no future session can have it.
 func (m *Machine) SessionAssigned(id uint64) bool { return id <= m.lastSession }

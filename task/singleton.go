@@ -5,33 +5,34 @@ import (
 	"strings"
 )
 
-// singleton is a singleton key of a queue, of whose tasks one runs at a time.
+// singleton is the state of one singleton key in a queue. Only one task with the key runs at a time.
 //
-// A task that keeps the key's order has the key from its first lease until it has ended, also while it backs off or is pending again. It waits
-// in a lane of its own then. Of the others, as long as one that keeps the order is pending, the oldest is next, whatever its kind or priority.
+// An ordered task holds the key from its first lease until it ends, even while it backs off or is pending again. While it is pending, it
+// has a lane of its own. If there is no holder and an ordered task is pending, the oldest pending task runs next, regardless of its kind or
+// priority.
 //
-// Invariant: running counts the leased tasks that have the key, and follows their states; it exists while a live task in a
-// lane or lease has it, or a holder.
+// Invariant: running is the number of leased tasks with the key. The singleton exists while it has a pending task, a running task or a
+// holder.
 type singleton struct {
 	number  uint32
 	at      queueKey
 	lanes   []uint32
 	running uint32
-	holder  ID     // the task that has begun, hasn't ended and keeps the order; 0: none
-	ordered uint32 // pending tasks that keep the order, without the holder
-	next    int64  // the smallest order of the pending tasks but the holder; set while some are ordered
+	holder  ID     // ordered task that has started and not ended, or 0
+	ordered uint32 // pending ordered tasks, excluding the holder
+	next    int64  // lowest order of the pending tasks, excluding the holder; valid if ordered > 0
 }
 
 // heldLane marks the key of a holder's lane.
 const heldLane = 1 << 31
 
-// queueKey is a user's key within a queue.
+// queueKey is a user-defined key within a queue.
 type queueKey struct {
 	queue uint32
 	key   string
 }
 
-// singletons numbers the keys.
+// singletons holds the singleton keys of all queues.
 type singletons struct {
 	numbered[*singleton]
 	byKey map[queueKey]uint32
@@ -41,10 +42,10 @@ func newSingletons() singletons {
 	return singletons{numbered: newNumbered[*singleton](), byKey: map[queueKey]uint32{}}
 }
 
-// of returns the singleton key of a lane; nil: it has none.
+// of returns the singleton key of a lane, or nil.
 func (t *singletons) of(lane *node) *singleton { return t.get(lane.key &^ heldLane) }
 
-// laneKey is the key of the lane in which a task of a singleton key waits.
+// laneKey returns the key of the lane for r. g is nil if r has no singleton key.
 func (g *singleton) laneKey(r *record) uint32 {
 	switch {
 	case g == nil:
@@ -66,7 +67,7 @@ func (g *singleton) admits(lane *node) bool {
 	return g.ordered == 0 || lane.order == g.next
 }
 
-// singletonFor returns a queue's singleton key, made if need be; nil for none.
+// singletonFor returns a queue's singleton key, creating it if necessary. It returns nil for the empty key.
 func (m *Machine) singletonFor(q *queue, key string) *singleton {
 	if key == "" {
 		return nil
@@ -90,7 +91,7 @@ func (m *Machine) dropSingleton(g *singleton) {
 	t.drop(g.number)
 }
 
-// occupySingleton notes that one more of its tasks runs, or one less.
+// occupySingleton adds change, which is +1 or -1, to the key's running tasks, and opens or closes its lanes.
 func (m *Machine) occupySingleton(g *singleton, change int) {
 	taken := g.running > 0
 	g.running = uint32(int(g.running) + change)
@@ -98,21 +99,21 @@ func (m *Machine) occupySingleton(g *singleton, change int) {
 		m.dropSingleton(g)
 		return
 	}
-	m.settleLanes(g)
+	m.updateLanes(g)
 	if taken && len(g.lanes) > 0 {
 		m.announce(m.queues[g.at.queue])
 	}
 	m.dropSingleton(g)
 }
 
-// settleLanes opens and closes the lanes of a key.
-func (m *Machine) settleLanes(g *singleton) {
+// updateLanes opens or closes each lane of a key according to the key's state.
+func (m *Machine) updateLanes(g *singleton) {
 	for _, l := range g.lanes {
-		m.settle(l, m.tree.contribution(l))
+		m.updateNode(l, m.tree.contribution(l))
 	}
 }
 
-// keepOrder follows a task that has entered a lane of its key, or left it, to the one whose turn it is.
+// keepOrder updates which task of an ordered key is next, after r has entered (+1) or left (-1) one of the key's lanes.
 func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 	if g == nil || g.ordered == 0 && r.flags&flagOrdered == 0 {
 		return
@@ -130,14 +131,14 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 		}
 	}
 	if g.next != was || g.ordered > 0 != before {
-		m.settleLanes(g)
+		m.updateLanes(g)
 	}
 }
 
-// passKey has the key of a task that ends, or leaves its queue, go on to the next one. If the task was pending, the turn of another
-// may have come as well.
-func (m *Machine) passKey(r *record, to State) {
-	n, known := m.singletons.byKey[queueKey{m.tasks.shape(r).queue, m.heldFlow(r).singleton}]
+// releaseSingleton releases the singleton key of a task that ends or leaves its queue. It announces the queue if another task may now run,
+// which is also possible when a pending task of an ordered key leaves its lane.
+func (m *Machine) releaseSingleton(r *record, to State) {
+	n, known := m.singletons.byKey[queueKey{m.tasks.shape(r).queue, m.keysOf(r).singleton}]
 	if !known || to == Running || to == Pending {
 		return
 	}
@@ -146,7 +147,7 @@ func (m *Machine) passKey(r *record, to State) {
 	if r.flags&flagHolds != 0 && !waits(to) {
 		r.flags &^= flagHolds
 		g.holder, free = 0, true
-		m.settleLanes(g)
+		m.updateLanes(g)
 	}
 	if free && len(g.lanes) > 0 {
 		m.announce(m.queueOf(r))

@@ -1,17 +1,17 @@
 package task
 
-// record is what every live task has: 80 bytes.
+// record holds the fields that every live task has, in 80 bytes.
 type record struct {
 	id       ID
-	order    int64  // place among the pending: smaller is leased first
+	order    int64  // ready order; lower values are leased first
 	enqueued Time   // when it was accepted
-	hash     uint64 // its part in the state hash, as of the last hashing
-	payload  ref    // 0: empty, or on disk only
-	cold     ref    // rarer fields; 0: none
+	hash     uint64 // its contribution to the state hash, as of the last hashing
+	payload  ref    // 0 if the payload is empty or only on disk
+	cold     ref    // encoded cold fields, or 0
 
-	next, prev slot // in its lane (pending) or its session's leases (running)
-	owner      uint32
-	extra      slot   // 0: it has none
+	next, prev slot   // links in its lane if pending, or in its session's leases if running
+	owner      uint32 // its lane if pending, or its index in the session table if running
+	extra      slot   // 0 if it has no extra
 	shape      uint32 // the number of its shape
 	payloadLen uint32
 	payloadSum uint32 // CRC-32C
@@ -21,25 +21,27 @@ type record struct {
 	gen   uint8 // the checkpoint generation that last changed it
 }
 
-// shape is what a task has in common with many others.
+// shape holds the fields that many tasks have in common. Shapes are interned.
 type shape struct {
-	timeout     uint64 // of an attempt, in milliseconds; 0: none
+	timeout     uint64 // per attempt, in milliseconds; 0 is unlimited
 	queue       uint32
 	kind        uint32
-	flow        uint32
+	keys        uint32
 	maxAttempts uint16
 	maxDeaths   uint8
 	priority    uint8
 }
 
-// extra is what a task has besides once it was leased, has a time to wait for, or has died. Most of those that wait in a backlog have none.
+// extra holds the fields that a task needs once it is leased, has a deadline or is a dead letter. Most tasks in a backlog have no extra.
 type extra struct {
-	at       Time   // scheduled: when it runs; pending: until when it is reserved, or 0; running: its deadline, or 0; dead letter: when it died
-	expires  Time   // when it dies, as it hasn't started; 0: never
-	ready    Time   // when it last became pending, but for leases that were given back; 0: when it was accepted
+	// at depends on the state. It is the run time of a scheduled task, the end of a pending task's reservation, the deadline of a running
+	// task, or when a dead letter died. It is 0 if there is no such time.
+	at       Time
+	expires  Time   // when it expires unless it has started, or 0
+	ready    Time   // when it last became pending, ignoring requeued leases; 0 means enqueued
 	started  Time   // when its last lease was granted
 	token    uint64 // of its last lease
-	timer    uint32 // place in the timer heap plus one; 0: none
+	timer    uint32 // position in the timer heap, from 1; 0 if it has no timer
 	attempt  uint16
 	failures uint16
 	deaths   uint8
@@ -49,7 +51,7 @@ type extra struct {
 func (r *record) link() *slot { return &r.next }
 func (x *extra) link() *slot  { return &x.timer }
 
-// slab has the live tasks.
+// slab stores the live tasks.
 type slab struct {
 	pool[record, *record]
 	extras pool[extra, *extra]
@@ -59,14 +61,14 @@ type slab struct {
 
 func newSlab() slab {
 	s := slab{shapes: newInterner(func(s shape) shape { return s })}
-	s.extras.grow() // for the one that is none
+	s.extras.grow() // allocates slot 0, the shared zero extra
 	return s
 }
 
-// shape returns what a task has in common with others, to read.
+// shape returns a task's shape, which must not be modified.
 func (s *slab) shape(r *record) *shape { return s.shapes.at(r.shape) }
 
-// setShape gives a task a shape, the first or another.
+// setShape sets or replaces a task's shape.
 func (s *slab) setShape(r *record, to shape) {
 	was := r.shape
 	s.cold.add(s.shape(r).queue, r.cold, -1)
@@ -76,17 +78,17 @@ func (s *slab) setShape(r *record, to shape) {
 	}
 }
 
-// reshape changes what a task has in common with others.
+// reshape gives a task a copy of its shape, modified by change.
 func (s *slab) reshape(r *record, change func(s *shape)) {
 	to := *s.shape(r)
 	change(&to)
 	s.setShape(r, to)
 }
 
-// extra returns a task's extra, to read. Tasks that have none share one, which is zero.
+// extra returns a task's extra for reading. Tasks without one share a zero value.
 func (s *slab) extra(r *record) *extra { return s.extras.at(r.extra) }
 
-// extend returns a task's extra to write to. The task keeps it until it leaves memory.
+// extend returns a task's extra for writing, allocating it if necessary. The task keeps it until it leaves memory.
 func (s *slab) extend(r *record) *extra {
 	if r.extra == 0 {
 		r.extra, _ = s.extras.alloc()
@@ -94,7 +96,7 @@ func (s *slab) extend(r *record) *extra {
 	return s.extras.at(r.extra)
 }
 
-// setAt sets the time that a task's state is about.
+// setAt sets extra.at. It does not allocate an extra to store 0.
 func (s *slab) setAt(r *record, at Time) {
 	if at != 0 || r.extra != 0 {
 		s.extend(r).at = at
@@ -108,10 +110,10 @@ func (s *slab) setExtra(r *record, x extra) {
 	}
 }
 
-// isSuspect reports whether a task has seen a worker die.
+// isSuspect reports whether a worker died while running the task.
 func (s *slab) isSuspect(r *record) bool { return s.extra(r).deaths > 0 }
 
-// release takes a task out of memory.
+// release frees a task's record and extra, and releases its shape.
 func (s *slab) release(i slot) {
 	r := s.at(i)
 	s.cold.add(s.shape(r).queue, r.cold, -1)
@@ -128,39 +130,39 @@ func (m *Machine) queueOf(r *record) *queue { return m.queues[m.tasks.shape(r).q
 // kindOf returns the name of a task's kind.
 func (m *Machine) kindOf(r *record) string { return *m.kinds.at(m.tasks.shape(r).kind) }
 
-// heldFlow returns what dispatch looks at in a task.
-func (m *Machine) heldFlow(r *record) *heldFlow { return m.flows.at(m.tasks.shape(r).flow) }
+// keysOf returns a task's interned dispatch keys.
+func (m *Machine) keysOf(r *record) *internedKeys { return m.dispatchKeys.at(m.tasks.shape(r).keys) }
 
 // The flags of a record.
 const (
-	// flagOnDisk: the state file has, or is about to have, a record of it.
+	// flagOnDisk means that the task is in the state file or in a pending checkpoint.
 	flagOnDisk = 1 << iota
-	// flagPayloadOnDisk: the state file has its payload.
+	// flagPayloadOnDisk means the same for its current payload.
 	flagPayloadOnDisk
-	// flagUnique: it holds its unique key.
+	// flagUnique means that the task holds its unique key.
 	flagUnique
-	// flagRehash: it changed since its hash was taken.
+	// flagRehash means that the task has changed since it was last hashed.
 	flagRehash
-	// flagScheduled: a schedule made it.
+	// flagScheduled means that a schedule created the task.
 	flagScheduled
-	// flagParents: its parents are kept.
+	// flagParents means that the task is registered with its parents in Machine.parents.
 	flagParents
-	// flagMember: it is in a workflow.
+	// flagMember means that the task is in a workflow.
 	flagMember
-	// flagBatch: it is in a batch, which is the first of its cold fields.
+	// flagBatch means that the task is in a batch, whose ID is its first cold field.
 	flagBatch
-	// flagRanked: its rank is another than its ID.
+	// flagRanked means that the task's rank differs from its ID.
 	flagRanked
-	// flagJoined: it is counted in other batches besides its own.
+	// flagJoined means that batches other than its own count the task.
 	flagJoined
-	// flagOrdered: it keeps the order of its singleton key.
+	// flagOrdered means that the task runs in enqueue order within its singleton key.
 	flagOrdered
-	// flagHolds: it does, and has begun: the key is its own until it ends.
+	// flagHolds means that the task is ordered and has started, so it holds its singleton key until it ends.
 	flagHolds
-	// flagErrors: errors of its attempts are kept.
+	// flagErrors means that the task has recorded errors.
 	flagErrors
-	// flagJournal: it has a journal, which is the last of its cold fields.
+	// flagJournal means that the task has a journal, which is its last cold field.
 	flagJournal
-	// flagChild: another task spawned it.
+	// flagChild means that another task spawned the task.
 	flagChild
 )

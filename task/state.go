@@ -1,6 +1,6 @@
 package task
 
-// State is where a task is in its life. docs/STATES.md draws them and their transitions.
+// State is the lifecycle state of a task. docs/STATES.md shows the states and their transitions.
 type State uint8
 
 // The states. Their numbers are part of the log's and the state file's format.
@@ -17,9 +17,9 @@ const (
 	Running
 	// Completed ended with a result.
 	Completed
-	// Cancelled was ended by a call, or replaced through its unique key.
+	// Cancelled was cancelled before it completed. The task's Reason says why.
 	Cancelled
-	// DeadLetter ended without success and is kept until somebody acts.
+	// DeadLetter failed permanently, and is kept until it is retried, cancelled or deleted.
 	DeadLetter
 
 	stateCount
@@ -38,29 +38,29 @@ func (s State) String() string {
 // Finished reports whether a task in this state has left memory for the history.
 func (s State) Finished() bool { return s == Completed || s == Cancelled }
 
-// Reason says why a task is in its state: why it is dead, was cancelled or is suspended.
+// Reason says why a task is a dead letter, was cancelled or is suspended.
 type Reason uint8
 
 // The reasons. Their numbers are part of the formats.
 const (
 	NoReason Reason = iota
-	// ReasonFailed is a failure that the worker called permanent.
+	// ReasonFailed means that the worker reported a permanent failure.
 	ReasonFailed
 	// ReasonExhausted means that max_attempts attempts have failed.
 	ReasonExhausted
-	// ReasonExpired means that its time to live passed before it started.
+	// ReasonExpired means that the task's TTL elapsed before it started.
 	ReasonExpired
 	// ReasonPoison means that max_worker_deaths workers died while running it.
 	ReasonPoison
 	// ReasonDependency means that a task it depended on didn't complete.
 	ReasonDependency
-	// ReasonCancelled was cancelled by a call.
+	// ReasonCancelled means that a request cancelled the task.
 	ReasonCancelled
-	// ReasonReplaced was replaced by a newer task with its unique key.
+	// ReasonReplaced means that a newer task with the same unique key replaced the task.
 	ReasonReplaced
-	// ReasonSuperseded was cancelled by the next tick of its schedule, whose overlap policy is to terminate.
+	// ReasonSuperseded means that a later tick of the task's schedule cancelled it under the overlap policy.
 	ReasonSuperseded
-	// ReasonNotNeeded was for the failure of a task that completed.
+	// ReasonNotNeeded means that the task required the failure of a parent that completed.
 	ReasonNotNeeded
 	// ReasonParentCancelled is a child that was cancelled with or by the task that spawned it.
 	ReasonParentCancelled
@@ -115,20 +115,20 @@ type UniqueMode uint8
 
 // The modes. Their numbers are part of the log's format.
 const (
-	// UniqueReject refuses the new task and names the one that is there.
+	// UniqueReject refuses the new task and identifies the existing one.
 	UniqueReject UniqueMode = iota
-	// UniqueReturn answers with the task that is there.
+	// UniqueReturn returns the existing task.
 	UniqueReturn
-	// UniqueReplace cancels the task that is there, unless it is running, and accepts the new one.
+	// UniqueReplace cancels the existing task and accepts the new one. If the existing task is in progress, the new one is refused.
 	UniqueReplace
-	// UniqueDebounce gives the task that is there the new one's payload and puts its run time off, unless it is running:
-	// then the new one is accepted and has the key from then on.
+	// UniqueDebounce gives the existing task the new payload and postpones it. If the existing task is in progress, the new task is
+	// accepted and takes over the key.
 	UniqueDebounce
 
 	uniqueModeCount
 )
 
-// ParseReason reads the name of a reason for which a task is a dead letter.
+// ParseReason parses the name of a dead letter reason.
 func ParseReason(name string) (Reason, bool) {
 	for r := ReasonFailed; r <= ReasonDependency; r++ {
 		if reasonNames[r] == name {
@@ -138,7 +138,7 @@ func ParseReason(name string) (Reason, bool) {
 	return NoReason, false
 }
 
-// ParseCause reads the name of a cause.
+// ParseCause parses the name of a cause.
 func ParseCause(name string) (Cause, bool) {
 	for c := range causeCount {
 		if causeNames[c] == name {

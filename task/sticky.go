@@ -5,27 +5,27 @@ import (
 	"slices"
 )
 
-// maxSticky is how many sticky keys a session is remembered for; the oldest go first.
+// maxSticky limits the sticky keys per session. The oldest are dropped first.
 const maxSticky = 10_000
 
-// stickyKey says which session ran the last task with a sticky key.
+// stickyKey records which session last leased a task with a sticky key.
 //
-// Invariant: it exists while the session is open, and is among the last maxSticky of its session.
+// Invariant: the session is open, and the key is among its maxSticky most recent keys.
 type stickyKey struct {
 	session uint64
-	token   uint64 // of that task's lease
+	token   uint64 // token of that lease
 }
 
-// stickyUse is a key of a session's list.
+// stickyUse is an entry in a session's list of sticky keys.
 type stickyUse struct {
 	key   uniqueKey
 	token uint64
 }
 
-// stickyTable has the sticky keys of all queues.
+// stickyTable holds the sticky keys of all queues.
 type stickyTable struct {
 	byKey map[uniqueKey]stickyKey
-	sum   uint64 // of their hashes
+	sum   uint64 // sum of their hashes
 }
 
 func (e stickyKey) hash(key uniqueKey) uint64 {
@@ -36,8 +36,8 @@ func (e stickyKey) append(b []byte) []byte {
 	return appendUint(appendUint(append(b, recordVersion), e.session), e.token)
 }
 
-// noteSticky notes that a session has a task with the key.
-func (m *Machine) noteSticky(q *queue, name string, s *session, token uint64) {
+// recordSticky records that a session has leased a task with a sticky key.
+func (m *Machine) recordSticky(q *queue, name string, s *session, token uint64) {
 	key := makeUniqueKey(q.number, name)
 	m.dropSticky(key)
 	m.enterSticky(key, stickyKey{s.id, token}, s)
@@ -56,12 +56,12 @@ func (m *Machine) enterSticky(key uniqueKey, e stickyKey, s *session) {
 	m.sticky.sum += e.hash(key)
 	s.stickyUses = append(s.stickyUses, stickyUse{key, e.token})
 	s.stickyCount++
-	if len(s.stickyUses) > 2*maxSticky { // most of them are another's by now, or later ones of this session
+	if len(s.stickyUses) > 2*maxSticky { // most of the uses are superseded
 		s.stickyUses = slices.DeleteFunc(s.stickyUses, func(k stickyUse) bool { return m.sticky.byKey[k.key] != stickyKey{s.id, k.token} })
 	}
 }
 
-// dropSticky forgets who ran a key.
+// dropSticky removes a sticky key from the table.
 func (m *Machine) dropSticky(key uniqueKey) {
 	e, ok := m.sticky.byKey[key]
 	if !ok {
@@ -75,7 +75,7 @@ func (m *Machine) dropSticky(key uniqueKey) {
 	}
 }
 
-// dropAllSticky forgets the keys of a session that ends. What is reserved for it is anybody's from then on.
+// dropAllSticky removes the sticky keys of a session that is ending or draining, so that no more tasks are reserved for it.
 func (m *Machine) dropAllSticky(s *session) {
 	for _, k := range s.stickyUses {
 		if m.sticky.byKey[k.key] == (stickyKey{s.id, k.token}) {
@@ -85,9 +85,9 @@ func (m *Machine) dropAllSticky(s *session) {
 	s.stickyUses = nil
 }
 
-// reserve finds the session that a task which becomes pending is reserved for, and notes in the task until when; 0: none.
+// reserve returns the session for which a newly pending task is reserved, or 0. It stores the end of the reservation in the task.
 func (m *Machine) reserve(r *record) uint64 {
-	f := m.heldFlow(r)
+	f := m.keysOf(r)
 	if f.sticky == "" {
 		return 0
 	}
@@ -104,7 +104,7 @@ func (m *Machine) reserve(r *record) uint64 {
 	return e.session
 }
 
-// announceReserved says that what is reserved for a session is anybody's: nobody else has looked for it.
+// announceReserved announces the queues with tasks reserved for s, because other sessions may now lease those tasks.
 func (m *Machine) announceReserved(s *session) {
 	if m.level < levelStickyRelease {
 		return
@@ -119,7 +119,7 @@ func (m *Machine) announceReserved(s *session) {
 	}
 }
 
-// unreserve lets anybody have a task whose worker didn't come for it in time, before all others of its priority.
+// unreserve ends an expired reservation, and moves the task to the front of its priority.
 func (m *Machine) unreserve(s slot, r *record) {
 	q := m.queueOf(r)
 	m.touch(s, r)
@@ -131,13 +131,13 @@ func (m *Machine) unreserve(s slot, r *record) {
 	m.timers.set(s, m.tasks.deadline(r))
 }
 
-// reservedFor is the session that a pending task is reserved for; 0: none.
+// reservedFor returns the session for which a pending task is reserved, or 0.
 func (m *Machine) reservedFor(r *record) uint64 {
 	share := m.tree.at(r.owner).parent
 	return m.stages.all[m.tree.at(m.tree.at(share).parent).key].key.session
 }
 
-// readSticky enters a sticky key of the state file.
+// readSticky loads a sticky key from the state file.
 func (m *Machine) readSticky(key, b []byte) error {
 	r := reader{b: b}
 	version, e := r.byte(), stickyKey{session: r.uint(), token: r.uint()}
@@ -149,7 +149,7 @@ func (m *Machine) readSticky(key, b []byte) error {
 	return nil
 }
 
-// sortSticky puts the sessions' keys into their order after loading.
+// sortSticky sorts each session's keys by last use after loading.
 func (m *Machine) sortSticky() {
 	for _, s := range m.sessions.all[1:] {
 		if s != nil {

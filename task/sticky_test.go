@@ -7,8 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestReservedIsAnnounced: as soon as a session takes no more, whoever leases is told of what was reserved for it, and others get it.
-func TestReservedIsAnnounced(t *testing.T) {
+// TestReleasedReservationIsAnnounced checks that when a session drains or ends, its reserved tasks are announced and other sessions can
+// lease them.
+func TestReleasedReservationIsAnnounced(t *testing.T) {
 	for name, c := range map[string]task.Command{
 		"closed": &task.CloseSession{Session: 1}, "expired": &task.ExpireSessions{Term: 1, Sessions: []task.Expiry{{Session: 1}}},
 		"drained": &task.DrainSession{Session: 1},

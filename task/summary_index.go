@@ -1,20 +1,20 @@
 package task
 
-// summaryIndex knows of each live task its queue, kind, state and priority, and whether it has failed, in four bytes beside its record, and how many
-// there are of each. What is asked about
-// many tasks is answered from it: a record is twenty times as large, and mostly in no cache of the processor.
+// summaryIndex records each live task's queue, kind, state, priority and whether it has failed, in four bytes per task, and counts the
+// tasks with each combination. Queries over many tasks use it instead of the records, which are twenty times as large and rarely in the CPU
+// cache.
 //
-// It is each member's own, and no part of the replicated state: a machine that is loaded counts anew.
+// The index is not part of the replicated state. Each member rebuilds it on loading.
 type summaryIndex struct {
 	marks   [][]mark      // by slot, in chunks
-	labels  [][]labelBits // by slot, in the same chunks; nil: no task of the chunk has had labels
+	labels  [][]labelBits // by slot, in the same chunks; nil if no task in the chunk has had labels
 	cohorts numbered[cohort]
 	byKey   map[cohortKey]uint32
-	last    uint32 // the cohort of the last new task, or 0: many tasks that come together are of one
-	hand    uint32 // the last cohort that was looked at for whether it still has a task
+	last    uint32 // recently used cohort, or 0; consecutive tasks usually share one
+	hand    uint32 // last cohort that reclaimCohorts examined
 }
 
-// cohort are tasks that have all of its key in common.
+// cohort counts the tasks with the same cohortKey.
 type cohort struct {
 	cohortKey
 	live [1 << markStates]uint32 // by state
@@ -26,25 +26,25 @@ type cohortKey struct {
 	failed      bool // an attempt has failed, or an error is kept
 }
 
-// cohortOf is what the cohort of a task has in common.
+// cohortOf returns the key of a task's cohort.
 func (m *Machine) cohortOf(r *record) cohortKey {
 	s := m.tasks.shape(r)
 	return cohortKey{s.queue, s.kind, s.priority, r.flags&flagErrors != 0 || m.tasks.extra(r).failures > 0}
 }
 
-// mark is the number of a task's cohort, and its state in the lowest bits; 0: the slot has no task.
+// mark packs a task's cohort number and, in the low bits, its state. It is 0 for an empty slot.
 type mark uint32
 
 const (
-	markStates = 3 // bits
+	markStates = 3 // number of bits for the state
 
 	summaryBits  = 12
 	summaryChunk = 1 << summaryBits
 
-	// fewCohorts are all kept: they come back all the time.
+	// fewCohorts is the number of cohorts below which empty ones are kept, because they are likely to be needed again.
 	fewCohorts = 1024
-	// looks is at how many of them each new one has a look, to give up those without a task.
-	looks = 4
+	// reclaimChecks is how many cohorts are checked for reclamation whenever one is added.
+	reclaimChecks = 4
 )
 
 func newSummaryIndex() summaryIndex {
@@ -53,8 +53,8 @@ func newSummaryIndex() summaryIndex {
 
 func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summaryChunk-1)] }
 
-// count takes down that a task is in a state now, and in its cohort. It comes whenever one of them changes.
-func (m *Machine) count(s slot, r *record, to State) {
+// updateSummary records a task's cohort and its state to. It must be called whenever either changes.
+func (m *Machine) updateSummary(s slot, r *record, to State) {
 	c := &m.summaryIndex
 	for int(s>>summaryBits) >= len(c.marks) {
 		c.marks, c.labels = append(c.marks, make([]mark, summaryChunk)), append(c.labels, nil)
@@ -64,7 +64,7 @@ func (m *Machine) count(s slot, r *record, to State) {
 	if n != 0 {
 		c.cohorts.at(n).live[*p&(1<<markStates-1)]--
 	} else {
-		c.noteLabels(s, m.labelBitsOf(r))
+		c.setLabels(s, m.labelBitsOf(r))
 	}
 	if to == None || to.Finished() {
 		*p = 0
@@ -77,7 +77,7 @@ func (m *Machine) count(s slot, r *record, to State) {
 	*p = mark(n)<<markStates | mark(to)
 }
 
-// cohort returns the number of a cohort.
+// cohort returns the number of a cohort, creating it if necessary.
 func (c *summaryIndex) cohort(key cohortKey) uint32 {
 	if c.cohorts.at(c.last).cohortKey == key {
 		return c.last
@@ -87,17 +87,18 @@ func (c *summaryIndex) cohort(key cohortKey) uint32 {
 		return n
 	}
 	if len(c.byKey) >= fewCohorts {
-		c.giveUp()
+		c.reclaimCohorts()
 	}
 	n := c.cohorts.add(cohort{cohortKey: key})
 	c.byKey[key] = n
 	return n
 }
 
-// giveUp frees some of the cohorts without a task. It goes on where it stopped: nobody waits until it has looked at millions.
-func (c *summaryIndex) giveUp() {
+// reclaimCohorts examines a few cohorts and frees the empty ones. Each call continues where the last one stopped, so that no command has to
+// scan millions of cohorts.
+func (c *summaryIndex) reclaimCohorts() {
 	c.last = 0
-	for range looks {
+	for range reclaimChecks {
 		c.hand = (c.hand + 1) % uint32(c.cohorts.top())
 		if o := c.cohorts.at(c.hand); o.live == (cohort{}).live && o.cohortKey != (cohortKey{}) {
 			delete(c.byKey, o.cohortKey)
@@ -106,7 +107,7 @@ func (c *summaryIndex) giveUp() {
 	}
 }
 
-// labelBits stand for the labels of a task: it has none of which a bit is missing.
+// labelBits is a Bloom filter of a task's labels.
 type labelBits uint32
 
 func (l Label) bits() labelBits {
@@ -116,13 +117,13 @@ func (l Label) bits() labelBits {
 		for i := range len(text) {
 			h = (h ^ uint32(text[i])) * prime
 		}
-		h = (h ^ 0xff) * prime // between the two
+		h = (h ^ 0xff) * prime // separates the key from the value
 	}
 	return 1<<(h>>27) | 1<<(h>>22&31) | 1<<(h>>17&31)
 }
 
-// noteLabels takes down the labels of the task that comes into a slot. They stay as they are.
-func (c *summaryIndex) noteLabels(s slot, bits labelBits) {
+// setLabels stores the label bits of a task that enters a slot. A task's labels never change.
+func (c *summaryIndex) setLabels(s slot, bits labelBits) {
 	chunk := &c.labels[s>>summaryBits]
 	if *chunk == nil {
 		if bits == 0 {
@@ -133,7 +134,7 @@ func (c *summaryIndex) noteLabels(s slot, bits labelBits) {
 	(*chunk)[s&(summaryChunk-1)] = bits
 }
 
-// mayHave reports whether the task in a slot may have labels, as far as their bits tell.
+// mayHave reports whether the task in a slot may have the labels that bits represents.
 func (c *summaryIndex) mayHave(s slot, bits labelBits) bool {
 	chunk := c.labels[s>>summaryBits]
 	return bits == 0 || chunk != nil && chunk[s&(summaryChunk-1)]&bits == bits

@@ -2,19 +2,19 @@ package task
 
 import "slices"
 
-// What a purge or a cancellation is to come to takes many Ticks where there is much. Until then such a task is as good as gone: whatever
-// else would happen to it, or begin with it, gives it its turn at once. So the outcome depends neither on the order of a Tick's steps nor
-// on how much one may do: no worker gets a purged task, no new one is answered with it, and none dies as the one that it waits for went first.
+// A large purge or cancellation takes many Ticks. A task that it has not reached yet could meanwhile be leased, returned for a unique key,
+// or dead-lettered because its parent was removed first. To prevent that, code that is about to act on a task first calls sweep, which
+// removes a covered task immediately. The outcome therefore depends neither on the order of a Tick's steps nor on its budget.
 
-// sweep gives a task its turn if a purge, or the cancellation of its workflow or batch, is still to come to it; false: none is.
+// sweep deletes or cancels a task that an unfinished purge, workflow cancellation or batch cancellation covers, and reports whether it did.
 func (m *Machine) sweep(s slot, r *record) bool {
 	switch {
 	case !m.sweeping():
 		return false
 	case m.isPurged(m.queueOf(r), r):
-		_ = m.delete(s, r, None) // it isn't running: nothing refuses
+		_ = m.delete(s, r, None) // cannot fail, because it is not running
 	case m.isBeingCancelled(r):
-		_ = m.cancel(s, r) // it is live: nothing refuses
+		_ = m.cancel(s, r) // cannot fail for a live task
 	default:
 		return false
 	}
@@ -26,12 +26,12 @@ func (m *Machine) sweeping() bool {
 	return len(m.purges)+len(m.workflows.cancelling)+len(m.batches.cancelling) > 0 && m.level >= levelAtomicSweeps
 }
 
-// isPurged reports whether a purge of the queue that a task is in is to delete it.
+// isPurged reports whether an unfinished purge of q covers a task in that queue.
 func (m *Machine) isPurged(q *queue, r *record) bool {
 	return r.id < q.purgeMark && waits(r.state) && m.rank(r) < q.purgeMark
 }
 
-// isBeingCancelled reports whether a task hasn't ended, and will be cancelled with its workflow or batch.
+// isBeingCancelled reports whether an unfinished cancellation of a task's workflow or batch covers the task.
 func (m *Machine) isBeingCancelled(r *record) bool {
 	if r.state == DeadLetter {
 		return false
@@ -44,7 +44,8 @@ func (m *Machine) isBeingCancelled(r *record) bool {
 	return w != nil && r.id < w.cursor
 }
 
-// sweepHolder takes a unique key from a task that is as good as gone, before a new one asks for the key, unless it is to wait for that very task.
+// sweepHolder sweeps the holder of a unique key before a new task claims the key. It leaves a holder that is in waits, the new task's
+// parents.
 func (m *Machine) sweepHolder(key uniqueKey, waits []ID) {
 	if !m.sweeping() {
 		return
@@ -55,11 +56,11 @@ func (m *Machine) sweepHolder(key uniqueKey, waits []ID) {
 	}
 }
 
-// waits reports whether a task in a state waits for its turn, a time or other tasks.
+// waits reports whether s is Scheduled, Blocked or Pending.
 func waits(s State) bool { return s == Scheduled || s == Blocked || s == Pending }
 
-// rank is a task's place among all that began to wait in its queue: its ID, or a later one if it came back, or came from elsewhere. A purge takes
-// what has a smaller rank than the first ID behind it.
+// rank orders tasks by when they started waiting in their queue. It is the task's ID, or a later value from the ID sequence if the task was
+// requeued, retried or moved in (see needsNewRank). A purge covers the tasks whose rank is below its purgeMark.
 func (m *Machine) rank(r *record) ID {
 	if r.flags&flagRanked == 0 {
 		return r.id
@@ -67,27 +68,27 @@ func (m *Machine) rank(r *record) ID {
 	return m.coldOf(r).rank
 }
 
-// comesLate reports whether a task that begins to wait needs a new rank: a purge of its queue is under way, or it waits for tasks that
-// have been retried, whose end before that may still have to be told.
-func (m *Machine) comesLate(r *record, from, to State) bool {
+// needsNewRank reports whether a task that starts waiting needs a new rank. That protects it from a purge in progress in its queue. It also
+// protects a retried dead letter that becomes blocked from pending cascades for the previous end of its parents.
+func (m *Machine) needsNewRank(r *record, from, to State) bool {
 	return m.level >= levelAtomicSweeps && !waits(from) && waits(to) && (r.id < m.queueOf(r).purgeMark || from == DeadLetter && to == Blocked)
 }
 
-// waitsSince is the same for the tasks that a blocked one waits for. They tell those of their children that waited when they ended, in
-// whichever queue these are by then: a move changes the rank, and not this.
+// waitsSince returns the rank at which a blocked task started waiting for its parents. A cascade uses it to notify only the children that
+// were waiting when the parent ended. Unlike rank, it does not change when the task moves to another queue.
 func (m *Machine) waitsSince(r *record) ID {
 	if r.flags&flagRanked == 0 {
 		return r.id
 	}
-	return max(r.id, m.coldOf(r).again)
+	return max(r.id, m.coldOf(r).blockedRank)
 }
 
-// rerank gives a task the rank of one that comes now; again: it also waits anew for others. The ID is used up, so that a later purge finds a
-// smaller one.
+// rerank gives a task the rank of a new task. If again is true, it also updates waitsSince. The rank consumes an ID, so that a later purge
+// has a higher mark and covers the task.
 func (m *Machine) rerank(r *record, again bool) {
 	c := m.coldOf(r)
 	if c.rank = m.nextID; again {
-		c.again = c.rank
+		c.blockedRank = c.rank
 	}
 	m.nextID++
 	r.flags |= flagRanked

@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// state of a task: None if it isn't live.
+// state returns a task's state, or None if it is not live.
 func (d *direct) state(id task.ID) task.State {
 	v, _ := d.machine().Task(id)
 	return v.State
@@ -17,30 +17,31 @@ func (d *direct) add(n task.NewTask) task.ID {
 	d.t.Helper()
 	item := d.do(&task.Enqueue{Tasks: []task.NewTask{n}})[0].Items[0]
 	if item.Code != task.OK {
-		d.t.Fatalf("enqueue: %v", item.Code)
+		d.t.Fatalf("enqueue: %v, want %v", item.Code, task.OK)
 	}
 	return item.ID
 }
 
-// end says how a running task's attempt ended.
+// end reports an outcome for a running task.
 func (d *direct) end(id task.ID, how task.OutcomeKind, delay task.Duration) {
 	d.t.Helper()
 	v, _ := d.machine().Task(id)
 	if item := d.do(&task.Finish{Outcomes: []task.Outcome{{ID: id, Token: v.Token, Kind: how, Delay: delay}}})[0].Items[0]; item.Code != task.OK {
-		d.t.Fatalf("task %d: %v", id, item.Code)
+		d.t.Fatalf("task %d: %v, want %v", id, item.Code, task.OK)
 	}
 }
 
-// sound looks for anything that isn't as it must be.
-func (d *direct) sound() {
+// checkInvariants fails the test if Check finds a problem.
+func (d *direct) checkInvariants() {
 	d.t.Helper()
 	if found := d.machine().Check(10); len(found) > 0 {
-		d.t.Errorf("the machine isn't sound: %v", found)
+		d.t.Errorf("Check found problems: %v", found)
 	}
 }
 
-// TestPurgeTakesWhatWaited: what begins to wait while a purge is under way stays, also over a restart; the next purge takes it.
-func TestPurgeTakesWhatWaited(t *testing.T) {
+// TestPurgeSparesLaterTasks checks that a purge keeps the tasks that start waiting while it is in progress, even across a restart. The next
+// purge deletes them.
+func TestPurgeSparesLaterTasks(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		d.enqueue(maxTransitions+1, task.NewTask{Queue: "q", Priority: 1})
@@ -61,16 +62,16 @@ func TestPurgeTakesWhatWaited(t *testing.T) {
 			want = [3]task.State{task.Scheduled, task.Pending, task.Pending}
 		}
 		same(t, "what failed, was retried and was moved in meanwhile", [3]task.State{d.state(runs), d.state(dies), d.state(moved)}, want)
-		d.sound()
+		d.checkInvariants()
 		d.do(&task.PurgeQueue{Queue: "q"})
 		d.settle()
 		same(t, "left by another purge", d.queue("q").Live, [8]uint64{})
 	})
 }
 
-// TestDependantsHaveTheirTurnFirst: who waits for a task that a purge or a cancellation ends is itself ended by it, if it is among what that
-// takes, however many Ticks it lasts; nothing becomes a dead letter.
-func TestDependantsHaveTheirTurnFirst(t *testing.T) {
+// TestSweptDependentsAreNotDeadLettered checks that a purge or cancellation that covers a task and its dependents removes them all, however
+// many Ticks it takes, without making any a dead letter.
+func TestSweptDependentsAreNotDeadLettered(t *testing.T) {
 	const n = maxTransitions + 2000
 	for name, begin := range map[string]func(d *direct, child task.NewTask){
 		"purge": func(d *direct, child task.NewTask) {
@@ -113,14 +114,14 @@ func TestDependantsHaveTheirTurnFirst(t *testing.T) {
 					t.Errorf("%d dead letters and alarms", dead)
 				}
 				same(t, "left that waits", q.Live[task.Blocked]+q.Live[task.Pending]+q.Live[task.Scheduled], uint64(0))
-				d.sound()
+				d.checkInvariants()
 			})
 		})
 	}
 }
 
-// TestPurgedIsGone: what a purge is still to come to is leased to nobody, and has no unique key that would be in a new task's way.
-func TestPurgedIsGone(t *testing.T) {
+// TestPurgedTaskIsTreatedAsDeleted checks that a task that a purge has not reached yet is never leased, and does not block its unique key.
+func TestPurgedTaskIsTreatedAsDeleted(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		d.enqueue(maxTransitions+1, task.NewTask{Queue: "q"})
@@ -130,23 +131,24 @@ func TestPurgedIsGone(t *testing.T) {
 		again := d.do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueReturn}}})[0].Items[0]
 		leased := d.do(&task.Lease{Session: s, Max: 1})[0].Leased
 		if !right {
-			same(t, "the answer", again, task.Item{ID: old, Code: task.Existing})
+			same(t, "the response", again, task.Item{ID: old, Code: task.Existing})
 			same(t, "leases", len(leased), 1)
 			return
 		}
-		same(t, "the answer", again.Code, task.OK)
+		same(t, "the response", again.Code, task.OK)
 		same(t, "leases, as all that one command may end was in the way", len(leased), 0)
 		if got := d.do(&task.Lease{Session: s, Max: 1})[0].Leased; len(got) != 1 || got[0].ID != again.ID {
 			t.Errorf("leased %+v, want the new task", got)
 		}
 		d.settle()
 		same(t, "live tasks", d.machine().LiveTasks(), uint64(1))
-		d.sound()
+		d.checkInvariants()
 	})
 }
 
-// TestRetriedTogether: a child that is retried with its parent waits for the parent's new life, while others are still told of its death.
-func TestRetriedTogether(t *testing.T) {
+// TestChildRetriedWithParentWaitsAgain checks that a child that is retried with its parent waits for the parent's new run, while other
+// children are still notified of its death.
+func TestChildRetriedWithParentWaitsAgain(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		parent := d.add(task.NewTask{Queue: "q"})
@@ -159,7 +161,7 @@ func TestRetriedTogether(t *testing.T) {
 		d.do(&task.Retry{IDs: []task.ID{parent, first}})
 		d.reload()
 		d.settle()
-		d.sound()
+		d.checkInvariants()
 		same(t, "others", d.queue("q").Live[task.DeadLetter], uint64(maxTransitions+10+b2i(!right)))
 		if !right {
 			same(t, "the child", d.state(first), task.DeadLetter)
@@ -170,25 +172,25 @@ func TestRetriedTogether(t *testing.T) {
 		d.end(parent, task.OutcomeComplete, 0)
 		d.settle()
 		same(t, "the child of the parent that completed", d.state(first), task.Pending)
-		d.sound()
+		d.checkInvariants()
 	})
 }
 
-// TestMovedChildIsTold: a task that is moved into a queue that is being purged still hears of the end of the one that it waits for.
-func TestMovedChildIsTold(t *testing.T) {
+// TestMovedChildIsNotified checks that a task that is moved into a queue during a purge is still notified when its parent ends.
+func TestMovedChildIsNotified(t *testing.T) {
 	atLevels(t, func(d *direct, _ bool) {
 		parent := d.add(task.NewTask{Queue: "other"})
 		child := d.add(task.NewTask{Queue: "other", DependsOn: []task.ID{parent}})
 		d.enqueue(maxTransitions+1, task.NewTask{Queue: "q"})
 		d.do(&task.PurgeQueue{Queue: "q"}, &task.Cancel{IDs: []task.ID{parent}}, &task.Move{Queue: "q", IDs: []task.ID{child}})
 		d.reload()
-		d.sound()
+		d.checkInvariants()
 		d.settle()
 		same(d.t, "the child", d.state(child), task.DeadLetter)
 	})
 }
 
-// TestTimeToLiveEndsWithTheFirstLease: a task that a worker had in time isn't too late any more, however the attempt ended.
+// TestTimeToLiveEndsWithTheFirstLease checks that a task that was leased in time never expires, however the attempt ended.
 func TestTimeToLiveEndsWithTheFirstLease(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
@@ -211,11 +213,11 @@ func TestTimeToLiveEndsWithTheFirstLease(t *testing.T) {
 		late := d.add(task.NewTask{Queue: "q", TTL: second})
 		d.clock += second
 		d.do(&task.Tick{})
-		same(t, "one that nobody had", d.state(late), task.DeadLetter)
+		same(t, "a task that was never leased", d.state(late), task.DeadLetter)
 	})
 }
 
-// TestTimeToLiveOfAnEarlierLevel: a task that started before the level was raised lives on as well.
+// TestTimeToLiveOfAnEarlierLevel checks that a task that started before the feature level was raised does not expire either.
 func TestTimeToLiveOfAnEarlierLevel(t *testing.T) {
 	d := newDirect(t)
 	s := d.session("q")
@@ -226,5 +228,5 @@ func TestTimeToLiveOfAnEarlierLevel(t *testing.T) {
 	d.clock += 11 * second
 	d.settle()
 	same(t, "the task", d.state(id), task.Pending)
-	d.sound()
+	d.checkInvariants()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestTallyIsBounded checks that kinds and queues beyond the limits are combined, and that counts nobody takes are dropped.
+// TestTallyIsBounded checks that kinds and queues beyond the limits are combined, and that counts that are never taken are dropped.
 func TestTallyIsBounded(t *testing.T) {
 	m, index := task.NewMachine(), uint64(0)
 	m.KeepEvents(0, 0)

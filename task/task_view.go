@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Task is a copy of everything known of one task, for readers. It stays valid while the machine goes on.
+// Task is a copy of all data of one task. It remains valid when the machine changes.
 type Task struct {
 	ID              ID
 	Queue           string
@@ -31,44 +31,44 @@ type Task struct {
 	Deadline        Time // of a running attempt
 	Token           uint64
 	Session         uint64 // of a running task
-	Worker          string // that holds, or last held, the lease
+	Worker          string // worker that holds or last held the lease
 	UniqueKey       string
-	UniqueWindow    Duration // after its enqueue, in which its key stays taken; 0: until it ends
+	UniqueWindow    Duration // measured from the enqueue; 0 holds the key only until the task ends
 	FairKey         string
 	SingletonKey    string
-	Ordered         bool // the key stays the task's while it backs off, so that its tasks run in their order
+	Ordered         bool // it holds SingletonKey between attempts, so the key's tasks run in order
 	StickyKey       string
-	Require         []Label // of the worker
+	Require         []Label // labels that the worker must have
 	Labels          []Label
 	TraceContext    string
 	Backoff         Backoff
 	DependsOn       []ID   // parents that it still waits for, or waited for
-	Parents         []Edge // all that it depends on, and when it runs; kept from feature level 3 on
+	Parents         []Edge // all its dependencies; kept from feature level 3 on
 	OnParentFailure ParentFailure
-	Workflow        ID     // that it is in; 0: none
-	Ref             string // its name there
+	Workflow        ID     // 0 if it is in no workflow
+	Ref             string // its name in the workflow
 	RetryOf         ID
-	Schedule        string         // that made it; empty: none
+	Schedule        string         // schedule that created it, if any
 	NominalTime     Time           // of the schedule's tick
 	Errors          []AttemptError // oldest first
 	Interruptions   []Interruption // the most recent, oldest first
 	Result          []byte
 	Progress        ProgressNote
-	Batch           ID // that it was added to; 0: none
-	CallbackOf      ID // the batch that enqueued it; 0: none
+	Batch           ID // batch that it was added to, or 0
+	CallbackOf      ID // batch that enqueued it as a callback, or 0
 	Callback        CallbackKind
-	// HistorySequence is the place in its queue's history of a finished task.
+	// HistorySequence is a finished task's position in its queue's history.
 	HistorySequence uint64
 	QueueNumber     uint32
-	OriginQueue     string // where a dead letter died, and a retry sends it back to; empty: the queue that it is in
-	SpawnedBy       ID     // the task whose child it is; 0: none
+	OriginQueue     string // queue to which a retry returns a dead letter, if it is not Queue
+	SpawnedBy       ID     // the task whose child it is, or 0
 	// Journal has no entries unless a reader adds them; see Machine.Journal and ReadJournal.
 	Journal JournalPage
 
 	journal journal // of a task that was decoded from a record
 }
 
-// AttemptError is what one attempt ended with.
+// AttemptError is the error of one attempt.
 type AttemptError struct {
 	At      Time
 	Attempt uint16
@@ -77,7 +77,7 @@ type AttemptError struct {
 	Worker  string
 }
 
-// ProgressNote is the last sign of progress of a running task.
+// ProgressNote is a task's last progress report.
 type ProgressNote struct {
 	At      Time
 	Percent uint8
@@ -90,17 +90,17 @@ type ListFilter struct {
 	Kind     string
 	States   []State
 	Worker   string
-	QuietFor Time // running tasks whose last sign of progress is older than this time
+	QuietFor Time // selects running tasks without progress since this time
 	Batch    ID
-	Label    Label // that the tasks have; without a key: any
-	After    ID    // the cursor: only later IDs
+	Label    Label // required label; ignored if its key is empty
+	After    ID    // only higher IDs; the cursor of a forward listing
 	Limit    int
-	Scan     int // the most tasks to look at; to pass over one that isn't of the queue, the kind and the states is a small part of a look
+	Scan     int // maximum tasks to examine; a task skipped by queue, kind or state counts as a fraction
 
-	Within []string // only queues that match one of these patterns; nil: all queues
+	Within []string // only queues that match one of these patterns; nil matches all
 
-	Below       ID   // only earlier IDs; 0: all
-	Backwards   bool // from Below, which is the cursor then, down
+	Below       ID   // only lower IDs; 0 is unbounded
+	Backwards   bool // list in descending order, with Below as the cursor
 	OmitPayload bool // don't copy payloads
 }
 
@@ -138,7 +138,7 @@ func (m *Machine) view(r *record) Task {
 	return t
 }
 
-// outline copies what a task's record has.
+// outline copies the fields of a task's record, shape and extra.
 func (m *Machine) outline(t *Task, r *record) {
 	m.outlineShape(t, m.tasks.shape(r))
 	m.outlineRecord(t, r)
@@ -184,7 +184,8 @@ func (m *Machine) LeaseOf(id ID) (session, token uint64, ok bool) {
 	return m.sessions.all[r.owner].id, m.tasks.extra(r).token, true
 }
 
-// List returns live tasks by ascending ID, or backwards, and the cursor after which to go on; 0: there are no more.
+// List returns the live tasks that match f, in ascending or descending ID order. It also returns the cursor from which to continue, or 0 if
+// no tasks remain.
 func (m *Machine) List(f ListFilter) ([]Task, ID) {
 	var out []Task
 	cursor := m.walk(&f, func(r *record) { out = append(out, m.listed(r, &f)) })
@@ -208,16 +209,16 @@ func (m *Machine) walk(f *ListFilter, take func(r *record)) (cursor ID) {
 	})
 }
 
-// runningBetween returns the running tasks behind an ID and below another, by ID, without a look at those that wait; false: more than most
-// tasks run. Below 0 is no bound, nor is most 0.
-func (m *Machine) runningBetween(after, below ID, most int) ([]slot, bool) {
+// runningBetween returns the running tasks with IDs strictly between after and below, in ascending order, without scanning waiting tasks.
+// It returns false if more than limit tasks are running in total. A below or limit of 0 is unbounded.
+func (m *Machine) runningBetween(after, below ID, limit int) ([]slot, bool) {
 	n := 0
 	for _, s := range m.sessions.all[1:] {
 		if s != nil {
 			n += int(s.running)
 		}
 	}
-	if most != 0 && n > most {
+	if limit != 0 && n > limit {
 		return nil, false
 	}
 	found := make([]slot, 0, n)
@@ -242,11 +243,11 @@ func (m *Machine) listed(r *record, f *ListFilter) Task {
 	bare := *r
 	bare.payload = 0
 	t := m.view(&bare)
-	t.PayloadOnDisk = false // wherever it is, it was left out
+	t.PayloadOnDisk = false // omitted on request, so the caller must not read it from disk
 	return t
 }
 
-// matches is about what a filter has besides queue, states and kind.
+// matches evaluates the filter's conditions on batch, worker, label and progress.
 func (m *Machine) matches(r *record, f *ListFilter) bool {
 	switch {
 	case f.Batch != 0 && m.batchOf(r) != f.Batch,
@@ -259,10 +260,10 @@ func (m *Machine) matches(r *record, f *ListFilter) bool {
 	if f.QuietFor == 0 {
 		return true
 	}
-	return r.state == Running && m.lastSign(r) < f.QuietFor
+	return r.state == Running && m.lastProgress(r) < f.QuietFor
 }
 
-// RecentFinished returns tasks of a queue's history that aren't committed to disk yet, from a sequence on.
+// RecentFinished returns up to limit tasks of a queue's history that are not yet committed to disk, starting at the sequence from.
 func (m *Machine) RecentFinished(number uint32, from uint64, limit int) []Task {
 	if number == 0 || int(number) >= len(m.queues) {
 		return nil
@@ -299,7 +300,7 @@ func (m *Machine) RecentFinished(number uint32, from uint64, limit int) []Task {
 	return out
 }
 
-// LiveState is the state of a live task; None: there is none with the ID.
+// LiveState returns the state of a live task, or None if there is none with the ID.
 func (m *Machine) LiveState(id ID) State {
 	if s := m.index.get(id); s != 0 {
 		return m.tasks.at(s).state
@@ -315,5 +316,5 @@ func (m *Machine) LiveQueue(id ID) string {
 	return ""
 }
 
-// Assigned reports whether an ID is in the past: no task, workflow, batch or operation that is created from now on gets it.
+// Assigned reports whether id has already been assigned or skipped, so that no future task, workflow, batch or operation can have it.
 func (m *Machine) Assigned(id ID) bool { return id < m.nextID }

@@ -5,44 +5,45 @@ import (
 	"strings"
 )
 
-// tenant is a fair key of a queue: one of those that take turns, and that limits by key are for. The tasks that name no key
-// are a tenant too, which no limit concerns.
+// fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to which the per-key limits do not apply.
 //
-// Turns are weighted round robin. A tenant that gains its first pending task goes to the end of the round; one that has been
-// served as often as its weight says goes there again. While a tenant is the only one, its turn doesn't matter and stays.
+// Keys take turns by weighted round robin. A key moves to the end of the round when it gets its first pending task, and again after as many
+// leases as its weight. The turn of a queue's only active key does not change.
 //
-// Invariants: pending and running count its tasks of these states, and follow them; turn and used are 0 without pending tasks;
-// closed says whether a limit holds it back at the state time.
-type tenant struct {
+// Invariants:
+//   - pending and running are the numbers of the key's tasks in those states. running is not maintained for the empty key.
+//   - turn and used are 0 if the key has no pending tasks.
+//   - closed is true exactly if a limit throttles the key at the current state time.
+type fairKey struct {
 	number  uint32
 	at      queueKey
 	weight  uint16
 	closed  bool
-	used    uint16 // tasks that were leased in its turn
+	used    uint16 // tasks leased in its current turn
 	turn    int64
-	limiter // of its rate
+	limiter // enforces the queue's KeyRate
 	pending uint32
 	running uint32
 	shares  []uint32
 	stored  uniqueKey // its key in the state file
 	hashPart
-	before, next uint32 // among those of its queue; 0: none
+	prev, next uint32 // links in its queue's list of fair keys, or 0
 }
 
-// tenants numbers them.
-type tenants struct {
-	numbered[*tenant]
+// fairKeyTable holds the fair keys of all queues.
+type fairKeyTable struct {
+	numbered[*fairKey]
 	byKey    map[queueKey]uint32
 	byStored map[uniqueKey]uint32
 	hashes   hashSum
 }
 
-func newTenants() tenants {
-	return tenants{numbered: newNumbered[*tenant](), byKey: map[queueKey]uint32{}, byStored: map[uniqueKey]uint32{}}
+func newFairKeyTable() fairKeyTable {
+	return fairKeyTable{numbered: newNumbered[*fairKey](), byKey: map[queueKey]uint32{}, byStored: map[uniqueKey]uint32{}}
 }
 
-// each yields all there are.
-func (ts *tenants) each(yield func(*tenant) bool) {
+// each yields all fair keys.
+func (ts *fairKeyTable) each(yield func(*fairKey) bool) {
 	for i := range ts.top() {
 		if t := ts.get(uint32(i)); t != nil && !yield(t) {
 			return
@@ -50,10 +51,10 @@ func (ts *tenants) each(yield func(*tenant) bool) {
 	}
 }
 
-// of yields those of a queue. The one that it yields may be forgotten meanwhile.
-func (ts *tenants) of(q *queue) iter.Seq[*tenant] {
-	return func(yield func(*tenant) bool) {
-		for n := q.tenants; n != 0; {
+// of yields the fair keys of a queue. The caller may drop the current key during the iteration.
+func (ts *fairKeyTable) of(q *queue) iter.Seq[*fairKey] {
+	return func(yield func(*fairKey) bool) {
+		for n := q.firstFairKey; n != 0; {
 			t := ts.get(n)
 			n = t.next
 			if !yield(t) {
@@ -63,88 +64,88 @@ func (ts *tenants) of(q *queue) iter.Seq[*tenant] {
 	}
 }
 
-// enter puts a tenant before the others of its queue.
-func (ts *tenants) enter(q *queue, t *tenant) {
-	if t.next = q.tenants; t.next != 0 {
-		ts.get(t.next).before = t.number
+// link inserts a key at the front of its queue's list.
+func (ts *fairKeyTable) link(q *queue, t *fairKey) {
+	if t.next = q.firstFairKey; t.next != 0 {
+		ts.get(t.next).prev = t.number
 	}
-	q.tenants = t.number
+	q.firstFairKey = t.number
 }
 
-// leave takes a tenant from among the others of its queue.
-func (ts *tenants) leave(q *queue, t *tenant) {
+// unlink removes a key from its queue's list.
+func (ts *fairKeyTable) unlink(q *queue, t *fairKey) {
 	if t.next != 0 {
-		ts.get(t.next).before = t.before
+		ts.get(t.next).prev = t.prev
 	}
-	if t.before != 0 {
-		ts.get(t.before).next = t.next
+	if t.prev != 0 {
+		ts.get(t.prev).next = t.next
 	} else {
-		q.tenants = t.next
+		q.firstFairKey = t.next
 	}
 }
 
-// tenantFor returns the tenant of a fair key, made if need be. The key may alias anything.
-func (m *Machine) tenantFor(q *queue, key string) *tenant {
-	if key == "" && q.plain != 0 {
-		return m.tenants.get(q.plain)
+// fairKeyFor returns a queue's fair key, creating it with a copy of key if necessary.
+func (m *Machine) fairKeyFor(q *queue, key string) *fairKey {
+	if key == "" && q.emptyKey != 0 {
+		return m.fairKeys.get(q.emptyKey)
 	}
-	ts := &m.tenants
+	ts := &m.fairKeys
 	if n, ok := ts.byKey[queueKey{q.number, key}]; ok {
 		return ts.get(n)
 	}
-	t := &tenant{at: queueKey{q.number, strings.Clone(key)}, weight: q.settings.weightOf(key), stored: makeUniqueKey(q.number, key)}
+	t := &fairKey{at: queueKey{q.number, strings.Clone(key)}, weight: q.settings.weightOf(key), stored: makeUniqueKey(q.number, key)}
 	t.number = ts.add(t)
 	ts.byKey[t.at], ts.byStored[t.stored] = t.number, t.number
-	ts.enter(q, t)
+	ts.link(q, t)
 	if key == "" {
-		q.plain = t.number
+		q.emptyKey = t.number
 	}
 	return t
 }
 
-// tenantOf returns the tenant of a flow's tasks, made if need be.
-func (m *Machine) tenantOf(q *queue, f *heldFlow) *tenant {
-	if t := m.tenants.get(f.tenant); t != nil && t.at.queue == q.number && t.at.key == f.fairKey {
+// fairKeyOf is fairKeyFor with the result cached in f.
+func (m *Machine) fairKeyOf(q *queue, f *internedKeys) *fairKey {
+	if t := m.fairKeys.get(f.keyHint); t != nil && t.at.queue == q.number && t.at.key == f.fairKey {
 		return t
 	}
-	t := m.tenantFor(q, f.fairKey)
-	f.tenant = t.number
+	t := m.fairKeyFor(q, f.fairKey)
+	f.keyHint = t.number
 	return t
 }
 
-// dropTenant forgets one of whom nothing is left to know.
-func (m *Machine) dropTenant(t *tenant) {
+// dropFairKeyIfUnused removes a named key that has no pending or running tasks and no stored state.
+func (m *Machine) dropFairKeyIfUnused(t *fairKey) {
 	if t.at.key != "" && t.pending == 0 && t.running == 0 && !t.isStored() {
-		m.forgetTenant(t)
+		m.dropFairKey(t)
 	}
 }
 
-func (m *Machine) forgetTenant(t *tenant) {
-	ts := &m.tenants
+func (m *Machine) dropFairKey(t *fairKey) {
+	ts := &m.fairKeys
 	ts.hashes.drop(t)
 	delete(ts.byKey, t.at)
 	delete(ts.byStored, t.stored)
-	ts.leave(m.queues[t.at.queue], t)
+	ts.unlink(m.queues[t.at.queue], t)
 	ts.drop(t.number)
 }
 
-// isStored reports whether the tenant has state that doesn't follow from its tasks.
-func (t *tenant) isStored() bool { return t.turn != 0 || t.used != 0 || t.limit != 0 }
+// isStored reports whether the key has state that cannot be derived from its tasks, and therefore needs a record.
+func (t *fairKey) isStored() bool { return t.turn != 0 || t.used != 0 || t.limit != 0 }
 
-func (m *Machine) touchTenant(t *tenant) {
+func (m *Machine) touchFairKey(t *fairKey) {
 	m.dirty.keyed(KindTenant, t.stored)
-	m.tenants.hashes.changed(t)
+	m.fairKeys.hashes.changed(t)
 }
 
-func (t *tenant) hashNow(*Machine) uint64 {
+func (t *fairKey) hashNow(*Machine) uint64 {
 	if !t.isStored() {
 		return 0
 	}
 	return hashOf(uint64(t.at.queue), t.append(nil))
 }
 
-// arrives counts one more pending task of a tenant, before it is linked.
-func (m *Machine) arrives(q *queue, t *tenant) {
+// addPending counts a new pending task of a key. It is called before the task is linked.
+func (m *Machine) addPending(q *queue, t *fairKey) {
 	t.pending++
 	if t.pending > 1 {
 		return
@@ -159,11 +160,11 @@ func (m *Machine) arrives(q *queue, t *tenant) {
 	}
 	q.turns++
 	t.turn = q.turns
-	m.touchTenant(t)
+	m.touchFairKey(t)
 }
 
-// departs counts one pending task less, after it was unlinked.
-func (m *Machine) departs(t *tenant) {
+// removePending uncounts a pending task of a key. It is called after the task is unlinked.
+func (m *Machine) removePending(t *fairKey) {
 	t.pending--
 	if t.pending > 0 {
 		return
@@ -171,25 +172,25 @@ func (m *Machine) departs(t *tenant) {
 	m.queues[t.at.queue].active--
 	if t.turn != 0 || t.used != 0 {
 		t.turn, t.used = 0, 0
-		m.touchTenant(t)
+		m.touchFairKey(t)
 	}
-	m.dropTenant(t)
+	m.dropFairKeyIfUnused(t)
 }
 
-// serves counts a task that is leased in its tenant's turn, and against the rates, before it is unlinked.
-func (m *Machine) serves(q *queue, t *tenant) {
+// chargeLease counts a lease against the key's turn and against the rate limits. It is called before the task is unlinked.
+func (m *Machine) chargeLease(q *queue, t *fairKey) {
 	if q.active > 1 {
-		m.touchTenant(t)
+		m.touchFairKey(t)
 		if t.used++; t.used >= t.weight {
 			t.used = 0
 			q.turns++
 			t.turn = q.turns
-			m.settleShares(t)
+			m.updateShares(t)
 		}
 	}
 	if s := &q.settings; t.at.key != "" && !s.KeyRate.IsZero() {
 		t.limit.take(s.KeyRate, m.now)
-		m.touchTenant(t)
+		m.touchFairKey(t)
 	}
 	if !q.settings.Rate.IsZero() {
 		q.limit.take(q.settings.Rate, m.now)
@@ -197,12 +198,12 @@ func (m *Machine) serves(q *queue, t *tenant) {
 	}
 }
 
-// occupy and vacate count a task that begins, or ends, to run.
+// occupy and vacate update the singleton and fair key of a task that starts or stops running.
 func (m *Machine) occupy(r *record) { m.changeRunning(r, +1) }
 func (m *Machine) vacate(r *record) { m.changeRunning(r, -1) }
 
 func (m *Machine) changeRunning(r *record, change int) {
-	f := m.heldFlow(r)
+	f := m.keysOf(r)
 	q := m.queueOf(r)
 	if g := m.singletonFor(q, f.singleton); g != nil {
 		if r.flags&flagHolds != 0 {
@@ -213,53 +214,53 @@ func (m *Machine) changeRunning(r *record, change int) {
 	if f.fairKey == "" {
 		return
 	}
-	t := m.tenantOf(q, f)
+	t := m.fairKeyOf(q, f)
 	t.running = uint32(int(t.running) + change)
-	m.limitTenant(t)
-	m.dropTenant(t)
+	m.limitFairKey(t)
+	m.dropFairKeyIfUnused(t)
 }
 
-// limitTenant closes or opens a tenant, as its limits say.
-func (m *Machine) limitTenant(t *tenant) {
+// limitFairKey throttles or unthrottles a fair key according to its limits.
+func (m *Machine) limitFairKey(t *fairKey) {
 	q := m.queues[t.at.queue]
 	closed := false
 	if s := &q.settings; t.at.key != "" {
 		closed = s.KeyMaxRunning > 0 && t.running >= s.KeyMaxRunning || !t.limit.allows(s.KeyRate, m.now)
-		if t.watch(m, wake{queue: t.at.queue, key: t.at.key, tenant: t.number}, s.KeyRate) {
-			m.touchTenant(t)
+		if t.arm(m, wake{queue: t.at.queue, key: t.at.key, fairKey: t.number}, s.KeyRate) {
+			m.touchFairKey(t)
 		}
 	}
 	if closed == t.closed {
 		return
 	}
 	t.closed = closed
-	m.settleShares(t)
+	m.updateShares(t)
 	if !closed && t.pending > 0 {
 		m.announce(q)
 	}
 }
 
-func (m *Machine) settleShares(t *tenant) {
+func (m *Machine) updateShares(t *fairKey) {
 	for _, s := range t.shares {
-		m.settle(s, m.tree.contribution(s))
+		m.updateNode(s, m.tree.contribution(s))
 	}
 }
 
-func (t *tenant) append(b []byte) []byte {
+func (t *fairKey) append(b []byte) []byte {
 	b = appendBytes(appendUint(append(b, recordVersion), uint64(t.at.queue)), t.at.key)
 	return appendInt(appendUint(appendInt(b, t.turn), uint64(t.used)), int64(t.limit))
 }
 
-// readTenant enters a tenant of the state file.
-func (m *Machine) readTenant(b []byte) error {
+// readFairKey loads a fair key from the state file.
+func (m *Machine) readFairKey(b []byte) error {
 	r := reader{b: b}
 	version, number, key := r.byte(), r.uintMax(1<<32-1), r.string()
 	turn, used, limit := r.int(), uint16(r.uintMax(1<<16-1)), bucket(r.int())
 	if r.done() != nil || version != recordVersion || number == 0 || number >= uint64(len(m.queues)) {
 		return errCorrupt
 	}
-	t := m.tenantFor(m.queues[number], key)
+	t := m.fairKeyFor(m.queues[number], key)
 	t.turn, t.used, t.limit = turn, used, limit
-	m.tenants.hashes.changed(t)
+	m.fairKeys.hashes.changed(t)
 	return nil
 }

@@ -2,8 +2,9 @@ package task
 
 import "slices"
 
-// tick lets what is due happen: children of parents that ended, tasks' timers, purges, ticks that were queued, workflows and
-// batches that are cancelled, callbacks, and what else expires; at most maxTransitions tasks. What remains is due at once.
+// tick performs the work that is due, in this order: dependents of ended parents, abandoned children, task timers, purges, queued schedule
+// ticks, workflow and batch cancellations, callbacks and expiries. It makes at most maxTransitions transitions. If work remains, another
+// Tick is due immediately.
 func (m *Machine) tick() Result {
 	if m.suspended() {
 		return Result{}
@@ -18,7 +19,7 @@ func (m *Machine) tick() Result {
 	}
 	for len(m.batches.cancelling) > 0 && m.budget > 0 && m.stepBatchCancel() {
 	}
-	m.stepCallbacks(m.bounds.transitions) // before their batches' time is over
+	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
 	m.stepAlarms()
 	m.requests.expire(m.now, m.bounds.requests)
 	m.trimAudit()
@@ -36,7 +37,7 @@ func (m *Machine) stepTimers() {
 	}
 }
 
-// fire does what a task's timer is for.
+// fire handles a task's due timer.
 func (m *Machine) fire(s slot, r *record) {
 	x := m.tasks.extra(r)
 	switch {
@@ -46,7 +47,7 @@ func (m *Machine) fire(s slot, r *record) {
 		m.resumeIfReady(s, r)
 	case r.state == Running:
 		m.timedOut(s, r)
-	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // it had been leased before it was that level
+	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // it was leased before the cluster reached that level
 		m.touch(s, r)
 		m.tasks.extend(r).expires = 0
 		m.timers.set(s, m.tasks.deadline(r))
@@ -59,13 +60,14 @@ func (m *Machine) fire(s slot, r *record) {
 	}
 }
 
-// NextTimer returns the state time at which a Tick is due; false: none, as while the cluster is suspended. A time that has passed means at once.
+// NextTimer returns the state time at which the next Tick is due, which may be in the past. It returns false if no Tick is needed, as while
+// the cluster is suspended.
 func (m *Machine) NextTimer() (Time, bool) {
 	if m.suspended() {
 		return 0, false
 	}
 	if len(m.cascades)+len(m.abandoned) > 0 || len(m.purges) > 0 || len(m.schedules.wakes) > 0 || len(m.workflows.cancelling) > 0 ||
-		len(m.batches.cancelling) > 0 || len(m.batches.due) > 0 || len(m.batches.withRoom) > 0 {
+		len(m.batches.cancelling) > 0 || len(m.batches.due) > 0 || len(m.batches.queuesWithSpace) > 0 {
 		return m.now, true
 	}
 	var next []Time

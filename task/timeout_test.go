@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestLongTimeout: an attempt may take as long as its task says.
-func TestLongTimeout(t *testing.T) {
+// TestLongTimeoutIsNotCapped checks that an attempt may run for its full timeout, however long that is.
+func TestLongTimeoutIsNotCapped(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {
 		t := d.t
 		const asked, cut = 2400 * hour, (1<<32 - 1) * second / 1000

@@ -1,17 +1,17 @@
 package task
 
-// timerArity is the number of children of a node of the timer heap; four keeps siblings in one cache line.
+// timerArity is the number of children per node of the timer heap. Four keep siblings in one cache line.
 const timerArity = 4
 
 type timer struct {
 	at    Time
 	slot  slot
-	extra slot // of the task's extra, which knows the timer's place
+	extra slot // slot of the task's extra, which records the timer's position
 }
 
-// timers is a heap of the tasks' next deadlines, each task at most once: a scheduled task's run time, a running one's
-// time-out, a waiting one's expiry. Its order is (at, ID), and so the same on every member. It is a heap of its own because it
-// is the hottest of all: its entries have their time in them, and no keeper is called.
+// timers is a heap with the next deadline of each task that has one, such as its run time, timeout or expiry. It is ordered by (at, ID),
+// which is the same on every member. It does not use the generic indexed heap because it is the hottest heap: its entries store their time
+// inline, and it makes no calls through a heapOrder.
 type timers struct {
 	heap  series[timer]
 	tasks *slab
@@ -64,7 +64,7 @@ func (t *timers) down(i int) {
 	t.place(i, v)
 }
 
-// set gives the task its one timer; 0 takes it away.
+// set sets a task's timer, or clears it if at is 0.
 func (t *timers) set(s slot, at Time) {
 	r := t.tasks.at(s)
 	if at == 0 {

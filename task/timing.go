@@ -1,9 +1,9 @@
 package task
 
-// timingBounds are how many bounds the buckets of a Timing have.
+// timingBounds is the number of bucket bounds of a Timing.
 const timingBounds = 17
 
-// TimingBounds are the upper ends of the buckets of a Timing, from 5 ms to a day.
+// TimingBounds returns the upper bounds of the buckets of a Timing, from 5 ms to a day.
 func TimingBounds() [timingBounds]Duration {
 	return [timingBounds]Duration{
 		second / 200, second / 50, second / 20, second / 10, second / 5, second / 2, second, 2 * second, 5 * second, 10 * second, 30 * second,
@@ -11,9 +11,9 @@ func TimingBounds() [timingBounds]Duration {
 	}
 }
 
-// Timing counts durations in few buckets, for metrics that are collected.
+// Timing is a coarse histogram of durations, for exported metrics.
 type Timing struct {
-	Buckets [timingBounds + 1]uint64 // the last has what is beyond all bounds
+	Buckets [timingBounds + 1]uint64 // the last bucket has no upper bound
 	Sum     Duration
 }
 
@@ -28,7 +28,7 @@ func (t *Timing) add(took Duration) {
 	t.Sum += took
 }
 
-// Count is how many durations there are.
+// Count returns the number of durations.
 func (t *Timing) Count() (n uint64) {
 	for _, c := range t.Buckets {
 		n += c
@@ -36,7 +36,7 @@ func (t *Timing) Count() (n uint64) {
 	return n
 }
 
-// Add adds what another has counted.
+// Add adds the counts of other.
 func (t *Timing) Add(other *Timing) {
 	for i, n := range other.Buckets {
 		t.Buckets[i] += n
@@ -44,7 +44,8 @@ func (t *Timing) Add(other *Timing) {
 	t.Sum += other.Sum
 }
 
-// Since returns what was counted after an earlier copy of the same counts. Counts that are less than those began anew.
+// Since returns the counts that were added after before, an earlier copy of t. If t has a lower total, it is treated as having restarted at
+// zero.
 func (t *Timing) Since(before *Timing) Timing {
 	if t.Count() < before.Count() {
 		return *t

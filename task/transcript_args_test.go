@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// arguments is a line of a story: a verb, words, and key=value pairs. Quotes keep spaces.
+// arguments is a line of a transcript: a verb, words and key=value pairs. Quotes preserve spaces.
 type arguments struct {
 	t     *testing.T
 	line  string
@@ -49,11 +49,11 @@ func fields(line string) []string {
 	return fs
 }
 
-// done complains about what nobody has asked for.
+// done fails the test if any argument was not consumed.
 func (a *arguments) done() {
 	a.t.Helper()
 	if len(a.words) > 0 || len(a.pairs) > 0 {
-		a.t.Fatalf("%s: what are %q and %q?", a.line, a.words, a.pairs)
+		a.t.Fatalf("%s: unused arguments %q and %q", a.line, a.words, a.pairs)
 	}
 }
 
@@ -64,7 +64,7 @@ func (a *arguments) check(err error) {
 	}
 }
 
-// word takes the next word; "" if there is none.
+// word consumes the next word, or returns "" if there is none.
 func (a *arguments) word() string {
 	if len(a.words) == 0 {
 		return ""
@@ -82,7 +82,7 @@ func (a *arguments) value(key string) string {
 
 func (a *arguments) has(key string) bool { _, ok := a.pairs[key]; return ok }
 
-// flag takes a word, if it is there.
+// flag consumes a word if it is present, and reports whether it was.
 func (a *arguments) flag(word string) bool {
 	i := slices.Index(a.words, word)
 	if i >= 0 {
@@ -138,7 +138,7 @@ func (a *arguments) rate(key string) task.Rate {
 	return task.Rate{Tasks: uint32(a.parseNumber(parts[0])), Per: a.parseDuration(parts[1]), Burst: uint32(a.parseNumber(parts[2]))}
 }
 
-// ids takes all words that are left.
+// ids consumes the remaining words as IDs.
 func (a *arguments) ids() []task.ID { return a.parseIDs(a.rest()) }
 
 func (a *arguments) rest() []string {
@@ -166,7 +166,7 @@ func (a *arguments) parseDuration(v string) task.Duration {
 	return d.Microseconds()
 }
 
-// time takes a time that is given as the span since the story began.
+// time consumes a time that is given as an offset from the start of the transcript.
 func (a *arguments) time(key string) task.Time {
 	if !a.has(key) {
 		return 0

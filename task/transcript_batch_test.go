@@ -7,8 +7,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// batchCommand makes the command of a line: batch create NAME success=QUEUE/KIND death=… complete=… [callback-key=K]
-// [idle=D], batch close N, batch cancel N.
+// batchCommand parses these lines:
+//
+//	batch create NAME success=QUEUE/KIND death=… complete=… [callback-key=K] [idle=D]
+//	batch close N
+//	batch cancel N
 func (s *stage) batchCommand(a *arguments) task.Command {
 	switch verb := a.word(); verb {
 	case "create":

@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// command makes the command of a line.
+// command parses a line as a command.
 func (s *stage) command(a *arguments) task.Command {
 	switch a.verb {
 	case "enqueue":
@@ -171,7 +171,7 @@ func sessionCommand(a *arguments) task.Command {
 	return c
 }
 
-// token is the one that is given, else the task's lease's; to know it, what comes before is applied.
+// token returns the token argument or, by default, the task's current token. To find that, it first applies the pending commands.
 func (s *stage) token(a *arguments, id task.ID) uint64 {
 	if a.has("token") {
 		return a.number("token")

@@ -8,12 +8,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// graphCommand makes the commands of workflows; nil: it is another.
+// graphCommand parses a workflow command, or returns nil for any other line. For example,
 //
 //	graph NAME queue=Q tasks=a,b:a,c:!a&?b~
 //
-// accepts a; b, which waits for a; and c, which runs if a fails (!) and when b has ended (?), and is cancelled (~) if it can't. A
-// number is the ID of a task outside of the graph.
+// creates the tasks a, b and c. b waits for a. c runs if a fails (!) and b has ended (?), and is cancelled (~) if it cannot run. A number
+// is the ID of a task outside the graph.
 func (s *stage) graphCommand(a *arguments) task.Command {
 	switch a.verb {
 	case "graph":
@@ -60,14 +60,14 @@ func (a *arguments) edge(text string, refs []string) (e task.Edge) {
 	return e
 }
 
-// dependencies reads edges=1,!2,?3 and ended=2, which finds in the history how a parent ended.
+// dependencies parses edges=1,!2,?3 and ended=2, which looks up a parent's outcome in the history.
 func (s *stage) dependencies(a *arguments, n *task.NewTask) {
 	for _, text := range a.list("edges") {
 		n.Edges = append(n.Edges, a.edge(text, nil))
 	}
 	ended := a.parseIDs(a.list("ended"))
 	if len(ended) > 0 {
-		s.flush() // to know how they ended
+		s.flush() // so that their outcomes are known
 	}
 	for _, id := range ended {
 		f := s.model.finished[id]

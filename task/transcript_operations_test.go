@@ -10,8 +10,8 @@ var operationActions = map[string]task.OperationAction{
 	"cancel": task.OperationCancel, "retry": task.OperationRetry, "delete": task.OperationDelete,
 }
 
-// operationCommand reads what concerns bulk operations. A step's tasks are words, ID or ID:state; without a state it is the
-// one that the task is in.
+// operationCommand parses a bulk operation command. A step's tasks are given as ID or ID:state, where the default is the task's current
+// state.
 func (s *stage) operationCommand(a *arguments) task.Command {
 	switch a.verb {
 	case "start":

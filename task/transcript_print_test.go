@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// printResult prints a command's result as a caller would put it.
+// printResult prints a command's result.
 func (s *stage) printResult(c task.Command, r task.Result) {
 	if request, ok := c.(*task.Request); ok {
 		c = request.Command

@@ -2,8 +2,8 @@ package task_test
 
 import "github.com/rowlock/rowlock/task"
 
-// restoreQuestion begins a new timeline with the state as it is, at the story's time.
-func (s *stage) restoreQuestion(a *arguments) func() {
+// restoreQuery returns a function that restores the current state at the current time.
+func (s *stage) restoreQuery(a *arguments) func() {
 	r := task.Restoration{Timeline: a.number("timeline"), Why: a.value("why")}
 	return func() {
 		r.Now, r.Index = s.clock, s.entries
@@ -12,7 +12,7 @@ func (s *stage) restoreQuestion(a *arguments) func() {
 	}
 }
 
-// cluster prints what restores have made of the state.
+// cluster prints the timeline and suspension.
 func (s *stage) cluster() {
 	t := s.machine().Timeline()
 	s.printf("timeline %d of %d, from entry %d at %s", t.ID, t.Parent, t.Index, clock(t.Time))
@@ -21,9 +21,11 @@ func (s *stage) cluster() {
 	}
 }
 
-// importCommand makes the command of a line, with what its proposer finds at this moment: import N QUEUE [KIND] state=… reason=…
-// attempt=… failures=… died=… enqueued=… expires=… at=… origin=… key=… after=… payload=… [replace] [blind]. One that is blind has
-// looked before everything.
+// importCommand parses an import, and fills in the proposer's lookups from the current state. With blind, the lookups are from the empty
+// state.
+//
+//	import N QUEUE [KIND] state=… reason=… attempt=… failures=… died=… enqueued=… expires=… at=… origin=… key=… after=…
+//		payload=… [replace] [blind]
 func (s *stage) importCommand(a *arguments) task.Command {
 	s.flush()
 	t := task.ImportedTask{

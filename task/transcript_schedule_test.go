@@ -17,7 +17,7 @@ var (
 	}
 )
 
-// scheduleCommand makes a command on schedules; nil: the line is none.
+// scheduleCommand parses a schedule command, or returns nil for any other line.
 func (s *stage) scheduleCommand(a *arguments) task.Command {
 	switch a.verb {
 	case "schedule":
@@ -71,8 +71,8 @@ func (s *stage) putCommand(a *arguments) task.Command {
 	return c
 }
 
-// scheduleQuestion makes what a line asks of schedules; nil: nothing.
-func (s *stage) scheduleQuestion(a *arguments) func() {
+// scheduleQuery parses a schedule query, or returns nil for any other line.
+func (s *stage) scheduleQuery(a *arguments) func() {
 	switch a.verb {
 	case "schedules":
 		return func() {

@@ -13,10 +13,11 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the outputs of the transcripts in testdata")
 
-// TestTranscripts plays the stories in testdata. A story is a text of blocks: lines of commands and questions, then
-// "----", then what they print, up to an empty line. Lines that begin with # are prose. Commands that follow each other
-// in a block travel in one entry. transcript_commands_test.go lists the commands, transcript_views_test.go the
-// questions. -update rewrites what is printed, for the reader of the diff to judge.
+// TestTranscripts runs the transcripts in testdata. A transcript consists of blocks: lines with commands and queries, then "----", then
+// their expected output up to an empty line. Lines that start with # are comments. Consecutive commands in a block share one entry.
+//
+// transcript_commands_test.go lists the commands, and transcript_views_test.go the queries. The flag -update rewrites the expected output,
+// so that changes can be reviewed as a diff.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -42,7 +43,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// play runs a story and returns it with what its blocks print now.
+// play runs a transcript and returns it with the actual output of its blocks.
 func play(t *testing.T, text string) string {
 	s := &stage{group: newGroup(1), t: t, term: 1}
 	var out strings.Builder
@@ -55,7 +56,7 @@ func play(t *testing.T, text string) string {
 		case line == "----":
 			out.WriteString(s.run(block))
 			block = nil
-			for i+1 < len(lines) && lines[i+1] != "" { // the output so far
+			for i+1 < len(lines) && lines[i+1] != "" { // skip the recorded output
 				i++
 			}
 		case line == "" || strings.HasPrefix(line, "#"):
@@ -79,12 +80,12 @@ func firstDifference(got, want string) string {
 	return fmt.Sprintf("%d lines, want %d", len(g), len(w))
 }
 
-// stage is where a story is played: a machine with a disk, held against the model all the time.
+// stage runs a transcript on a machine with a disk, and continuously compares it with the model.
 type stage struct {
 	*group
 	t       *testing.T
 	term    uint64
-	pending []task.Command // of the entry that is being made
+	pending []task.Command // commands of the next entry
 	out     strings.Builder
 }
 
@@ -99,7 +100,7 @@ func (s *stage) run(block []string) string {
 	s.out.Reset()
 	for _, line := range block {
 		a := s.parse(line)
-		if ask := s.question(a); ask != nil {
+		if ask := s.query(a); ask != nil {
 			a.done()
 			s.flush()
 			ask()
@@ -113,7 +114,7 @@ func (s *stage) run(block []string) string {
 	return s.out.String()
 }
 
-// flush applies the entry that is being made.
+// flush applies the pending commands as one entry.
 func (s *stage) flush() {
 	commands := s.pending
 	s.pending = nil
@@ -122,7 +123,7 @@ func (s *stage) flush() {
 	}
 }
 
-// propose applies an entry and prints what comes of it.
+// propose applies an entry and prints its results and effects.
 func (s *stage) propose(commands ...task.Command) {
 	h, entry := s.encode(commands)
 	want, wantEffects := s.model.apply(s.term, h, commands)
@@ -154,7 +155,7 @@ func (s *stage) wait(d task.Duration) {
 		s.out.WriteString("at " + clock(s.clock) + ":\n")
 		header := s.out.Len()
 		s.propose(&task.Tick{})
-		if s.out.Len() == header { // housekeeping that nobody sees
+		if s.out.Len() == header { // the Tick had no visible effect
 			kept := s.out.String()[:before]
 			s.out.Reset()
 			s.out.WriteString(kept)
@@ -164,7 +165,7 @@ func (s *stage) wait(d task.Duration) {
 	s.propose(&task.Tick{})
 }
 
-// clock prints a time as seconds since the story began.
+// clock formats a time as seconds since the start of the transcript.
 func clock(at task.Time) string {
 	if at == 0 {
 		return "never"

@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// question makes what a line asks, or nil if it is a command.
-func (s *stage) question(a *arguments) func() {
+// query parses a line as a query, or returns nil if it is a command.
+func (s *stage) query(a *arguments) func() {
 	switch a.verb {
 	case "wait":
 		d := a.parseDuration(a.word())
@@ -32,7 +32,7 @@ func (s *stage) question(a *arguments) func() {
 	case "archived":
 		return func() { s.printf("archived up to entry %d", s.machine().Archived().Index) }
 	case "restore":
-		return s.restoreQuestion(a)
+		return s.restoreQuery(a)
 	case "cluster":
 		return s.cluster
 	case "feature-level":
@@ -90,7 +90,7 @@ func (s *stage) question(a *arguments) func() {
 		term := a.parseNumber(a.word())
 		return func() { s.term = term }
 	}
-	return s.scheduleQuestion(a)
+	return s.scheduleQuery(a)
 }
 
 func (s *stage) list(f task.ListFilter) {
@@ -103,7 +103,7 @@ func (s *stage) list(f task.ListFilter) {
 	}
 }
 
-// showTask prints all that matters of a task, live or in the history.
+// showTask prints the relevant fields of a live or finished task.
 func (s *stage) showTask(id task.ID) {
 	want := task.Task{ID: id}
 	if f, ok := s.model.finished[id]; ok {
@@ -190,7 +190,7 @@ func (s *stage) counts(queue string) {
 		q.Enqueued, q.Completed, q.Cancelled, q.Deleted, q.DeadLettered, q.Failures)
 }
 
-// history prints what the queue's history holds, on disk and not yet.
+// history prints a queue's history, including tasks that are not yet on disk.
 func (s *stage) history(queue string) {
 	q, _ := s.machine().Queue(queue)
 	n := 0
@@ -229,7 +229,7 @@ func (s *stage) sessions() {
 	}
 }
 
-// events prints what happened after a position; without one: in the last entry.
+// events prints the events after a position or, by default, those of the last entry.
 func (s *stage) events(f task.EventFilter, from string) {
 	after := task.EndOf(s.model.index - 1)
 	if from != "" {

@@ -9,7 +9,7 @@ func states(to ...State) (set uint16) {
 	return set
 }
 
-// transitions is the table: where a task may go from each state. To None is a deletion. docs/STATES.md draws it.
+// transitions lists the states that a task may enter from each state. A transition to None is a deletion. docs/STATES.md shows the table.
 var transitions = [stateCount]uint16{
 	None:       states(Scheduled, Blocked, Pending, DeadLetter),
 	Scheduled:  states(Scheduled, Pending, Cancelled, DeadLetter, None),
@@ -19,36 +19,36 @@ var transitions = [stateCount]uint16{
 	DeadLetter: states(Blocked, Pending, Cancelled, DeadLetter, None),
 }
 
-// transit is the one door through which a task changes its state. The caller has set what the new state needs: order for
-// Pending; at for Scheduled, Running and DeadLetter; owner, token and started for Running. Counters, lists, timers,
-// keys and dependants follow from here.
+// transit is the only function that changes a task's state. It updates the counters, lists, timers, keys and dependents. The caller must
+// first set the fields that the new state needs: order for Pending; at for Scheduled, Running and DeadLetter; and owner, token and started
+// for Running.
 //
-// Going to a finished state or to None takes the record out of memory: r is invalid afterwards.
+// A transition to a finished state or to None frees the record, so r is invalid afterwards.
 func (m *Machine) transit(s slot, r *record, to State) {
 	from := r.state
 	if transitions[from]&(1<<to) == 0 {
 		panic(fmt.Sprintf("task: %v: no transition from %v to %v", r.id, from, to))
 	}
 	m.touch(s, r)
-	if m.comesLate(r, from, to) {
+	if m.needsNewRank(r, from, to) {
 		m.rerank(r, from == DeadLetter && to == Blocked)
 	}
 	if r.flags&flagMember != 0 {
 		m.countMember(r, from, to)
 	}
 	if to == None {
-		m.outlive(r, None, nil)
+		m.retainOutcome(r, None, nil)
 	}
 	q := m.queueOf(r)
 	if from == Running && q.live[Running] == uint64(q.settings.MaxRunning) && q.live[Pending] > 0 {
-		m.announce(q) // it has room again
+		m.announce(q) // the queue drops below MaxRunning
 	}
-	m.passKey(r, to)
+	m.releaseSingleton(r, to)
 	q.live[from]--
 	q.live[to]++
-	m.count(s, r, to)
-	q.weigh(r, from, to)
-	m.noteRoom(q)
+	m.updateSummary(s, r, to)
+	q.countBytes(r, from, to)
+	m.recheckWaiters(q)
 	m.touchQueue(q)
 	r.state = to
 	m.emit(r, from, to)
@@ -63,14 +63,14 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.sessions.link(&m.tasks, s, r)
 		m.occupy(r)
 	case DeadLetter:
-		if from == None { // it is put back as it was
+		if from == None { // an imported dead letter has no side effects
 			break
 		}
 		q.deadLettered++
 		m.releaseUnique(r)
 		m.parentEnded(r.id, false)
 		m.leaveSchedule(r, to)
-		m.passOn(r, q)
+		m.moveToDeadLetterQueue(r, q)
 		if spawner := m.spawnerOf(r); spawner != 0 {
 			m.childEnded(spawner, r.id, EntryFailed, []byte(m.deathText(r)))
 		}
@@ -88,8 +88,8 @@ func (m *Machine) transit(s slot, r *record, to State) {
 	m.timers.set(s, m.tasks.deadline(r))
 }
 
-// leave takes a task out of the list that its state keeps it in. It comes before any change of the fields that the
-// list depends on (priority, kind, queue, deaths, owner, order), and is followed by transit.
+// leave removes a task from the list for its current state. It must precede any change to the fields that the list depends on (priority,
+// kind, queue, deaths, owner, order), and be followed by transit.
 func (m *Machine) leave(s slot, r *record) {
 	m.touch(s, r)
 	switch r.state {
@@ -97,7 +97,7 @@ func (m *Machine) leave(s slot, r *record) {
 		m.unlink(r)
 	case Running:
 		if q := m.queueOf(r); q.live[Pending] > 0 && m.sessions.all[r.owner].isFull(q) {
-			m.announce(q) // its worker may take another
+			m.announce(q) // the session drops below its limit for the queue
 		}
 		m.sessions.unlink(&m.tasks, r)
 		m.vacate(r)
@@ -111,7 +111,7 @@ func (m *Machine) leave(s slot, r *record) {
 	}
 }
 
-// deadline is when a task's one timer fires; 0: never.
+// deadline returns when a task's timer must fire, or 0 if it needs no timer.
 func (s *slab) deadline(r *record) Time {
 	x := s.extra(r)
 	switch r.state {
@@ -136,20 +136,20 @@ func (s *slab) deadline(r *record) Time {
 	return 0
 }
 
-// discard takes a task's record out of memory.
+// discard removes a task from memory.
 func (m *Machine) discard(s slot, r *record) {
 	m.timers.clear(r)
 	m.index.remove(r.id)
 	m.hashSum -= r.hash
 	shape := m.tasks.shape(r)
 	m.kinds.release(shape.kind)
-	m.flows.release(shape.flow, &m.requirements)
+	m.dispatchKeys.release(shape.keys, &m.requirements)
 	if r.payload != 0 {
 		m.resident -= int(r.payloadLen)
 		m.arena.release(r.payload)
 	}
 	if r.flags&flagParents != 0 {
-		m.orphan(r)
+		m.releaseParentRefs(r)
 	}
 	if r.flags&flagJournal != 0 {
 		m.deleteValues(r)
@@ -158,11 +158,11 @@ func (m *Machine) discard(s slot, r *record) {
 		m.arena.release(r.cold)
 		m.callbackFinished(r.id) // a callback task always has cold fields
 	}
-	m.dirty.gone(r)
+	m.dirty.markRemoved(r)
 	m.tasks.release(s)
 }
 
-// announce says once an entry that a queue has gained pending tasks.
+// announce adds a queue to Effects.Ready, once per entry.
 func (m *Machine) announce(q *queue) {
 	if !q.announced {
 		q.announced = true
@@ -170,7 +170,7 @@ func (m *Machine) announce(q *queue) {
 	}
 }
 
-// endAnnounced ends the entry for which queues were announced. Some may have been deleted since, by the same entry.
+// endAnnounced clears the announced flags at the end of an entry. The entry may have deleted an announced queue.
 func (m *Machine) endAnnounced() {
 	for _, name := range m.effects.Ready {
 		if q := m.queueNames[name]; q != nil {
@@ -179,15 +179,15 @@ func (m *Machine) endAnnounced() {
 	}
 }
 
-// placeFirst gives a task that becomes pending the place before all others of its priority.
+// placeFirst assigns a task that becomes pending an order before all others of its priority.
 func (m *Machine) placeFirst(r *record) {
 	r.order = m.front
 	m.tasks.setAt(r, 0)
 	m.front--
 }
 
-// placeLast gives a task that becomes pending the place behind all others of its priority. One that has its singleton key for itself comes
-// first: those that wait for it have waited long enough.
+// placeLast assigns a task that becomes pending an order after all others of its priority. A task that holds an ordered singleton key goes
+// to the front instead, because it blocks the key's other tasks.
 func (m *Machine) placeLast(r *record) {
 	if r.flags&flagHolds != 0 {
 		m.placeFirst(r)
@@ -201,14 +201,14 @@ func (m *Machine) placeLast(r *record) {
 	}
 }
 
-// toPending makes a task pending, behind all others of its priority.
+// toPending makes a task pending, at the back of its priority.
 func (m *Machine) toPending(s slot, r *record) {
 	m.leave(s, r)
 	m.placeLast(r)
 	m.transit(s, r, Pending)
 }
 
-// toScheduled makes a task wait until a time; if that isn't in the future it is pending at once.
+// toScheduled schedules a task for at, or makes it pending if at is not in the future.
 func (m *Machine) toScheduled(s slot, r *record, at Time) {
 	if at <= m.now {
 		m.toPending(s, r)
@@ -226,7 +226,7 @@ func (m *Machine) toDeadLetter(s slot, r *record, why Reason) {
 	m.transit(s, r, DeadLetter)
 }
 
-// toFinished puts a task into the history.
+// toFinished completes or cancels a task and moves it to the history.
 func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []byte) {
 	worker := ""
 	if r.state == Running {
@@ -235,7 +235,7 @@ func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []b
 	m.leave(s, r)
 	m.tasks.extend(r).reason = why
 	m.archive(r, to, worker, result)
-	m.outlive(r, to, result)
+	m.retainOutcome(r, to, result)
 	spawner, id, outcome := m.spawnerOf(r), r.id, EntryDone
 	if to == Cancelled {
 		outcome = EntryCancelled

@@ -5,16 +5,16 @@ import (
 	"encoding/binary"
 )
 
-// uniqueKey stands for a queue and a key of a user: the first half of SHA-256, so that nobody can make two keys meet,
-// and without a pointer.
+// uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes deliberate collisions impractical, and the
+// type contains no pointer.
 type uniqueKey [16]byte
 
-// uniqueEntry says who has a key.
+// uniqueEntry records the holder of a unique key.
 //
-// Invariant: an entry exists while its holder is live, not a dead letter and flagged flagUnique, or until `until`.
+// Invariant: the entry exists while its holder is live with flagUnique, which a dead letter never has, and at least until its window ends.
 type uniqueEntry struct {
 	holder ID
-	until  Time // the end of its window; 0: none
+	until  Time // end of its window, or 0
 }
 
 func makeUniqueKey(queue uint32, key string) uniqueKey {
@@ -24,9 +24,9 @@ func makeUniqueKey(queue uint32, key string) uniqueKey {
 	return uniqueKey(sum[:16])
 }
 
-// claim asks for the key: it returns the answer to whoever wanted it, or that it is free, once the task victim, if there
-// is one, has been replaced.
-func (m *Machine) claim(key uniqueKey, mode UniqueMode) (answer Item, victim slot, free bool) {
+// claim decides whether a new task may take a key, without changing anything. If free is false, resp is the response for the new task.
+// Otherwise victim is the task that must first give up the key, or 0.
+func (m *Machine) claim(key uniqueKey, mode UniqueMode) (resp Item, victim slot, free bool) {
 	e, taken := m.unique[key]
 	if !taken {
 		return Item{}, 0, true
@@ -34,15 +34,15 @@ func (m *Machine) claim(key uniqueKey, mode UniqueMode) (answer Item, victim slo
 	return m.claimOf(e, !m.hasKey(e.holder, key), mode)
 }
 
-// isAgain reports whether a key is taken only until the end of its window, and by the very task that a new one runs again: who retries a task that
-// has ended wants it once more.
-func (m *Machine) isAgain(key uniqueKey, t *NewTask) bool {
+// isRerun reports whether t is a retry of the ended task whose window still holds the key. An explicit retry may take the key despite the
+// window.
+func (m *Machine) isRerun(key uniqueKey, t *NewTask) bool {
 	e, taken := m.unique[key]
 	return taken && t.RetryOf == e.holder && !m.hasKey(e.holder, key) && m.level >= levelRetryInUniqueWindow
 }
 
-// claimOf asks for a key that has an entry, whose holder has ended or not.
-func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (answer Item, victim slot, free bool) {
+// claimOf is claim for a key with the entry e. ended reports whether its holder has ended.
+func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item, victim slot, free bool) {
 	if ended && e.until <= m.now {
 		return Item{}, 0, true
 	}
@@ -56,7 +56,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (answer It
 		if s := m.index.get(e.holder); !m.inProgress(m.tasks.at(s)) {
 			return Item{}, s, true
 		}
-	case UniqueDebounce: // one that waits has been put off already
+	case UniqueDebounce: // debounce has already handled a waiting holder
 		if ended {
 			return Item{}, 0, true
 		}
@@ -65,7 +65,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (answer It
 	return Item{ID: e.holder, Code: UniqueTaken}, 0, false
 }
 
-// takeKey gives a key of a queue to a task.
+// takeKey makes the task id the holder of a key in q.
 func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 	e := uniqueEntry{holder: id}
 	if window > 0 {
@@ -82,8 +82,9 @@ func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 	}
 }
 
-// spareKeys keeps every queue until the windows that there are by now are over: whose they are isn't known.
-func (m *Machine) spareKeys() {
+// protectUniqueWindows prevents the eviction of any queue until all existing unique windows have ended. Keys are hashed, so the queue of a
+// window is unknown.
+func (m *Machine) protectUniqueWindows() {
 	last := Time(0)
 	for _, e := range m.unique {
 		last = max(last, e.until)
@@ -91,13 +92,13 @@ func (m *Machine) spareKeys() {
 	if last <= m.now {
 		return
 	}
-	for q := range m.named() {
+	for q := range m.allQueues() {
 		q.keysUntil = last
 		m.touchQueue(q)
 	}
 }
 
-// releaseUnique frees the key of a task that ended, unless its window goes on.
+// releaseUnique releases the key of a task that has ended. The entry remains until its window ends.
 func (m *Machine) releaseUnique(r *record) {
 	if r.flags&flagUnique == 0 {
 		return
@@ -114,7 +115,7 @@ func (m *Machine) releaseUnique(r *record) {
 	}
 }
 
-// retakeUnique gives a revived task its key again if that is free; else it goes on without it.
+// retakeUnique gives a retried dead letter its key again if the key is available. Otherwise the task runs without it.
 func (m *Machine) retakeUnique(r *record, c *cold) {
 	if c.uniqueKey == "" {
 		return
@@ -128,7 +129,7 @@ func (m *Machine) retakeUnique(r *record, c *cold) {
 	m.takeKey(m.queueOf(r), key, r.id, c.windowEnd(r.enqueued)-m.now)
 }
 
-// windowEnd is until when a task's key stays taken, whatever becomes of the task; 0: no window.
+// windowEnd returns the time until which a task's key stays taken even if the task ends, or 0 if it has no window.
 func (c *cold) windowEnd(enqueued Time) Time {
 	if c.uniqueWindow <= 0 {
 		return 0
@@ -136,8 +137,8 @@ func (c *cold) windowEnd(enqueued Time) Time {
 	return after(enqueued, c.uniqueWindow)
 }
 
-// hasKey reports whether the task is live and holds the key. One that was moved as a dead letter, and revived, holds its
-// key in another queue, while its window may go on in the old one.
+// hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead letter that was moved and retried holds its
+// key in the new queue, while its window may continue in the old one.
 func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 	s := m.index.get(id)
 	if s == 0 {
@@ -147,10 +148,10 @@ func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 	return r.flags&flagUnique != 0 && makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey) == key
 }
 
-// windowEnded drops the entry of a key whose window is over, if its holder has ended.
-func (m *Machine) windowEnded(key uniqueKey, came Time) bool {
+// windowEnded drops the entry of a key whose window and holder have both ended, and reports whether it did.
+func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	e, ok := m.unique[key]
-	if !ok || m.early(came, e.until) || m.hasKey(e.holder, key) {
+	if !ok || m.firedEarly(firedAt, e.until) || m.hasKey(e.holder, key) {
 		return false
 	}
 	delete(m.unique, key)
@@ -158,8 +159,8 @@ func (m *Machine) windowEnded(key uniqueKey, came Time) bool {
 	return true
 }
 
-// debounce lets the task that has the key, and waits, stand for a new one: it gets the new one's payload, and waits anew;
-// false: there is none. Everything else stays as it was enqueued first.
+// debounce gives the waiting holder of a key the payload of t and postpones it. The holder's other options are unchanged. It returns false
+// if the key has no holder or the holder is in progress.
 func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	e, taken := m.unique[key]
 	if !taken || !m.hasKey(e.holder, key) {
@@ -175,14 +176,13 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	m.touch(s, r)
 	m.replacePayload(q, r, t.Payload)
-	m.putOff(s, r, t)
+	m.postpone(s, r, t)
 	return Item{ID: r.id, Code: Existing, State: r.state}, true
 }
 
-// putOff lets a waiting task wait anew, but no longer than the new one says after its own enqueue, and no shorter than its
-// backoff after a failure. One that has waited as long as it may keeps its place: else it would never come to run while
-// others keep coming.
-func (m *Machine) putOff(s slot, r *record, t *NewTask) {
+// postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the task's own enqueue, and no earlier than the
+// end of its backoff. A pending task that has reached MaxWait keeps its position, because continuous debouncing would otherwise starve it.
+func (m *Machine) postpone(s slot, r *record, t *NewTask) {
 	at, x := t.runAt(m.now), m.tasks.extra(r)
 	if t.MaxWait > 0 {
 		at = min(at, after(r.enqueued, t.MaxWait))
@@ -190,7 +190,7 @@ func (m *Machine) putOff(s slot, r *record, t *NewTask) {
 	switch {
 	case r.state == Blocked:
 		m.moveExpiry(r, at)
-		m.tasks.setAt(r, at) // for when it is unblocked
+		m.tasks.setAt(r, at) // its run time once it is unblocked
 		m.timers.set(s, m.tasks.deadline(r))
 	case r.state == Scheduled && x.failures > 0 && x.at > at:
 	case at > m.now:

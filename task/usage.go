@@ -33,7 +33,7 @@ func (m *Machine) Usage() []Usage {
 		refuses("operations", m.operations.unfinished, MaxOperations),
 		refuses("documents", len(m.documents.byKey), m.bounds.documents),
 		refuses("document_bytes", m.documents.bytes, m.bounds.documentBytes),
-		evicts("request_ids", m.requests.entries.len(), m.requests.most, oldestRequest),
+		evicts("request_ids", m.requests.entries.len(), m.requests.limit, oldestRequest),
 		evicts("audit_records", len(m.audit.entries), m.bounds.audits, oldestAudit),
 		evicts("audit_bytes", m.audit.bytes, m.bounds.auditBytes, oldestAudit),
 	}

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// errCorrupt is the only thing that a decoder of this package says of bytes that it can't have written.
+// errCorrupt is the error that this package's decoders return for malformed input.
 var errCorrupt = errors.New("malformed encoding")
 
 func appendUint(b []byte, v uint64) []byte { return binary.AppendUvarint(b, v) }
@@ -27,15 +27,15 @@ func appendBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// reader decodes what the append functions wrote. After an error it yields zeros; the caller checks done or bad at the
-// end. It never yields a count that the remaining bytes couldn't hold, so that a hostile length allocates nothing.
+// reader decodes the output of the append functions. After an error it returns zero values, so the caller checks done or bad once at the
+// end. It never returns a count that exceeds the remaining bytes, so a corrupt length cannot cause a large allocation.
 //
-// Invariant: strings and byte slices alias the input; whoever keeps one clones it.
+// Decoded strings and byte slices alias the input. A caller that retains one must clone it.
 type reader struct {
 	b       []byte
 	bad     bool
-	carrier opcode      // the kind of the command that carries the one that is read; 0: none does
-	spare   *spareTasks // nil: none
+	carrier opcode      // opcode of the enclosing command, or 0
+	spare   *spareTasks // may be nil
 }
 
 func (r *reader) fail() { r.bad, r.b = true, nil }
@@ -122,10 +122,10 @@ func (r *reader) string() string {
 	return unsafe.String(unsafe.SliceData(v), len(v))
 }
 
-// count reads the number of things that follow, each of at least one byte.
+// count reads the length of a list whose elements take at least one byte each.
 func (r *reader) count() int { return int(r.uintMax(uint64(len(r.b)))) }
 
-// done returns errCorrupt unless everything was read and made sense.
+// done returns errCorrupt if decoding failed or input remains.
 func (r *reader) done() error {
 	if r.bad || len(r.b) != 0 {
 		return errCorrupt
@@ -144,7 +144,7 @@ func appendLabels(b []byte, labels []Label) []byte {
 
 func (r *reader) labels() []Label { return r.labelsInto(nil) }
 
-// labelsInto reads labels into memory that may be there already.
+// labelsInto decodes labels, reusing the memory of the given slice.
 func (r *reader) labelsInto(labels []Label) []Label {
 	n := r.count()
 	if n == 0 {

@@ -9,7 +9,7 @@ import (
 const (
 	// maxWorkflows limits live and finished workflows together below LevelEviction.
 	maxWorkflows = 100_000
-	// workflowRetention is how long one is remembered after the last of its tasks has left memory.
+	// workflowRetention is how long a workflow is kept after its last task has left memory.
 	workflowRetention = 24 * 3600 * second
 	// MaxGraphTasks is how many tasks a graph may have.
 	MaxGraphTasks = 1000
@@ -18,40 +18,41 @@ const (
 // levelWorkflowQueues is the feature level from which a workflow records the queues of its tasks.
 const levelWorkflowQueues = level5
 
-// workflow is what is kept of tasks that were accepted together.
+// workflow is the record of a set of tasks that were enqueued together.
 //
-// Invariant: it exists while one of its tasks is live, and its counts follow their states. Its tasks' IDs adjoin.
+// Invariant: it exists while any of its tasks is live, and its counts match their states. The tasks' IDs are consecutive.
 type workflow struct {
-	id      ID // its first task's
+	id      ID // the ID of its first task
 	name    string
 	members uint32
-	queues  []string // in which its tasks were created: sorted and distinct
+	queues  []string // queues in which its tasks were created, sorted and distinct
 	created Time
 	counts  Counts
-	ended   Time // when the last of its tasks left memory; 0: some are live
-	// cancelled means that somebody cancelled it; cursor is the ID below which its tasks are still to be cancelled, or 0.
+	ended   Time // when its last task left memory, or 0
+	// cancelled is set once the workflow is cancelled. Tasks with IDs below cursor have yet to be cancelled; it is 0 if no cancellation is
+	// in progress.
 	cancelled bool
 	cursor    ID
 
 	hashPart
 	eviction evictable
 
-	loaded Counts // of its live tasks, while a state file is being read
+	loaded Counts // recount of its live tasks during loading
 }
 
-// workflows has all workflows.
+// workflows holds all workflows.
 type workflows struct {
 	byID       map[ID]*workflow
 	order      []ID // ascending; includes some that were dropped
-	cancelling []ID // those with a cursor, ascending
+	cancelling []ID // workflows that are being cancelled, ascending
 	hashes     hashSum
 	finished   evictionQueue
-	size       int // estimated memory of all
+	size       int // estimated memory of all workflows
 }
 
 func newWorkflows() workflows { return workflows{byID: map[ID]*workflow{}} }
 
-// add enters a workflow, later than all others.
+// add adds a workflow, whose ID must be higher than all others.
 func (t *workflows) add(w *workflow) {
 	t.byID[w.id] = w
 	t.size += w.size()
@@ -69,13 +70,13 @@ func (m *Machine) workflowsFull() bool {
 	return m.level < LevelEviction && len(m.workflows.byID) >= maxWorkflows
 }
 
-// touchWorkflow notes that a workflow has to be saved and hashed again.
+// touchWorkflow marks a workflow for saving and rehashing.
 func (m *Machine) touchWorkflow(w *workflow) {
 	m.dirty.record(KindWorkflow, uint64(w.id))
 	m.workflows.hashes.changed(w)
 }
 
-// membership is the workflow and the name in it of a task; 0 for one that is in none. The name aliases the arena.
+// membership returns a task's workflow and its name there, or 0 if it is in no workflow. The name aliases the arena.
 func (m *Machine) membership(r *record) (ID, string) {
 	if r.flags&flagMember == 0 {
 		return 0, ""
@@ -84,7 +85,7 @@ func (m *Machine) membership(r *record) (ID, string) {
 	return c.workflow, c.ref
 }
 
-// countMember follows a task of a workflow into its next state.
+// countMember updates the counts of a task's workflow for a transition.
 func (m *Machine) countMember(r *record, from, to State) {
 	id, _ := m.membership(r)
 	w := m.workflows.byID[id]
@@ -102,7 +103,7 @@ func (m *Machine) armWorkflow(w *workflow) {
 	m.alarms.push(alarm{at: after(w.ended, workflowRetention), kind: alarmWorkflow, id: uint64(w.id)})
 }
 
-// workflowAlarm forgets a workflow that ended long ago.
+// workflowAlarm drops a workflow whose retention has ended, and reports whether it did.
 func (m *Machine) workflowAlarm(id ID) bool {
 	w := m.workflows.byID[id]
 	if w == nil || w.ended == 0 || after(w.ended, workflowRetention) > m.now {
@@ -123,7 +124,7 @@ func (m *Machine) dropWorkflow(w *workflow) {
 	m.dirty.record(KindWorkflow, uint64(w.id))
 }
 
-// cancelWorkflow begins to cancel what hasn't ended of a workflow.
+// cancelWorkflow starts cancelling a workflow's unfinished tasks.
 func (m *Machine) cancelWorkflow(c *CancelWorkflow) Result {
 	w := m.workflows.byID[c.ID]
 	if w == nil {
@@ -141,8 +142,8 @@ func (m *Machine) cancelWorkflow(c *CancelWorkflow) Result {
 	return Result{Items: []Item{{ID: w.id, Other: open}}}
 }
 
-// stepWorkflowCancel goes on with the oldest workflow that is being cancelled, the last of its tasks first, so that none starts, or
-// dies, because the one before it was cancelled. It returns whether that workflow is finished.
+// stepWorkflowCancel continues cancelling the oldest workflow, and reports whether that cancellation is complete. It cancels the last task
+// first, so that no task starts or dies because its parent was cancelled before it.
 func (m *Machine) stepWorkflowCancel() bool {
 	w := m.workflows.byID[m.workflows.cancelling[0]]
 	for w.cursor > w.id {
@@ -152,11 +153,11 @@ func (m *Machine) stepWorkflowCancel() bool {
 		}
 		w.cursor--
 		s := m.index.get(w.cursor)
-		if s == 0 || m.tasks.at(s).state == DeadLetter || m.tasks.at(s).flags&flagMember == 0 { // put back, it is no member any more
+		if s == 0 || m.tasks.at(s).state == DeadLetter || m.tasks.at(s).flags&flagMember == 0 { // an imported task is no longer a member
 			continue
 		}
 		m.budget--
-		_ = m.cancel(s, m.tasks.at(s)) // nothing refuses
+		_ = m.cancel(s, m.tasks.at(s)) // cannot fail for a live task
 	}
 	w.cursor = 0
 	m.workflows.cancelling = m.workflows.cancelling[1:]
@@ -177,13 +178,13 @@ func (w *workflow) append(b []byte) []byte {
 	return b
 }
 
-// totals are its counts in the order in which they are written.
+// totals returns pointers to the counts in their encoding order.
 func (w *workflow) totals() []*uint64 {
 	c := &w.counts
 	return []*uint64{&c.Waiting, &c.Running, &c.Completed, &c.Cancelled, &c.DeadLetter, &c.Deleted}
 }
 
-// readWorkflow enters a workflow of the state file.
+// readWorkflow loads a workflow from the state file.
 func (m *Machine) readWorkflow(id ID, b []byte) error {
 	r := reader{b: b}
 	version := r.byte()
@@ -210,7 +211,7 @@ func (m *Machine) readWorkflow(id ID, b []byte) error {
 	return nil
 }
 
-// enroll notes that a loaded task is in a workflow.
+// enroll counts a loaded task in its workflow. It returns false if the workflow is missing or does not include the task.
 func (m *Machine) enroll(r *record, c *cold) bool {
 	if c.workflow == 0 {
 		return true
@@ -224,7 +225,7 @@ func (m *Machine) enroll(r *record, c *cold) bool {
 	return true
 }
 
-// checkWorkflows reports whether the counts of the loaded workflows are those of their tasks.
+// checkWorkflows reports whether the counts of the loaded workflows match their tasks.
 func (m *Machine) checkWorkflows() bool {
 	for _, w := range m.workflows.byID {
 		if w.counts.withLive(w.loaded) != w.counts {
@@ -239,16 +240,16 @@ func (w *workflow) hashNow(m *Machine) uint64 {
 	return hashOf(uint64(w.id), m.scratch)
 }
 
-// Workflow is a copy of what is kept of tasks that were accepted together.
+// Workflow is a copy of a workflow's record.
 type Workflow struct {
-	ID         ID // its first task's; the others' adjoin
+	ID         ID // the ID of its first task; the others follow consecutively
 	Name       string
 	Tasks      uint32
 	CreatedAt  Time
-	EndedAt    Time // when the last of its tasks completed, or was cancelled or deleted; 0: some are live
+	EndedAt    Time // when its last task was completed, cancelled or deleted, or 0
 	Counts     Counts
-	Cancelled  bool // somebody cancelled it
-	Cancelling bool // that goes on
+	Cancelled  bool // cancelled by a request or by its schedule
+	Cancelling bool // the cancellation is in progress
 }
 
 func (w *workflow) view() Workflow {
@@ -258,7 +259,7 @@ func (w *workflow) view() Workflow {
 	}
 }
 
-// Workflow returns the workflow whose first task is given.
+// Workflow returns a workflow by its ID.
 func (m *Machine) Workflow(id ID) (Workflow, bool) {
 	w := m.workflows.byID[id]
 	if w == nil {
@@ -276,7 +277,7 @@ func (m *Machine) WorkflowQueues(id ID) []string {
 	return nil
 }
 
-// Workflows returns up to limit workflows by descending ID, the newest first; those below an ID, or with 0 all.
+// Workflows returns up to limit workflows with IDs less than below, newest first. If below is 0, it starts at the newest.
 func (m *Machine) Workflows(below ID, limit int) []Workflow {
 	order := m.workflows.order
 	i := len(order)
