@@ -1,5 +1,7 @@
 package task
 
+import "math/bits"
+
 // Activity has the totals that a member has counted since it started, and the current task counts. It is not part of the replicated state.
 type Activity struct {
 	Enqueued, Completed, DeadLettered uint64 // tasks
@@ -49,4 +51,192 @@ func (m *Machine) Activity() Activity {
 	}
 	a.Live[None], a.Live[Completed], a.Live[Cancelled] = 0, 0, 0
 	return a
+}
+
+const (
+	// durationSteps is how many buckets there are for each doubling of a duration.
+	durationSteps = 4
+	// durationBuckets covers durations of up to about 200 days.
+	durationBuckets = 43 * durationSteps
+)
+
+// Durations is a histogram of durations. A bucket's upper bound is at most 25% above its lower bound.
+type Durations [durationBuckets]uint64
+
+func (d *Durations) add(took Duration) { d[durationBucket(took)]++ }
+
+// durationBucket returns the bucket of a duration, which is determined by its highest set bit and the next two bits.
+func durationBucket(took Duration) int {
+	if took < durationSteps {
+		return int(max(took, 0))
+	}
+	high := bits.Len64(uint64(took)) - 1
+	return min((high-1)*durationSteps+int(took>>(high-2))&(durationSteps-1), durationBuckets-1)
+}
+
+// durationFloor returns the lower bound of a bucket.
+func durationFloor(bucket int) Duration {
+	if bucket < durationSteps {
+		return Duration(bucket)
+	}
+	return Duration(durationSteps+bucket%durationSteps) << (bucket/durationSteps - 1)
+}
+
+// Since returns the counts that were added after before, an earlier copy of d.
+func (d *Durations) Since(before *Durations) (later Durations) {
+	for i := range d {
+		later[i] = d[i] - before[i]
+	}
+	return later
+}
+
+// Count returns the number of durations.
+func (d *Durations) Count() (n uint64) {
+	for _, c := range d {
+		n += c
+	}
+	return n
+}
+
+// Percentile returns the given percentile with a relative error of at most one eighth, or 0 if the histogram is empty.
+func (d *Durations) Percentile(percent uint64) Duration {
+	rank := (d.Count()*percent + 99) / 100
+	if rank == 0 {
+		return 0
+	}
+	for i, c := range d {
+		if c < rank {
+			rank -= c
+			continue
+		}
+		return (durationFloor(i) + durationFloor(i+1)) / 2
+	}
+	return 0
+}
+
+// timingBounds is the number of bucket bounds of a Timing.
+const timingBounds = 17
+
+// TimingBounds returns the upper bounds of the buckets of a Timing, from 5 ms to a day.
+func TimingBounds() [timingBounds]Duration {
+	return [timingBounds]Duration{
+		second / 200, second / 50, second / 20, second / 10, second / 5, second / 2, second, 2 * second, 5 * second, 10 * second, 30 * second,
+		60 * second, 300 * second, 900 * second, 3600 * second, 6 * 3600 * second, 24 * 3600 * second,
+	}
+}
+
+// Timing is a coarse histogram of durations, for exported metrics.
+type Timing struct {
+	Buckets [timingBounds + 1]uint64 // the last bucket has no upper bound
+	Sum     Duration
+}
+
+func (t *Timing) add(took Duration) {
+	took = max(took, 0)
+	bounds := TimingBounds()
+	i := 0
+	for i < timingBounds && took > bounds[i] {
+		i++
+	}
+	t.Buckets[i]++
+	t.Sum += took
+}
+
+// Count returns the number of durations.
+func (t *Timing) Count() (n uint64) {
+	for _, c := range t.Buckets {
+		n += c
+	}
+	return n
+}
+
+// Add adds the counts of other.
+func (t *Timing) Add(other *Timing) {
+	for i, n := range other.Buckets {
+		t.Buckets[i] += n
+	}
+	t.Sum += other.Sum
+}
+
+// Since returns the counts that were added after before, an earlier copy of t. If t has a lower total, it is treated as having restarted at
+// zero.
+func (t *Timing) Since(before *Timing) Timing {
+	if t.Count() < before.Count() {
+		return *t
+	}
+	later := Timing{Sum: t.Sum - before.Sum}
+	for i := range t.Buckets {
+		later.Buckets[i] = t.Buckets[i] - before.Buckets[i]
+	}
+	return later
+}
+
+// QueueMeter holds the metrics of a queue.
+type QueueMeter struct {
+	Number   uint32 // never reused
+	Name     string
+	Live     [stateCount]uint64 // by State
+	Bytes    uint64             // as in Queue
+	OldestAt Time               // as in Queue
+	Recent   uint64             // tasks in its history, a measure of recent activity
+	QueueTotals
+}
+
+// QueueTotals holds counters that never decrease, except through a restore.
+type QueueTotals struct {
+	Enqueued, Completed, Failures uint64 // since the queue was created
+
+	// Waited is the time from ready to leased, and Ran is the duration of attempts, regardless of outcome. Both cover the entries that this
+	// member has applied since it started, and are not part of the replicated state.
+	Waited, Ran Timing
+}
+
+// timings holds a queue's histograms for QueueTotals.
+type timings struct{ waited, ran Timing }
+
+func (q *queue) timed() *timings {
+	if q.timings == nil {
+		q.timings = &timings{}
+	}
+	return q.timings
+}
+
+// MeterQueues appends the metrics of up to limit queues to to, starting at the queue number from. It also returns the number from which to
+// continue, or 0 if no queues remain.
+func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueMeter, uint32) {
+	for n := max(from, 1); int(n) < len(m.queues); n++ {
+		if limit == 0 {
+			return to, n
+		}
+		q := m.queues[n]
+		if q == m.tombstone {
+			continue
+		}
+		limit--
+		to = append(to, QueueMeter{
+			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: m.oldest(q), Recent: q.history.next - q.history.first,
+			QueueTotals: QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
+		})
+		if t := q.timings; t != nil {
+			last := &to[len(to)-1]
+			last.Waited, last.Ran = t.waited, t.ran
+		}
+	}
+	return to, 0
+}
+
+// Add adds the increase from before to now. A counter that has decreased, as after a restore, is treated as having restarted at zero.
+func (t *QueueTotals) Add(now, before *QueueTotals) {
+	grown := func(now, before uint64) uint64 {
+		if now < before {
+			return now
+		}
+		return now - before
+	}
+	t.Enqueued += grown(now.Enqueued, before.Enqueued)
+	t.Completed += grown(now.Completed, before.Completed)
+	t.Failures += grown(now.Failures, before.Failures)
+	waited, ran := now.Waited.Since(&before.Waited), now.Ran.Since(&before.Ran)
+	t.Waited.Add(&waited)
+	t.Ran.Add(&ran)
 }

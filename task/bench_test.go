@@ -341,3 +341,226 @@ func BenchmarkEvents(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkFanOut measures the time per child to unblock 100,000 children of one parent.
+func BenchmarkFanOut(b *testing.B) {
+	const children = 100_000
+	for b.Loop() {
+		b.StopTimer()
+		m, g := loaded(b, 0)
+		apply(b, m, g, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
+		for n := 0; n < children; n += perEntry {
+			c := enqueueMany().(*task.Enqueue)
+			for i := range c.Tasks {
+				c.Tasks[i].DependsOn = []task.ID{1}
+			}
+			apply(b, m, g, c)
+		}
+		lease := apply(b, m, g, &task.Lease{Session: 1, Max: 1})
+		done := &task.Finish{Outcomes: []task.Outcome{{ID: 1, Token: lease[0].Items[0].Other, Data: make([]byte, 64<<10)}}}
+		b.StartTimer()
+		apply(b, m, g, done)
+		for ticks := 0; ; ticks++ {
+			if at, due := m.NextTimer(); !due || at > m.Now() || ticks > children {
+				break
+			}
+			apply(b, m, g, &task.Tick{})
+		}
+		if q, _ := m.Queue("q"); q.Live[task.Pending] != children {
+			b.Fatalf("%d children are pending", q.Live[task.Pending])
+		}
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/children, "ns/child")
+}
+
+// BenchmarkGraph measures the time per task to enqueue and run a graph of 1,000 tasks. In "chain", each task waits for the previous one. In
+// "fan", all wait for the first.
+func BenchmarkGraph(b *testing.B) {
+	for _, shape := range []string{"chain", "fan"} {
+		c := &task.EnqueueGraph{Name: "bench"}
+		for i := range task.MaxGraphTasks {
+			n := task.NewTask{Queue: "q", Kind: "step", Ref: fmt.Sprintf("step-%d", i), Payload: payload}
+			if i > 0 && shape == "chain" {
+				n.Edges = []task.Edge{{Member: uint32(i)}}
+			} else if i > 0 {
+				n.Edges = []task.Edge{{Member: 1}}
+			}
+			c.Tasks = append(c.Tasks, n)
+		}
+		b.Run(shape+"/accept", func(b *testing.B) {
+			m, g := loaded(b, 0)
+			for n := 0; b.Loop(); n++ {
+				apply(b, m, g, c)
+				if n%50 == 49 {
+					b.StopTimer()
+					m, g = loaded(b, 0)
+					b.StartTimer()
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/task.MaxGraphTasks, "ns/task")
+		})
+		b.Run(shape+"/run", func(b *testing.B) {
+			for b.Loop() {
+				m, g := loaded(b, 0)
+				apply(b, m, g, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, c)
+				for m.LiveTasks() > 0 {
+					runOnce(b, m, g)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/task.MaxGraphTasks, "ns/task")
+		})
+	}
+}
+
+// runOnce leases and completes the pending tasks, and applies a Tick to unblock their children.
+func runOnce(b *testing.B, m *task.Machine, g *group) {
+	b.Helper()
+	done := &task.Finish{}
+	for _, it := range apply(b, m, g, &task.Lease{Session: 1, Max: task.MaxGraphTasks})[0].Items {
+		done.Outcomes = append(done.Outcomes, task.Outcome{ID: it.ID, Token: it.Other, Data: []byte("done")})
+	}
+	apply(b, m, g, done, &task.Tick{})
+}
+
+// fireTicks is the number of ticks per command, as the leader proposes them.
+const fireTicks = 500
+
+// scheduled returns a machine with n schedules, spread over up to ten queues.
+func scheduled(b *testing.B, n int) (*task.Machine, *group) {
+	b.Helper()
+	m, g := task.NewMachine(), &group{clock: start}
+	for i := 0; i < n; i += perEntry {
+		var puts []task.Command
+		for k := i; k < i+perEntry; k++ {
+			puts = append(puts, benchSchedule(k))
+		}
+		apply(b, m, g, puts...)
+	}
+	return m, g
+}
+
+func benchSchedule(i int) *task.PutSchedule {
+	return &task.PutSchedule{
+		Name: fmt.Sprintf("customer-%06d", i), Spec: task.ScheduleSpec{Expression: "30 2 * * *", TimeZone: "Europe/Berlin"},
+		Policy:   task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * second},
+		Template: task.NewTask{Queue: fmt.Sprint("q", i%10), Kind: "report", Payload: payload, Priority: 5},
+		Next:     start, Due: start,
+	}
+}
+
+// fireAll fires the next tick of every schedule.
+func fireAll(b *testing.B, m *task.Machine, g *group) {
+	for {
+		due := m.DueSchedules(g.clock, fireTicks)
+		if len(due) == 0 {
+			return
+		}
+		c := &task.FireSchedules{}
+		for _, d := range due {
+			c.Ticks = append(c.Ticks, task.ScheduleTick{
+				Schedule: d.Name, Revision: d.Revision, Nominal: d.Nominal, Next: d.Nominal + hour, Due: d.Nominal + hour,
+			})
+		}
+		apply(b, m, g, c)
+	}
+}
+
+// BenchmarkPutSchedule measures the time per PutSchedule in a batched entry, with 100,000 existing schedules.
+func BenchmarkPutSchedule(b *testing.B) {
+	m, g := scheduled(b, task.MaxSchedules)
+	puts := make([]task.Command, perEntry)
+	b.ReportAllocs()
+	for n := 0; b.Loop(); n++ {
+		puts[n%perEntry] = benchSchedule(n % task.MaxSchedules)
+		if n%perEntry == perEntry-1 {
+			apply(b, m, g, puts...)
+		}
+	}
+}
+
+// BenchmarkFireSchedules measures the time per tick to find and fire 100,000 due schedules. Their tasks are cancelled between rounds.
+func BenchmarkFireSchedules(b *testing.B) {
+	m, g := scheduled(b, task.MaxSchedules)
+	save(m)
+	b.ReportAllocs()
+	for n := 0; b.Loop(); n++ {
+		if n%task.MaxSchedules != 0 {
+			continue
+		}
+		fireAll(b, m, g)
+		b.StopTimer()
+		g.clock += hour
+		for q := range 10 {
+			apply(b, m, g, &task.PurgeQueue{Queue: fmt.Sprint("q", q)})
+		}
+		for m.LiveTasks() > 0 {
+			apply(b, m, g, &task.Tick{})
+		}
+		save(m)
+		b.StartTimer()
+	}
+}
+
+// BenchmarkScheduleMemory reports the memory of a schedule with a 200-byte payload, with an empty and with a full ledger.
+func BenchmarkScheduleMemory(b *testing.B) {
+	const n = 20_000
+	for _, ticks := range []int{0, 120} {
+		b.Run(fmt.Sprintf("ticks=%d", ticks), func(b *testing.B) {
+			for b.Loop() {
+				var before, after runtime.MemStats
+				runtime.GC()
+				runtime.ReadMemStats(&before)
+				m, g := scheduled(b, n)
+				for range ticks {
+					g.clock += hour
+					fireAll(b, m, g)
+					for q := range 10 {
+						apply(b, m, g, &task.PurgeQueue{Queue: fmt.Sprint("q", q)})
+					}
+					for m.LiveTasks() > 0 {
+						apply(b, m, g, &task.Tick{})
+					}
+					save(m)
+				}
+				save(m)
+				save(m)
+				runtime.GC()
+				runtime.ReadMemStats(&after)
+				b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/n, "B/schedule")
+				runtime.KeepAlive(m)
+			}
+		})
+	}
+}
+
+// BenchmarkTally measures what the tally adds to a task's enqueue, lease and completion, with 20 interleaved kinds. Two machines take
+// turns, and the lower quartile is reported, so that other load affects both alike.
+func BenchmarkTally(b *testing.B) {
+	g, sides := &group{clock: start}, [2]*task.Machine{task.NewMachine(), task.NewMachine()}
+	sides[1].KeepEvents(0, 0)
+	for _, m := range sides {
+		apply(b, m, g, &task.OpenSession{Worker: "w1", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
+	}
+	enqueue := enqueueMany().(*task.Enqueue)
+	for i := range enqueue.Tasks {
+		enqueue.Tasks[i].Kind = fmt.Sprint("kind", i%20)
+	}
+	var took [2][]time.Duration
+	for n := 0; b.Loop(); n++ {
+		m, begin, finish := sides[n%2], time.Now(), &task.Finish{}
+		for _, l := range apply(b, m, g, enqueue, &task.Lease{Session: 1, Max: perEntry})[1].Leased {
+			finish.Outcomes = append(finish.Outcomes, task.Outcome{ID: l.ID, Token: l.Token, Session: 1})
+		}
+		apply(b, m, g, finish)
+		took[n%2] = append(took[n%2], time.Since(begin))
+		if n%100 < 2 {
+			save(m)
+			m.TakeTally()
+		}
+	}
+	for i, name := range []string{"without-ns/task", "with-ns/task"} {
+		if slices.Sort(took[i]); len(took[i]) > 0 {
+			b.ReportMetric(float64(took[i][len(took[i])/4])/perEntry, name)
+		}
+	}
+}

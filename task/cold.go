@@ -393,3 +393,101 @@ func cloneLabels(labels []Label) []Label {
 	}
 	return clone
 }
+
+// levelInterruptions is the feature level from which tasks keep their interruptions.
+const levelInterruptions = level5
+
+// maxInterruptions is how many interruptions a task keeps.
+const maxInterruptions = 5
+
+// Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released it, its session
+// closed, or an operator reset it.
+type Interruption struct {
+	StartedAt, EndedAt Time
+	Attempt            uint16
+	Worker             string
+}
+
+// recordInterruption records the end of the lease that worker held.
+func (m *Machine) recordInterruption(r *record, worker string) {
+	if m.level < levelInterruptions {
+		return
+	}
+	c, x := m.coldOf(r), m.tasks.extra(r)
+	kept := c.interruptions[max(0, len(c.interruptions)+1-maxInterruptions):]
+	c.interruptions = append(slices.Clip(kept), Interruption{StartedAt: x.started, EndedAt: m.now, Attempt: x.attempt, Worker: worker})
+	m.setCold(r, c)
+}
+
+func appendInterruptions(b []byte, list []Interruption) []byte {
+	b = appendUint(b, uint64(len(list)))
+	for _, i := range list {
+		b = appendBytes(appendUint(appendInt(appendInt(b, i.StartedAt), i.EndedAt), uint64(i.Attempt)), i.Worker)
+	}
+	return b
+}
+
+func (r *reader) interruptions() []Interruption {
+	list := make([]Interruption, r.count())
+	for i := range list {
+		list[i] = Interruption{StartedAt: r.int(), EndedAt: r.int(), Attempt: uint16(r.uintMax(1<<16 - 1)), Worker: r.string()}
+	}
+	return list
+}
+
+// levelErrorDetail is the feature level that introduces LimitErrorDetail.
+const levelErrorDetail = level5
+
+// ErrorDetail is how much a task keeps of its errors and progress message.
+type ErrorDetail uint8
+
+// The values are part of the log format.
+const (
+	// DetailFull keeps the last 10 errors, with up to 4 KiB of text each.
+	DetailFull ErrorDetail = iota
+	// DetailBrief keeps only the last error, and truncates messages to 256 bytes.
+	DetailBrief
+	// DetailNone keeps only the time, attempt and cause of the last error.
+	DetailNone
+)
+
+const (
+	briefText = 256
+	// droppedText replaces an error message under DetailNone.
+	droppedText = "(memory was full)"
+)
+
+// LimitErrorDetail applies to the commands that follow it in the same entry. The leader adds it when memory is short: outcomes
+// can't be refused, and a task with ten long errors needs over 200 times the memory that it was admitted with.
+type LimitErrorDetail struct{ Detail ErrorDetail }
+
+func (c *LimitErrorDetail) encode(b []byte) []byte { return append(b, byte(c.Detail)) }
+func (c *LimitErrorDetail) decode(r *reader)       { c.Detail = ErrorDetail(r.byteMax(byte(DetailNone))) }
+
+func (m *Machine) limitErrorDetail(c *LimitErrorDetail) Result {
+	if m.level < levelErrorDetail {
+		return Result{Code: Invalid}
+	}
+	m.detail = c.Detail
+	return Result{}
+}
+
+// trim shortens a task's errors and progress message to the detail d. It is called after either is recorded.
+func (d ErrorDetail) trim(c *cold) {
+	if d == DetailFull {
+		return
+	}
+	c.progress.Message = cut(c.progress.Message, briefText)
+	if d == DetailNone {
+		c.progress.Message = ""
+	}
+	if len(c.errors) == 0 {
+		return
+	}
+	c.errors = c.errors[len(c.errors)-1:]
+	last := &c.errors[0]
+	last.Message = cut(last.Message, briefText)
+	if d == DetailNone {
+		last.Message, last.Worker = droppedText, ""
+	}
+}

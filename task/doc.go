@@ -10,34 +10,34 @@
 //
 // # Code map
 //
-// Commands: command.go defines most command types, and the *_command.go files define those for schedules, batches and bulk operations.
-// encode.go and opcode.go define their log encoding, and entry.go groups them. apply.go dispatches each command, and result.go defines the
-// results.
+// Commands: command.go defines most command types, and the *_command.go files define those for schedules, batches, journals and bulk
+// operations. encode.go and opcode.go define their log encoding, and entry.go groups them. apply.go dispatches each command, and result.go
+// defines the results.
 //
 // Task lifecycle: enqueue.go creates tasks. transition.go has the transition table and the only function that changes a task's state.
 // lease.go selects and leases tasks, finish.go handles outcomes, tick.go fires timers, admin.go handles operator commands, and history.go
 // accounts for finished tasks.
 //
-//	dispatch order              ready_tree.go, ready_stage.go, ready_lane.go; flow.go, tenant.go (fair keys), singleton.go,
-//	                            sticky.go, limit.go
-//	queues                      queue.go, queue_settings.go, quota.go, dead_letter.go
-//	workers                     session.go
-//	unique keys, request IDs    unique.go; producer.go, request.go, request_owner.go
-//	dependencies                edge.go, depend.go, parent.go; graph.go and workflow.go for whole graphs
-//	batches                     batch.go, batch_count.go, batch_callback.go, batch_results.go
-//	durable steps               journal.go (encoding), journal_edit.go, journal_value.go; journal_write.go, journal_wait.go,
-//	                            journal_child.go, journal_retry.go, journal_import.go
-//	limits and eviction         evict.go, usage.go
-//	schedules                   schedule.go, schedule_fire.go, schedule_overlap.go, schedule_ledger.go
+//	dispatch order              ready_tree.go, ready_lane.go; dispatch_keys.go, fair_key.go, singleton.go, sticky.go, rate_limit.go
+//	queues                      queue.go, queue_settings.go, dead_letter.go
+//	workers                     session.go, queue_pattern.go
+//	unique keys, request IDs    unique.go; producer.go, request.go
+//	dependencies                depend.go, parent.go; graph.go and workflow.go for whole graphs
+//	batches                     batch.go, batch_callback.go, batch_results.go
+//	durable steps               journal.go (encoding), journal_value.go; journal_write.go, journal_wait.go, journal_child.go,
+//	                            journal_retry.go, journal_import.go
+//	schedules                   schedule.go, schedule_fire.go, schedule_overlap.go, schedule_group.go, schedule_ledger.go
 //	corrections                 correct.go
 //	bulk operations             operation.go
 //	API records and audit log   document.go, audit.go
 //	purges and cancellations    sweep.go
-//	memory use                  footprint.go, error_detail.go, parent_result.go
-//	import, restore             import.go, import_judge.go; restore.go, suspend.go
+//	events and metrics          event.go, activity.go, tally.go
+//	limits and memory use       evict.go, footprint.go
+//	import, restore             import.go, import_validate.go; restore.go
 //
-// Each subject's read API is in its *_view.go, and its persistent form in its *_record.go, or in record.go for tasks, queues and sessions.
-// slab.go (hot task fields), cold.go (rare fields), arena.go and index.go manage memory. search.go serves queries over many tasks from
-// summary_index.go. checkpoint.go and load.go save and load the state, hash.go compares it between members, check.go recomputes it to
-// verify invariants, and repair.go reconstructs what a damaged file lacks. level.go defines the feature gates.
+// Larger subjects have their read API in a *_view.go file and their persistent form in a *_record.go file, or in record.go for tasks,
+// queues and sessions. slab.go (hot task fields), cold.go (rare fields), arena.go, index.go and container.go (generic data structures)
+// manage memory. search.go serves queries over many tasks from summary_index.go. checkpoint.go and load.go save and load the state, hash.go
+// compares it between members, check.go recomputes it to verify invariants, and repair.go reconstructs what a damaged file lacks. level.go
+// defines the feature gates.
 package task

@@ -131,3 +131,134 @@ func (r random) deleteDocument() task.Command {
 	c.If = r.expectation(r.m.document(c.Space, c.Name))
 	return c
 }
+
+const auditKept = 400 * day
+
+// audited applies a command and records its result, unless it is replayed or must be proposed again.
+func (m *model) audited(c *task.Audited) task.Result {
+	r := task.AuditRecord{Sequence: 1, Position: task.EndOf(m.index), Time: m.now, AuditNote: c.Note}
+	if n := len(m.audits); n > 0 {
+		r.Sequence = m.audits[n-1].Sequence + 1
+	}
+	r.Who, r.Reason = r.Who[:min(len(r.Who), 256)], r.Reason[:min(len(r.Reason), 1024)]
+	var result task.Result
+	if c.Command != nil {
+		q, repeatable := c.Command.(*task.Request)
+		repeated := repeatable && m.recorded(q) != nil
+		so := m.isNoOp(task.Inner(c.Command))
+		if result = m.execute(c.Command); repeated || result.Code == task.ResolveAgain {
+			return result
+		}
+		if r.Code, r.Changed = outcomeOf(task.Inner(c.Command), result); so {
+			r.Changed = 0
+		}
+	}
+	m.audits = append(m.audits, r)
+	m.forgetAudits()
+	return result
+}
+
+// isNoOp reports whether a command requests a setting that is already in effect.
+func (m *model) isNoOp(c task.Command) bool {
+	switch c := c.(type) {
+	case *task.ResumeCluster:
+		return !m.suspended()
+	case *task.SetQueueMode:
+		return slices.ContainsFunc(m.allQueues(), func(q *modelQueue) bool { return q.Name == c.Queue && q.Mode == c.Mode })
+	case *task.SetSchedulePaused:
+		s := m.schedule(c.Name)
+		return s != nil && s.Paused == c.Paused && (s.Paused || s.Ended == task.NotEnded)
+	case *task.DrainSession:
+		s := m.session(c.Session)
+		return s != nil && s.Draining
+	}
+	return false
+}
+
+// outcomeOf returns the code and the number of changes for a command's audit record.
+func outcomeOf(c task.Command, r task.Result) (task.Code, uint32) {
+	if r.Code.Err() != nil {
+		return r.Code, 0
+	}
+	done := uint32(0)
+	for _, i := range r.Items {
+		if i.Code.Err() == nil {
+			done++
+		}
+	}
+	switch {
+	case len(r.Items) == 0:
+		return task.OK, 1
+	case done == 0:
+		return r.Items[0].Code, 0
+	}
+	switch c.(type) {
+	case *task.PurgeQueue, *task.CancelBatch, *task.CancelWorkflow:
+		done = uint32(r.Items[0].Other)
+	}
+	return task.OK, done
+}
+
+// forgetAudits drops expired records, except the newest.
+func (m *model) forgetAudits() {
+	for len(m.audits) > 1 && m.audits[0].Time+auditKept <= m.now {
+		m.audits = m.audits[1:]
+	}
+}
+
+// compareAudit reads the audit in both directions, page by page.
+func compareAudit(t reporter, r *replica, m *model) {
+	t.Helper()
+	first, before := r.machine.AuditChain()
+	if len(m.audits) > 0 {
+		same(t, "sequence of the first audit record", first, m.audits[0].Sequence)
+	}
+	all := r.machine.Audit(0, 1000)
+	if err := task.VerifyAudit(before, all); err != nil {
+		t.Fatalf("verify the audit: %v", err)
+	}
+	var up, down []task.AuditRecord
+	for cursor := uint64(0); ; cursor = up[len(up)-1].Sequence {
+		page := r.machine.Audit(cursor, 3)
+		if up = append(up, page...); len(page) < 3 {
+			break
+		}
+	}
+	for at := uint64(0); ; at = down[len(down)-1].Sequence {
+		page := r.machine.AuditBefore(at, 3)
+		if down = append(down, page...); len(page) < 3 {
+			break
+		}
+	}
+	slices.Reverse(down)
+	same(t, "the audit in pages", up, all)
+	same(t, "the audit from its end", down, all)
+	for i := range all {
+		all[i].Hash = [32]byte{}
+	}
+	same(t, "the audit", all, m.audits)
+}
+
+func (r random) note() task.AuditNote {
+	return task.AuditNote{
+		Who: some(r, "who", "ada", "", strings.Repeat("w", 300)), From: "127.0.0.1", Action: "purge", Target: some(r, "target", "q", ""),
+		Reason: some(r, "reason", "", "a test", strings.Repeat("r", 1100)),
+	}
+}
+
+// audited draws an Audited inside a Request, around a Request, or without a command.
+func (r random) audited() task.Command {
+	c := &task.Audited{Note: r.note()}
+	switch r.number("audited", 0, 4) {
+	case 0:
+		c.Note.Outcome = "done"
+	case 1:
+		c.Command = r.request(r.command(false))
+	case 2:
+		c.Command = r.command(false)
+		return r.request(c)
+	default:
+		c.Command = r.command(false)
+	}
+	return c
+}

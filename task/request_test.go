@@ -3,6 +3,8 @@ package task_test
 import (
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -35,4 +37,53 @@ func TestMayHaveForgotten(t *testing.T) {
 	if !m.MayHaveForgotten("b", start+hour) || m.MayHaveForgotten("d", d.clock-hour) {
 		t.Error("after a day, MayHaveForgotten does not depend on the age alone")
 	}
+}
+
+func (r random) owner() string { return some(r, "owner", "", "mail", "billing") }
+
+// request wraps a command in a request whose ID and owner often collide with earlier ones.
+func (r random) request(c task.Command) task.Command {
+	q := &task.Request{ID: some(r, "request", requestIDs...), Owner: r.owner(), Command: c}
+	q.SkipShared = q.Owner != "" && r.number("skip shared", 0, 3) == 3
+	return q
+}
+
+// recorded returns the owner's response for a request ID, or otherwise the shared one, unless that has the leases of another session.
+func (m *model) recorded(c *task.Request) (shared *modelRequest) {
+	for _, r := range m.requests {
+		switch {
+		case r.id == c.ID && r.owner == c.Owner:
+			return r
+		case r.id == c.ID && r.owner == "" && !c.SkipShared:
+			shared = r
+		}
+	}
+	if lease, ok := c.Command.(*task.Lease); ok && shared != nil {
+		for _, l := range m.answerAgain(shared).Leased {
+			if m.live[l.ID].Session != lease.Session {
+				return nil
+			}
+		}
+	}
+	return shared
+}
+
+// TestRequestOwnersMatchTheModel sends colliding request and producer IDs, and restarts one replica from its checkpoints.
+func TestRequestOwnersMatchTheModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		g := newGroup(2)
+		r := random{t, g.model}
+		worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
+		g.apply(t, 1, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, worker, worker, r.openProducer())
+		for range r.number("entries", 3, 10) {
+			g.apply(t, 1, r.enqueue(), r.request(some(r, "command", r.lease, r.enqueue, r.openProducer)()))
+			if err := g.replicas[1].checkpoint(); err != nil {
+				t.Fatal(err)
+			}
+			if err := g.replicas[1].restart(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.check(t)
+	})
 }

@@ -2,9 +2,11 @@ package task
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Timeline is a period of a cluster's history. The first begins with the cluster, and each restore begins a new one. Entries of the parent
@@ -267,3 +269,108 @@ func (m *Machine) raiseCounters(least Counters, now Time) {
 
 func (c *AdvanceCounters) encode(b []byte) []byte { return appendInt(appendUint(b, c.Spare), c.Now) }
 func (c *AdvanceCounters) decode(r *reader)       { c.Spare, c.Now = r.uint(), r.int() }
+
+// levelAdoption is the feature level from which a new cluster adopts the tokens and the audit log of a backup that is restored into it.
+const levelAdoption = level5
+
+// Adoption identifies the last record in the audit log of a backup. The zero value means that nothing is adopted.
+type Adoption struct {
+	Sequence uint64
+	Hash     [sha256.Size]byte
+}
+
+// Adopts decides whether restoring a backup should bring its tokens, settings and audit log into this cluster. Only a new cluster adopts
+// them: one that shares no history with the backup, has not been restored before, and has either no tokens or never had a task. Any
+// other cluster has the more recent knowledge of who is allowed in.
+func (m *Machine) Adopts(backup *Machine) Adoption {
+	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
+	inUse := m.TokenRecords() > 0 && m.nextID > 1
+	if m.level < levelAdoption || last.Sequence == 0 || m.timeline.ID != 0 || m.audit.first > 1 || inUse {
+		return Adoption{}
+	}
+	oldest := backup.Audit(0, 1)[0]
+	if own := m.Audit(oldest.Sequence-1, 1); len(own) > 0 && own[0].Hash == oldest.Hash {
+		return Adoption{}
+	}
+	return last
+}
+
+// TokenRecords returns the number of named tokens and OIDC grants.
+func (m *Machine) TokenRecords() int {
+	if s := m.documents.spaces[SpaceToken]; s != nil {
+		return len(s.sorted)
+	}
+	return 0
+}
+
+// KeptAfter is Kept for an adoption. The records are added to those of the backup: a document replaces one of the same name, and the audit
+// records are renumbered and rehashed to continue the backup's chain.
+func (m *Machine) KeptAfter(a Adoption) []Record {
+	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
+	for _, r := range m.Audit(0, len(m.audit.entries)) {
+		r.Sequence = a.Sequence + 1
+		value := r.append(nil, a.Hash)
+		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(r.Sequence), Value: value})
+		a = Adoption{r.Sequence, sha256.Sum256(value)}
+	}
+	return kept
+}
+
+// append encodes an adoption. The zero value takes no bytes.
+func (a *Adoption) append(b []byte) []byte {
+	if a.Sequence == 0 {
+		return b
+	}
+	return append(appendUint(b, a.Sequence), a.Hash[:]...)
+}
+
+func (a *Adoption) read(r *reader) {
+	if len(r.b) == 0 {
+		return
+	}
+	if a.Sequence = r.uint(); a.Sequence == 0 || len(r.b) < len(a.Hash) {
+		r.fail()
+		return
+	}
+	r.b = r.b[copy(a.Hash[:], r.b):]
+}
+
+// maxSuspendedWhy is the maximum length of Suspension.Why in bytes.
+const maxSuspendedWhy = 1 << 10
+
+// Suspension is the state in which a restored cluster starts. Requests can create and change tasks, but nothing happens automatically: no
+// task is leased, and timers, schedules, bulk operations, callbacks and retention are paused. Worker sessions still open and expire.
+//
+// Invariant: no task runs while the cluster is suspended.
+type Suspension struct {
+	Since Time // state time, or 0 if the cluster is not suspended
+	Why   string
+}
+
+// ResumeCluster ends the suspension. Items[0].Other is 1 if the cluster was suspended, and otherwise 0. Overdue work is then handled as
+// after an outage of the same length.
+type ResumeCluster struct{}
+
+// Suspended returns the current suspension, or false if the cluster is not suspended.
+func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.suspended() }
+
+func (m *Machine) suspended() bool { return m.suspension.Since != 0 }
+
+func (m *Machine) suspend(since Time, why string) {
+	m.suspension = Suspension{Since: max(since, 1), Why: strings.Clone(cut(why, maxSuspendedWhy))}
+}
+
+// resumeCluster ends the suspension, announces the queues with pending tasks and applies the overdue retention.
+func (m *Machine) resumeCluster() Result {
+	if !m.suspended() {
+		return Result{Items: []Item{{}}}
+	}
+	m.suspension = Suspension{}
+	for q := range m.allQueues() {
+		if q.live[Pending] > 0 {
+			m.announce(q)
+		}
+		m.retain(q)
+	}
+	return Result{Items: []Item{{Other: 1}}}
+}

@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 // ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without interpreting it. The proposer, which has
 // time zone data, computes the ticks.
 type ScheduleSpec struct {
@@ -153,3 +155,33 @@ const (
 	// MaxBackfill is how many ticks one command may backfill.
 	MaxBackfill = 2000
 )
+
+// LevelScheduleCalendar is the feature level of DialectCalendar, SchedulePolicy.ExpandAll and ZoneOffset.
+const LevelScheduleCalendar = level5
+
+func (c *PutSchedule) level() uint32 {
+	switch {
+	case c.Spec.Dialect == DialectCalendar || c.Policy.ExpandAll || c.Offset != 0:
+		return LevelScheduleCalendar
+	case termsPresence(&c.Spec, &c.Policy, c.Group != nil) != 0:
+		return LevelScheduleTerms
+	}
+	return max(LevelFeatures, c.Template.level())
+}
+
+// levelOfTicks is the feature level of a command that fires a schedule.
+func levelOfTicks(c Command) uint32 {
+	offsets := false
+	switch c := c.(type) {
+	case *TriggerSchedule:
+		offsets = c.Offset != 0
+	case *BackfillSchedule:
+		offsets = len(c.Offsets) > 0
+	case *FireSchedules:
+		offsets = slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 })
+	}
+	if offsets {
+		return LevelScheduleCalendar
+	}
+	return LevelFeatures
+}

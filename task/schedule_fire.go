@@ -1,6 +1,12 @@
 package task
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
 
 // occurrence is one tick of a schedule.
 type occurrence struct {
@@ -220,4 +226,162 @@ func (s *schedule) task(o occurrence) NewTask {
 	}
 	s.policy.Expand(&t, s.name, o.nominal, o.offset)
 	return t
+}
+
+// ScheduleEnd is the policy limit that ended a schedule.
+type ScheduleEnd uint8
+
+// The reasons. Their numbers are part of the state file's format.
+const (
+	// NotEnded means that no limit was reached. The schedule's time range may still be over.
+	NotEnded ScheduleEnd = iota
+	// EndedByRuns means that the schedule reached MaxRuns.
+	EndedByRuns
+	// EndedByFailures means that the schedule reached MaxFailures.
+	EndedByFailures
+
+	scheduleEnds
+)
+
+var scheduleEndNames = [scheduleEnds]string{"", "max_runs", "max_failures"}
+
+// String returns the name that users see.
+func (e ScheduleEnd) String() string {
+	if e < scheduleEnds {
+		return scheduleEndNames[e]
+	}
+	return "invalid"
+}
+
+// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is maintained only if its limit is set.
+//
+// Invariant: an ended schedule has no next tick, and no queued tick except a manual trigger.
+type scheduleProgress struct {
+	runs     uint32 // ticks that created their task
+	failures uint32 // dead letters since the last task that completed
+	ended    ScheduleEnd
+}
+
+func (t *scheduleProgress) append(b []byte) []byte {
+	if *t == (scheduleProgress{}) {
+		return b
+	}
+	return append(appendUint(appendUint(b, uint64(t.runs)), uint64(t.failures)), byte(t.ended))
+}
+
+func (t *scheduleProgress) read(r *reader) {
+	if len(r.b) > 0 {
+		t.runs, t.failures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
+		t.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
+	}
+}
+
+// countRun counts a tick that created its task toward MaxRuns.
+func (m *Machine) countRun(s *schedule, o occurrence) {
+	if s.policy.MaxRuns == 0 || o.origin != FromTick || s.progress.ended != NotEnded {
+		return
+	}
+	if s.progress.runs++; reachedLimit(s.progress.runs, s.policy.MaxRuns) {
+		m.endSchedule(s, EndedByRuns)
+	}
+}
+
+// countEnd updates the count of consecutive failures when a run of the schedule ends in state to.
+func (m *Machine) countEnd(s *schedule, to State) {
+	if s.policy.MaxFailures == 0 || s.progress.ended != NotEnded {
+		return
+	}
+	switch to {
+	case Completed:
+		s.progress.failures = 0
+	case DeadLetter:
+		if s.progress.failures++; reachedLimit(s.progress.failures, s.policy.MaxFailures) {
+			m.endSchedule(s, EndedByFailures)
+		}
+	}
+}
+
+func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
+	s.progress.ended = why
+	m.schedules.arm(s, 0, 0)
+	if q := s.queued; q.nominal != 0 && q.origin == FromTick {
+		s.queued = occurrence{}
+		m.skip(s, q, Item{Code: ScheduleEnded})
+	}
+	m.touchSchedule(s)
+}
+
+// resolveDueTick is called before a schedule's next tick is replaced. If that tick's nominal time has passed, so that only jitter or a late
+// leader has delayed it, it fires now or the ledger records why it did not. next is the first tick of the new definition. If next is no
+// later than the old tick, it takes that tick's place.
+func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
+	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
+		return
+	}
+	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick, offset: offset}
+	m.schedules.arm(s, 0, 0)
+	switch late := m.now - o.due; {
+	case s.paused:
+		m.skip(s, o, Item{Code: SchedulePaused})
+	case m.suspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
+		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
+	default:
+		m.applyOverlapPolicy(s, o)
+	}
+}
+
+// reachedLimit reports whether n has reached bound, where 0 is unlimited.
+func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }
+
+// The placeholders of a template. They are replaced as bytes, wherever they are; nothing else is interpreted.
+const (
+	// PlaceholderTime becomes the nominal time in RFC 3339, UTC: 2026-03-29T01:00:00Z.
+	PlaceholderTime = "{{nominal_time}}"
+	// PlaceholderUnix becomes the nominal time in seconds since 1970.
+	PlaceholderUnix = "{{nominal_unix}}"
+	// PlaceholderSchedule becomes the schedule's name.
+	PlaceholderSchedule = "{{schedule}}"
+	// PlaceholderDate becomes the date of the nominal time in the schedule's time zone: 2026-03-29. It requires SchedulePolicy.ExpandAll.
+	PlaceholderDate = "{{nominal_date}}"
+)
+
+// ZoneOffset is a time zone's offset from UTC at a nominal time, in seconds. Time zone data can differ between members, so commands carry
+// it. It is 0 below LevelScheduleCalendar.
+type ZoneOffset int32
+
+// maxZoneOffset bounds a ZoneOffset in both directions.
+const maxZoneOffset = 24 * 60 * 60
+
+// ExpandPayload replaces the placeholders of a schedule without SchedulePolicy.ExpandAll. The result may be the template itself.
+func ExpandPayload(template []byte, schedule string, nominal Time) []byte {
+	return expandBytes(template, placeholderValues(schedule, nominal))
+}
+
+// Expand replaces the placeholders in a schedule's template with the values of one tick.
+func (p *SchedulePolicy) Expand(t *NewTask, schedule string, nominal Time, offset ZoneOffset) {
+	if !bytes.Contains(t.Payload, []byte("{{")) && !strings.Contains(t.UniqueKey, "{{") {
+		return
+	}
+	values := placeholderValues(schedule, nominal)
+	if p.ExpandAll {
+		values = append(values, PlaceholderDate, time.Unix(nominal/second+int64(offset), 0).UTC().Format(time.DateOnly))
+		t.UniqueKey = strings.NewReplacer(values...).Replace(t.UniqueKey)
+	}
+	t.Payload = expandBytes(t.Payload, values)
+}
+
+// placeholderValues returns pairs of placeholder and value.
+func placeholderValues(schedule string, nominal Time) []string {
+	return []string{
+		PlaceholderTime, time.UnixMicro(nominal).UTC().Format(time.RFC3339),
+		PlaceholderUnix, strconv.FormatInt(nominal/second, 10),
+		PlaceholderSchedule, schedule,
+	}
+}
+
+func expandBytes(template []byte, values []string) []byte {
+	if !bytes.Contains(template, []byte("{{")) {
+		return template
+	}
+	return []byte(strings.NewReplacer(values...).Replace(string(template)))
 }

@@ -3,6 +3,7 @@ package task_test
 import (
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -52,5 +53,56 @@ func TestCountersAtMaximum(t *testing.T) {
 func TestImportAtMaximumNeedsLevel5(t *testing.T) {
 	for failures, want := range map[uint16]uint32{math.MaxUint16 - 1: 3, math.MaxUint16: 5} {
 		same(t, "level", task.LevelOf(&task.ImportTasks{Tasks: []task.ImportedTask{{Failures: failures}}}), want)
+	}
+}
+
+// TestLongTimeoutIsNotCapped checks that an attempt may run for its full timeout, however long that is.
+func TestLongTimeoutIsNotCapped(t *testing.T) {
+	atLevels(t, func(d *direct, right bool) {
+		t := d.t
+		const asked, cut = 2400 * hour, (1<<32 - 1) * second / 1000
+		id := d.add(task.NewTask{Queue: "q", Timeout: asked})
+		d.do(&task.Lease{Session: d.session("q"), Max: 1})
+		d.reload()
+		want := asked
+		if !right {
+			want = cut
+		}
+		v, _ := d.machine().Task(id)
+		same(t, "timeout", v.Timeout, want)
+		same(t, "deadline", v.Deadline, d.clock+want)
+		d.do(&task.Cancel{IDs: []task.ID{id}})
+		if err := d.replicas[0].checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		f, _, err := d.replicas[0].disk.finished(1, 1)
+		same(t, "timeout in the history", f.Timeout, want)
+		same(t, "error", err, nil)
+	})
+}
+
+func TestLimitErrorDetail(t *testing.T) {
+	d := newDirect(t)
+	id, session := d.add(task.NewTask{Queue: "q"}), d.session("q")
+	text := strings.Repeat("x", 1000)
+	brief, none := &task.LimitErrorDetail{Detail: task.DetailBrief}, &task.LimitErrorDetail{Detail: task.DetailNone}
+	for i, step := range []struct {
+		prefix task.Command
+		errors int
+		last   string
+	}{
+		{brief, 1, text}, // ignored below its level
+		{&task.RaiseFeatureLevel{Level: task.SupportedLevel}, 2, text},
+		{brief, 1, text[:256]},
+		{none, 1, "(memory was full)"},
+		{&task.Tick{}, 2, text}, // the limit ended with its entry
+	} {
+		token := d.do(&task.Retry{IDs: []task.ID{id}}, &task.Lease{Session: session, Max: 1})[1].Leased[0].Token
+		d.do(step.prefix, &task.Finish{Outcomes: []task.Outcome{{ID: id, Token: token, Kind: task.OutcomeFail, Data: []byte(text)}}})
+		got, _ := d.machine().Task(id)
+		if n := len(got.Errors); n != step.errors || got.Errors[n-1].Message != step.last || int(got.Errors[n-1].Attempt) != i+1 {
+			t.Errorf("step %d: errors %+v", i, got.Errors)
+		}
+		d.checkInvariants()
 	}
 }
