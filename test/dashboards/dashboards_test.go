@@ -1,7 +1,6 @@
 package dashboards
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -69,11 +69,11 @@ func TestDashboards(t *testing.T) {
 		t.Skip("Prometheus isn't installed: 'make dashboards-test' gets it")
 	}
 	c := startCluster(t)
-	p := startPrometheus(t, program, c.members)
+	p := startPrometheus(t, program, c.Members)
 	for _, d := range dashboards(t) {
 		for _, v := range d.Templating.List {
 			if v.Name != "source" {
-				c.until(t, d.Title+": variable "+v.Name, func() (bool, error) { return p.variable(v.Query) })
+				enqueueUntil(t, c, d.Title+": variable "+v.Name, func() (bool, error) { return p.variable(v.Query) })
 			}
 		}
 		for _, panel := range d.Panels {
@@ -81,68 +81,39 @@ func TestDashboards(t *testing.T) {
 				t.Errorf("%s: %s asks %q, not the source that was chosen", d.Title, panel.Title, panel.Datasource.UID)
 			}
 			for _, target := range panel.Targets {
-				c.until(t, d.Title+": "+panel.Title+": "+target.Expr, func() (bool, error) { return p.finds(target.Expr) })
+				enqueueUntil(t, c, d.Title+": "+panel.Title+": "+target.Expr, func() (bool, error) { return p.finds(target.Expr) })
 			}
 		}
 	}
-	c.until(t, "all rules are evaluated", p.evaluates)
+	enqueueUntil(t, c, "all rules are evaluated", p.evaluates)
 }
 
-// cluster is one of three members with a worker.
-type cluster struct {
-	binary  string
-	members []*process.Node
-}
-
-func startCluster(t *testing.T) *cluster {
+// startCluster starts three members and a worker that exits with the task's kind as its exit code.
+func startCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	dir := t.TempDir()
 	binary, err := process.Build(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ports, err := process.Reserve(9)
+	c := cluster.ForTest(t, binary, 3, "--backup-to", filepath.Join(dir, "backups"), "--archive-to", filepath.Join(dir, "log"))
+	c.Timeout = patience
+	if err := c.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w, err := process.Start(binary, process.Options{Args: []string{"worker", "--addr", c.AddrList(), "--queues", "mail", "--exec", "exit $ROWLOCK_KIND"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(ports.Release)
-	c := &cluster{binary: binary, members: make([]*process.Node, 3)}
-	join := strings.Join([]string{ports.Addrs[0], ports.Addrs[3], ports.Addrs[6]}, ",")
-	failed := make(chan error, len(c.members))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	for i := range c.members {
-		go func() {
-			at := &process.Node{API: ports.Addrs[3*i], Raft: ports.Addrs[3*i+1], HTTP: ports.Addrs[3*i+2]}
-			var err error
-			c.members[i], err = process.StartNode(ctx, binary, at, "server", "--data-dir", filepath.Join(dir, fmt.Sprint("n", i)),
-				"--node-id", fmt.Sprint("n", i), "--join", join, "--bootstrap-expect", "3", "--backup-to", filepath.Join(dir, "backups"), "--archive-to", filepath.Join(dir, "log"))
-			failed <- err
-		}()
-	}
-	for range c.members {
-		if err := <-failed; err != nil {
-			t.Fatal(err)
-		}
-	}
-	w, err := process.Start(binary, process.Options{Args: []string{"worker", "--addr", join, "--queues", "mail", "--exec", "exit $ROWLOCK_KIND"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = w.Kill()
-		for _, m := range c.members {
-			_ = m.Kill()
-		}
-	})
+	t.Cleanup(func() { _ = w.Kill() })
 	return c
 }
 
-// until has the cluster work until something is so.
-func (c *cluster) until(t *testing.T, what string, is func() (bool, error)) {
+// enqueueUntil enqueues tasks that succeed and tasks that fail until cond holds. An error from cond fails the test.
+func enqueueUntil(t *testing.T, c *cluster.Cluster, what string, cond func() (bool, error)) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); ; <-time.After(200 * time.Millisecond) {
-		ok, err := is()
+		ok, err := cond()
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
 			return
@@ -155,8 +126,8 @@ func (c *cluster) until(t *testing.T, what string, is func() (bool, error)) {
 			return
 		}
 		for _, kind := range []string{"0", "100"} {
-			o := process.Options{Args: []string{"enqueue", "mail", "--kind", kind, "--addr", c.members[0].API}}
-			if code, _, stderr, err := process.Run(t.Context(), c.binary, o); code != 0 || err != nil {
+			o := process.Options{Args: []string{"enqueue", "mail", "--kind", kind, "--addr", c.Members[0].API}}
+			if code, _, stderr, err := process.Run(t.Context(), c.Binary, o); code != 0 || err != nil {
 				t.Fatalf("enqueue: exit code %d, %v: %s", code, err, stderr)
 			}
 		}
@@ -171,7 +142,7 @@ type prometheus struct {
 
 var listens = regexp.MustCompile(`msg="?Listening on"? address=(\S+)`)
 
-func startPrometheus(t *testing.T, program string, members []*process.Node) *prometheus {
+func startPrometheus(t *testing.T, program string, members []*cluster.Member) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
 	rules, err := filepath.Abs(deploy + "/prometheus/rowlock.rules.yaml")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -35,20 +36,21 @@ func TestLoadBalancers(t *testing.T) {
 	if _, err := os.Stat(streamModule); err != nil {
 		missing(t, "libnginx-mod-stream")
 	}
-	c := newCluster(t)
+	c := startTLSCluster(t)
 
 	t.Run("rolling restart", func(t *testing.T) {
 		balancers := []*balancer{c.haproxy(t), c.nginxTCP(t), c.nginxGRPC(t)}
 		load := c.produce(t, balancers...)
-		for i, member := range c.members {
+		for i := range c.Members {
+			member := c.Node(i)
 			must(t, member.Signal(syscall.SIGTERM))
 			eventually(t, "the member exits", func() bool { return exited(member.Process) })
 			for _, b := range balancers {
 				c.connect(t, b) // a TCP balancer tries the stopped member only for a new connection
 			}
 			load.advance(t)
-			must(t, c.run(i))
-			c.awaitHealthy(t)
+			must(t, c.Start(t.Context(), i))
+			awaitHealthy(t, c.Cluster)
 		}
 		load.advance(t)
 		for _, b := range balancers {
@@ -63,8 +65,8 @@ func TestLoadBalancers(t *testing.T) {
 			i := c.find(t, role)
 			haproxy := c.haproxy(t) // all members are up in a new process, so each gets a producer
 			load := c.produce(t, haproxy)
-			must(t, c.members[i].Signal(syscall.SIGSTOP))
-			defer func() { must(t, c.members[i].Signal(syscall.SIGCONT)) }()
+			must(t, c.Node(i).Signal(syscall.SIGSTOP))
+			defer func() { must(t, c.Node(i).Signal(syscall.SIGCONT)) }()
 			closed := regexp.MustCompile(fmt.Sprintf(`rowlock/n%d \S+ \d+ D`, i+1)) // termination state D: the server was marked down
 			eventually(t, "HAProxy closes the frozen member's connections", func() bool { return closed.MatchString(haproxy.Stderr.String()) })
 			load.advance(t)
@@ -86,96 +88,43 @@ func guideBlocks(t *testing.T, language string, want int) (blocks []string) {
 	return blocks
 }
 
-// cluster is three members with the certificates that the guide describes.
-type cluster struct {
-	owner   *testing.T // members outlive the subtest that restarts them
-	dir     string
-	apis    []string
-	members [3]*process.Node
+// tlsCluster is three members with the certificates that the guide describes.
+type tlsCluster struct {
+	*cluster.Cluster
+	dir string // holds the certificates and the token
 }
 
-func newCluster(t *testing.T) *cluster {
+func startTLSCluster(t *testing.T) *tlsCluster {
 	t.Helper()
-	c := &cluster{owner: t, dir: t.TempDir()}
+	c := &tlsCluster{dir: t.TempDir()}
 	setup := "rowlock cert init --dir ca\nrowlock cert issue --ca ca --member --name server --host n1.example.com\n" +
 		"rowlock token new --out bootstrap.token\n" + strings.Join(guideBlocks(t, "sh", 2), "")
 	for line := range strings.Lines(setup) {
-		if out, ok := c.cli(t, strings.Fields(line)[1:]...); !ok {
-			t.Fatalf("%s%s", line, out)
+		code, stdout, stderr, err := process.Run(t.Context(), binary, process.Options{Args: strings.Fields(line)[1:], Dir: c.dir})
+		if err != nil || code != 0 {
+			t.Fatalf("%sexit code %d, error %v: %s%s", line, code, err, stdout, stderr)
 		}
 	}
-	for i := range c.members {
-		addrs := reserve(t, 3)
-		c.members[i] = &process.Node{API: addrs[0], Raft: addrs[1], HTTP: addrs[2]}
-		c.apis = append(c.apis, addrs[0])
-	}
-	var starting sync.WaitGroup
-	for i := range c.members {
-		starting.Go(func() {
-			if err := c.run(i); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	if starting.Wait(); t.Failed() {
-		t.FailNow()
-	}
-	c.awaitHealthy(t)
+	c.Cluster = newCluster(t, "--bootstrap-token-file", c.path("bootstrap.token"),
+		"--tls-cert", c.path("server.pem"), "--tls-key", c.path("server.key"), "--tls-ca", c.path("ca/ca.pem"))
+	c.ClientFlags = []string{"--tls-ca", c.path("ca/ca.pem"), "--token-file", c.path("bootstrap.token")}
+	must(t, c.Start(t.Context()))
+	awaitHealthy(t, c.Cluster)
 	return c
 }
 
-func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
-
-// run starts member i and waits until it is ready.
-func (c *cluster) run(i int) error {
-	ctx, cancel := context.WithTimeout(c.owner.Context(), patience)
-	defer cancel()
-	id := fmt.Sprintf("n%d", i+1)
-	node, err := process.StartNode(ctx, binary, c.members[i], "server", "--node-id", id, "--data-dir", c.path(id),
-		"--bootstrap-expect", "3", "--join", strings.Join(c.apis, ","), "--bootstrap-token-file", c.path("bootstrap.token"),
-		"--tls-cert", c.path("server.pem"), "--tls-key", c.path("server.key"), "--tls-ca", c.path("ca/ca.pem"))
-	if err != nil {
-		return err
-	}
-	c.members[i] = node
-	c.owner.Cleanup(func() { must(c.owner, node.Kill()) })
-	return nil
-}
-
-// cli runs a rowlock command, and returns its output and whether it succeeded.
-func (c *cluster) cli(t *testing.T, args ...string) (string, bool) {
-	t.Helper()
-	code, stdout, stderr, err := process.Run(t.Context(), binary, process.Options{Args: args, Dir: c.dir})
-	must(t, err)
-	return stdout + stderr, code == 0
-}
-
-func (c *cluster) listMembers(t *testing.T, format string) string {
-	t.Helper()
-	out, _ := c.cli(t, "cluster", "members", "-o", format, "--addr", strings.Join(c.apis, ","),
-		"--tls-ca", "ca/ca.pem", "--token-file", "bootstrap.token") // fails while there is no leader
-	return out
-}
-
-func (c *cluster) awaitHealthy(t *testing.T) {
-	t.Helper()
-	eventually(t, "three healthy members", func() bool { return allHealthy(c.listMembers(t, "json")) })
-}
+func (c *tlsCluster) path(name string) string { return filepath.Join(c.dir, name) }
 
 // find returns the index of the leader or of a follower.
-func (c *cluster) find(t *testing.T, role string) int {
+func (c *tlsCluster) find(t *testing.T, role string) int {
 	t.Helper()
-	c.awaitHealthy(t)
-	var match []string
-	eventually(t, "a leader", func() bool {
-		match = regexp.MustCompile(`(?m)^n(\d)\s+leader`).FindStringSubmatch(c.listMembers(t, "table"))
-		return match != nil
-	})
-	leader := int(match[1][0] - '1')
+	awaitHealthy(t, c.Cluster)
+	leader, err := c.Leader(t.Context(), c.AddrList())
+	must(t, err)
 	if role == "leader" {
 		return leader
 	}
-	return (leader + 1) % len(c.members)
+	return (leader + 1) % len(c.Members)
 }
 
 // balancer is a running proxy.
@@ -186,13 +135,13 @@ type balancer struct {
 }
 
 // localize replaces the addresses and paths in a configuration from the guide.
-func (c *cluster) localize(t *testing.T, config, addr string) string {
+func (c *tlsCluster) localize(t *testing.T, config, addr string) string {
 	t.Helper()
 	pairs := []string{
 		"bind :7300", "bind " + addr, "listen 7300", "listen " + addr,
 		"/etc/haproxy/rowlock-ca.pem", c.path("ca/ca.pem"), "/etc/nginx/ca.pem", c.path("ca/ca.pem"), "/etc/nginx", c.dir,
 	}
-	for i, member := range c.members {
+	for i, member := range c.Members {
 		_, port, err := net.SplitHostPort(member.HTTP)
 		must(t, err)
 		example := fmt.Sprintf("n%d.example.com:7300", i+1)
@@ -205,27 +154,27 @@ func (c *cluster) localize(t *testing.T, config, addr string) string {
 	return config
 }
 
-func (c *cluster) haproxy(t *testing.T) *balancer {
+func (c *tlsCluster) haproxy(t *testing.T) *balancer {
 	t.Helper()
 	addr, file := reserve(t, 1)[0], filepath.Join(t.TempDir(), "haproxy.cfg")
 	const global = "global\n    log stderr local0\n    maxconn 200\ndefaults\n    option log-health-checks\n"
 	must(t, os.WriteFile(file, []byte(global+c.localize(t, guideBlocks(t, "haproxy", 1)[0], addr)), 0o600))
 	p := runProxy(t, addr, "haproxy", "-db", "-f", file)
-	for i := range c.members { // until its first successful check, a single failure marks a member down
+	for i := range c.Members { // until its first successful check, a single failure marks a member down
 		passed := fmt.Sprintf("rowlock/n%d succeeded", i+1)
 		eventually(t, "the health check of "+passed, func() bool { return strings.Contains(p.Stderr.String(), passed) })
 	}
 	return &balancer{p, "HAProxy", addr, "ca/ca.pem"}
 }
 
-func (c *cluster) nginxTCP(t *testing.T) *balancer {
+func (c *tlsCluster) nginxTCP(t *testing.T) *balancer {
 	t.Helper()
 	addr := reserve(t, 1)[0]
 	config := "load_module " + streamModule + ";\n" + c.localize(t, guideBlocks(t, "nginx", 2)[0], addr)
 	return &balancer{runNginx(t, addr, config, ""), "nginx TCP", addr, "ca/ca.pem"}
 }
 
-func (c *cluster) nginxGRPC(t *testing.T) *balancer {
+func (c *tlsCluster) nginxGRPC(t *testing.T) *balancer {
 	t.Helper()
 	addr := reserve(t, 1)[0]
 	return &balancer{runNginx(t, addr, "", c.localize(t, guideBlocks(t, "nginx", 2)[1], addr)), "nginx gRPC", addr, "proxy-ca/ca.pem"}
@@ -253,13 +202,13 @@ type ping struct{}
 func (ping) Kind() string { return "ping" }
 
 // connect returns as many clients as there are members. They connect in turn, so round robin sends one to each member.
-func (c *cluster) connect(t *testing.T, b *balancer) (clients []*client.Client) {
+func (c *tlsCluster) connect(t *testing.T, b *balancer) (clients []*client.Client) {
 	t.Helper()
 	files, err := cert.Open(cert.Config{CA: c.path(b.ca)})
 	must(t, err)
 	token, err := os.ReadFile(c.path("bootstrap.token"))
 	must(t, err)
-	for range c.members {
+	for range c.Members {
 		producer, err := client.New(client.Config{
 			Addrs: []string{b.addr}, Logger: slog.New(slog.DiscardHandler), TransportCredentials: firewall{files.Credentials(), b.addr},
 			CallCredentials: client.Token(func() (string, error) { return strings.TrimSpace(string(token)), nil }, false),
@@ -278,7 +227,7 @@ func (c *cluster) connect(t *testing.T, b *balancer) (clients []*client.Client) 
 type producers []*atomic.Int64
 
 // produce enqueues through the balancers until the test ends. An enqueue that exhausts the SDK's retries fails the test.
-func (c *cluster) produce(t *testing.T, balancers ...*balancer) (load producers) {
+func (c *tlsCluster) produce(t *testing.T, balancers ...*balancer) (load producers) {
 	t.Helper()
 	for _, b := range balancers {
 		clients := c.connect(t, b)

@@ -17,6 +17,8 @@ import (
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
+
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // browser is a headless Chromium with one tab.
@@ -142,12 +144,9 @@ func (b *browser) text() string {
 // until waits for an expression of JavaScript to be true.
 func (b *browser) until(t *testing.T, what, expression string) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ask[bool](t, b, "Boolean("+expression+")"); {
-		if time.Now().After(end) {
-			t.Fatalf("not after %s: %s\n%s", patience, what, b.text())
-		}
-		pause := time.NewTimer(30 * time.Millisecond)
-		<-pause.C
+	holds := func(context.Context) (bool, error) { return ask[bool](t, b, "Boolean("+expression+")"), nil }
+	if err := cluster.Until(t.Context(), patience, holds); err != nil {
+		t.Fatalf("waiting for %q: %v\n%s", what, err, b.text())
 	}
 }
 

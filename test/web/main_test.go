@@ -1,18 +1,19 @@
 package web
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // prebuilt names a server to use instead of building one. nginx then serves web/dist, because that server embeds another dashboard.
@@ -86,12 +87,28 @@ func (s *site) cli(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
+// newCluster allocates three members named n1 to n3, as in the guides. It starts none of them.
+func newCluster(t *testing.T, flags ...string) *cluster.Cluster {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); <-time.After(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not after %s: %s", patience, what)
-		}
+	c := cluster.ForTest(t, binary, 3, flags...)
+	c.Timeout = patience
+	for i, m := range c.Members {
+		m.ID = fmt.Sprintf("n%d", i+1)
+	}
+	return c
+}
+
+func awaitHealthy(t *testing.T, c *cluster.Cluster) {
+	t.Helper()
+	_, err := c.AwaitVoters(t.Context(), c.AddrList(), len(c.Members))
+	must(t, err)
+}
+
+// eventually is like cluster.Eventually, but its timeout can be overridden.
+func eventually(t *testing.T, what string, cond func() bool) {
+	t.Helper()
+	if err := cluster.Until(t.Context(), patience, func(context.Context) (bool, error) { return cond(), nil }); err != nil {
+		t.Fatalf("waiting for %q: %v", what, err)
 	}
 }
 

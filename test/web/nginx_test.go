@@ -70,18 +70,6 @@ func findProxy(t *testing.T, name string) string {
 	return ""
 }
 
-// freeAddrs returns different loopback addresses that were free a moment ago.
-func freeAddrs(t *testing.T, n int) (addrs []string) {
-	t.Helper()
-	for range n {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
-		defer listener.Close()
-		addrs = append(addrs, listener.Addr().String())
-	}
-	return addrs
-}
-
 // reserve returns loopback addresses that no other test takes until this test ends.
 func reserve(t *testing.T, n int) []string {
 	t.Helper()
