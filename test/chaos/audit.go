@@ -11,51 +11,51 @@ import (
 )
 
 const (
-	auditTime    = 4 * time.Minute
+	auditTimeout = 4 * time.Minute
 	auditReaders = 16
-	// auditTasks is how many of the newest records an audit during the steps looks at; the one at the end looks at all.
+	// auditTasks is the number of recent records that an intermediate audit checks. The final audit checks all records.
 	auditTasks = 2_000
 )
 
-// look is what was found of a task; nil: nothing.
-type look struct {
+// observation pairs a record with the task that the cluster returned for it. found is nil if the task does not exist.
+type observation struct {
 	record
 	found *client.TaskInfo
 }
 
-// find reads the records' tasks.
-func find(ctx context.Context, c *client.Client, records []record) ([]look, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, auditTime, fmt.Errorf("reading %d tasks takes longer than %s", len(records), auditTime))
+// find reads the task of each record.
+func find(ctx context.Context, c *client.Client, records []record) ([]observation, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, auditTimeout, fmt.Errorf("reading %d tasks takes longer than %s", len(records), auditTimeout))
 	defer cancel()
-	looks := make([]look, len(records))
+	observations := make([]observation, len(records))
 	errs := make([]error, auditReaders)
 	var readers sync.WaitGroup
 	for k := range auditReaders {
 		readers.Go(func() {
 			for i := k; i < len(records) && errs[k] == nil; i += auditReaders {
-				looks[i].record = records[i]
-				looks[i].found, errs[k] = c.Get(ctx, records[i].id, client.OmitPayload())
+				observations[i].record = records[i]
+				observations[i].found, errs[k] = c.Get(ctx, records[i].id, client.OmitPayload())
 				if errors.Is(errs[k], client.ErrNotFound) {
-					looks[i].found, errs[k] = nil, nil
+					observations[i].found, errs[k] = nil, nil
 				}
 			}
 		})
 	}
 	readers.Wait()
-	return looks, errors.Join(errs...)
+	return observations, errors.Join(errs...)
 }
 
-// problem says what is wrong with a task by what is acknowledged now; empty: nothing.
-func (l *look) problem() string {
+// problem describes how the task contradicts its record, or returns "" if it does not.
+func (l *observation) problem() string {
 	switch {
 	case l.fate == open:
 		return ""
 	case l.fate == lost && l.found != nil:
-		return fmt.Sprintf("a restore has taken it away, and it is %s, enqueued %s", l.found.State, l.found.EnqueuedAt)
+		return fmt.Sprintf("a restore discarded it, and it is %s, enqueued %s", l.found.State, l.found.EnqueuedAt)
 	case l.fate == lost:
 		return ""
 	case l.found == nil:
-		return fmt.Sprintf("acknowledged %s, and isn't there", l.acked)
+		return fmt.Sprintf("acknowledged %s, but does not exist", l.acked)
 	case l.found.Queue != l.queue:
 		return fmt.Sprintf("enqueued to %s, and is in %s", l.queue, l.found.Queue)
 	case !l.doneAcked.IsZero() && l.found.State != client.Completed:
@@ -64,8 +64,8 @@ func (l *look) problem() string {
 	return ""
 }
 
-// problemAt says what is wrong with a task in a state of an earlier moment; empty: nothing.
-func (l *look) problemAt(at time.Time) string {
+// problemAt is like problem, for a state that was restored to the time at.
+func (l *observation) problemAt(at time.Time) string {
 	switch {
 	case l.before(at) && l.found == nil:
 		return fmt.Sprintf("acknowledged %s, and isn't in the state of %s", l.acked, at)
@@ -81,24 +81,24 @@ func (l *look) problemAt(at time.Time) string {
 	return ""
 }
 
-// verdict is an error with the first problems of the tasks.
-func verdict(what string, looks []look, problem func(*look) string) error {
+// summarizeProblems returns an error that lists the first few problems, or nil if there are none.
+func summarizeProblems(what string, observations []observation, problem func(*observation) string) error {
 	var list []error
 	total := 0
-	for i := range looks {
-		if text := problem(&looks[i]); text != "" {
+	for i := range observations {
+		if text := problem(&observations[i]); text != "" {
 			if total++; total <= 5 {
-				list = append(list, fmt.Errorf("task %s: %s", looks[i].id, text))
+				list = append(list, fmt.Errorf("task %s: %s", observations[i].id, text))
 			}
 		}
 	}
 	if total == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %d of %d tasks are wrong: %w", what, total, len(looks), errors.Join(list...))
+	return fmt.Errorf("%s: %d of %d tasks are wrong: %w", what, total, len(observations), errors.Join(list...))
 }
 
-// audit compares the group with the ledger; all: all that was ever acknowledged, else what is newest.
+// audit compares the cluster with the ledger. It checks only the newest records unless all is true.
 func (r *run) audit(ctx context.Context, all bool) error {
 	records, _, restores := r.ledger.snapshot()
 	current := records[:0]
@@ -110,15 +110,15 @@ func (r *run) audit(ctx context.Context, all bool) error {
 	if !all {
 		current = current[max(0, len(current)-auditTasks):]
 	}
-	looks, err := find(ctx, r.client, current)
+	observations, err := find(ctx, r.client, current)
 	if err != nil {
 		return fmt.Errorf("audit: %w", err)
 	}
-	r.say("audit: %d tasks", len(looks))
-	return verdict("audit", looks, (*look).problem)
+	r.say("audit: %d tasks", len(observations))
+	return summarizeProblems("audit", observations, (*observation).problem)
 }
 
-// auditAt compares a group that was restored beside with what had been acknowledged at that moment.
+// auditAt compares a second cluster, restored to the time at, with the operations that had been acknowledged by then.
 func (r *run) auditAt(ctx context.Context, c *client.Client, at time.Time) error {
 	records, _, restores := r.ledger.snapshot()
 	var known []record
@@ -128,15 +128,15 @@ func (r *run) auditAt(ctx context.Context, c *client.Client, at time.Time) error
 		}
 	}
 	known = around(known, at)
-	looks, err := find(ctx, c, known)
+	observations, err := find(ctx, c, known)
 	if err != nil {
-		return fmt.Errorf("audit of the group beside: %w", err)
+		return fmt.Errorf("audit of the second cluster: %w", err)
 	}
-	r.say("audit of the group beside: %d tasks at %s", len(looks), at.Format(clock))
-	return verdict("audit of the group beside", looks, func(l *look) string { return l.problemAt(at) })
+	r.say("audit of the second cluster: %d tasks at %s", len(observations), at.Format(timeFormat))
+	return summarizeProblems("audit of the second cluster", observations, func(l *observation) string { return l.problemAt(at) })
 }
 
-// around are the records nearest to a moment.
+// around returns up to auditTasks records that were acknowledged around the time at.
 func around(records []record, at time.Time) []record {
 	middle := len(records)
 	for i := range records {
@@ -148,8 +148,8 @@ func around(records []record, at time.Time) []record {
 	return records[max(0, middle-auditTasks/2):min(len(records), middle+auditTasks/2)]
 }
 
-// auditRestore compares the group with what had been acknowledged at the moment that a restore into it has brought back, and settles
-// what is lost. The group is still suspended.
+// auditRestore compares the restored cluster with the operations that had been acknowledged at the restore point, and records which tasks
+// the restore discarded. The cluster must still be suspended.
 func (r *run) auditRestore(ctx context.Context) error {
 	records, last, restores := r.ledger.snapshot()
 	var unsettled []record
@@ -160,19 +160,19 @@ func (r *run) auditRestore(ctx context.Context) error {
 			r.ledger.settle(rec.id, rec.fate, false, restores)
 		}
 	}
-	looks, err := find(ctx, r.client, unsettled)
+	observations, err := find(ctx, r.client, unsettled)
 	if err != nil {
 		return fmt.Errorf("audit of the restore: %w", err)
 	}
 	again := 0
-	err = verdict("audit of the restore", looks, func(l *look) string {
+	err = summarizeProblems("audit of the restore", observations, func(l *observation) string {
 		switch {
 		case l.found != nil && !l.found.EnqueuedAt.Before(last.since):
-			again++ // the call was answered by the restored group
+			again++ // the restored cluster handled this call
 			r.ledger.settle(l.id, live, false, restores)
 			return ""
 		case l.restores < restores-1:
-			r.ledger.settle(l.id, open, false, restores) // its answer came too late for the audit of the restore before
+			r.ledger.settle(l.id, open, false, restores) // its response arrived too late for the previous restore's audit
 			return ""
 		}
 		f := open
@@ -185,6 +185,6 @@ func (r *run) auditRestore(ctx context.Context) error {
 		r.ledger.settle(l.id, f, l.doneBefore(last.to), restores)
 		return l.problemAt(last.to)
 	})
-	r.say("audit of the restore: %d tasks, of which %d are new", len(looks), again)
+	r.say("audit of the restore: %d tasks, of which %d are new", len(observations), again)
 	return err
 }

@@ -8,59 +8,59 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// base is a moment of the tests.
+// base is an arbitrary fixed time.
 var base = time.Date(2026, 5, 4, 10, 15, 0, 0, time.UTC)
 
-// at is so many seconds after it.
+// at returns the time that is the given number of seconds after base.
 func at(seconds float64) time.Time { return base.Add(time.Duration(seconds * float64(time.Second))) }
 
-// found is a task in a state.
+// found returns a task in state s.
 func found(s client.State) *client.TaskInfo { return &client.TaskInfo{Queue: plainQueue, State: s} }
 
-// TestProblem: what is acknowledged must be there, and what a restore has taken away must not.
-func TestProblem(t *testing.T) {
+// TestAuditFindsContradictions checks that an acknowledged task must exist, and that a task that a restore discarded must not.
+func TestAuditFindsContradictions(t *testing.T) {
 	done := record{queue: plainQueue, acked: at(1), doneBegan: at(2), doneAcked: at(3)}
 	for name, c := range map[string]struct {
-		look look
-		want string
+		observation observation
+		want        string
 	}{
-		"there":                  {look{record{queue: plainQueue}, found(client.Pending)}, ""},
-		"gone":                   {look{record{queue: plainQueue}, nil}, "isn't there"},
-		"in another queue":       {look{record{queue: streamQueue}, found(client.Pending)}, "is in plain"},
-		"completed":              {look{done, found(client.Completed)}, ""},
-		"no longer completed":    {look{done, found(client.Pending)}, "completion acknowledged"},
-		"taken away":             {look{record{fate: lost}, nil}, ""},
-		"there again":            {look{record{fate: lost}, found(client.Pending)}, "a restore has taken it away"},
-		"there or not: not":      {look{record{fate: open}, nil}, ""},
-		"there or not: it is so": {look{record{fate: open}, found(client.Pending)}, ""},
+		"there":                  {observation{record{queue: plainQueue}, found(client.Pending)}, ""},
+		"gone":                   {observation{record{queue: plainQueue}, nil}, "does not exist"},
+		"in another queue":       {observation{record{queue: streamQueue}, found(client.Pending)}, "is in plain"},
+		"completed":              {observation{done, found(client.Completed)}, ""},
+		"no longer completed":    {observation{done, found(client.Pending)}, "completion acknowledged"},
+		"taken away":             {observation{record{fate: lost}, nil}, ""},
+		"there again":            {observation{record{fate: lost}, found(client.Pending)}, "a restore discarded it"},
+		"there or not: not":      {observation{record{fate: open}, nil}, ""},
+		"there or not: it is so": {observation{record{fate: open}, found(client.Pending)}, ""},
 	} {
-		t.Run(name, func(t *testing.T) { expect(t, c.look.problem(), c.want) })
+		t.Run(name, func(t *testing.T) { expect(t, c.observation.problem(), c.want) })
 	}
 }
 
-// TestProblemAt: of an earlier moment it is known what must be there and what must not, but for what happened close to it.
-func TestProblemAt(t *testing.T) {
+// TestAuditOfRestoredState checks which operations a restored state must or must not contain. Operations near the restore point may go either way.
+func TestAuditOfRestoredState(t *testing.T) {
 	r := record{queue: plainQueue, began: at(10), acked: at(11), doneBegan: at(20), doneAcked: at(21)}
 	for name, c := range map[string]struct {
 		moment float64
 		found  *client.TaskInfo
 		want   string
 	}{
-		"before its call":                {9, nil, ""},
-		"before its call, and there":     {9, found(client.Pending), "its call began"},
-		"during its call":                {10.5, nil, ""},
-		"during its call, and there":     {10.5, found(client.Pending), ""},
-		"just behind its call":           {11.1, nil, ""},
-		"behind its call":                {12, found(client.Pending), ""},
-		"behind its call, and gone":      {12, nil, "isn't in the state"},
-		"completed before its time":      {12, found(client.Completed), "the call that completed it began"},
-		"during its completion":          {20.5, found(client.Running), ""},
-		"during its completion, done":    {20.5, found(client.Completed), ""},
-		"behind its completion":          {22, found(client.Completed), ""},
-		"behind its completion, running": {22, found(client.Running), "completion acknowledged"},
+		"before its call":               {9, nil, ""},
+		"before its call, and there":    {9, found(client.Pending), "its call began"},
+		"during its call":               {10.5, nil, ""},
+		"during its call, and there":    {10.5, found(client.Pending), ""},
+		"just after its call":           {11.1, nil, ""},
+		"after its call":                {12, found(client.Pending), ""},
+		"after its call, and gone":      {12, nil, "isn't in the state"},
+		"completed before its time":     {12, found(client.Completed), "the call that completed it began"},
+		"during its completion":         {20.5, found(client.Running), ""},
+		"during its completion, done":   {20.5, found(client.Completed), ""},
+		"after its completion":          {22, found(client.Completed), ""},
+		"after its completion, running": {22, found(client.Running), "completion acknowledged"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := look{r, c.found}
+			l := observation{r, c.found}
 			expect(t, l.problemAt(at(c.moment)), c.want)
 		})
 	}
@@ -69,12 +69,12 @@ func TestProblemAt(t *testing.T) {
 func expect(t *testing.T, got, want string) {
 	t.Helper()
 	if (want == "") != (got == "") || !strings.Contains(got, want) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// TestLedger: what is told twice, given out twice or handed out too late is refused.
-func TestLedger(t *testing.T) {
+// TestLedgerDetectsViolations checks that the ledger reports duplicate IDs, reused or decreasing tokens, and leases of completed tasks.
+func TestLedgerDetectsViolations(t *testing.T) {
 	l := newLedger()
 	now := time.Now()
 	later := now.Add(time.Hour)
@@ -110,20 +110,20 @@ func TestLedger(t *testing.T) {
 	l.complete("A", now, 0)
 	refused(l.lease("A", 9, later), "handed out")
 
-	// A restore to before the completion.
+	// Restore to a time before the completion.
 	l.restore(now, now)
 	l.settle("A", live, false, 1)
 	if err := l.lease("A", 10, later); err != nil {
-		t.Errorf("behind the restore: %v", err)
+		t.Errorf("after the restore: %v", err)
 	}
-	l.complete("A", now, 0) // by a call of before the restore
+	l.complete("A", now, 0) // this call began before the restore
 	if err := l.lease("A", 11, later.Add(time.Hour)); err != nil {
 		t.Errorf("a completion of before the restore counts: %v", err)
 	}
 }
 
-// TestSteps: the same numbers choose the same step, and every step has a name of its own and can be chosen.
-func TestSteps(t *testing.T) {
+// TestEveryStepCanBeChosen checks that every step can be found by its name and has a positive weight.
+func TestEveryStepCanBeChosen(t *testing.T) {
 	for _, name := range stepNames() {
 		if s := stepNamed(name); s == nil || s.weight < 1 || s.do == nil {
 			t.Errorf("step %s: %+v", name, s)

@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	size = 3 // members of a group
+	size = 3 // the number of members
 
-	// startTime is how long a member may take to serve, and a group to be whole again: there may be little left of the machine.
-	startTime = 2 * time.Minute
-	// commandTime bounds a command.
-	commandTime = 3 * time.Minute
-	askPause    = 100 * time.Millisecond
-	askTime     = 5 * time.Second
+	// recoveryTimeout limits the wait for a member to start or for the cluster to recover. It is long because the machine may be overloaded.
+	recoveryTimeout = 2 * time.Minute
+	// commandTimeout limits each rowlock command.
+	commandTimeout = 3 * time.Minute
+	queryPause     = 100 * time.Millisecond
+	queryTimeout   = 5 * time.Second
 )
 
 // testCluster is the cluster under test. It saves and checks the log of every run of a member, and detects unexpected exits.
@@ -36,7 +36,7 @@ type testCluster struct {
 	*cluster.Cluster
 	dir     string             // holds the data directories
 	logs    string             // the directory for the members' logs
-	conns   []*grpc.ClientConn // one per member, for calls without retries
+	conns   []*grpc.ClientConn // handleLease per member, for calls without retries
 	network *isolatedNetwork   // nil if the members listen on loopback
 
 	mu          sync.Mutex             // guards the fields below
@@ -52,7 +52,7 @@ func newCluster(network *isolatedNetwork, binary, dir, logs string, flags ...str
 		return nil, err
 	}
 	c := &testCluster{Cluster: members, dir: dir, logs: logs, network: network, expected: map[*process.Node]bool{}}
-	c.Timeout, c.Customize = startTime, c.customize
+	c.Timeout, c.Customize = recoveryTimeout, c.customize
 	for i, m := range c.Members {
 		m.DataDir = filepath.Join(dir, m.ID, "data")
 		if network != nil {
@@ -62,7 +62,7 @@ func newCluster(network *isolatedNetwork, binary, dir, logs string, flags ...str
 			m.API, m.Raft, m.HTTP = addressOf(i)+":7300", addressOf(i)+":7301", addressOf(i)+":7302"
 		}
 		conn, err := grpc.NewClient(m.API, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: askPause, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 3 * askPause},
+			Backoff:           backoff.Config{BaseDelay: queryPause, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 3 * queryPause},
 			MinConnectTimeout: time.Second,
 		}))
 		if err != nil {
@@ -87,7 +87,7 @@ func (c *testCluster) customize(i int, cmd *cluster.Command) {
 
 func name(i int) string { return fmt.Sprintf("n%d", i) }
 
-// kill ends a member as kill -9 does, and keeps what it logged.
+// kill sends SIGKILL to member i, and saves and checks its log. It fails if the member had already exited unexpectedly.
 func (c *testCluster) kill(i int) error {
 	n := c.Node(i)
 	if n.Process == nil {
@@ -102,7 +102,7 @@ func (c *testCluster) kill(i int) error {
 	if again {
 		return nil
 	}
-	if early := ended(n); early != nil {
+	if early := exitError(n); early != nil {
 		return fmt.Errorf("member %s: %w", name(i), early)
 	}
 	if err := n.Kill(); err != nil {
@@ -112,18 +112,18 @@ func (c *testCluster) kill(i int) error {
 	if err := os.WriteFile(file, []byte(log), 0o600); err != nil {
 		return err
 	}
-	return suspicious(name(i), log)
+	return checkLog(name(i), log)
 }
 
-// excuse notes that a member was right to end by itself.
-func (c *testCluster) excuse(i int) {
+// expectExit records that the exit of member i was expected.
+func (c *testCluster) expectExit(i int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expected[c.Node(i)] = true
 }
 
-// suspicious finds what no member should ever log.
-func suspicious(member, log string) error {
+// checkLog returns an error if a log reports diverged state, a panic or a fatal error.
+func checkLog(member, log string) error {
 	for line := range strings.Lines(log) {
 		for _, sign := range []string{"state differs", "states differ", "panic: ", "fatal error: "} {
 			if strings.Contains(line, sign) {
@@ -134,19 +134,19 @@ func suspicious(member, log string) error {
 	return nil
 }
 
-// ended is an error if a member has ended by itself.
-func ended(n *process.Node) error {
+// exitError returns an error with the last log lines if n has exited.
+func exitError(n *process.Node) error {
 	select {
 	case <-n.Exited():
 		lines := strings.Split(strings.TrimSpace(n.Stderr.String()), "\n")
-		return fmt.Errorf("it has ended by itself; its last words:\n%s", strings.Join(lines[max(0, len(lines)-15):], "\n"))
+		return fmt.Errorf("unexpected exit; last log lines:\n%s", strings.Join(lines[max(0, len(lines)-15):], "\n"))
 	default:
 		return nil
 	}
 }
 
-// alive is an error if a member has ended by itself.
-func (c *testCluster) alive() error {
+// checkAlive returns an error if any member has exited unexpectedly.
+func (c *testCluster) checkAlive() error {
 	for i := range size {
 		n := c.Node(i)
 		c.mu.Lock()
@@ -155,31 +155,31 @@ func (c *testCluster) alive() error {
 		if expected {
 			continue
 		}
-		if err := ended(n); err != nil {
+		if err := exitError(n); err != nil {
 			return fmt.Errorf("member %s: %w", name(i), err)
 		}
 	}
 	return nil
 }
 
-// end kills what runs.
+// end kills all members and releases the cluster's resources.
 func (c *testCluster) end() error {
 	var errs []error
 	for i := range size {
 		errs = append(errs, c.kill(i))
-		_ = c.conns[i].Close() // nobody is there any more
+		_ = c.conns[i].Close() // the member is gone
 	}
 	return errors.Join(append(errs, c.Close())...)
 }
 
-// answer is what a command ended with.
-type answer struct {
+// commandResult is the exit code and output of a command.
+type commandResult struct {
 	code           int
 	stdout, stderr string
 }
 
-// short is the end of what the command said.
-func (a answer) short() string {
+// short returns the end of the output as one line.
+func (a commandResult) short() string {
 	text := strings.Join(strings.Fields(a.stdout+" "+a.stderr), " ")
 	if len(text) > 160 {
 		text = "…" + strings.ToValidUTF8(text[len(text)-160:], "")
@@ -187,20 +187,20 @@ func (a answer) short() string {
 	return text
 }
 
-// command runs rowlock; through is the member whose address comes first.
-func (c *testCluster) command(ctx context.Context, through int, args ...string) (answer, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, commandTime, fmt.Errorf("no answer after %s", commandTime))
+// command runs a rowlock command with the addresses of all members, beginning with member through.
+func (c *testCluster) command(ctx context.Context, through int, args ...string) (commandResult, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("no response after %s", commandTimeout))
 	defer cancel()
 	code, stdout, stderr, err := process.Run(ctx, c.Binary, process.Options{
 		Args: args, Env: []string{"ROWLOCK_ADDR=" + strings.Join(c.AddrsFrom(through), ","), "TMPDIR=" + filepath.Dir(c.dir)},
 	})
 	if err != nil {
-		return answer{}, fmt.Errorf("rowlock %s: %w", strings.Join(args, " "), err)
+		return commandResult{}, fmt.Errorf("rowlock %s: %w", strings.Join(args, " "), err)
 	}
-	return answer{code, stdout, stderr}, nil
+	return commandResult{code, stdout, stderr}, nil
 }
 
-// status is what `rowlock cluster status` tells.
+// status holds the fields of `rowlock cluster status` that the restore steps need.
 type status struct {
 	AppliedIndex   uint64    `json:"applied_index"`
 	SuspendedSince time.Time `json:"suspended_since"`
@@ -209,7 +209,7 @@ type status struct {
 	} `json:"timeline"`
 }
 
-// status asks one member.
+// status returns the status of member i.
 func (c *testCluster) status(ctx context.Context, i int) (s status, err error) {
 	a, err := c.command(ctx, i, "cluster", "status", "-o", "json", "--addr", c.Members[i].API)
 	if err == nil && a.code != 0 {
@@ -232,7 +232,7 @@ func until(ctx context.Context, timeout time.Duration, cond func(context.Context
 	return cluster.Until(ctx, timeout, func(ctx context.Context) (bool, error) { return cond(ctx), nil })
 }
 
-// pause waits; false: the context ended before.
+// pause waits for d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

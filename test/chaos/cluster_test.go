@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// TestExcuse: a member that has ended by itself is a breach, unless it was right to.
-func TestExcuse(t *testing.T) {
+// TestUnexpectedExitIsViolation checks that a member's exit is a violation unless it was expected.
+func TestUnexpectedExitIsViolation(t *testing.T) {
 	g, err := newCluster(nil, "/bin/sh", t.TempDir(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -20,11 +20,11 @@ func TestExcuse(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-g.Node(0).Exited()
-	if g.alive() == nil {
-		t.Error("nobody noticed that it has ended")
+	if g.checkAlive() == nil {
+		t.Error("the exit was not detected")
 	}
-	g.excuse(0)
-	if err := g.alive(); err != nil {
+	g.expectExit(0)
+	if err := g.checkAlive(); err != nil {
 		t.Error(err)
 	}
 	if err := g.kill(0); err != nil {

@@ -33,7 +33,7 @@ func (c *caller) correct(t *rowlockv1.Task, revision int) bool {
 		action = history.Correct
 	}
 	var results []*rowlockv1.TaskResult
-	o := c.repeated(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	o := c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		attempts++
 		api := rowlockv1.NewTaskServiceClient(conn)
 		if action == history.Correct {
@@ -47,13 +47,13 @@ func (c *caller) correct(t *rowlockv1.Task, revision int) bool {
 	})
 	o.Action, o.Revision = action, revision
 	if o.Answer == history.Done {
-		o.Answer = refusal(results[0].GetError())
+		o.Answer = itemOutcome(results[0].GetError())
 	}
 	switch {
 	case o.Answer == history.Refused && attempts > 1: // refusals are not deduplicated, so a delayed attempt may still succeed
 		o.Answer, o.Return = history.Unknown, 0
 	case o.Answer == history.Done && results[0].GetNewId() != t.GetId():
-		c.breach(fmt.Errorf("the correction of live task %s created task %s", t.GetId(), results[0].GetNewId()))
+		c.violation(fmt.Errorf("the correction of live task %s created task %s", t.GetId(), results[0].GetNewId()))
 	case o.Answer == history.Done:
 		c.tally.add("tasks corrected")
 	}
@@ -80,7 +80,7 @@ func (l *load) edit(ctx context.Context, c *client.Client, id string) bool {
 	switch {
 	case err == nil:
 		l.tally.add("tasks corrected")
-	case !errors.Is(err, client.ErrState): // ErrState: a worker was faster
+	case !errors.Is(err, client.ErrState): // ErrState means that a worker got the task first
 		l.failed("edit", err)
 	}
 	return err == nil

@@ -8,29 +8,29 @@ import (
 	"time"
 )
 
-// fault is something short that goes wrong with members while others do too.
+// fault is a short disruption that may overlap with others. A run with -single injects faults instead of steps.
 type fault struct {
-	name   string
-	weight int
-	apart  bool // needs namespaces or disks of the run's own
-	do     func(*run, *rand.Rand) error
+	name           string
+	weight         int
+	needsIsolation bool // needs an isolatedNetwork
+	do             func(*run, *rand.Rand) error
 }
 
 func allFaults() []fault {
 	return []fault{
 		{"killed members", 5, false, (*run).killOne},
 		{"all members killed", 1, false, (*run).killAll},
-		{"frozen members", 4, false, (*run).stopOne},
+		{"frozen members", 4, false, (*run).freezeOne},
 		{"leaders deposed", 3, false, (*run).transfer},
 		{"members cut off in one direction", 5, true, (*run).cutOneWay},
 		{"members cut off", 3, true, (*run).cutOff},
 		{"full disks", 3, true, (*run).fillDisk},
 		{"full memory", 3, false, (*run).fillMemory},
-		{"wiped disks with another member away", 2, false, (*run).wipeOne},
+		{"wiped disks with another member away", 2, false, (*run).wipeWithPeerDown},
 	}
 }
 
-// pickFault chooses among those that are possible.
+// pickFault returns a weighted random choice among the possible faults.
 func pickFault(random *rand.Rand, possible func(*fault) bool) *fault {
 	var list []fault
 	total := 0
@@ -49,24 +49,24 @@ func pickFault(random *rand.Rand, possible func(*fault) bool) *fault {
 	panic("unreachable: the weights are the total")
 }
 
-// take keeps others from harming some members until the returned function is called.
-func (r *run) take(members ...int) (release func()) {
-	for i := range size { // in order, so that two don't wait for each other
+// lockMembers excludes other faults from the given members until release is called.
+func (r *run) lockMembers(members ...int) (release func()) {
+	for i := range size { // lock in a fixed order to avoid deadlock
 		for _, m := range members {
 			if m == i {
-				r.hands[i].Lock()
+				r.memberLocks[i].Lock()
 			}
 		}
 	}
 	return func() {
 		for _, m := range members {
-			r.hands[m].Unlock()
+			r.memberLocks[m].Unlock()
 		}
 	}
 }
 
-// frozen stops a member for a while, at whose end something else is done.
-func (r *run) frozen(i int, gap time.Duration, last func() error) error {
+// freeze stops member i for the duration gap, and calls last just before the member continues.
+func (r *run) freeze(i int, gap time.Duration, last func() error) error {
 	n := r.cluster.Node(i)
 	if err := n.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -75,31 +75,32 @@ func (r *run) frozen(i int, gap time.Duration, last func() error) error {
 	return errors.Join(last(), n.Signal(syscall.SIGCONT))
 }
 
-// cutOneWay loses what a member sends to the others, or what they send to it, or what it sends to one of them. Clients reach it as before.
+// cutOneWay drops the packets from a member to both peers, from both peers to the member, or from the member to one peer. Clients can still
+// reach it.
 func (r *run) cutOneWay(random *rand.Rand) error {
 	i, how, gap := random.IntN(size), random.IntN(3), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
 	next, last := (i+1)%size, (i+2)%size
 	r.say("what %s %s is lost for %s", name(i), []string{"sends", "is sent", "sends to " + name(next)}[how], gap.Round(time.Millisecond))
 	switch how {
 	case 0:
-		return r.lose(gap, [2]int{i, next}, [2]int{i, last})
+		return r.partition(gap, [2]int{i, next}, [2]int{i, last})
 	case 1:
-		return r.lose(gap, [2]int{next, i}, [2]int{last, i})
+		return r.partition(gap, [2]int{next, i}, [2]int{last, i})
 	}
-	return r.lose(gap, [2]int{i, next})
+	return r.partition(gap, [2]int{i, next})
 }
 
 func (r *run) cutOff(random *rand.Rand) error {
 	i, gap := random.IntN(size), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
 	next, last := (i+1)%size, (i+2)%size
 	r.say("%s and the others don't reach each other for %s", name(i), gap.Round(time.Millisecond))
-	return r.lose(gap, [2]int{i, next}, [2]int{i, last}, [2]int{next, i}, [2]int{last, i})
+	return r.partition(gap, [2]int{i, next}, [2]int{i, last}, [2]int{next, i}, [2]int{last, i})
 }
 
-// lose loses what is sent in some directions for a while.
-func (r *run) lose(gap time.Duration, directions ...[2]int) error {
-	r.wires.Lock() // one cut at a time: healing would end another's
-	defer r.wires.Unlock()
+// partition drops the packets in each direction {from, to} for the duration gap.
+func (r *run) partition(gap time.Duration, directions ...[2]int) error {
+	r.partitionLock.Lock() // handleLease partition at a time, because healing would also end another
+	defer r.partitionLock.Unlock()
 	var errs []error
 	for _, d := range directions {
 		errs = append(errs, r.cluster.network.cut(r.ctx, d[0], d[1]))
@@ -113,7 +114,7 @@ func (r *run) lose(gap time.Duration, directions ...[2]int) error {
 
 func (r *run) fillDisk(random *rand.Rand) error {
 	i, gap := random.IntN(size), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
-	defer r.take(i)()
+	defer r.lockMembers(i)()
 	r.say("the disk of %s is full for %s", name(i), gap.Round(time.Millisecond))
 	if err := r.cluster.network.fill(i); err != nil {
 		return err
@@ -122,18 +123,19 @@ func (r *run) fillDisk(random *rand.Rand) error {
 	return r.cluster.network.empty(i)
 }
 
-// wipeOne takes away the disk of one of two members that have what was acknowledged last, and then the other one for a moment. The third,
-// which has missed that, and the one that comes back empty at its old address must not go on without it.
-func (r *run) wipeOne(random *rand.Rand) error {
+// wipeWithPeerDown checks that a wiped member cannot help to lose acknowledged writes. It freezes one member, so that only the other two have the
+// latest writes, then wipes one of those two and briefly kills or freezes the other. The lagging member and the empty one, which returns at
+// its old address, must not form a quorum, because neither has those writes.
+func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	i, dead, missed, gap := random.IntN(size), random.IntN(2) == 0, upTo(random, 1500*time.Millisecond), upTo(random, 2*time.Second)
 	late := (i + 1 + random.IntN(size-1)) % size
 	last := size - i - late
-	defer r.take(0, 1, 2)()
-	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // else a second copy could be lost
+	defer r.lockMembers(0, 1, 2)()
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // otherwise the wipe could destroy a second copy
 		return err
 	}
 	r.say("freeze %s for %s, then wipe %s while %s is away for %s", name(late), missed.Round(time.Millisecond), name(i), name(last), gap.Round(time.Millisecond))
-	if err := r.frozen(late, missed, func() error {
+	if err := r.freeze(late, missed, func() error {
 		if err := r.cluster.kill(i); err != nil {
 			return err
 		}

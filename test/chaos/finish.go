@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// drainTime is how long the workers may take for what is left.
-const drainTime = 3 * time.Minute
+// drainTimeout limits how long the workers may take to finish the remaining tasks.
+const drainTimeout = 3 * time.Minute
 
 // Callbacks of batches.
 const (
@@ -20,9 +20,9 @@ const (
 	onComplete = "on_complete"
 )
 
-// finish lets the workers do what is left, and looks at all of it.
+// finish stops the producers, lets the workers finish, and runs all final checks.
 func (r *run) finish(l *load) error {
-	r.say("the end: all is looked at")
+	r.say("final checks")
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
@@ -31,13 +31,13 @@ func (r *run) finish(l *load) error {
 	if err := r.client.Schedules().Pause(r.ctx, scheduleName); err != nil {
 		return err
 	}
-	if err := r.drained(); err != nil {
+	if err := r.awaitDrained(); err != nil {
 		return err
 	}
 	l.leave()
 	l.workers.Wait()
 	checks := []func() error{
-		func() error { return r.audit(r.ctx, true) }, r.allDone, r.noDoubles, r.callbacks, r.ticks, r.sameHashes, r.proven, r.cluster.alive,
+		func() error { return r.audit(r.ctx, true) }, r.checkAllCompleted, r.checkNoDuplicates, r.checkCallbacks, r.checkTicks, r.checkHashes, r.checkBackups, r.cluster.checkAlive,
 	}
 	for _, check := range checks {
 		if err := check(); err != nil {
@@ -47,10 +47,10 @@ func (r *run) finish(l *load) error {
 	return context.Cause(r.ctx)
 }
 
-// drained waits until nothing of the queues in which nothing fails is left.
-func (r *run) drained() error {
+// awaitDrained waits until the queues whose tasks never fail are empty.
+func (r *run) awaitDrained() error {
 	var left error
-	err := until(r.ctx, drainTime, func(ctx context.Context) bool {
+	err := until(r.ctx, drainTimeout, func(ctx context.Context) bool {
 		left = nil
 		for _, name := range []string{plainQueue, streamQueue, limitedQueue, callbackQueue, tickQueue, waitedQueue} {
 			q, err := r.client.Queues().Get(ctx, name)
@@ -69,14 +69,14 @@ func (r *run) drained() error {
 		return left == nil
 	})
 	if err != nil {
-		return fmt.Errorf("after %s not all is done: %w", drainTime, errors.Join(left, err))
+		return fmt.Errorf("tasks remain after %s: %w", drainTimeout, errors.Join(left, err))
 	}
 	r.say("drained")
 	return nil
 }
 
-// allDone: every task that can end in no other way is completed.
-func (r *run) allDone() error {
+// checkAllCompleted checks that every task that must complete has completed.
+func (r *run) checkAllCompleted() error {
 	records, _, _ := r.ledger.snapshot()
 	var ending []record
 	for _, rec := range records {
@@ -84,24 +84,24 @@ func (r *run) allDone() error {
 			ending = append(ending, rec)
 		}
 	}
-	looks, err := find(r.ctx, r.client, ending)
+	observations, err := find(r.ctx, r.client, ending)
 	if err != nil {
 		return err
 	}
-	r.say("%d tasks must be completed", len(looks))
-	if _, completed := r.ledger.counts(); len(looks) == 0 || completed == 0 {
-		return fmt.Errorf("%d tasks and %d acknowledged completions: nothing is proven by that", len(looks), completed)
+	r.say("%d tasks must be completed", len(observations))
+	if _, completed := r.ledger.counts(); len(observations) == 0 || completed == 0 {
+		return fmt.Errorf("%d tasks and %d acknowledged completions: too few for a meaningful run", len(observations), completed)
 	}
-	return verdict("at the end", looks, func(l *look) string {
+	return summarizeProblems("at the end", observations, func(l *observation) string {
 		if l.found == nil || l.found.State == client.Completed {
-			return "" // the audit tells of one that isn't there
+			return "" // the audit reports missing tasks
 		}
 		return "it is " + string(l.found.State)
 	})
 }
 
-// everything lists a queue's tasks, finished ones too.
-func (r *run) everything(queue string, see func(*client.TaskInfo) error) error {
+// eachTask calls see for each live or finished task of a queue.
+func (r *run) eachTask(queue string, see func(*client.TaskInfo) error) error {
 	for _, states := range [][]client.State{nil, {client.Completed, client.Cancelled}} {
 		for t, err := range r.client.List(r.ctx, client.Query{Queue: queue, States: states, PageSize: 1000}) {
 			if err != nil {
@@ -115,11 +115,11 @@ func (r *run) everything(queue string, see func(*client.TaskInfo) error) error {
 	return nil
 }
 
-// noDoubles: no call, repeated or not, made two tasks.
-func (r *run) noDoubles() error {
+// checkNoDuplicates checks that no enqueue call created two tasks, even if it was retried.
+func (r *run) checkNoDuplicates() error {
 	first := map[numbered]string{}
 	for _, queue := range []string{plainQueue, streamQueue, limitedQueue} {
-		err := r.everything(queue, func(t *client.TaskInfo) error {
+		err := r.eachTask(queue, func(t *client.TaskInfo) error {
 			var n numbered
 			if err := t.DecodeArgs(&n); err != nil {
 				return err
@@ -134,15 +134,15 @@ func (r *run) noDoubles() error {
 			return err
 		}
 	}
-	r.say("%d tasks, each of a call of its own", len(first))
+	r.say("%d tasks, no duplicates", len(first))
 	return nil
 }
 
-// callbacks: each callback of a batch came once at most, and the last one of each that has ended.
-func (r *run) callbacks() error {
+// checkCallbacks checks that no batch callback was enqueued twice, and that every ended batch has its on_complete callback.
+func (r *run) checkCallbacks() error {
 	type callback struct{ Batch, What string }
 	came := map[callback]string{}
-	err := r.everything(callbackQueue, func(t *client.TaskInfo) error {
+	err := r.eachTask(callbackQueue, func(t *client.TaskInfo) error {
 		var c callback
 		if err := json.Unmarshal(t.Payload, &c); err != nil {
 			return err
@@ -177,10 +177,10 @@ func (r *run) callbacks() error {
 	return nil
 }
 
-// ticks: each tick of the schedule made one task.
-func (r *run) ticks() error {
+// checkTicks checks that no tick of the schedule created two tasks.
+func (r *run) checkTicks() error {
 	made := map[time.Time]string{}
-	err := r.everything(tickQueue, func(t *client.TaskInfo) error {
+	err := r.eachTask(tickQueue, func(t *client.TaskInfo) error {
 		if other, ok := made[t.NominalAt]; ok && other != t.ID {
 			return fmt.Errorf("the tick of %s made tasks %s and %s", t.NominalAt, other, t.ID)
 		}

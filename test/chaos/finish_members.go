@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// agreeTime is how long the members may take to be at the same entry while little happens.
-const agreeTime = 2 * time.Minute
+// agreeTimeout limits the wait for the members of a nearly idle cluster to reach the same log index.
+const agreeTimeout = 2 * time.Minute
 
-// sameHashes: `check` finds nothing, and at the same entry all members have the same state.
-func (r *run) sameHashes() error {
+// checkHashes checks that `rowlock check` finds no problem, and that all members have the same state hash at the same index.
+func (r *run) checkHashes() error {
 	var (
 		problem error
 		hash    string
 	)
-	err := until(r.ctx, agreeTime, func(ctx context.Context) bool {
+	err := until(r.ctx, agreeTimeout, func(ctx context.Context) bool {
 		a, err := r.cluster.command(ctx, 0, "check", "-o", "json")
 		if err != nil || a.code == unavailable {
 			return false
@@ -32,7 +32,7 @@ func (r *run) sameHashes() error {
 		}
 		for _, m := range list[1:] {
 			if m.Index != list[0].Index {
-				return false // something has happened in between
+				return false // an entry was applied between the checks
 			}
 			if m.Hash != list[0].Hash {
 				problem = fmt.Errorf("at entry %d the members' states differ: %s", m.Index, a.stdout)
@@ -42,7 +42,7 @@ func (r *run) sameHashes() error {
 		return true
 	})
 	if err != nil {
-		return fmt.Errorf("the members don't come to the same entry: %w", err)
+		return fmt.Errorf("the members do not reach the same index: %w", err)
 	}
 	if problem == nil {
 		r.say("check finds nothing; all states have the hash %s", hash)
@@ -50,10 +50,10 @@ func (r *run) sameHashes() error {
 	return problem
 }
 
-// proven: the newest state is restored beside and is the members', and all of the archived log of each timeline can be replayed.
-func (r *run) proven() error {
-	var drill answer
-	err := until(r.ctx, agreeTime, func(ctx context.Context) bool {
+// checkBackups checks that a restore drill reproduces the members' state, and that the archived log of every timeline can be replayed.
+func (r *run) checkBackups() error {
+	var drill commandResult
+	err := until(r.ctx, agreeTimeout, func(ctx context.Context) bool {
 		a, err := r.cluster.command(ctx, 0, "backup", "drill")
 		drill = a
 		return err == nil && a.code != unavailable && a.code != refused // the leader may have just changed

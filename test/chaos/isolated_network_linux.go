@@ -13,25 +13,26 @@ import (
 	"syscall"
 )
 
-// isolatedVariable tells the program that it runs in namespaces of its own.
+// isolatedVariable is set in the environment of the process that runs in its own namespaces.
 const isolatedVariable = "CHAOS_ISOLATED"
 
-// The addresses in the run's own network, which nothing outside of it has or reaches.
+// These addresses exist only inside the run's network namespaces.
 const (
 	hubAddress    = "10.83.7.254"
 	memberAddress = "10.83.7.%d"
-	diskBytes     = 1 << 30 // of each member
-	// nobody is a hardware address that no interface has: what is sent there is lost, as on a cable that broke in one direction.
-	nobody = "02:00:00:00:00:ff"
+	diskBytes     = 1 << 30 // per member
+	// blackHole is a hardware address that no interface has. Packets sent to it are dropped, which breaks a link in one direction.
+	blackHole = "02:00:00:00:00:ff"
 )
 
-// runIsolated runs this program again in a network and a file system table of its own, with the same arguments, and returns its exit code.
-// Whatever it mounts and however it ends, nothing of it is left. False: it isn't possible here, or is the case already.
+// runIsolated runs this program again with the same arguments in new network and mount namespaces, and returns its exit code. The
+// namespaces and their mounts disappear however the program ends. ran is false if the namespaces cannot be created or the program already
+// runs in them.
 func runIsolated() (code int, ran bool) {
 	if os.Getenv(isolatedVariable) != "" || os.Geteuid() != 0 {
 		return 0, false
 	}
-	runtime.LockOSThread() // the child ends with the thread that started it
+	runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits
 	defer runtime.UnlockOSThread()
 	again := exec.Command("/proc/self/exe", os.Args[1:]...)
 	again.Env = append(os.Environ(), isolatedVariable+"=1")
@@ -46,31 +47,31 @@ func runIsolated() (code int, ran bool) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = again.Wait() // its exit code tells
+		_ = again.Wait() // the exit code is read below
 	}()
 	for {
 		select {
 		case s := <-signals:
-			_ = again.Process.Signal(s) // it may have just ended
+			_ = again.Process.Signal(s) // the child may have just exited
 		case <-ended:
 			return again.ProcessState.ExitCode(), true
 		}
 	}
 }
 
-// isolatedNetwork is a network with a namespace for each member, and small disks.
+// isolatedNetwork gives each member its own network namespace and a small disk.
 type isolatedNetwork struct{ disks [size]string }
 
-// newIsolatedNetwork is nil where the run has no namespaces of its own, and says why.
+// newIsolatedNetwork sets up the namespaces. If that is impossible, it returns nil and the reason.
 func newIsolatedNetwork(ctx context.Context) (*isolatedNetwork, error) {
 	if os.Getenv(isolatedVariable) == "" {
 		return nil, errors.New("the steps that need network namespaces and small disks are left out: only root can make them")
 	}
 	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
-		return nil, fmt.Errorf("keep mounts apart: %w", err)
+		return nil, fmt.Errorf("make mounts private: %w", err)
 	}
-	if err := syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""); err != nil { // where ip keeps the namespaces' names
-		return nil, fmt.Errorf("mount a place for the namespaces' names: %w", err)
+	if err := syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""); err != nil { // ip keeps namespace names under /run
+		return nil, fmt.Errorf("mount /run: %w", err)
 	}
 	commands := [][]string{
 		{"link", "set", "lo", "up"}, {"link", "add", "hub", "type", "bridge"}, {"addr", "add", hubAddress + "/24", "dev", "hub"}, {"link", "set", "hub", "up"},
@@ -100,16 +101,16 @@ func ip(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// cut loses what one member sends to another; heal ends that.
+// cut drops all packets from one member to another until heal is called.
 func (a *isolatedNetwork) cut(ctx context.Context, from, to int) error {
-	return ip(ctx, "-n", name(from), "neigh", "replace", addressOf(to), "lladdr", nobody, "nud", "permanent", "dev", "eth0")
+	return ip(ctx, "-n", name(from), "neigh", "replace", addressOf(to), "lladdr", blackHole, "nud", "permanent", "dev", "eth0")
 }
 
 func (a *isolatedNetwork) heal(ctx context.Context, from, to int) error {
 	return ip(ctx, "-n", name(from), "neigh", "del", addressOf(to), "dev", "eth0")
 }
 
-// mount gives a member a disk of its own.
+// mount mounts a tmpfs for member i at dir.
 func (a *isolatedNetwork) mount(i int, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
@@ -118,7 +119,7 @@ func (a *isolatedNetwork) mount(i int, dir string) error {
 	return syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+strconv.Itoa(diskBytes))
 }
 
-// fill leaves no room on a member's disk; empty gives it back.
+// fill shrinks member i's disk to its used size, until empty restores the original size.
 func (a *isolatedNetwork) fill(i int) error {
 	var now syscall.Statfs_t
 	if err := syscall.Statfs(a.disks[i], &now); err != nil {
@@ -133,7 +134,7 @@ func (a *isolatedNetwork) resize(i int, bytes uint64) error {
 	return syscall.Mount("tmpfs", a.disks[i], "tmpfs", syscall.MS_REMOUNT, "size="+strconv.FormatUint(bytes, 10))
 }
 
-// end takes the disks away. What is on them is copied to keep first, unless that is empty.
+// end unmounts the disks. If keep is not empty, it first copies their contents to that directory.
 func (a *isolatedNetwork) end(keep string) error {
 	var errs []error
 	for i, disk := range a.disks {

@@ -9,7 +9,7 @@ import (
 
 func runIsolated() (code int, ran bool) { return 0, false }
 
-// isolatedNetwork is for Linux only.
+// isolatedNetwork is available only on Linux.
 type isolatedNetwork struct{}
 
 func newIsolatedNetwork(context.Context) (*isolatedNetwork, error) {

@@ -8,15 +8,15 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// journalLedger remembers what the cluster has acknowledged about journals, and finds what contradicts it.
+// journalLedger records the journal entries that the cluster has acknowledged, and detects contradictions.
 type journalLedger struct {
 	mu       sync.Mutex
 	entries  map[string][]acknowledged // by task ID
-	children map[string]string         // the ID of the task with each payload
+	children map[string]string         // task IDs, by payload
 	parents  []string
 }
 
-// acknowledged is an entry that every journal must contain whose lease has a higher token.
+// acknowledged is an entry that must be in the journal of every later lease, that is, every lease with a higher token.
 type acknowledged struct {
 	token uint64
 	entry *rowlockv1.JournalEntry
@@ -55,7 +55,7 @@ func (l *journalLedger) check(task string, token uint64, journal []*rowlockv1.Jo
 	return nil
 }
 
-// childRan notes that a child with a unique payload was leased.
+// childRan records that a child was leased. It fails if another task had the same unique payload.
 func (l *journalLedger) childRan(payload, id string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

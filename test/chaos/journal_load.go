@@ -25,7 +25,7 @@ const (
 // journalLoad runs tasks that record steps, spawn children, sleep and wait for a signal.
 type journalLoad struct {
 	ledger   *journalLedger
-	stop     context.CancelFunc // of the producer
+	stop     context.CancelFunc // stops the producer
 	producer sync.WaitGroup
 }
 
@@ -40,12 +40,12 @@ func (l *journalLoad) begin(s *single) {
 	}
 }
 
-// produceJournals enqueues tasks, and signals each of the last few: early, in time, twice or too late.
+// produceJournals enqueues tasks and signals a random recent one, so that signals arrive early, on time, twice or too late.
 func (c *caller) produceJournals(ctx context.Context) {
 	ledger := c.journals.ledger
 	for n := 0; pause(ctx, 100*time.Millisecond); n++ {
 		request := &rowlockv1.EnqueueRequest{RequestId: fmt.Sprint("journal-", n), Tasks: []*rowlockv1.NewTask{{Queue: journalQueue, Kind: "parent"}}}
-		c.repeated(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			reply, err := rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, request)
 			if err == nil && reply.GetResults()[0].GetError() == nil {
 				ledger.parents = append(ledger.parents, reply.GetResults()[0].GetTaskId())
@@ -57,9 +57,10 @@ func (c *caller) produceJournals(ctx context.Context) {
 		}
 		id := ledger.parents[len(ledger.parents)-1-rand.IntN(min(len(ledger.parents), 6))]
 		signal := &rowlockv1.SignalTaskRequest{TaskId: id, Name: "go", Payload: fmt.Append(nil, n)}
-		c.repeated(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			reply, err := rowlockv1.NewStepServiceClient(conn).SignalTask(ctx, signal)
-			if err == nil && !reply.GetDuplicate() { // a lease that was granted earlier need not have it, so it is checked at the end
+			// An earlier lease need not see the signal, so this token defers the check to the end of the run.
+			if err == nil && !reply.GetDuplicate() {
 				ledger.add(id, math.MaxUint64-1, &rowlockv1.JournalEntry{
 					Kind: rowlockv1.JournalEntry_signal, Name: "go", State: rowlockv1.JournalEntry_done, Value: signal.GetPayload(),
 				})
@@ -70,7 +71,7 @@ func (c *caller) produceJournals(ctx context.Context) {
 	}
 }
 
-// workJournals runs tasks. After any doubt it closes its session, which releases what it may hold.
+// workJournals runs tasks. After any error it closes its session, which releases any lease that it may hold.
 func (c *caller) workJournals() {
 	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
 		var session uint64
@@ -108,7 +109,7 @@ func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, 
 	t := leased.GetTasks()[0]
 	waits := false
 	if t.GetKind() == "child" {
-		c.breachIf(c.journals.ledger.childRan(string(t.GetPayload()), t.GetId()))
+		c.violationIf(c.journals.ledger.childRan(string(t.GetPayload()), t.GetId()))
 	} else if waits, err = c.writeJournal(ctx, steps, t); err != nil {
 		return err
 	}
@@ -124,7 +125,7 @@ func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, 
 		{TaskId: t.GetId(), Token: t.GetToken(), Kind: rowlockv1.JournalEntry_step, Name: "stale"},
 	}})
 	if err == nil && stale.GetResults()[0].GetError() == nil {
-		c.breach(fmt.Errorf("task %s accepted a step under token %d after that lease had ended", t.GetId(), t.GetToken()))
+		c.violation(fmt.Errorf("task %s accepted a step under token %d after that lease had ended", t.GetId(), t.GetToken()))
 	}
 	return err
 }
@@ -132,8 +133,8 @@ func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, 
 // writeJournal checks the journal of a lease, writes the entries that it lacks, and reports whether any is pending.
 func (c *caller) writeJournal(ctx context.Context, steps rowlockv1.StepServiceClient, t *rowlockv1.LeasedTask) (waits bool, err error) {
 	ledger, journal := c.journals.ledger, t.GetJournal().GetEntries()
-	c.breachIf(ledger.check(t.GetId(), t.GetToken(), journal))
-	value := fmt.Sprint(t.GetToken(), " ") // a step that runs again has another value
+	c.violationIf(ledger.check(t.GetId(), t.GetToken(), journal))
+	value := fmt.Sprint(t.GetToken(), " ") // a repeated step would record a different value
 	child := func(name string) *rowlockv1.JournalWrite {
 		return &rowlockv1.JournalWrite{Kind: rowlockv1.JournalEntry_child, Name: name, Child: &rowlockv1.NewTask{
 			Queue: journalQueue, Kind: "child", Payload: []byte(t.GetId() + "/" + name),
@@ -149,7 +150,8 @@ func (c *caller) writeJournal(ctx context.Context, steps rowlockv1.StepServiceCl
 		e := findEntry(journal, w.GetKind(), w.GetName())
 		if e == nil {
 			w.TaskId, w.Token = t.GetId(), t.GetToken()
-			reply, err := steps.WriteJournal(ctx, &rowlockv1.WriteJournalRequest{Writes: []*rowlockv1.JournalWrite{w, w}}) // as in a retry
+			// Send the write twice, as a retry would.
+			reply, err := steps.WriteJournal(ctx, &rowlockv1.WriteJournalRequest{Writes: []*rowlockv1.JournalWrite{w, w}})
 			if err != nil {
 				return false, err
 			}
@@ -167,13 +169,13 @@ func (c *caller) writeJournal(ctx context.Context, steps rowlockv1.StepServiceCl
 	return waits, nil
 }
 
-func (c *caller) breachIf(err error) {
+func (c *caller) violationIf(err error) {
 	if err != nil {
-		c.breach(err)
+		c.violation(err)
 	}
 }
 
-// finish waits until every task has completed, so none has missed its wake-up, and checks its final journal.
+// finish waits until every task has completed, which shows that none missed its wake-up, and checks each final journal.
 func (l *journalLoad) finish(c *caller) error {
 	l.stop()
 	l.producer.Wait()
@@ -185,7 +187,7 @@ func (l *journalLoad) finish(c *caller) error {
 				return fmt.Errorf("task %s has not completed: %v", id, t)
 			}
 			t = &rowlockv1.Task{}
-			_, _ = c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error { // it is tried again
+			_, _ = c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error { // the loop retries on errors
 				reply, err := rowlockv1.NewTaskServiceClient(conn).GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
 				if err == nil {
 					t = reply.GetTask()

@@ -6,66 +6,67 @@ import (
 	"time"
 )
 
-// slack is how far the clocks of the state and of the ledger may be apart: what happened so close to the moment of a restore may be
-// in it or not.
-const slack = 300 * time.Millisecond
+// clockSlack is the allowed difference between the cluster's clock and the ledger's. A restored state may or may not contain an operation that
+// is this close to the restore point.
+const clockSlack = 300 * time.Millisecond
 
-// fate is what must have become of a task.
+// fate says whether a task must exist.
 type fate int
 
 const (
-	live fate = iota // it must be there
-	lost             // a restore has taken it away: it must never be there again
-	open             // a restore was so close that it may be there or not
+	live fate = iota // the task must exist
+	lost             // a restore discarded the task, and it must never reappear
+	open             // the task was enqueued near a restore point, and may or may not exist
 )
 
-// record is what was acknowledged about a task.
+// record holds what the cluster has acknowledged about a task.
 type record struct {
 	id    string
 	queue string
 	fate  fate
-	// ends means that nothing but a completion may become of it.
+	// ends is true if the task must eventually complete.
 	ends bool
 
-	// The call that made it: when it began and when its answer came. The same of the call that completed it; zero: none is known.
+	// The start and response times of the enqueue call and of the completion call. The latter two are zero until a completion is
+	// acknowledged.
 	began, acked         time.Time
 	doneBegan, doneAcked time.Time
-	// The greatest token seen, and when it came.
+	// The highest fencing token seen, and when it was received.
 	token   uint64
 	tokenAt time.Time
-	// restores is how many restores the record takes into account.
+	// restores is the number of restores that the record accounts for.
 	restores int
 }
 
-// before reports whether the call that made it had certainly ended, and after whether it had certainly not begun, at a moment.
-func (r *record) before(at time.Time) bool { return r.acked.Before(at.Add(-slack)) }
-func (r *record) after(at time.Time) bool  { return r.began.After(at.Add(slack)) }
+// before reports whether the enqueue had certainly finished at the given time, and after whether it had certainly not begun.
+func (r *record) before(at time.Time) bool { return r.acked.Before(at.Add(-clockSlack)) }
+func (r *record) after(at time.Time) bool  { return r.began.After(at.Add(clockSlack)) }
 
-// doneBefore and doneAfter are the same of its completion. One whose completion was never acknowledged is neither.
+// doneBefore and doneAfter are like before and after for the completion. Both are false if no completion was acknowledged.
 func (r *record) doneBefore(at time.Time) bool {
-	return !r.doneAcked.IsZero() && r.doneAcked.Before(at.Add(-slack))
+	return !r.doneAcked.IsZero() && r.doneAcked.Before(at.Add(-clockSlack))
 }
 
 func (r *record) doneAfter(at time.Time) bool {
-	return !r.doneAcked.IsZero() && r.doneBegan.After(at.Add(slack))
+	return !r.doneAcked.IsZero() && r.doneBegan.After(at.Add(clockSlack))
 }
 
-// restored is a restore into the group: the moment that came back, and since when the group is suspended.
+// restored describes a restore into the cluster: its restore point, and the time since which the cluster is suspended.
 type restored struct{ to, since time.Time }
 
-// lease is one that a worker keeps although it is over, or will be.
+// lease is a lease that a worker deliberately keeps past its expiry.
 type lease struct {
 	id    string
 	token uint64
 	at    time.Time
 }
 
-// ledger is what the group has acknowledged, kept outside of it.
+// ledger records what the cluster has acknowledged, independently of the cluster.
 type ledger struct {
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	records  map[string]*record
 	order    []*record
-	tokens   map[uint64]string // the tasks that they were given out for
+	tokens   map[uint64]string // task IDs, by fencing token
 	held     map[string]lease
 	restores []restored
 }
@@ -74,19 +75,19 @@ func newLedger() *ledger {
 	return &ledger{records: map[string]*record{}, tokens: map[uint64]string{}, held: map[string]lease{}}
 }
 
-// epoch is how many restores are known: what a call must be told before it begins.
+// epoch returns the number of known restores. Callers read it before a call and pass it on with the result.
 func (l *ledger) epoch() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.restores)
 }
 
-// accept notes an acknowledged enqueue.
+// accept records an acknowledged enqueue.
 func (l *ledger) accept(id, queue string, ends bool, began time.Time, epoch int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if other := l.records[id]; other != nil {
-		return fmt.Errorf("two calls were told the same ID %s: the first was acknowledged %s, the second %s", id, other.acked, time.Now())
+		return fmt.Errorf("two calls received the same ID %s: the first was acknowledged %s, the second %s", id, other.acked, time.Now())
 	}
 	r := &record{id: id, queue: queue, ends: ends, began: began, acked: time.Now(), restores: epoch}
 	l.records[id] = r
@@ -94,7 +95,7 @@ func (l *ledger) accept(id, queue string, ends bool, began time.Time, epoch int)
 	return nil
 }
 
-// token notes that a token was given out.
+// token records a fencing token. It fails if the token was issued for another task.
 func (l *ledger) token(id string, token uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -105,7 +106,7 @@ func (l *ledger) token(id string, token uint64) error {
 	return nil
 }
 
-// lease notes that a task was handed out by a call that began at a time.
+// lease records a lease from a call that started at began. It fails if the task was already completed or the token did not increase.
 func (l *ledger) lease(id string, token uint64, began time.Time) error {
 	if err := l.token(id, token); err != nil {
 		return err
@@ -114,7 +115,7 @@ func (l *ledger) lease(id string, token uint64, began time.Time) error {
 	defer l.mu.Unlock()
 	r := l.records[id]
 	if r == nil {
-		return nil // the answer to its enqueue isn't there yet, or there will be none
+		return nil // the enqueue's response is still in flight, or was lost
 	}
 	if !r.doneAcked.IsZero() && began.After(r.doneAcked) {
 		return fmt.Errorf("task %s was handed out under token %d, though its completion had been acknowledged %s before", id, token, began.Sub(r.doneAcked))
@@ -128,7 +129,7 @@ func (l *ledger) lease(id string, token uint64, began time.Time) error {
 	return nil
 }
 
-// hold keeps a lease, if there is none of the task yet and not too many; false: it doesn't.
+// hold keeps a lease for a later stale outcome. It returns false if a lease of that task, or too many leases, are already kept.
 func (l *ledger) hold(id string, token uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -139,7 +140,7 @@ func (l *ledger) hold(id string, token uint64) bool {
 	return true
 }
 
-// overtaken takes the lease of a task that was kept, if a call that began after it got a newer one.
+// overtaken removes and returns the kept lease of a task if a call that began later obtained a different token.
 func (l *ledger) overtaken(id string, token uint64, began time.Time) (lease, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,7 +152,7 @@ func (l *ledger) overtaken(id string, token uint64, began time.Time) (lease, boo
 	return kept, true
 }
 
-// takeHeld takes all leases that were kept until a time.
+// takeHeld removes and returns the leases that were kept before the given time.
 func (l *ledger) takeHeld(until time.Time) (list []lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +165,7 @@ func (l *ledger) takeHeld(until time.Time) (list []lease) {
 	return list
 }
 
-// complete notes an acknowledged completion by a call that began at a time, before which so many restores were known.
+// complete records an acknowledged completion. It ignores a call that began before the latest restore.
 func (l *ledger) complete(id string, began time.Time, epoch int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,7 +174,7 @@ func (l *ledger) complete(id string, began time.Time, epoch int) {
 	}
 }
 
-// restore notes a restore.
+// restore records a restore.
 func (l *ledger) restore(to, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,7 +194,7 @@ func (l *ledger) snapshot() (list []record, last restored, restores int) {
 	return list, last, len(l.restores)
 }
 
-// counts are how many enqueues and completions were acknowledged.
+// counts returns the numbers of acknowledged enqueues and completions.
 func (l *ledger) counts() (accepted, completed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,7 +206,7 @@ func (l *ledger) counts() (accepted, completed int) {
 	return len(l.order), completed
 }
 
-// settle writes back what a restore has made of a record.
+// settle updates a record after a restore. Unless done is true, it forgets the task's completion.
 func (l *ledger) settle(id string, f fate, done bool, restores int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

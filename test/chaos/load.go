@@ -16,24 +16,24 @@ import (
 
 // The load's queues.
 const (
-	plainQueue    = "plain"    // for workers that speak the unary calls
-	streamQueue   = "stream"   // for the worker of the SDK; nothing there fails
-	mixQueue      = "mix"      // workflows and batches, in which tasks fail
-	limitedQueue  = "limited"  // with a limit of running tasks
-	callbackQueue = "callback" // of batches
-	tickQueue     = "tick"     // of the schedule
-	waitedQueue   = "waited"   // for whose tasks somebody waits
+	plainQueue    = "plain"    // for the unary workers
+	streamQueue   = "stream"   // for the SDK worker; its tasks never fail
+	mixQueue      = "mix"      // for workflows and batches, whose tasks may fail
+	limitedQueue  = "limited"  // has a limit on running tasks
+	callbackQueue = "callback" // for batch callbacks
+	tickQueue     = "tick"     // for the schedule's tasks
+	waitedQueue   = "waited"   // for tasks that a client waits for
 )
 
 const (
-	limitedRunning = 3 // tasks of the limited queue at a time
+	limitedRunning = 3 // the limit on running tasks in limitedQueue
 	unaryWorkers   = 3
 	plainProducers = 3
-	waiters        = 20 // who wait for the end of a task
+	waiters        = 20 // the number of clients that wait for tasks
 	scheduleName   = "second"
 )
 
-// numbered is the payload of a task: each number is enqueued by one call, which the client may repeat.
+// numbered is a task payload. Each value is enqueued by one call, which the client may retry.
 type numbered struct {
 	Producer string `json:"producer"`
 	Number   int    `json:"number"`
@@ -41,19 +41,19 @@ type numbered struct {
 
 func (numbered) Kind() string { return "numbered" }
 
-// load is what enqueues and works. Producers end before workers.
+// load is the producers and workers of a run. The producers stop before the workers.
 type load struct {
 	*run
 	clients   []*client.Client
 	produce   context.Context
-	stop      context.CancelFunc // of producers
+	stop      context.CancelFunc // stops the producers
 	work      context.Context
-	leave     context.CancelFunc // of workers
+	leave     context.CancelFunc // stops the workers
 	producers sync.WaitGroup
 	workers   sync.WaitGroup
 }
 
-// startLoad sets the queues and the schedule up and starts producers and workers.
+// startLoad creates the queues and the schedule, and starts the producers and workers.
 func (r *run) startLoad(ctx context.Context) (*load, error) {
 	l := &load{run: r}
 	l.work, l.leave = context.WithCancel(ctx)
@@ -92,7 +92,7 @@ func (r *run) startLoad(ctx context.Context) (*load, error) {
 	return l, l.startWorker()
 }
 
-// connect makes a client of the load's, whose first address is that of a member.
+// connect returns a client that tries the given member first. It is closed with the load.
 func (l *load) connect(first int) (*client.Client, error) {
 	c, err := client.New(client.Config{Addrs: l.cluster.AddrsFrom(first), RetryFor: 8 * time.Second})
 	if err == nil {
@@ -101,7 +101,7 @@ func (l *load) connect(first int) (*client.Client, error) {
 	return c, err
 }
 
-// end stops what is left and waits for it.
+// end stops the producers and workers and waits for them.
 func (l *load) end() {
 	l.stop()
 	l.leave()
@@ -112,8 +112,8 @@ func (l *load) end() {
 	}
 }
 
-// producer starts one that waits for one answer after the other. A call without an answer acknowledges nothing, and its task may or
-// may not be there.
+// producer starts a goroutine that enqueues one task at a time. A call that gets no response is not acknowledged, and its task may or may
+// not exist.
 func (l *load) producer(first int, name, queue string, gap time.Duration) error {
 	c, err := l.connect(first)
 	if err != nil {
@@ -126,7 +126,7 @@ func (l *load) producer(first int, name, queue string, gap time.Duration) error 
 			if err != nil {
 				l.failed("enqueue", err)
 			} else if err := l.ledger.accept(receipt.ID, queue, true, began, epoch); err != nil {
-				l.breach(err)
+				l.violation(err)
 			}
 			pause(l.produce, gap)
 		}
@@ -134,7 +134,7 @@ func (l *load) producer(first int, name, queue string, gap time.Duration) error 
 	return nil
 }
 
-// wait enqueues a task and waits until it is completed, however long that takes: nothing else may become of it, but for a restore.
+// wait enqueues a task and waits for it without a timeout. The task must complete, unless a restore discards it.
 func (l *load) wait(c *client.Client) {
 	began, epoch := time.Now(), l.ledger.epoch()
 	receipt, err := c.Enqueue(l.produce, client.Raw("waited", []byte(`{}`)), client.Queue(waitedQueue), client.MaxWorkerDeaths(100),
@@ -145,34 +145,34 @@ func (l *load) wait(c *client.Client) {
 		return
 	}
 	if err := l.ledger.accept(receipt.ID, waitedQueue, true, began, epoch); err != nil {
-		l.breach(err)
+		l.violation(err)
 	}
 	edited := rand.IntN(4) == 0 && l.edit(l.produce, c, receipt.ID)
 	t, err := c.Wait(l.produce, receipt.ID)
 	switch {
-	case l.ledger.epoch() != epoch || l.restoring.Load(): // a restore may have taken it away
+	case l.ledger.epoch() != epoch || l.restoring.Load(): // a restore may have discarded the task
 	case errors.Is(err, client.ErrNotFound):
-		l.breach(fmt.Errorf("task %s was acknowledged, and whoever waited for it was told that it isn't there", receipt.ID))
+		l.violation(fmt.Errorf("task %s was acknowledged, but Wait did not find it", receipt.ID))
 	case err != nil:
 		l.failed("wait", err)
 	case t.State != client.Completed:
-		l.breach(fmt.Errorf("task %s can only be completed, and whoever waited for it was told that it is %s", receipt.ID, t.State))
+		l.violation(fmt.Errorf("task %s must complete, but Wait returned state %s", receipt.ID, t.State))
 	case edited && string(t.Payload) != editedPayload:
-		l.breach(fmt.Errorf("task %s completed with payload %s after an acknowledged edit", receipt.ID, t.Payload))
+		l.violation(fmt.Errorf("task %s completed with payload %s after an acknowledged edit", receipt.ID, t.Payload))
 	}
 }
 
-// failed takes note of a call that wasn't acknowledged: it may have been unlucky, but not wrong.
+// failed counts a call that was not acknowledged. Faults may cause any error except ErrInvalid, which is a violation.
 func (l *load) failed(what string, err error) {
 	if errors.Is(err, client.ErrInvalid) {
-		l.breach(fmt.Errorf("%s: %w", what, err))
+		l.violation(fmt.Errorf("%s: %w", what, err))
 		return
 	}
 	l.tally.failed(what, err)
 }
 
-// unary opens a session and works in it until the servers don't know it any more, or are away. It keeps some leases: its heartbeats
-// list none, so that those end after a while and the tasks are handed out again.
+// unary opens a session and runs tasks until the session expires or the cluster is unreachable. It keeps some leases without reporting an
+// outcome. Its heartbeats list no leases, so those expire and their tasks are dispatched again.
 func (l *load) unary() {
 	ctx := l.work
 	api := rowlockv1.NewWorkerServiceClient(l.client.Conn())
@@ -193,20 +193,20 @@ func (l *load) unary() {
 			return
 		}
 		for _, task := range leased.GetTasks() {
-			l.one(ctx, api, task.GetId(), task.GetToken(), began)
+			l.handleLease(ctx, api, task.GetId(), task.GetToken(), began)
 		}
 		pause(ctx, 10*time.Millisecond)
 	}
 }
 
-// one does one task of a unary worker, which was leased by a call that began at a time.
-func (l *load) one(ctx context.Context, api rowlockv1.WorkerServiceClient, id string, token uint64, leased time.Time) {
+// handleLease handles a task that a unary worker obtained from a call that began at leased.
+func (l *load) handleLease(ctx context.Context, api rowlockv1.WorkerServiceClient, id string, token uint64, leased time.Time) {
 	if err := l.ledger.lease(id, token, leased); err != nil {
-		l.breach(err)
+		l.violation(err)
 		return
 	}
 	if kept, ok := l.ledger.overtaken(id, token, leased); ok {
-		l.refused(ctx, api, kept)
+		l.checkStaleOutcome(ctx, api, kept)
 	}
 	if l.produce.Err() == nil && rand.IntN(20) == 0 && l.ledger.hold(id, token) {
 		return
@@ -217,18 +217,18 @@ func (l *load) one(ctx context.Context, api rowlockv1.WorkerServiceClient, id st
 	}
 }
 
-// refused tries the outcome of a lease that is over, which must not be taken.
-func (r *run) refused(ctx context.Context, api rowlockv1.WorkerServiceClient, kept lease) {
+// checkStaleOutcome reports an outcome under an expired lease, which the cluster must reject.
+func (r *run) checkStaleOutcome(ctx context.Context, api rowlockv1.WorkerServiceClient, kept lease) {
 	_, err := api.Complete(ctx, &rowlockv1.CompleteRequest{TaskId: kept.id, Token: kept.token, Result: []byte("stale")})
 	if err == nil {
-		r.breach(fmt.Errorf("task %s: an outcome under token %d of %s was taken, and a newer one had been given out, or a restore been in between",
-			kept.id, kept.token, kept.at.Format(clock)))
+		r.violation(fmt.Errorf("task %s: an outcome under token %d of %s was accepted after a newer lease or a restore",
+			kept.id, kept.token, kept.at.Format(timeFormat)))
 		return
 	}
 	r.tally.add("stale outcomes refused")
 }
 
-// startWorker starts the worker of the SDK. What it makes of a task is a function of the task's ID and attempt.
+// startWorker starts the SDK worker. Each outcome is a function of the task's ID and attempt.
 func (l *load) startWorker() error {
 	c, err := l.connect(1)
 	if err != nil {
@@ -243,7 +243,7 @@ func (l *load) startWorker() error {
 	w.Use(func(next worker.HandlerFunc) worker.HandlerFunc {
 		return func(ctx context.Context, t *worker.RawTask) error {
 			if err := l.ledger.token(t.ID, t.Token); err != nil {
-				l.breach(err)
+				l.violation(err)
 			}
 			return next(ctx, t)
 		}
@@ -258,13 +258,13 @@ func (l *load) startWorker() error {
 		case 2:
 			return worker.Permanent(errors.New("never"))
 		case 3:
-			pause(ctx, time.Second) // a change of the leader finds it running
+			pause(ctx, time.Second) // long enough to be running during a leader change
 		}
 		return t.SetResult("done")
 	})
 	l.workers.Go(func() {
 		if err := w.Run(l.work); err != nil && l.work.Err() == nil {
-			l.breach(fmt.Errorf("the worker of the SDK has ended: %w", err))
+			l.violation(fmt.Errorf("the worker of the SDK has ended: %w", err))
 		}
 	})
 	return nil

@@ -13,32 +13,32 @@ import (
 	"time"
 )
 
-// config says what to run.
+// config holds the command-line flags.
 type config struct {
 	binary string
-	length time.Duration // of the steps; the end takes a minute or so more
+	length time.Duration // how long to run steps; the final checks take about another minute
 	seed   uint64
-	plan   []string // the steps to do, once each and in this order; empty: at random until the time is over
-	dir    string   // where the run's own directory is made
-	keep   bool     // its files, also if nothing was wrong
+	plan   []string // the steps to run, in order; if empty, steps are random
+	dir    string   // the parent of the run's directory
+	keep   bool     // keep the run's files even after a success
 
 	single   bool   // see single.go
-	without  string // words of the faults' names that a run of single tasks leaves out, comma-separated
-	reportTo string // where a run of single tasks writes its report; empty: nowhere
+	without  string // comma-separated words; -single skips the faults whose names contain one
+	reportTo string // the file for the report of -single; may be empty
 }
 
 func main() {
 	var c config
 	plan := ""
 	flag.StringVar(&c.binary, "rowlock", "bin/rowlock", "the binary")
-	flag.DurationVar(&c.length, "for", 5*time.Minute, "for how long to do steps")
+	flag.DurationVar(&c.length, "for", 5*time.Minute, "how long to run steps")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().UnixNano()), "determines the steps (default: the time)")
 	flag.StringVar(&plan, "plan", "", "do these steps, once each and in this order, comma-separated: "+strings.Join(stepNames(), ", "))
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
-	flag.BoolVar(&c.keep, "keep", false, "keep the files of the run also if nothing was wrong")
-	flag.BoolVar(&c.single, "single", false, "short: only single tasks, every answer about which is checked, and more that goes wrong at the same time")
-	flag.StringVar(&c.without, "without", "", "with -single: leave out the faults in whose names one of these words is, comma-separated")
-	flag.StringVar(&c.reportTo, "report", "", "with -single: write what was done there, as JSON")
+	flag.BoolVar(&c.keep, "keep", false, "keep the run's files even if it succeeds")
+	flag.BoolVar(&c.single, "single", false, "run briefly with independent tasks and concurrent faults, and check that the history is linearizable")
+	flag.StringVar(&c.without, "without", "", "with -single: skip the faults whose names contain one of these comma-separated words")
+	flag.StringVar(&c.reportTo, "report", "", "with -single: write a JSON report to this file")
 	flag.Parse()
 	if code, ran := runIsolated(); ran {
 		os.Exit(code)
@@ -55,7 +55,7 @@ func main() {
 	}
 }
 
-// run does one run in a directory of its own, which it removes unless something was wrong.
+// run performs one run in a new directory, which it removes after a success unless c.keep is set.
 func (c config) run(ctx context.Context) (err error) {
 	if err := c.check(); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (c config) run(ctx context.Context) (err error) {
 		err, c.dir, c.flags())
 }
 
-// check says what is wrong with the configuration.
+// check validates the configuration.
 func (c config) check() error {
 	if _, err := os.Stat(c.binary); err != nil {
 		return fmt.Errorf("-rowlock: %w; build it with `make build`", err)
@@ -99,7 +99,7 @@ func (c config) check() error {
 	return nil
 }
 
-// flags are those that make the same run again.
+// flags returns the flags that repeat this run.
 func (c config) flags() string {
 	flags := fmt.Sprintf("-seed %d -for %s", c.seed, c.length)
 	if c.single {

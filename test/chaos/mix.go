@@ -9,7 +9,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// mixOptions are those of tasks that may fail.
+// mixOptions returns the options for a task that may fail.
 func mixOptions(n int, more ...client.Option) []client.Option {
 	return append([]client.Option{
 		client.Queue(mixQueue), client.FairKey(strconv.Itoa(n % 5)), client.Priority(n % 10), client.MaxAttempts(3),
@@ -19,7 +19,7 @@ func mixOptions(n int, more ...client.Option) []client.Option {
 
 func mixed() client.Args { return client.Raw("step", []byte(`{}`)) }
 
-// mix enqueues workflows, batches and tasks of many options, one after the other.
+// mix enqueues workflows, batches and tasks with many options, in turn.
 func (l *load) mix(c *client.Client) {
 	kinds := []func(context.Context, *client.Client, int) error{l.batch, l.workflow, l.options, l.workflow}
 	for n := 0; l.produce.Err() == nil; n++ {
@@ -32,16 +32,16 @@ func (l *load) mix(c *client.Client) {
 	}
 }
 
-// accepted notes tasks of one call.
+// accepted records the tasks that one call enqueued.
 func (l *load) accepted(began time.Time, epoch int, ids ...string) {
 	for _, id := range ids {
 		if err := l.ledger.accept(id, mixQueue, false, began, epoch); err != nil {
-			l.breach(err)
+			l.violation(err)
 		}
 	}
 }
 
-// batch makes a batch with all callbacks, and closes it.
+// batch creates a batch with all three callbacks, adds tasks, and closes it.
 func (l *load) batch(ctx context.Context, c *client.Client, n int) error {
 	callback := func(what string) *client.NewTask {
 		return &client.NewTask{
@@ -67,7 +67,7 @@ func (l *load) batch(ctx context.Context, c *client.Client, n int) error {
 	return err
 }
 
-// workflow makes a graph whose branches depend on success, failure and end; one in eight is cancelled at once.
+// workflow submits a graph whose tasks depend on a parent's success, failure or either. It cancels some workflows immediately.
 func (l *load) workflow(ctx context.Context, c *client.Client, n int) error {
 	graph := client.NewGraph("g"+strconv.Itoa(n)).
 		Add("a", mixed(), mixOptions(n)...).
@@ -89,7 +89,7 @@ func (l *load) workflow(ctx context.Context, c *client.Client, n int) error {
 	return err
 }
 
-// options makes a delayed task with a singleton and a sticky key, and one that depends on it.
+// options enqueues a delayed task with a singleton key and a sticky key, and a second task that depends on it.
 func (l *load) options(ctx context.Context, c *client.Client, n int) error {
 	began, epoch := time.Now(), l.ledger.epoch()
 	first, err := c.Enqueue(ctx, mixed(), mixOptions(n, client.Singleton(strconv.Itoa(n%4)), client.Sticky(strconv.Itoa(n%3)),

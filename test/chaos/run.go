@@ -14,32 +14,32 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// clock is how moments are shown.
-const clock = "15:04:05.000"
+// timeFormat is the format of times in the output.
+const timeFormat = "15:04:05.000"
 
-// run is one run.
+// run is the state of one chaos run.
 type run struct {
 	config
-	ctx    context.Context // ends at the first breach, with it as the cause
+	ctx    context.Context // canceled at the first violation, which becomes its cause
 	cancel context.CancelCauseFunc
 	began  time.Time
 
 	cluster *testCluster
-	client  *client.Client // of audits and unary workers
+	client  *client.Client // used by audits and unary workers
 	ledger  *ledger
 	tally   *tally
-	dest    string // of backups and archives
+	dest    string // the destination of backups and the log archive
 
-	hands [size]sync.Mutex // whoever harms a member has its own
-	wires sync.Mutex       // whoever cuts members off has it
+	memberLocks   [size]sync.Mutex // held while a fault affects that member
+	partitionLock sync.Mutex       // held during a network partition
 
 	ballast sync.Mutex // held while memory is being filled and freed
 
-	resumed   time.Time       // when the group was last resumed: moments before are in other timelines
-	timelines map[string]bool // that restores have begun
-	restoring atomic.Bool     // a restore is under way that the ledger doesn't know yet
-	beside    int             // groups that were restored beside
-	leftOut   error           // why some faults aren't possible here; nil: all are
+	resumed   time.Time       // when the cluster was last resumed; earlier times belong to other timelines
+	timelines map[string]bool // the IDs of the timelines seen after restores
+	restoring atomic.Bool     // set while a restore may be missing from the ledger
+	beside    int             // the number of second clusters restored so far
+	leftOut   error           // why some faults are unavailable on this machine; may be nil
 
 	mu  sync.Mutex // guards out
 	out io.Writer
@@ -51,23 +51,23 @@ func newRun(ctx context.Context, c config, out io.Writer) *run {
 	return r
 }
 
-// say writes a line with the time since the beginning.
+// say prints a line, prefixed with the elapsed time.
 func (r *run) say(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fmt.Fprintf(r.out, "%7.1f s  %s\n", time.Since(r.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// breach ends the run because of what must not be.
-func (r *run) breach(err error) { r.cancel(err) }
+// violation ends the run with a violation.
+func (r *run) violation(err error) { r.cancel(err) }
 
-// play does all of it.
+// play starts the cluster and the load, runs the steps, and performs the final checks.
 func (r *run) play() (err error) {
 	r.say("chaos %s in %s", r.flags(), r.dir)
 	if r.single {
 		return r.playSingle()
 	}
-	if err := r.found("--archive-to", r.dest, "--archive-every", "1s", "--session-ttl", "6s", "--vacuum-min-size", "1MiB"); err != nil {
+	if err := r.createCluster("--archive-to", r.dest, "--archive-every", "1s", "--session-ttl", "6s", "--vacuum-min-size", "1MiB"); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close(err != nil)) }()
@@ -85,7 +85,7 @@ func (r *run) play() (err error) {
 	if l != nil {
 		defer l.end()
 	}
-	r.resumed = time.Now() // no restore takes the schedule away
+	r.resumed = time.Now() // restore points must follow the creation of the schedule
 	if err == nil {
 		err = r.steps()
 	}
@@ -93,12 +93,12 @@ func (r *run) play() (err error) {
 		err = r.finish(l)
 	}
 	if cause := context.Cause(r.ctx); cause != nil {
-		return cause // what ended the run, rather than what followed from that
+		return cause // report the violation, not the errors that it caused
 	}
 	return err
 }
 
-// steps does steps until the time is over, or the plan is done.
+// steps runs steps until the time is up or the plan is done.
 func (r *run) steps() error {
 	for n := 0; ; n++ {
 		random := rand.New(rand.NewPCG(r.seed, uint64(n)))
@@ -115,7 +115,7 @@ func (r *run) steps() error {
 		if !pause(r.ctx, time.Duration(300+random.IntN(2200))*time.Millisecond) {
 			return context.Cause(r.ctx)
 		}
-		if s.apart && r.cluster.network == nil {
+		if s.needsIsolation && r.cluster.network == nil {
 			r.say("LEFT OUT: %s", s.name)
 			r.tally.add("LEFT OUT: step " + s.name)
 			continue
@@ -124,13 +124,13 @@ func (r *run) steps() error {
 			return fmt.Errorf("step %d, %s: %w", n, s.name, err)
 		}
 		r.tally.add("step " + s.name)
-		if err := r.cluster.alive(); err != nil {
-			return fmt.Errorf("behind step %d, %s: %w", n, s.name, err)
+		if err := r.cluster.checkAlive(); err != nil {
+			return fmt.Errorf("after step %d, %s: %w", n, s.name, err)
 		}
 	}
 }
 
-// summarize tells what was done.
+// summarize prints the run's counts.
 func (r *run) summarize() {
 	if !r.single {
 		accepted, completed := r.ledger.counts()

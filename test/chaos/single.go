@@ -16,11 +16,10 @@ import (
 	"github.com/rowlock/rowlock/test/history"
 )
 
-// lanes is how many things go wrong at the same time in a run of single tasks.
+// lanes is the number of concurrent faults with -single.
 const lanes = 2
 
-// single is a short run of single tasks: every answer to every call is noted, and there must be an order of the calls that explains them
-// all.
+// single is a short run on independent tasks. It records every call and its response, and checks that the history is linearizable.
 type single struct {
 	*run
 	history  *history.History
@@ -29,7 +28,7 @@ type single struct {
 	report   report
 }
 
-// report is what a run of single tasks tells test/linearizability.
+// report is the result that test/linearizability reads.
 type report struct {
 	Seed          uint64         `json:"seed"`
 	Seconds       float64        `json:"seconds"`
@@ -41,7 +40,7 @@ type report struct {
 	LeftOut       string         `json:"left_out,omitempty"`
 }
 
-// playSingle does a run of single tasks.
+// playSingle performs a run with -single and writes its report.
 func (r *run) playSingle() error {
 	s := &single{run: r, history: history.New()}
 	err := s.play()
@@ -66,7 +65,7 @@ func (r *run) playSingle() error {
 }
 
 func (s *single) play() (err error) {
-	if err := s.found("--session-ttl", "60s"); err != nil {
+	if err := s.createCluster("--session-ttl", "60s"); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(err != nil)) }()
@@ -80,7 +79,7 @@ func (s *single) play() (err error) {
 	s.load.begin(s)
 	defer s.load.end()
 	s.journals.begin(s)
-	events := &follower{caller: s.caller(0), states: map[string]rowlockv1.Task_State{}}
+	events := &watcher{caller: s.caller(0), states: map[string]rowlockv1.Task_State{}}
 	watching, unwatch := context.WithCancel(s.ctx)
 	var follows, troubles sync.WaitGroup
 	follows.Go(func() { events.follow(watching) })
@@ -88,8 +87,8 @@ func (s *single) play() (err error) {
 	errs := make([]error, lanes)
 	for lane := range lanes {
 		troubles.Go(func() {
-			if errs[lane] = s.troubles(uint64(lane)); errs[lane] != nil {
-				s.breach(errs[lane])
+			if errs[lane] = s.injectFaults(uint64(lane)); errs[lane] != nil {
+				s.violation(errs[lane])
 			}
 		})
 	}
@@ -100,8 +99,8 @@ func (s *single) play() (err error) {
 	return s.finish(events)
 }
 
-// troubles does one thing after the other to the members until the time is over.
-func (s *single) troubles(lane uint64) error {
+// injectFaults injects one fault after another until the time is up.
+func (s *single) injectFaults(lane uint64) error {
 	for n := uint64(0); ; n++ {
 		random := rand.New(rand.NewPCG(s.seed, lane<<32|n))
 		f := pickFault(random, s.possible)
@@ -115,18 +114,18 @@ func (s *single) troubles(lane uint64) error {
 	}
 }
 
-// possible reports whether a fault is possible here, and wanted.
+// possible reports whether a fault is available on this machine and not excluded by -without.
 func (s *single) possible(f *fault) bool {
 	for word := range strings.SplitSeq(s.without, ",") {
 		if word != "" && strings.Contains(f.name, word) {
 			return false
 		}
 	}
-	return s.cluster.network != nil || !f.apart
+	return s.cluster.network != nil || !f.needsIsolation
 }
 
-// finish has the group come to rest and looks at everything.
-func (s *single) finish(events *follower) error {
+// finish stops the load and runs the final checks.
+func (s *single) finish(events *watcher) error {
 	if err := s.cluster.awaitHealthy(s.ctx); err != nil {
 		return err
 	}
@@ -138,20 +137,20 @@ func (s *single) finish(events *follower) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(events.caughtUp(s.ctx, found), s.sameHashes(), s.cluster.alive()); err != nil {
+	if err := errors.Join(events.caughtUp(s.ctx, found), s.checkHashes(), s.cluster.checkAlive()); err != nil {
 		return err
 	}
 	r := s.history.Check()
 	s.report.Tasks, s.report.Operations = r.Tasks, r.Operations
 	s.say("%d operations on %d tasks, %d changes of the leader", r.Operations, r.Tasks, s.report.LeaderChanges)
 	if r.Tasks == 0 {
-		return errors.New("no task was made: nothing is proven by that")
+		return errors.New("no task was created")
 	}
 	return r.Err()
 }
 
-// found makes the run's group, with namespaces and disks of its own where that is possible.
-func (r *run) found(flags ...string) (err error) {
+// createCluster creates the run's cluster, in an isolatedNetwork if possible.
+func (r *run) createCluster(flags ...string) (err error) {
 	dir, logs := filepath.Join(r.dir, "group"), filepath.Join(r.dir, "logs")
 	for _, d := range []string{logs, r.dest} {
 		if err := os.MkdirAll(d, 0o750); err != nil {
@@ -167,7 +166,7 @@ func (r *run) found(flags ...string) (err error) {
 	return err
 }
 
-// close ends the group. What is on disks of the run's own outlives them if something was wrong.
+// close stops the cluster. If the run failed or -keep is set, it copies the members' temporary disks before unmounting them.
 func (r *run) close(wrong bool) error {
 	err := r.cluster.end()
 	if r.cluster.network == nil {

@@ -22,20 +22,20 @@ const (
 	singleQueue     = "single"
 	singleProducers = 2
 	singleWorkers   = 3
-	// callTime is how long a client waits for an answer.
-	callTime = 1500 * time.Millisecond
-	// repeats is how often a call without an answer is repeated at most.
+	// callTimeout is the timeout of one call.
+	callTimeout = 1500 * time.Millisecond
+	// repeats is the maximum number of retries of a call that gets no response.
 	repeats = 3
-	// recentTasks is how many of the newest tasks are looked at and changed.
+	// recentTasks is the maximum number of recent tasks that clients read and change.
 	recentTasks = 300
 )
 
-// singleLoad is what makes, does, changes and looks at single tasks.
+// singleLoad runs the clients that enqueue, run, change and read tasks with -single.
 type singleLoad struct {
-	ctx      context.Context // ends with the load
+	ctx      context.Context // canceled when the load stops
 	stop     context.CancelFunc
 	wait     sync.WaitGroup
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	recent   []string
 	sessions []uint64
 }
@@ -55,7 +55,7 @@ func (l *singleLoad) begin(s *single) {
 	}
 	l.wait.Go(func() {
 		if err := s.auditChanges(l.ctx); err != nil {
-			s.breach(err)
+			s.violation(err)
 		}
 	})
 }
@@ -75,7 +75,7 @@ func (l *singleLoad) add(id string) {
 	}
 }
 
-// any is one of the newest tasks; empty: there is none.
+// any returns the ID of a random recent task, or "" if there is none.
 func (l *singleLoad) any() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -85,7 +85,7 @@ func (l *singleLoad) any() string {
 	return l.recent[rand.IntN(len(l.recent))]
 }
 
-// newest is the task that was acknowledged last; empty: there is none.
+// newest returns the ID of the last acknowledged task, or "" if there is none.
 func (l *singleLoad) newest() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,7 +95,7 @@ func (l *singleLoad) newest() string {
 	return l.recent[len(l.recent)-1]
 }
 
-// caller is a client that speaks to one member until that doesn't answer. Nothing repeats its calls unless it does.
+// caller is a client that uses one member until a call has an unknown outcome, and then the next. Its connections never retry.
 type caller struct {
 	*single
 	at int
@@ -103,14 +103,14 @@ type caller struct {
 
 func (s *single) caller(at int) *caller { return &caller{s, at % size} }
 
-// call makes a call once and says how it ended.
+// call makes one attempt, and returns an operation with its times and outcome.
 func (c *caller) call(do func(context.Context, grpc.ClientConnInterface) error) (o history.Operation, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), callTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), callTimeout)
 	defer cancel()
 	o.Call = c.history.Now()
 	err = do(ctx, c.cluster.conns[c.at])
 	o.Return = c.history.Now()
-	switch o.Answer = answered(err); o.Answer {
+	switch o.Answer = outcomeOf(err); o.Answer {
 	case history.Unknown:
 		c.at = (c.at + 1) % size
 		o.Return = 0
@@ -119,8 +119,8 @@ func (c *caller) call(do func(context.Context, grpc.ClientConnInterface) error) 
 	return o, err
 }
 
-// repeated makes a call with an ID, which is executed once, until it has an answer or somebody loses patience.
-func (c *caller) repeated(do func(context.Context, grpc.ClientConnInterface) error) (o history.Operation) {
+// callWithRetries retries an idempotent call until its outcome is known. It gives up after repeats retries, and sometimes earlier at random.
+func (c *caller) callWithRetries(do func(context.Context, grpc.ClientConnInterface) error) (o history.Operation) {
 	began := c.history.Now()
 	for n := 0; ; n++ {
 		o, _ = c.call(do)
@@ -132,8 +132,8 @@ func (c *caller) repeated(do func(context.Context, grpc.ClientConnInterface) err
 	}
 }
 
-// answered is what an error of a call tells of its outcome.
-func answered(err error) history.Answer {
+// outcomeOf maps the error of a call to its outcome.
+func outcomeOf(err error) history.Answer {
 	s := grpcstatus.Convert(err)
 	switch s.Code() {
 	case codes.OK:
@@ -146,15 +146,15 @@ func answered(err error) history.Answer {
 	return history.Unknown
 }
 
-// refusal is the same of a part of a call.
-func refusal(s *rowlockv1.Status) history.Answer {
+// itemOutcome maps the status of one item of a call to its outcome.
+func itemOutcome(s *rowlockv1.Status) history.Answer {
 	if s == nil {
 		return history.Done
 	}
-	return answered(grpcstatus.Error(codes.Code(s.GetCode()), s.GetMessage()))
+	return outcomeOf(grpcstatus.Error(codes.Code(s.GetCode()), s.GetMessage()))
 }
 
-// produce enqueues tasks, some in a call.
+// produce enqueues tasks, up to 12 per call.
 func (c *caller) produce(name string) {
 	for n := 0; c.load.ctx.Err() == nil; n++ {
 		request := &rowlockv1.EnqueueRequest{RequestId: fmt.Sprintf("enqueue-%s-%d", name, n)}
@@ -166,7 +166,7 @@ func (c *caller) produce(name string) {
 			})
 		}
 		var reply *rowlockv1.EnqueueResponse
-		o := c.repeated(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		o := c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 			reply, err = rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, request)
 			return err
 		})
@@ -174,7 +174,7 @@ func (c *caller) produce(name string) {
 		if o.Answer == history.Done {
 			for i, r := range reply.GetResults() {
 				if r.GetError() != nil {
-					c.breach(fmt.Errorf("a task was refused: %s", r.GetError()))
+					c.violation(fmt.Errorf("a task was refused: %s", r.GetError()))
 					return
 				}
 				c.history.Made(string(request.GetTasks()[i].GetPayload()), r.GetTaskId())
@@ -186,7 +186,7 @@ func (c *caller) produce(name string) {
 	}
 }
 
-// work opens sessions and does tasks in them.
+// work opens one session after another and runs tasks in each.
 func (c *caller) work() {
 	for c.load.ctx.Err() == nil {
 		var opened *rowlockv1.OpenSessionResponse
@@ -212,7 +212,7 @@ func (l *singleLoad) opened(session uint64) {
 	l.sessions = append(l.sessions, session)
 }
 
-// anySession takes one of those that were opened.
+// anySession removes and returns a random opened session, or returns 0 if there is none.
 func (l *singleLoad) anySession() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -225,15 +225,15 @@ func (l *singleLoad) anySession() uint64 {
 	return session
 }
 
-// unaryWorker is a session of a worker.
+// unaryWorker is one worker session.
 type unaryWorker struct {
 	*caller
 	session uint64
-	held    map[uint64]string // the tasks under the tokens that it holds
+	held    map[uint64]string // the IDs of the leased tasks, by token
 	beat    time.Time
 }
 
-// run works until the session is over: because it was evicted, or there is nothing more to do.
+// run runs tasks until the session ends or the load stops.
 func (w *unaryWorker) run() {
 	for w.load.ctx.Err() == nil {
 		if !w.heartbeat() {
@@ -261,14 +261,14 @@ func (w *unaryWorker) run() {
 			w.held[t.GetToken()] = t.GetId()
 		}
 		for token, task := range w.held {
-			if rand.IntN(10) > 0 { // else it takes longer
+			if rand.IntN(10) > 0 { // otherwise keep the task for another round
 				w.outcome(task, token)
 			}
 		}
 	}
 }
 
-// heartbeat tells which leases are held; false: the session is over.
+// heartbeat reports the held leases, at most once per second. It returns false if the session has ended.
 func (w *unaryWorker) heartbeat() bool {
 	if time.Since(w.beat) < time.Second {
 		return true
@@ -289,14 +289,14 @@ func (w *unaryWorker) heartbeat() bool {
 		w.beat = time.Now()
 	}
 	for _, r := range reply.GetRevoked() {
-		if rand.IntN(2) == 0 { // the others are tried all the same, and refused
+		if rand.IntN(2) == 0 { // keep half of the revoked leases, whose outcomes must be rejected
 			delete(w.held, r.GetToken())
 		}
 	}
 	return true
 }
 
-// outcome ends an attempt in one of the ways there are. One whose answer doesn't come is repeated, or left alone.
+// outcome releases, fails or completes a task, chosen at random. It retries a limited number of times if there is no response.
 func (w *unaryWorker) outcome(task string, token uint64) {
 	how := rand.IntN(20)
 	for n := 0; ; n++ {
@@ -329,14 +329,14 @@ func (w *unaryWorker) outcome(task string, token uint64) {
 		case o.Answer != history.Unknown:
 			delete(w.held, token)
 			return
-		case n == repeats: // it holds the lease until it knows better: what it doesn't list is taken back
+		case n == repeats: // Keep the lease while the outcome is unknown, because the cluster reclaims any lease that a heartbeat omits.
 			return
 		}
 		pause(w.load.ctx, 50*time.Millisecond)
 	}
 }
 
-// reason is what a refusal tells programs.
+// reason returns the machine-readable reason of an error, or "" if it has none.
 func reason(err error) string {
 	for _, d := range grpcstatus.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

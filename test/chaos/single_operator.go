@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/test/history"
 )
 
-// operate changes tasks as people do. A task of which it doesn't know what became of a change is left alone from then on.
+// operate changes tasks as an operator would. After a change with an unknown outcome, it no longer changes that task.
 func (c *caller) operate() {
 	doubtful, corrects := map[string]bool{}, false
 	for n := 0; c.load.ctx.Err() == nil; n++ {
@@ -41,15 +41,15 @@ func (c *caller) operate() {
 	}
 }
 
-// change cancels, deletes, resets or retries a task; false: its outcome isn't known.
+// change cancels, deletes, resets or retries a task, and reports whether the outcome is known.
 func (c *caller) change(id, request string, state history.State) bool {
 	actions := []history.Action{history.Cancel, history.Delete, history.Reset}
-	if state == history.Dead { // a retry of a finished task would make a new one
+	if state == history.Dead { // retry only dead letters, because retrying a finished task creates a new one
 		actions = []history.Action{history.Retry}
 	}
 	action, ids := actions[rand.IntN(len(actions))], []string{id}
 	var results []*rowlockv1.TaskResult
-	o := c.repeated(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	o := c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		api := rowlockv1.NewTaskServiceClient(conn)
 		switch action {
 		case history.Cancel:
@@ -72,9 +72,9 @@ func (c *caller) change(id, request string, state history.State) bool {
 	})
 	o.Action = action
 	if o.Answer == history.Done {
-		o.Answer = refusal(results[0].GetError())
+		o.Answer = itemOutcome(results[0].GetError())
 		if made := results[0].GetNewId(); made != "" && made != id {
-			c.breach(fmt.Errorf("the retry of task %s, a dead letter, made task %s", id, made))
+			c.violation(fmt.Errorf("the retry of task %s, a dead letter, made task %s", id, made))
 		}
 	}
 	c.history.Add(id, o)
@@ -96,18 +96,18 @@ func (c *caller) evict() {
 	c.tally.add("workers evicted")
 }
 
-// get reads a task and notes what it has seen.
+// get reads a task and records the result in the history.
 func (c *caller) get(id string) (*rowlockv1.Task, history.State) {
 	var reply *rowlockv1.GetTaskResponse
 	o, _ := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		reply, err = rowlockv1.NewTaskServiceClient(conn).GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
 		return err
 	})
-	return reply.GetTask(), c.saw(id, o, reply.GetTask())
+	return reply.GetTask(), c.recordRead(id, o, reply.GetTask())
 }
 
-// saw notes a read; one without an answer tells nothing.
-func (s *single) saw(id string, o history.Operation, t *rowlockv1.Task) history.State {
+// recordRead records a read, unless it got no response.
+func (s *single) recordRead(id string, o history.Operation, t *rowlockv1.Task) history.State {
 	if o.Answer == history.Unknown {
 		return history.Absent
 	}
@@ -138,7 +138,7 @@ func stateOf(s rowlockv1.Task_State) history.State {
 	}
 }
 
-// watch waits for the ends of tasks.
+// watch repeatedly waits for a random recent task to finish.
 func (c *caller) watch() {
 	for c.load.ctx.Err() == nil {
 		id := c.load.any()
@@ -151,20 +151,20 @@ func (c *caller) watch() {
 			reply, err = rowlockv1.NewWatchServiceClient(conn).WaitTask(ctx, &rowlockv1.WaitTaskRequest{Id: id, WaitSeconds: 0.5})
 			return err
 		})
-		c.saw(id, o, reply.GetTask())
+		c.recordRead(id, o, reply.GetTask())
 		pause(c.load.ctx, 10*time.Millisecond)
 	}
 }
 
-// probe reads the newest task from one member again and again, without waiting for the answers: one that has led, and doesn't know yet that
-// another does, finds such reads when it wakes.
+// probe repeatedly reads the newest task from one member, without waiting for responses. A frozen leader therefore has reads pending when
+// it resumes, before it learns that it was deposed.
 func (c *caller) probe(member int) {
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	last := ""
-	for pause(c.load.ctx, 150*time.Millisecond) { // a call ends before ten others have begun
+	for pause(c.load.ctx, 150*time.Millisecond) { // with callTimeout, this limits the concurrent reads to ten
 		id := c.load.newest()
-		if id == last { // the check of a task takes long where many of its calls end at the same time
+		if id == last { // many overlapping calls on one task make its history slow to check
 			continue
 		}
 		last = id
@@ -172,13 +172,13 @@ func (c *caller) probe(member int) {
 	}
 }
 
-// auditChanges looks at all tasks each time that another member leads.
+// auditChanges reads all tasks after each change of leader.
 func (s *single) auditChanges(ctx context.Context) error {
 	var term uint64
 	leader := ""
 	for pause(ctx, 100*time.Millisecond) {
 		for i := range size {
-			ask, cancel := context.WithTimeout(ctx, 3*askPause)
+			ask, cancel := context.WithTimeout(ctx, 3*queryPause)
 			now, err := rowlockv1.NewClusterServiceClient(s.cluster.conns[i]).GetStatus(ask, &rowlockv1.GetStatusRequest{})
 			cancel()
 			if err != nil || now.GetTerm() <= term || now.GetLeaderId() == "" {
@@ -198,30 +198,30 @@ func (s *single) auditChanges(ctx context.Context) error {
 	return nil
 }
 
-// auditAll looks at every task, and for each that was acknowledged before and isn't in the lists once more.
+// auditAll lists all tasks, and then reads each acknowledged task that the lists did not contain.
 func (s *single) auditAll(ctx context.Context, why string) (found map[string]history.State, err error) {
 	acknowledged := s.history.Acknowledged()
 	c := s.caller(rand.IntN(size))
 	found = map[string]history.State{}
-	// A task may end between the lists, but none comes back from the second to the first.
+	// List live tasks first. A task may finish between the two lists, but a finished task never becomes live again.
 	for _, states := range [][]rowlockv1.Task_State{nil, {rowlockv1.Task_completed, rowlockv1.Task_cancelled}} {
 		for cursor, more := "", true; more; more = cursor != "" {
 			var page *rowlockv1.ListTasksResponse
 			var o history.Operation
-			err := until(ctx, startTime, func(context.Context) bool {
+			err := until(ctx, recoveryTimeout, func(context.Context) bool {
 				o, _ = c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 					page, err = rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, &rowlockv1.ListTasksRequest{
 						Queue: singleQueue, States: states, Limit: 1000, Cursor: cursor,
 					})
 					return err
 				})
-				return o.Answer == history.Done || o.Answer == history.Missing // no task has created the queue yet
+				return o.Answer == history.Done || o.Answer == history.Missing // Missing means that the queue does not exist yet
 			})
 			if err != nil {
 				return nil, fmt.Errorf("the tasks can't be listed: %w", err)
 			}
 			for _, t := range page.GetTasks() {
-				found[t.GetId()] = s.saw(t.GetId(), o, t)
+				found[t.GetId()] = s.recordRead(t.GetId(), o, t)
 				enqueue, _ := parsePayload(t.GetPayload())
 				s.history.Made(enqueue, t.GetId())
 			}
@@ -229,7 +229,7 @@ func (s *single) auditAll(ctx context.Context, why string) (found map[string]his
 		}
 	}
 	missing := slices.DeleteFunc(acknowledged, func(id string) bool { return found[id] != history.Absent })
-	for _, id := range missing { // it was deleted, or the check of the history finds that nobody did
+	for _, id := range missing { // the history check fails unless the task was deleted
 		c.get(id)
 	}
 	s.say("%s: %d tasks are there, %d are not", why, len(found), len(missing))

@@ -9,11 +9,11 @@ import (
 	"github.com/rowlock/rowlock/test/history"
 )
 
-// TestEvents: an event that was missed, or told twice, is found by the next one, or by what the task has come to.
-func TestEvents(t *testing.T) {
+// TestWatcherDetectsMissedEvents checks that a missed or duplicated event is detected, by the next event or by the task's final state.
+func TestWatcherDetectsMissedEvents(t *testing.T) {
 	const none, pending, running, completed = rowlockv1.Task_unspecified, rowlockv1.Task_pending, rowlockv1.Task_running, rowlockv1.Task_completed
-	told := func(steps ...rowlockv1.Task_State) (*follower, error) {
-		f := &follower{caller: &caller{}, states: map[string]rowlockv1.Task_State{}}
+	told := func(steps ...rowlockv1.Task_State) (*watcher, error) {
+		f := &watcher{caller: &caller{}, states: map[string]rowlockv1.Task_State{}}
 		for i := 0; i < len(steps); i += 2 {
 			if err := f.see(&rowlockv1.Event{TaskId: "T", FromState: steps[i], ToState: steps[i+1]}); err != nil {
 				return f, err
@@ -32,7 +32,7 @@ func TestEvents(t *testing.T) {
 		t.Errorf("a finished task that was deleted: %v", err)
 	}
 	for what, steps := range map[string][]rowlockv1.Task_State{
-		"missed": {none, pending, running, completed}, "told twice": {none, pending, pending, running, pending, running},
+		"missed": {none, pending, running, completed}, "duplicated": {none, pending, pending, running, pending, running},
 	} {
 		if _, err := told(steps...); err == nil {
 			t.Errorf("nobody noticed that an event was %s", what)
@@ -44,8 +44,8 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-// TestFaults: what isn't possible or wanted isn't chosen, and everything else can be.
-func TestFaults(t *testing.T) {
+// TestFaultSelection checks that exactly the available faults that -without does not exclude can be chosen.
+func TestFaultSelection(t *testing.T) {
 	s := &single{run: &run{config: config{without: "killed,frozen"}, cluster: &testCluster{}}}
 	var possible []string
 	for _, f := range allFaults() {

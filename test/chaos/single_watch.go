@@ -12,46 +12,46 @@ import (
 )
 
 const (
-	// silence is how long a stream of events may say nothing, not even that nothing happens, before another member is asked.
-	silence = 2500 * time.Millisecond
-	// catchUpTime is how long the events may take to tell what the tasks have come to.
-	catchUpTime = time.Minute
+	// idleTimeout is how long a watch may deliver neither events nor heartbeats before it moves to another member.
+	idleTimeout = 2500 * time.Millisecond
+	// catchUpTimeout limits the wait for the events to reach the tasks' final states.
+	catchUpTimeout = time.Minute
 )
 
-// follower watches the tasks through one member after the other, and goes on at each where the last one ended.
-type follower struct {
+// watcher watches the tasks through one member after another, resuming from its last position.
+type watcher struct {
 	*caller
 	position string
 
-	mu     sync.Mutex                      // guards what follows
-	states map[string]rowlockv1.Task_State // that the events have told
+	mu     sync.Mutex                      // guards states
+	states map[string]rowlockv1.Task_State // each task's state according to its last event
 }
 
-// follow watches until the context ends.
-func (f *follower) follow(ctx context.Context) {
+// follow watches until ctx is done.
+func (f *watcher) follow(ctx context.Context) {
 	for lost := 0; ctx.Err() == nil; f.at = (f.at + 1) % size {
 		err := f.listen(ctx)
 		switch {
 		case reason(err) != "position_lost":
 			lost = 0
-		case lost < 2*size: // another member may know it
+		case lost < 2*size: // another member may still have the position
 			lost++
-		default: // all members have begun anew since: nobody can tell what is missing
+		default: // all members have restarted, so the missed events are gone
 			lost, f.position = 0, ""
 			f.mu.Lock()
 			clear(f.states)
 			f.mu.Unlock()
-			f.tally.add("watches that had to begin anew")
+			f.tally.add("watches that had to restart")
 		}
-		pause(ctx, askPause)
+		pause(ctx, queryPause)
 	}
 }
 
-// listen watches through one member until that fails or says nothing.
-func (f *follower) listen(ctx context.Context) error {
+// listen watches through one member until the stream fails or falls silent.
+func (f *watcher) listen(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	alive := time.AfterFunc(silence, cancel)
+	alive := time.AfterFunc(idleTimeout, cancel)
 	defer alive.Stop()
 	stream, err := rowlockv1.NewWatchServiceClient(f.cluster.conns[f.at]).Watch(ctx, &rowlockv1.WatchRequest{
 		Queue: singleQueue, After: f.position, HeartbeatSeconds: 1,
@@ -64,10 +64,10 @@ func (f *follower) listen(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		alive.Reset(silence)
+		alive.Reset(idleTimeout)
 		for _, e := range news.GetEvents() {
 			if err := f.see(e); err != nil {
-				f.breach(err)
+				f.violation(err)
 				return err
 			}
 		}
@@ -75,8 +75,8 @@ func (f *follower) listen(ctx context.Context) error {
 	}
 }
 
-// see notes an event, which must begin where the task's last one ended: else one was missed, or told twice.
-func (f *follower) see(e *rowlockv1.Event) error {
+// see records an event. Its initial state must be the state of the task's previous event; otherwise an event was missed or duplicated.
+func (f *watcher) see(e *rowlockv1.Event) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if last, ok := f.states[e.GetTaskId()]; ok && last != e.GetFromState() {
@@ -87,24 +87,24 @@ func (f *follower) see(e *rowlockv1.Event) error {
 	return nil
 }
 
-// caughtUp waits until the events have told what the tasks were found to be when nothing happened any more.
-func (f *follower) caughtUp(ctx context.Context, found map[string]history.State) error {
+// caughtUp waits until the events agree with found, the tasks' states after the load stopped.
+func (f *watcher) caughtUp(ctx context.Context, found map[string]history.State) error {
 	var last error
-	err := until(ctx, catchUpTime, func(context.Context) bool {
+	err := until(ctx, catchUpTimeout, func(context.Context) bool {
 		last = f.differs(found)
 		return last == nil
 	})
 	return errors.Join(last, err)
 }
 
-// differs is an error if a task is something else than its events tell.
-func (f *follower) differs(found map[string]history.State) error {
+// differs returns an error if a task's state in found differs from that of its last event.
+func (f *watcher) differs(found map[string]history.State) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, state := range f.states {
 		got, want := stateOf(state), found[id]
 		if want == history.Absent && (got == history.Completed || got == history.Cancelled || state == rowlockv1.Task_unspecified) {
-			continue // it was deleted, which events tell of tasks that haven't finished
+			continue // the task was deleted, which produces an event only for unfinished tasks
 		}
 		if got != want {
 			return fmt.Errorf("by its events task %s is %s, and it is %s", id, got, want)

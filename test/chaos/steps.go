@@ -4,23 +4,21 @@ import (
 	"math/rand/v2"
 )
 
-// step is something that is done to the group. Whatever it chooses comes from the random numbers that it is given, so that the same
-// seed makes the same run.
+// step is one action against the cluster. It takes all its random choices from its argument, so that a seed determines the run.
 type step struct {
-	name   string
-	weight int // how often it is chosen, compared with the others
-	do     func(*run, *rand.Rand) error
-	apart  bool // needs namespaces and disks of the run's own
+	name           string
+	weight         int // the relative probability of the step
+	do             func(*run, *rand.Rand) error
+	needsIsolation bool // needs an isolatedNetwork
 }
 
-// allSteps are the steps there are.
 func allSteps() []step {
 	return []step{
 		{"kill", 6, (*run).killOne, false},
 		{"kill-all", 2, (*run).killAll, false},
-		{"stop", 4, (*run).stopOne, false},
+		{"stop", 4, (*run).freezeOne, false},
 		{"wipe", 2, (*run).wipe, false},
-		{"wipe-away", 2, (*run).wipeOne, false},
+		{"wipe-away", 2, (*run).wipeWithPeerDown, false},
 		{"cut", 3, (*run).cutOneWay, true},
 		{"cut-off", 2, (*run).cutOff, true},
 		{"full-disk", 3, (*run).fillDisk, true},
@@ -34,8 +32,8 @@ func allSteps() []step {
 		{"verify", 2, (*run).verifyBackup, false},
 		{"prune", 2, (*run).prune, false},
 		{"drill", 2, (*run).drill, false},
-		{"beside", 3, (*run).restoreBeside, false},
-		{"restore", 4, (*run).restoreGroup, false},
+		{"beside", 3, (*run).restoreSecondCluster, false},
+		{"restore", 4, (*run).restoreCluster, false},
 		{"dead-letters", 2, (*run).retryDeadLetters, false},
 		{"purge", 2, (*run).purge, false},
 		{"evict", 2, (*run).evictWorker, false},
@@ -46,7 +44,7 @@ func allSteps() []step {
 	}
 }
 
-// pick chooses a step.
+// pick returns a weighted random choice among the steps.
 func pick(random *rand.Rand) *step {
 	all := allSteps()
 	total := 0
@@ -62,7 +60,7 @@ func pick(random *rand.Rand) *step {
 	panic("unreachable: the weights are the total")
 }
 
-// stepNamed is nil where there is none of the name.
+// stepNamed returns the step with the given name, or nil.
 func stepNamed(name string) *step {
 	all := allSteps()
 	for i := range all {

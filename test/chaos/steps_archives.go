@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 )
 
-// save backs the group up while it works.
+// save takes a backup under load, possibly during a fault.
 func (r *run) save(random *rand.Rand) error {
 	t := newTrouble(random)
 	r.say("backup save %s", t)
@@ -13,7 +13,7 @@ func (r *run) save(random *rand.Rand) error {
 	})
 }
 
-// archiveLog archives the log by a command, beside the leader that does so all the time.
+// archiveLog runs `backup log` concurrently with the leader's continuous archiving.
 func (r *run) archiveLog(random *rand.Rand) error {
 	t := newTrouble(random)
 	r.say("backup log %s", t)
@@ -22,17 +22,17 @@ func (r *run) archiveLog(random *rand.Rand) error {
 	})
 }
 
-// verifyBackup proves the newest full backup.
+// verifyBackup verifies the newest full backup.
 func (r *run) verifyBackup(*rand.Rand) error {
 	return r.operateOr([]int{notFound}, "backup", "verify", "latest", "--from", r.dest)
 }
 
-// prune removes what isn't needed any more.
+// prune removes all but the last two backups.
 func (r *run) prune(*rand.Rand) error {
 	return r.operateOr(nil, "backup", "prune", "--from", r.dest, "--keep-last", "2", "--yes")
 }
 
-// drill restores a backup beside and compares the states' hashes.
+// drill runs `backup drill`, which restores a backup and compares state hashes.
 func (r *run) drill(*rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// upTo is a random duration.
+// upTo returns a random duration less than most.
 func upTo(random *rand.Rand, most time.Duration) time.Duration {
 	return time.Duration(random.Int64N(int64(most)))
 }
 
-// atMost is how long something may last that would last so long: less in a short run.
+// atMost caps the duration of a fault with -single, whose runs are short.
 func (r *run) atMost(most time.Duration) time.Duration {
 	if r.single {
 		return min(most, 2500*time.Millisecond)
@@ -26,7 +26,7 @@ func (r *run) atMost(most time.Duration) time.Duration {
 // killOne kills a member and starts it again after a while.
 func (r *run) killOne(random *rand.Rand) error {
 	i, gap := random.IntN(size), upTo(random, r.atMost(3*time.Second))
-	defer r.take(i)()
+	defer r.lockMembers(i)()
 	r.say("kill -9 %s for %s", name(i), gap.Round(time.Millisecond))
 	if err := r.cluster.kill(i); err != nil {
 		return err
@@ -35,9 +35,9 @@ func (r *run) killOne(random *rand.Rand) error {
 	return r.cluster.Start(r.ctx, i)
 }
 
-// killAll kills all members at once: what was acknowledged is on their disks.
+// killAll kills all members, so that acknowledged writes survive only on their disks.
 func (r *run) killAll(random *rand.Rand) error {
-	defer r.take(0, 1, 2)()
+	defer r.lockMembers(0, 1, 2)()
 	r.say("kill -9 of all members")
 	for _, i := range random.Perm(size) {
 		if err := r.cluster.kill(i); err != nil {
@@ -47,15 +47,15 @@ func (r *run) killAll(random *rand.Rand) error {
 	return r.cluster.Start(r.ctx)
 }
 
-// stopOne stops a member for a while, longer than leases of the leader or sessions last, or not.
-func (r *run) stopOne(random *rand.Rand) error {
+// freezeOne freezes a member for a random time, which may exceed the leader's lease and the session TTL.
+func (r *run) freezeOne(random *rand.Rand) error {
 	i, gap := random.IntN(size), upTo(random, r.atMost(8*time.Second))
-	defer r.take(i)()
+	defer r.lockMembers(i)()
 	r.say("SIGSTOP %s for %s", name(i), gap.Round(time.Millisecond))
-	return r.frozen(i, gap, func() error { return nil })
+	return r.freeze(i, gap, func() error { return nil })
 }
 
-// wipe takes a member's disk away: it comes back as a new member.
+// wipe deletes a member's data directory, so that it rejoins as a new member.
 func (r *run) wipe(random *rand.Rand) error {
 	i := random.IntN(size)
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
@@ -78,7 +78,7 @@ func (r *run) wipeNow(i int) error {
 	return r.cluster.Start(r.ctx, i)
 }
 
-// rebuild gives a stopped member its state from the others.
+// rebuild kills a member and rebuilds its state from the others.
 func (r *run) rebuild(random *rand.Rand) error {
 	i := random.IntN(size)
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
@@ -91,11 +91,11 @@ func (r *run) rebuildNow(i int) error {
 	if err := r.cluster.kill(i); err != nil {
 		return err
 	}
-	var a answer
-	err := until(r.ctx, startTime, func(context.Context) bool {
+	var a commandResult
+	err := until(r.ctx, recoveryTimeout, func(context.Context) bool {
 		var err error
 		a, err = r.cluster.command(r.ctx, i+1, "cluster", "rebuild", "--data-dir", r.cluster.Members[i].DataDir, "--yes")
-		return err == nil && a.code != unavailable // the leader may have been the one that was killed
+		return err == nil && a.code != unavailable // the killed member may have been the leader
 	})
 	if err != nil {
 		return fmt.Errorf("rebuild %s: exit code %d: %s", name(i), a.code, a.stderr)
@@ -110,19 +110,19 @@ func (r *run) rebuildNow(i int) error {
 	return r.cluster.awaitHealthy(r.ctx)
 }
 
-// transfer hands the leadership over.
+// transfer transfers the leadership.
 func (r *run) transfer(*rand.Rand) error {
 	return r.operate("cluster", "transfer-leader")
 }
 
-// trouble is what happens to a member while something else is under way.
+// trouble is a fault that hits one member during another operation.
 type trouble struct {
 	kind   int
 	member int
 	after  time.Duration
 }
 
-// The kinds of trouble; what is beyond them is none.
+// The kinds of trouble. A value of troubles or more means no fault.
 const (
 	killed = iota
 	wiped
@@ -142,7 +142,7 @@ func (t trouble) String() string {
 	return fmt.Sprintf("with %s %s after %s", name(t.member), []string{"killed", "wiped", "stopped", "deposed"}[t.kind], t.after.Round(time.Millisecond))
 }
 
-// during does something, and has trouble meanwhile. All members run when it returns.
+// during calls do while injecting t. The affected member has been restarted or resumed when it returns.
 func (r *run) during(t trouble, do func() error) error {
 	var (
 		wait sync.WaitGroup

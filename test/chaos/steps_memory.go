@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// smallMember is the member with a memory limit. The others have none, so the leader must usually enforce another's.
+	// smallMember is the only member with a memory limit, so the leader must usually enforce a limit that is not its own.
 	smallMember  = size - 1
 	ballastQueue = "ballast"
 	// maxBallast is a number of tasks that exceeds the budget of the small member several times over.
@@ -62,7 +62,7 @@ func (r *run) fillMemory(random *rand.Rand) error {
 func (r *run) withFullMemory(random *rand.Rand, afterPurge func() error) error {
 	r.ballast.Lock()
 	defer r.ballast.Unlock()
-	c, err := client.New(client.Config{Addrs: r.cluster.Addrs(), RetryFor: askTime})
+	c, err := client.New(client.Config{Addrs: r.cluster.Addrs(), RetryFor: queryTimeout})
 	if err != nil {
 		return err
 	}
@@ -143,10 +143,10 @@ func (r *run) purgeBallast(c *client.Client, accepted uint64) error {
 	})
 }
 
-// retry calls do until it succeeds: other faults may be in progress.
+// retry calls do until it succeeds, because other faults may be in progress.
 func (r *run) retry(what string, do func(context.Context) error) error {
 	var last error
-	if err := until(r.ctx, startTime, func(ctx context.Context) bool { last = do(ctx); return last == nil }); err != nil {
+	if err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool { last = do(ctx); return last == nil }); err != nil {
 		return fmt.Errorf("%s: %w", what, errors.Join(err, last))
 	}
 	return nil

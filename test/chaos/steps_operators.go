@@ -17,10 +17,10 @@ import (
 
 const (
 	purgedQueue = "purged"
-	purgedTasks = 100 // that each purge adds
+	purgedTasks = 100 // the number of tasks that each purge step adds
 )
 
-// Exit codes of rowlock, see DESIGN or `rowlock --help`.
+// Exit codes of rowlock; see `rowlock --help`.
 const (
 	failed      = 1
 	notFound    = 3
@@ -28,12 +28,12 @@ const (
 	unavailable = 5
 )
 
-// operate runs a command that may find no leader, or be refused, and must not fail otherwise.
+// operate runs a command that may find nothing, be refused or find no leader, but must not fail otherwise.
 func (r *run) operate(args ...string) error {
 	return r.operateOr([]int{notFound, refused, unavailable}, args...)
 }
 
-// operateOr runs a command whose exit code must be 0 or one of those.
+// operateOr runs a command whose exit code must be 0 or in codes.
 func (r *run) operateOr(codes []int, args ...string) error {
 	a, err := r.cluster.command(r.ctx, 0, args...)
 	if err != nil {
@@ -55,7 +55,7 @@ func (r *run) vacuum(random *rand.Rand) error {
 	})
 }
 
-// checkMembers has all members check their states while they work.
+// checkMembers makes every member check its state under load.
 func (r *run) checkMembers(*rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
@@ -63,12 +63,12 @@ func (r *run) checkMembers(*rand.Rand) error {
 	return r.operateOr([]int{unavailable}, "check")
 }
 
-// retryDeadLetters gives dead letters another chance.
+// retryDeadLetters retries the dead letters of mixQueue.
 func (r *run) retryDeadLetters(*rand.Rand) error {
 	return r.operate("dlq", "retry", "--queue", mixQueue, "--yes", "--no-wait")
 }
 
-// changeLimit lets more or fewer tasks of the mix run.
+// changeLimit sets a random limit on the running tasks of mixQueue.
 func (r *run) changeLimit(random *rand.Rand) error {
 	return r.operate("queue", "set", mixQueue, "--max-running", strconv.Itoa(1+3*random.IntN(4)))
 }
@@ -80,7 +80,7 @@ func (r *run) pauseQueue(random *rand.Rand) error {
 		return err
 	}
 	pause(r.ctx, upTo(random, time.Second))
-	return until(r.ctx, startTime, func(ctx context.Context) bool {
+	return until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 		a, err := r.cluster.command(ctx, 0, "queue", "resume", queue)
 		return err == nil && a.code == 0
 	})
@@ -91,7 +91,7 @@ func (r *run) resetStuck(*rand.Rand) error {
 	return r.operate("stuck", "reset", "--older-than", "1s", "--yes")
 }
 
-// auditNow looks at what was acknowledged last.
+// auditNow checks the limit of limitedQueue and audits the newest records.
 func (r *run) auditNow(*rand.Rand) error {
 	q, err := r.client.Queues().Get(r.ctx, limitedQueue)
 	if err != nil {
@@ -103,42 +103,42 @@ func (r *run) auditNow(*rand.Rand) error {
 	return r.audit(r.ctx, false)
 }
 
-// purge empties a queue from which nobody works, with trouble meanwhile, and puts back what was there: all of it, and nothing twice.
+// purge empties a queue that has no workers, possibly during a fault, and imports its tasks again. Each must return exactly once.
 func (r *run) purge(random *rand.Rand) error {
 	fresh := make([]client.NewTask, purgedTasks)
 	for i := range fresh {
 		fresh[i] = client.NewTask{Args: client.Raw("purged", fmt.Append(nil, random.Uint64())), Options: []client.Option{client.Queue(purgedQueue)}}
 	}
 	if _, err := r.client.EnqueueMany(r.ctx, fresh); err != nil {
-		r.tally.failed("enqueue many", err) // what was accepted is purged all the same
+		r.tally.failed("enqueue many", err) // any tasks that were accepted are still purged
 	}
 	t := newTrouble(random)
 	r.say("purge a queue, and import what was there %s", t)
 	return r.during(t, func() error {
-		before, err := r.waitingIn(purgedQueue)
+		before, err := r.liveTasks(purgedQueue)
 		if err != nil {
 			return err
 		}
-		err = until(r.ctx, startTime, func(ctx context.Context) bool {
+		err = until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 			if a, err := r.cluster.command(ctx, 0, "queue", "purge", purgedQueue, "--yes"); err != nil || a.code != 0 {
 				return false
 			}
-			left, err := r.waitingIn(purgedQueue)
+			left, err := r.liveTasks(purgedQueue)
 			return err == nil && len(left) == 0
 		})
 		if err != nil {
 			return fmt.Errorf("the queue isn't purged: %w", err)
 		}
-		return r.putBack(before)
+		return r.reimport(before)
 	})
 }
 
-// putBack imports tasks until each is there.
-func (r *run) putBack(tasks map[string]*client.TaskInfo) error {
+// reimport repeats the import until every task exists.
+func (r *run) reimport(tasks map[string]*client.TaskInfo) error {
 	var last error
-	err := until(r.ctx, startTime, func(ctx context.Context) bool {
-		_, last = r.client.Import(ctx, slices.Collect(maps.Values(tasks))) // a repeated one says of each that it is there
-		now, err := r.waitingIn(purgedQueue)
+	err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
+		_, last = r.client.Import(ctx, slices.Collect(maps.Values(tasks))) // a repeated import skips existing tasks
+		now, err := r.liveTasks(purgedQueue)
 		if err != nil || len(now) != len(tasks) {
 			return false
 		}
@@ -156,17 +156,17 @@ func (r *run) putBack(tasks map[string]*client.TaskInfo) error {
 	return nil
 }
 
-// waitingIn are a queue's live tasks.
-func (r *run) waitingIn(queue string) (map[string]*client.TaskInfo, error) {
+// liveTasks returns the live tasks of a queue, by ID.
+func (r *run) liveTasks(queue string) (map[string]*client.TaskInfo, error) {
 	list := map[string]*client.TaskInfo{}
-	err := until(r.ctx, startTime, func(ctx context.Context) bool {
+	err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 		clear(list)
 		for t, err := range r.client.List(ctx, client.Query{Queue: queue, PageSize: 1000}) {
 			if err != nil {
 				return false
 			}
 			if list[t.ID] != nil {
-				r.breach(fmt.Errorf("task %s is there twice", t.ID))
+				r.violation(fmt.Errorf("task %s is there twice", t.ID))
 			}
 			list[t.ID] = t
 		}
@@ -175,5 +175,5 @@ func (r *run) waitingIn(queue string) (map[string]*client.TaskInfo, error) {
 	return list, err
 }
 
-// evictWorker ends the session of a worker that lives: it comes back with another.
+// evictWorker ends the session of the SDK worker, which then opens a new one.
 func (r *run) evictWorker(*rand.Rand) error { return r.operate("workers", "evict", "sdk", "--yes") }

@@ -16,37 +16,37 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// coverTime is how long the archive may take to reach a moment that a restore goes to, where members have just died.
-const coverTime = 20 * time.Second
+// coverTimeout limits the wait for the archive to cover a restore point. It allows for members that have just been killed.
+const coverTimeout = 20 * time.Second
 
-// covered chooses a moment of this timeline and waits until the archive covers it; false: it doesn't come to that.
-func (r *run) covered(random *rand.Rand) (time.Time, bool) {
+// chooseRestorePoint chooses a restore point in the current timeline and waits until the archive covers it. It returns false on a timeout.
+func (r *run) chooseRestorePoint(random *rand.Rand) (time.Time, bool) {
 	ago := upTo(random, 6*time.Second)
 	if random.IntN(4) == 0 {
 		ago += 15 * time.Second
 	}
 	at := time.Now().Add(-ago)
-	if earliest := r.resumed.Add(2 * slack); at.Before(earliest) {
-		at = earliest // what is before is in another timeline
+	if earliest := r.resumed.Add(2 * clockSlack); at.Before(earliest) {
+		at = earliest // earlier times belong to another timeline
 	}
-	err := until(r.ctx, coverTime, func(ctx context.Context) bool {
+	err := until(r.ctx, coverTimeout, func(ctx context.Context) bool {
 		from, to, err := r.coverage(ctx)
 		if err != nil {
 			return false
 		}
-		if from.After(r.resumed) && at.Before(from.Add(slack)) {
-			at = from.Add(slack) // what is before the timeline's first full backup, or behind a gap, can't be restored
+		if from.After(r.resumed) && at.Before(from.Add(clockSlack)) {
+			at = from.Add(clockSlack) // times before the newest covered span cannot be restored
 		}
 		return to.After(at) && !from.After(at)
 	})
 	if err != nil {
-		r.say("%s isn't covered: nothing is restored", at.Format(clock))
-		r.tally.add("moments that weren't covered in time")
+		r.say("%s isn't covered: nothing is restored", at.Format(timeFormat))
+		r.tally.add("restore points not archived in time")
 	}
 	return at, err == nil
 }
 
-// coverage is the newest stretch of time that the archive covers.
+// coverage returns the newest span of time that the archive covers.
 func (r *run) coverage(ctx context.Context) (from, to time.Time, err error) {
 	a, err := r.cluster.command(ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
 	if err != nil {
@@ -62,9 +62,9 @@ func (r *run) coverage(ctx context.Context) (from, to time.Time, err error) {
 	return last.From.Time, last.To.Time, nil
 }
 
-// restoreBeside restores a moment into new data directories, starts a group of them, and compares it with what had been acknowledged.
-func (r *run) restoreBeside(random *rand.Rand) error {
-	at, ok := r.covered(random)
+// restoreSecondCluster restores an earlier state into new data directories, starts a second cluster on them, and audits that cluster.
+func (r *run) restoreSecondCluster(random *rand.Rand) error {
+	at, ok := r.chooseRestorePoint(random)
 	if !ok {
 		return nil
 	}
@@ -81,13 +81,13 @@ func (r *run) restoreBeside(random *rand.Rand) error {
 	if err := r.operateOr(nil, args...); err != nil {
 		return err
 	}
-	if err := errors.Join(r.lookBeside(g, at), g.end()); err != nil {
+	if err := errors.Join(r.auditSecondCluster(g, at), g.end()); err != nil {
 		return err
 	}
 	return os.RemoveAll(dir)
 }
 
-func (r *run) lookBeside(g *testCluster, at time.Time) error {
+func (r *run) auditSecondCluster(g *testCluster, at time.Time) error {
 	if err := g.Start(r.ctx); err != nil {
 		return err
 	}
@@ -99,16 +99,16 @@ func (r *run) lookBeside(g *testCluster, at time.Time) error {
 		return err
 	}
 	defer c.Close()
-	r.tally.add("groups restored beside")
+	r.tally.add("second clusters restored")
 	return r.auditAt(r.ctx, c, at)
 }
 
-// restoreGroup brings a moment back in the running group, with trouble meanwhile, and resumes it.
-func (r *run) restoreGroup(random *rand.Rand) error {
+// restoreCluster restores an earlier state into the running cluster, possibly during a fault, audits it, and resumes the cluster.
+func (r *run) restoreCluster(random *rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
-	at, ok := r.covered(random)
+	at, ok := r.chooseRestorePoint(random)
 	if !ok {
 		return nil
 	}
@@ -117,8 +117,8 @@ func (r *run) restoreGroup(random *rand.Rand) error {
 	began := time.Now()
 	r.restoring.Store(true)
 	defer r.restoring.Store(false)
-	var a answer
-	r.say("restore to %s %s", at.Format(clock), t)
+	var a commandResult
+	r.say("restore to %s %s", at.Format(timeFormat), t)
 	err := r.during(t, func() (err error) {
 		a, err = r.cluster.command(r.ctx, 0, "backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes", "-o", "json")
 		return err
@@ -127,25 +127,25 @@ func (r *run) restoreGroup(random *rand.Rand) error {
 		return err
 	}
 	r.say("restore: %d %s", a.code, strings.TrimSpace(a.stderr))
-	if err := r.leftBehind(t); err != nil {
+	if err := r.rebuildIfImageLost(t); err != nil {
 		return err
 	}
 	s, came, err := r.outcome(a)
 	if err != nil || !came {
 		return err
 	}
-	r.tally.add("restores that came to be")
+	r.tally.add("restores that took effect")
 	r.ledger.restore(at, s.SuspendedSince)
 	if err := r.auditRestore(r.ctx); err != nil {
 		return err
 	}
 	api := rowlockv1.NewWorkerServiceClient(r.client.Conn())
 	for _, kept := range r.ledger.takeHeld(began) {
-		r.refused(r.ctx, api, kept)
+		r.checkStaleOutcome(r.ctx, api, kept)
 	}
 	if killAgain {
 		pause(r.ctx, gap)
-		r.say("kill -9 %s while the group is suspended", name(victim))
+		r.say("kill -9 %s while the cluster is suspended", name(victim))
 		if err := r.cluster.kill(victim); err != nil {
 			return err
 		}
@@ -156,38 +156,39 @@ func (r *run) restoreGroup(random *rand.Rand) error {
 	return r.resume()
 }
 
-// behindTime is how long a member whose disk was wiped during a restore may take to come back, or to meet the restore.
-const behindTime = 20 * time.Second
+// rejoinTimeout limits the wait for a member that was wiped during a restore to rejoin or to fail on the restore entry.
+const rejoinTimeout = 20 * time.Second
 
-// leftBehind does what docs/runbook/restore.md says of a member that has lost the file of the restore with its disk, and so can't follow:
-// it is rebuilt from the others.
-func (r *run) leftBehind(t trouble) error {
+// rebuildIfImageLost handles a member that was wiped during a restore and exited because it lost the restore's file. It rebuilds the member, as
+// docs/runbook/restore.md advises.
+func (r *run) rebuildIfImageLost(t trouble) error {
 	if t.kind != wiped {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, behindTime)
+	ctx, cancel := context.WithTimeout(r.ctx, rejoinTimeout)
 	defer cancel()
 	if r.cluster.awaitHealthy(ctx) == nil {
 		return nil
 	}
 	n := r.cluster.Node(t.member)
-	if end := ended(n); end == nil || !strings.Contains(end.Error(), raftfsm.ErrNoImage.Error()) {
-		return nil // whatever is wrong, it isn't that
+	if end := exitError(n); end == nil || !strings.Contains(end.Error(), raftfsm.ErrNoImage.Error()) {
+		return nil // later checks report any other problem
 	}
 	r.tally.add("members that had lost the file of a restore")
-	r.cluster.excuse(t.member)
+	r.cluster.expectExit(t.member)
 	return r.rebuildNow(t.member)
 }
 
-// outcome says whether a restore came to be: if the command says so, and where it can't tell, by the timeline. All members must agree.
-func (r *run) outcome(a answer) (s status, came bool, err error) {
+// outcome reports whether a restore took effect, which the command's result cannot always tell. It waits until all members agree on the
+// timeline, and checks that a successful command started a new one.
+func (r *run) outcome(a commandResult) (s status, came bool, err error) {
 	if a.code == failed {
 		return s, false, fmt.Errorf("restore: exit code %d: %s", a.code, a.stderr)
 	}
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return s, false, err
 	}
-	err = until(r.ctx, startTime, func(ctx context.Context) bool {
+	err = until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 		for i := range size {
 			of, err := r.cluster.status(ctx, i)
 			if err != nil || i > 0 && (of.Timeline != s.Timeline || of.SuspendedSince != s.SuspendedSince) {
@@ -198,24 +199,24 @@ func (r *run) outcome(a answer) (s status, came bool, err error) {
 		return true
 	})
 	if err != nil {
-		return s, false, fmt.Errorf("the members don't come to one timeline: %w; the last one's is %+v", err, s)
+		return s, false, fmt.Errorf("the members do not agree on a timeline: %w; the last one's is %+v", err, s)
 	}
 	came = !r.timelines[s.Timeline.ID] && !s.SuspendedSince.IsZero()
 	if a.code == 0 && !came {
-		return s, false, fmt.Errorf("the restore has succeeded, and the group is not suspended in a new timeline: %+v", s)
+		return s, false, fmt.Errorf("the restore has succeeded, and the cluster is not suspended in a new timeline: %+v", s)
 	}
 	r.timelines[s.Timeline.ID] = true
 	return s, came, nil
 }
 
-// resume lets the restored group go on.
+// resume resumes the restored cluster.
 func (r *run) resume() error {
-	err := until(r.ctx, startTime, func(ctx context.Context) bool {
+	err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 		a, err := r.cluster.command(ctx, 0, "cluster", "resume", "--yes")
 		return err == nil && a.code == 0
 	})
 	if err != nil {
-		return fmt.Errorf("the group can't be resumed: %w", err)
+		return fmt.Errorf("the cluster can't be resumed: %w", err)
 	}
 	r.resumed = time.Now()
 	r.say("resumed")
