@@ -17,11 +17,11 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// appliedIndex is the last entry that the leader has applied.
+// appliedIndex returns the applied index that `rowlock cluster status` reports through a member.
 func appliedIndex(t *testing.T, through *process.Node) string {
 	t.Helper()
 	var index uint64
-	cluster.Eventually(t, "the leader tells its index", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the member reports its applied index", func(context.Context) (bool, error) {
 		var status struct {
 			AppliedIndex uint64 `json:"applied_index"`
 		}
@@ -36,8 +36,8 @@ func appliedIndex(t *testing.T, through *process.Node) string {
 	return strconv.FormatUint(index, 10)
 }
 
-// restoreWhenArchived makes a data directory of the state at a destination, as soon as the archive covers what the arguments ask
-// for, and serves it.
+// restoreWhenArchived waits until the archive at dest covers the point that args select, restores that state into a new data directory, and
+// starts a server on it.
 func restoreWhenArchived(t *testing.T, dest string, args ...string) *process.Node {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "restored")
@@ -52,8 +52,8 @@ func restoreWhenArchived(t *testing.T, dest string, args ...string) *process.Nod
 	return serve(t, dir, nil)
 }
 
-// TestArchivingLeaderKilled kills the leader, which archives the log, again and again under load. What is archived in the end has
-// every task that was acknowledged, as it was.
+// TestArchivingLeaderKilled repeatedly kills the leader, which archives the log, under load. The final archive must contain every
+// acknowledged enqueue and completion.
 func TestArchivingLeaderKilled(t *testing.T) {
 	rounds := 2
 	if !testing.Short() {
@@ -85,9 +85,9 @@ func TestArchivingLeaderKilled(t *testing.T) {
 	checkNoDoubles(t, connect(t, restored))
 }
 
-// TestRestoreMomentOffline restores two earlier moments of a server that archives its log into new data directories: each has the
-// tasks that were acknowledged by then, as they were, and none of later.
-func TestRestoreMomentOffline(t *testing.T) {
+// TestOfflinePointInTimeRestore restores two earlier points of a log archive into new data directories. Each must contain the tasks as they were
+// at that point, and no later tasks.
+func TestOfflinePointInTimeRestore(t *testing.T) {
 	dest := t.TempDir()
 	n := serve(t, t.TempDir(), nil, "--archive-to", dest, "--archive-every", "100ms")
 	c := connect(t, n)
@@ -108,7 +108,7 @@ func TestRestoreMomentOffline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The moment is that of the last task's entry, as the state has it: a clock of this test tells nothing of entries.
+	// The restore point is the last task's own timestamp, because the test's clock does not identify a log entry.
 	first := export(n)
 	later := enqueue(t, c, "wait", `"later"`)
 	if _, err := c.Cancel(limited(t), last.ID); err != nil {
@@ -136,7 +136,7 @@ func TestRestoreMomentOffline(t *testing.T) {
 		}
 		for _, id := range r.none {
 			if code, _, _ := rowlock(t, r.n, "task", "get", id); code != 3 {
-				t.Errorf("%s: task %s of later: exit code %d", what, id, code)
+				t.Errorf("%s: later task %s: exit code %d", what, id, code)
 			}
 		}
 		must(t, r.n, "cluster", "resume", "--yes")

@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// fillState enqueues so many tasks of 128 KiB that don't compress.
+// fillState enqueues the given number of tasks, each with a random payload of 128 KiB.
 func fillState(t *testing.T, c *client.Client, tasks int) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -30,8 +30,8 @@ func fillState(t *testing.T, c *client.Client, tasks int) {
 	}
 }
 
-// savedAt are the backups that a destination lists.
-func savedAt(t *testing.T, n *process.Node, dest string) (list []struct {
+// listBackups lists the backups at dest.
+func listBackups(t *testing.T, n *process.Node, dest string) (list []struct {
 	Name    string `json:"name"`
 	Agreed  bool   `json:"agreed"`
 	Problem string `json:"problem"`
@@ -43,7 +43,7 @@ func savedAt(t *testing.T, n *process.Node, dest string) (list []struct {
 	return list
 }
 
-// unfinished are the files at a destination that are being written.
+// unfinished returns the partially written backup files at dest.
 func unfinished(t *testing.T, dest string) []string {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(dest, "*", "full", ".unfinished-*"))
@@ -53,17 +53,17 @@ func unfinished(t *testing.T, dest string) []string {
 	return list
 }
 
-// TestBackupKilled kills a save in the middle, and then the server in the middle of another: nothing is left that a list or a
-// verification would take for a backup, and the next save succeeds.
-func TestBackupKilled(t *testing.T) {
+// TestKilledSaveLeavesNoBackup kills `backup save` partway through, and then kills the server during another save. Neither may leave a file that list
+// or verify accepts as a backup, and the next save must succeed.
+func TestKilledSaveLeavesNoBackup(t *testing.T) {
 	dir, dest := t.TempDir(), t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)
 	fillState(t, c, 160) // 20 MiB
-	// begin starts a save and stops it as soon as a part of the object is written.
+	// begin starts a save and freezes it as soon as it has written part of the backup.
 	begin := func() *process.Process {
 		t.Helper()
-		for range 20 { // where the machine was too busy to see it in the middle, once more
+		for range 20 { // try again if the save finished before it could be frozen
 			save, err := process.Start(binary, process.Options{Args: []string{"backup", "save", "--to", dest, "--addr", n.API}})
 			if err != nil {
 				t.Fatal(err)
@@ -85,7 +85,7 @@ func TestBackupKilled(t *testing.T) {
 					}
 				}
 			}
-			enqueue(t, c, "small", "1") // the next has another name
+			enqueue(t, c, "small", "1") // gives the next backup a different name
 			if err := os.RemoveAll(dest); err != nil {
 				t.Fatal(err)
 			}
@@ -95,7 +95,7 @@ func TestBackupKilled(t *testing.T) {
 	}
 	save := begin()
 	kill(t, save)
-	if list := savedAt(t, n, dest); len(list) != 0 {
+	if list := listBackups(t, n, dest); len(list) != 0 {
 		t.Errorf("after a kill there is %+v", list)
 	}
 	if code, _, stderr := rowlock(t, n, "backup", "verify", "--from", dest); code != 3 {
@@ -103,11 +103,11 @@ func TestBackupKilled(t *testing.T) {
 	}
 	must(t, n, "backup", "save", "--to", dest)
 	must(t, n, "backup", "verify", "--from", dest)
-	if list := savedAt(t, n, dest); len(list) != 1 || !list[0].Agreed || list[0].Problem != "" {
+	if list := listBackups(t, n, dest); len(list) != 1 || !list[0].Agreed || list[0].Problem != "" {
 		t.Errorf("%+v", list)
 	}
 
-	// The server dies: the save that it had begun says so, and leaves nothing.
+	// If the server dies during a save, the command either completes the backup or fails and leaves no file.
 	enqueue(t, c, "small", "1")
 	for _, path := range unfinished(t, dest) {
 		if err := os.Remove(path); err != nil {
@@ -115,14 +115,14 @@ func TestBackupKilled(t *testing.T) {
 		}
 	}
 	save = begin()
-	before := len(savedAt(t, n, dest))
+	before := len(listBackups(t, n, dest))
 	kill(t, n.Process)
 	signal(t, save, syscall.SIGCONT)
 	code, err := save.Wait(limited(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	after := len(savedAt(t, n, dest)) // it needs no server
+	after := len(listBackups(t, n, dest)) // listing needs no server
 	if code == 0 != (after == before+1) || code != 0 && len(unfinished(t, dest)) > 0 {
 		t.Errorf("exit code %d, %d backups before and %d after: %s", code, before, after, save.Stderr)
 	}
@@ -133,8 +133,8 @@ func TestBackupKilled(t *testing.T) {
 	}
 }
 
-// TestBackupWhileLeadersChange saves again and again through all members while their leaders are killed: each save that says it
-// succeeded is proven by a trial restore.
+// TestBackupWhileLeadersChange saves backups through each member in turn while leaders are killed. Every save that reports success must
+// pass verification.
 func TestBackupWhileLeadersChange(t *testing.T) {
 	c := startCluster(t)
 	fillState(t, connect(t, c.Node(0)), 16)
@@ -176,7 +176,7 @@ func TestBackupWhileLeadersChange(t *testing.T) {
 		c.start(l)
 		c.voters(l, 3)
 		select {
-		case <-did: // one that ended since the last kill, or soon after it
+		case <-did: // at least one more save has succeeded
 		case <-limited(t).Done():
 			t.Fatal("no save succeeds any more")
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// TestBatchThroughRestarts kills the server while a batch of 100 tasks is worked off, and again when it has just been closed: each
-// task counts once, and each callback is enqueued once.
+// TestBatchThroughRestarts kills the server while a batch of 100 tasks is running, and again just after the batch is closed. Each task must
+// be counted once, and each callback enqueued once.
 func TestBatchThroughRestarts(t *testing.T) {
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
@@ -27,7 +27,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 	}
 
 	var began, added atomic.Int64
-	halfway, goOn := make(chan struct{}), make(chan struct{})
+	halfway, proceed := make(chan struct{}), make(chan struct{})
 	w, err := worker.New(c, worker.Config{Queues: map[string]int{"etl": 1}, Concurrency: 8})
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 		if began.Add(1) == 30 {
 			close(halfway)
 		}
-		if string(task.Payload) == "add" { // a running task adds another one to its batch
+		if string(task.Payload) == "add" { // a running task adds a task to its own batch
 			_, err := c.Enqueue(ctx, client.Raw("load", nil), client.Queue("etl"), client.InBatch(task.BatchID), client.Unique("of-"+task.ID), client.UniqueMode(client.Return))
 			if err != nil {
 				return err
@@ -48,7 +48,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 		}
 		if began.Load() >= 30 {
 			select {
-			case <-goOn:
+			case <-proceed:
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -86,7 +86,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 	}
 	kill(t, n.Process)
 	n = serve(t, dir, n)
-	close(goOn)
+	close(proceed)
 
 	info, err := c.Batches().Wait(limited(t), batch.ID)
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestBench measures a server that the command starts with credentials, and one that was there before.
+// TestBench runs `rowlock bench` against its own server, with and without credentials, and against an existing server.
 func TestBench(t *testing.T) {
 	there := serve(t, t.TempDir(), nil)
 	for name, flags := range map[string][]string{"its own": {"--secure"}, "without credentials": nil, "another": {"--addr", there.API}} {
 		var stdout string
-		for duration := time.Second; stdout == ""; duration *= 2 { // as it says itself where a busy machine has done too little
+		for duration := time.Second; stdout == ""; duration *= 2 { // on a busy machine, the command asks for a longer duration
 			code, out, stderr, err := process.Run(limited(t), binary, process.Options{
 				Args: append([]string{"bench", "lifecycle", "--duration", duration.String(), "--clients", "2", "-o", "json"}, flags...),
 			})
@@ -36,7 +36,8 @@ func TestBench(t *testing.T) {
 		if err := json.Unmarshal([]byte(stdout), &report); err != nil {
 			t.Fatal(err)
 		}
-		ours, open := name != "another", name == "without credentials" // who may see its metrics
+		// CPU time requires the command's own server, and allocations also require unauthenticated metrics.
+		ours, open := name != "another", name == "without credentials"
 		if report.LifecyclePerS <= 0 || (report.CPU["lifecycle"] > 0) != ours || (report.Allocations["lifecycle"] > 0) != open {
 			t.Errorf("%s: measured %s", name, stdout)
 		}
@@ -47,7 +48,7 @@ func TestBench(t *testing.T) {
 }
 
 // With --addr, the command explains a wrong setting before it enqueues anything, and leaves no queue behind.
-func TestBenchOfASecureServer(t *testing.T) {
+func TestBenchAgainstSecureServer(t *testing.T) {
 	ids := newIdentities(t)
 	file := func(name string) string { return filepath.Join(ids.dir, name) }
 	must(t, &process.Node{}, "token", "new", "--out", file("admin"))

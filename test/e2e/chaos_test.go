@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestChaos does a few steps of `make chaos`: a kill -9, and a restore into the group under load; at full length also one of the
-// histories of `make prove`.
+// TestChaos runs a few steps of `make chaos`: a kill -9 and a restore into the cluster under load. Without -short, it also checks one
+// history of `make prove`.
 func TestChaos(t *testing.T) {
 	chaos, err := process.BuildTool(t.Context(), t.TempDir(), "./test/chaos")
 	if err != nil {
@@ -19,7 +19,7 @@ func TestChaos(t *testing.T) {
 		runs = append(runs, []string{"-single", "-for", "20s"})
 	}
 	for _, flags := range runs {
-		ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // its own bounds are within
+		ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // longer than the program's own timeouts
 		code, stdout, stderr, err := process.Run(ctx, chaos, process.Options{Args: append([]string{"-rowlock", binary, "-dir", t.TempDir(), "-seed", "1"}, flags...)})
 		cancel()
 		if err != nil || code != 0 {

@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// listed is what a list prints of a task with -o json, as far as these tests look.
+// listed holds the fields that these tests read from the JSON output of a list command.
 type listed struct {
 	ID         string `json:"id"`
 	State      string `json:"state"`
@@ -53,7 +53,7 @@ func TestDeadLetters(t *testing.T) {
 		t.Errorf("listed %+v, want %v", dead, ids)
 	}
 	if table := must(t, n, "dlq", "list"); !strings.Contains(table, ids[1]) || !strings.Contains(table, "the server is down") {
-		t.Errorf("the table tells neither ID nor error:\n%s", table)
+		t.Errorf("the table lacks the ID or the error:\n%s", table)
 	}
 
 	touch(t, healthy)
@@ -83,7 +83,7 @@ func TestDeadLetters(t *testing.T) {
 		t.Errorf("exit code %d for a purged task, want 3", code)
 	}
 
-	// A task that never ran, as what it depends on has failed, isn't run by an edit of that.
+	// A bulk edit must not run a task that became a dead letter because its dependency failed.
 	waits := strings.TrimSpace(must(t, n, "enqueue", "parked", "--delay", "1h"))
 	child := strings.TrimSpace(must(t, n, "enqueue", "q", "--depends-on", waits, "--payload", `{"n":3}`))
 	must(t, n, "task", "delete", waits, "--yes")
@@ -96,8 +96,8 @@ func TestDeadLetters(t *testing.T) {
 	}
 }
 
-// TestStuck finds a task without progress and takes it from its worker, without burning an attempt.
-func TestStuck(t *testing.T) {
+// TestResetStuckTask finds a task that makes no progress and takes it from its worker without consuming an attempt.
+func TestResetStuckTask(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	started := filepath.Join(t.TempDir(), "started")
@@ -120,13 +120,13 @@ func TestStuck(t *testing.T) {
 	if explained := must(t, n, "task", "explain", id); !strings.Contains(explained, "paused") {
 		t.Errorf("explained as: %s", explained)
 	}
-	// Its worker is told to stop: the slot is free again.
+	// The worker was told to stop the task, so its only slot is free again.
 	must(t, n, "queue", "resume", "q")
 	untilLines(t, started, 2)
 }
 
-// TestBadInput gives the command line what it must refuse, with one clear line, and nothing half done.
-func TestBadInput(t *testing.T) {
+// TestCLIRejectsInvalidInput checks that the command line rejects invalid input with a one-line error and enqueues nothing.
+func TestCLIRejectsInvalidInput(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	dir := t.TempDir()
 	write := func(name, content string) string {
@@ -175,11 +175,11 @@ func TestBadInput(t *testing.T) {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 			if !strings.Contains(stderr, c.says) || strings.Count(stderr, "\n") != 1 {
-				t.Errorf("it said %q, want one line with %q", stderr, c.says)
+				t.Errorf("got %q, want one line with %q", stderr, c.says)
 			}
 		})
 	}
 	if tasks := list(t, n, "task", "list"); len(tasks) != 0 {
-		t.Errorf("half done: %+v", tasks)
+		t.Errorf("got tasks %+v, want none", tasks)
 	}
 }

@@ -78,7 +78,7 @@ func (c *testCluster) connect() *client.Client {
 	return dial(c.t, c.Addrs()...)
 }
 
-// TestClusterForms starts three servers at once: they are one group, and each takes any call.
+// TestClusterForms starts three servers concurrently. They must form one cluster in which every member serves every call.
 func TestClusterForms(t *testing.T) {
 	c := startCluster(t)
 	ids := map[string]bool{}
@@ -106,7 +106,7 @@ func TestClusterForms(t *testing.T) {
 	if len(clusters) != 1 {
 		t.Errorf("clusters %v", clusters)
 	}
-	// A worker that knows one server only, whichever leads.
+	// A worker needs the address of only one member, which need not be the leader.
 	for i := range 3 {
 		w := work(t, c.Node(i), "--queues", "any", "--exec", "cat")
 		id := strings.TrimSpace(c.at((i+1)%3, "enqueue", "any"))
@@ -152,7 +152,7 @@ func TestTasksSurviveAKilledLeader(t *testing.T) {
 	c.voters(leader, 3)
 }
 
-// TestClusterFailover kills the leader again and again under load, as TestKill does with a single server.
+// TestClusterFailover repeatedly kills or freezes the leader under load, as TestKilledServerLosesNothing does with a single server.
 func TestClusterFailover(t *testing.T) {
 	rounds := 3
 	if !testing.Short() {
@@ -164,7 +164,7 @@ func TestClusterFailover(t *testing.T) {
 	for round := range rounds {
 		before, done := l.counts()
 		lead := c.leader(round % 3)
-		if round%3 == 2 { // paused for longer than an election takes
+		if round%3 == 2 { // freeze the leader until another one is elected
 			signal(t, c.Node(lead).Process, syscall.SIGSTOP)
 		} else {
 			kill(t, c.Node(lead).Process)
@@ -185,7 +185,7 @@ func TestClusterFailover(t *testing.T) {
 			c.start(lead)
 		}
 		c.voters(other, 3)
-		l.checkNews(t, api)
+		l.checkRecent(t, api)
 		if t.Failed() {
 			t.FailNow()
 		}
@@ -195,7 +195,7 @@ func TestClusterFailover(t *testing.T) {
 	checkNoDoubles(t, api)
 }
 
-// TestClusterScales grows a group to five under load, wipes a member, shrinks it to one and stops politely.
+// TestClusterScales grows a cluster to five members under load, wipes one, restarts all, and shrinks the cluster to one member.
 func TestClusterScales(t *testing.T) {
 	c := newCluster(t, 5)
 	c.start(0, 1, 2)
@@ -205,7 +205,7 @@ func TestClusterScales(t *testing.T) {
 	c.start(3, 4)
 	before := c.voters(0, 5)
 
-	// A wiped disk: the member comes back as a new one.
+	// A member whose disk was wiped rejoins with a new identity.
 	stop(t, c.Node(1).Process)
 	if err := os.RemoveAll(c.Members[1].DataDir); err != nil {
 		t.Fatal(err)
@@ -215,7 +215,7 @@ func TestClusterScales(t *testing.T) {
 		t.Error("the wiped member has its old identity")
 	}
 
-	// All are stopped and started again.
+	// Restart the whole cluster.
 	for i := range 5 {
 		signal(t, c.Node(i).Process, syscall.SIGTERM)
 	}
@@ -228,7 +228,8 @@ func TestClusterScales(t *testing.T) {
 	c.voters(2, 5)
 
 	for _, i := range []int{4, 3, 2, 1} {
-		cluster.Eventually(t, "a member is removed", func(context.Context) (bool, error) { // not while another one that is needed is silent
+		// Removal is refused while a member that the new quorum needs is unreachable.
+		cluster.Eventually(t, "a member is removed", func(context.Context) (bool, error) {
 			code, _, stderr := rowlock(t, c.Node(0), "cluster", "remove", fmt.Sprintf("n%d", i), "--yes")
 			return code == 0 || strings.Contains(stderr, "no such member"), errors.New(stderr)
 		})

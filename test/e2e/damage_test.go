@@ -13,16 +13,16 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestDataDirectory starts servers on data directories that they must refuse, with one clear line.
-func TestDataDirectory(t *testing.T) {
+// TestServerRefusesBadDataDirectory checks that a server refuses a locked or damaged data directory with a clear error.
+func TestServerRefusesBadDataDirectory(t *testing.T) {
 	used := t.TempDir()
 	n := serve(t, used, nil)
 	c := connect(t, n)
 	id := enqueue(t, c, "q", strings.Repeat("x", 100_000))
-	refused(t, "another process has it", used, "another process", "in use")
+	checkRefused(t, "another process has it", used, "another process", "in use")
 	stop(t, n.Process)
 
-	// The directory is good: a refusal below is the damage's.
+	// Check that the directory is intact, so that only the damage can cause the refusals below.
 	n = serve(t, used, n)
 	until(t, c, id, "the task is there", isState(client.Pending))
 	stop(t, n.Process)
@@ -30,7 +30,7 @@ func TestDataDirectory(t *testing.T) {
 	damage := func(name string, do func(dir string)) {
 		dir := copyDirectory(t, used)
 		do(dir)
-		refused(t, name, dir, dir)
+		checkRefused(t, name, dir, dir)
 	}
 	for _, file := range []string{"state.db", "raft.db", "raft-log/0000000000000001.wal"} {
 		damage("a truncated "+file, func(dir string) { truncate(t, filepath.Join(dir, file), 5000) })
@@ -43,11 +43,11 @@ func TestDataDirectory(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "file")
 	touch(t, file)
-	refused(t, "a file", file, file)
+	checkRefused(t, "a file", file, file)
 }
 
-// refused starts a server that must end with an error of one line, which has one of the words.
-func refused(t *testing.T, name, dir string, words ...string) {
+// checkRefused checks that a server on dir fails without a panic, and that its last log line contains one of the words.
+func checkRefused(t *testing.T, name, dir string, words ...string) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
 		args := []string{"server", "--data-dir", dir, "--bootstrap-expect", "1", "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"}
@@ -85,7 +85,7 @@ func copyDirectory(t *testing.T, from string) string {
 	return to
 }
 
-// TestDamagedPayload flips a bit of a payload on disk. It is never delivered, and all else goes on.
+// TestDamagedPayload flips a bit of a payload on disk. That payload must never be delivered, and other tasks must still run.
 func TestDamagedPayload(t *testing.T) {
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
@@ -114,7 +114,7 @@ func TestDamagedPayload(t *testing.T) {
 	}
 	ran := filepath.Join(t.TempDir(), "ran")
 	work(t, n, "--queues", "q", "--exec", script(t, "cat >/dev/null\necho $ROWLOCK_TASK_ID >>'"+ran+"'\n"))
-	cluster.Eventually(t, "the lease is given back unburnt", func(ctx context.Context) (bool, error) {
+	cluster.Eventually(t, "the lease is released without consuming an attempt", func(ctx context.Context) (bool, error) {
 		tasks, _, err := c.Page(ctx, client.Query{Queue: "q", OmitPayload: true})
 		return len(tasks) == 1 && tasks[0].State == client.Scheduled && tasks[0].Attempt == 0, err
 	})
@@ -129,8 +129,8 @@ func TestDamagedPayload(t *testing.T) {
 	}
 }
 
-// TestCheckOfAKilledMember: tasks that only the log has yet aren't taken for lost.
-func TestCheckOfAKilledMember(t *testing.T) {
+// TestCheckReportsTasksOnlyInLog checks that `rowlock check` reports tasks that are only in the log, so that they do not appear to be lost.
+func TestCheckReportsTasksOnlyInLog(t *testing.T) {
 	dir := t.TempDir()
 	var n *process.Node
 	for tries := 1; ; tries++ {
@@ -139,7 +139,7 @@ func TestCheckOfAKilledMember(t *testing.T) {
 		kill(t, n.Process)
 		code, stdout, stderr := rowlock(t, n, "check", "--data-dir", dir)
 		if code == 0 && stderr == "" && tries < 5 {
-			continue // the member has written its state, as it does every 10 s, between the enqueue and the kill
+			continue // the periodic checkpoint (every 10 s) fell between the enqueue and the kill
 		}
 		if code != 0 || !strings.Contains(stderr, "The log has 1 task more") {
 			t.Errorf("exit code %d: %s%s", code, stdout, stderr)

@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestDemo does a small job through one server, and another through three, of which the leader is killed in the middle.
+// TestDemo runs the demo with one server, and then with three servers whose leader is killed during the job.
 func TestDemo(t *testing.T) {
 	demo, err := process.BuildTool(t.Context(), t.TempDir(), "./test/demo")
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// TestFullDisk fills the disk: new tasks are refused with a clear error before the database fails, what makes room goes
-// on, nothing acknowledged is lost, and the server takes tasks again when there is room.
+// TestFullDisk fills the disk. The server must refuse new tasks with a clear error before the database fails, keep completing tasks, lose
+// nothing that it acknowledged, and accept tasks again once there is free space.
 func TestFullDisk(t *testing.T) {
 	dir, resize := disktest.Small(t, 320<<20)
 	n := serve(t, dir, nil, "--min-free", "64MiB")
@@ -39,9 +39,9 @@ func TestFullDisk(t *testing.T) {
 	if code, _, stderr := rowlock(t, n, "enqueue", loadQueue, "--payload", "1"); code != 4 || !strings.Contains(stderr, "space") {
 		t.Errorf("the command line: exit code %d, %q", code, stderr)
 	}
-	l.checkNews(t, c)
+	l.checkRecent(t, c)
 
-	// Completions go on, all of them.
+	// Every accepted task can still complete.
 	workers := startLoad(t, c, l, 0, 4)
 	cluster.Eventually(t, "all tasks are completed on the full disk", func(context.Context) (bool, error) {
 		accepted, completed := l.counts()

@@ -76,7 +76,7 @@ func TestEnqueueConnWithCertificatesAndTokens(t *testing.T) {
 // proxiedAddr names the variable that makes the test binary a client behind a proxy.
 const proxiedAddr = "TEST_PROXIED_ADDR"
 
-// A client that must use an HTTP proxy opens no connection of its own, neither to the proxy nor around it.
+// A client that must use an HTTP proxy opens no separate enqueue connection, either through the proxy or around it.
 func TestEnqueueThroughHTTPSProxy(t *testing.T) {
 	if addr := os.Getenv(proxiedAddr); addr != "" { // a process reads the proxy variables only once
 		c, err := client.New(client.Config{Addrs: []string{addr}})

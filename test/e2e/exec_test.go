@@ -14,8 +14,9 @@ import (
 
 var quickRetry = client.Backoff(client.BackoffPolicy{Delays: []time.Duration{10 * time.Millisecond}})
 
-// TestExec runs a program for each task: its output is the result, its exit code decides, its errors are kept.
-func TestExec(t *testing.T) {
+// TestExecWorker runs a program for each task. Its standard output is the result, its exit code decides the outcome, and its standard error is
+// recorded with a failure.
+func TestExecWorker(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	work(t, n, "--queues", "q", "--concurrency", "4", "--exec", script(t, `
@@ -54,7 +55,7 @@ esac
 	}
 	task = until(t, c, run("later"), "it waits", isState(client.Scheduled))
 	if task.RetryCount != 0 || task.Attempt != 0 {
-		t.Errorf("a snooze burnt an attempt: attempt %d, %d retries", task.Attempt, task.RetryCount)
+		t.Errorf("a snooze consumed an attempt: attempt %d, %d retries", task.Attempt, task.RetryCount)
 	}
 }
 

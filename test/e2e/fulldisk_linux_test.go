@@ -20,9 +20,9 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestFullDiskOfCommands gives each command that writes a full disk to write to: it fails, names the place and leaves nothing; with
-// room, the same command succeeds.
-func TestFullDiskOfCommands(t *testing.T) {
+// TestCommandsOnFullDisk runs each command that writes files against a full disk. The command must fail, name the path and leave no files.
+// It must succeed once there is free space.
+func TestCommandsOnFullDisk(t *testing.T) {
 	small, resize := disktest.Small(t, 4<<20)
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
@@ -52,7 +52,7 @@ func TestFullDiskOfCommands(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if name == "backup keygen" { // whose files are small
+			if name == "backup keygen" { // key files are small enough to fit otherwise
 				fill(t, inside("ballast"))
 			}
 			before := filesBelow(t, small)
@@ -68,7 +68,7 @@ func TestFullDiskOfCommands(t *testing.T) {
 			}
 			resize(256 << 20)
 			must(t, n, args...)
-			for _, left := range names(t, small) {
+			for _, left := range dirNames(t, small) {
 				if err := os.RemoveAll(inside(left)); err != nil {
 					t.Fatal(err)
 				}
@@ -77,7 +77,7 @@ func TestFullDiskOfCommands(t *testing.T) {
 	}
 }
 
-// filesBelow are the paths of all files below a directory.
+// filesBelow returns the paths of all files under dir.
 func filesBelow(t *testing.T, dir string) []string {
 	t.Helper()
 	var list []string
@@ -93,7 +93,7 @@ func filesBelow(t *testing.T, dir string) []string {
 	return list
 }
 
-// fill writes a file until nothing fits beside it.
+// fill writes to a file until the disk is full.
 func fill(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Create(path)
@@ -108,9 +108,9 @@ func fill(t *testing.T, path string) {
 	}
 }
 
-// TestFullDiskOfRebuild sets a member's files aside on a full disk: it takes the room of two small files. What it can't end it
-// says, and ends with room.
-func TestFullDiskOfRebuild(t *testing.T) {
+// TestRebuildOnFullDisk runs `cluster rebuild`, which needs space for two small files, on a full disk. The command must report the error,
+// and finish when it is repeated with free space.
+func TestRebuildOnFullDisk(t *testing.T) {
 	small, resize := disktest.Small(t, 48<<20)
 	n := serve(t, t.TempDir(), nil, "--max-voters", "1")
 	dir := filepath.Join(small, "data")
@@ -129,12 +129,12 @@ func TestFullDiskOfRebuild(t *testing.T) {
 	resize(256 << 20)
 	must(t, n, rebuild...)
 	if _, err := os.Stat(filepath.Join(dir, "diverged")); err == nil {
-		t.Error("it is marked still")
+		t.Error("the directory is still marked as diverged")
 	}
 }
 
-// TestFullDiskOfStopped checks, repairs and vacuums a stopped member on a full disk: its files stay as they were.
-func TestFullDiskOfStopped(t *testing.T) {
+// TestVacuumAndRepairOnFullDisk vacuums and repairs a stopped member on a full disk. The state file must not change.
+func TestVacuumAndRepairOnFullDisk(t *testing.T) {
 	small, resize := disktest.Small(t, 64<<20)
 	dir := filepath.Join(small, "data")
 	n := serve(t, dir, nil, "--min-free", "1MiB")
@@ -159,11 +159,11 @@ func TestFullDiskOfStopped(t *testing.T) {
 	must(t, n, "check", "--repair", "--yes", "--data-dir", dir)
 }
 
-// TestFullDiskOfImport imports a file into a server whose disk becomes full: with room, the same command brings the rest.
-func TestFullDiskOfImport(t *testing.T) {
+// TestImportOnFullDisk imports a file into a server whose disk fills up. Once there is free space, the same command imports the rest.
+func TestImportOnFullDisk(t *testing.T) {
 	const tasks = 80
 	from := serve(t, t.TempDir(), nil)
-	fillState(t, connect(t, from), tasks) // 10 MiB, which a server keeps twice
+	fillState(t, connect(t, from), tasks) // 10 MiB, stored in both the log and the state
 	file := filepath.Join(t.TempDir(), "tasks.jsonl")
 	must(t, from, "task", "export", "--to", file)
 	dir, resize := disktest.Small(t, 40<<20)
@@ -173,7 +173,7 @@ func TestFullDiskOfImport(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	resize(512 << 20)
-	cluster.Eventually(t, "there is room", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "there is free space", func(context.Context) (bool, error) {
 		code, _, stderr := rowlock(t, n, "backup", "import", file)
 		return code == 0, errors.New(stderr)
 	})
@@ -182,9 +182,9 @@ func TestFullDiskOfImport(t *testing.T) {
 	}
 }
 
-// TestFullDiskOfArchive fills the disk to which a server archives its log: the server goes on, and archives all of it when there is
-// room.
-func TestFullDiskOfArchive(t *testing.T) {
+// TestLogArchiveOnFullDisk fills the disk that holds the log archive. The server must keep serving, and archive the whole log once there is
+// free space.
+func TestLogArchiveOnFullDisk(t *testing.T) {
 	dest, resize := disktest.Small(t, 4<<20)
 	n := serve(t, t.TempDir(), nil, "--archive-to", dest, "--archive-every", "100ms")
 	c := connect(t, n)
@@ -194,7 +194,8 @@ func TestFullDiskOfArchive(t *testing.T) {
 		return strings.Contains(n.Stderr.String(), "no space left"), nil
 	})
 	enqueueMany(t, c, "q", 100)
-	if left, err := filepath.Glob(filepath.Join(dest, "*", "*", ".unfinished-*")); err != nil || len(left) > 1 { // one that is being tried now
+	// One attempt may be in progress.
+	if left, err := filepath.Glob(filepath.Join(dest, "*", "*", ".unfinished-*")); err != nil || len(left) > 1 {
 		t.Errorf("left behind: %q, %v", left, err)
 	}
 	resize(256 << 20)
@@ -205,8 +206,8 @@ func TestFullDiskOfArchive(t *testing.T) {
 	}
 }
 
-// TestFullDiskCure fills a server's disk with finished tasks until new ones are refused, and does what the doctor says.
-func TestFullDiskCure(t *testing.T) {
+// TestDoctorAdviceOnFullDisk fills a server's disk with finished tasks until it refuses new ones, and follows the advice of `rowlock doctor`.
+func TestDoctorAdviceOnFullDisk(t *testing.T) {
 	small, _ := disktest.Small(t, 96<<20)
 	n := serve(t, filepath.Join(small, "data"), nil, "--with-worker", "--exec", "true", "--queues", "done", "--min-free", "8MiB")
 	payload := filepath.Join(t.TempDir(), "payload")
@@ -218,7 +219,7 @@ func TestFullDiskCure(t *testing.T) {
 		return code, stderr
 	}
 	c := connect(t, n)
-	for err := error(nil); !errors.Is(err, client.ErrNoSpace); { // faster than by the command
+	for err := error(nil); !errors.Is(err, client.ErrNoSpace); { // the client is faster than the command line
 		_, err = c.Enqueue(limited(t), client.Raw("", make([]byte, 200<<10)), client.Queue("done"))
 		if err != nil && !errors.Is(err, client.ErrNoSpace) {
 			t.Fatal(err)
@@ -228,7 +229,7 @@ func TestFullDiskCure(t *testing.T) {
 		code, stderr := enqueue()
 		return code == 4 && strings.Contains(stderr, "no space left"), errors.New(stderr)
 	})
-	fillBut(t, filepath.Join(small, "ballast"), 2<<20)
+	fillLeaving(t, filepath.Join(small, "ballast"), 2<<20)
 	cluster.Eventually(t, "all are finished", func(ctx context.Context) (bool, error) {
 		q, err := c.Queues().Get(ctx, "done")
 		return err == nil && q.Pending+q.Running == 0, err
@@ -238,15 +239,15 @@ func TestFullDiskCure(t *testing.T) {
 	if advice == nil || !strings.Contains(out, "not enough disk space for new tasks") {
 		t.Fatalf("the doctor says %s", out)
 	}
-	must(t, n, append(strings.Fields(advice[1]), "1s")...) // these tasks are younger than an hour
-	cluster.Eventually(t, "there is room", func(context.Context) (bool, error) {
+	must(t, n, append(strings.Fields(advice[1]), "1s")...) // the suggested hour would keep these tasks
+	cluster.Eventually(t, "there is free space", func(context.Context) (bool, error) {
 		code, stderr := enqueue()
 		return code == 0, errors.New(stderr)
 	})
 }
 
-// TestFullDiskTakesOutput: what tasks have written gives way before a disk that fills up costs anything else.
-func TestFullDiskTakesOutput(t *testing.T) {
+// TestFullDiskEvictsTaskOutput checks that a server deletes task output to free space before it has to refuse tasks.
+func TestFullDiskEvictsTaskOutput(t *testing.T) {
 	small, _ := disktest.Small(t, 128<<20)
 	n := serve(t, filepath.Join(small, "data"), nil, "--with-worker", "--exec", "yes some words | head -c 1000000 >&2", "--queues", "q", "--min-free", "16MiB")
 	c := connect(t, n)
@@ -257,16 +258,16 @@ func TestFullDiskTakesOutput(t *testing.T) {
 	}
 	kept := func() (bytes int64) {
 		for _, file := range filesBelow(t, filepath.Join(small, "data", "output")) {
-			if info, err := os.Stat(file); err == nil { // it may have gone by now
+			if info, err := os.Stat(file); err == nil { // the file may have been deleted
 				bytes += info.Size()
 			}
 		}
 		return bytes
 	}
-	// others takes room until so many bytes are free.
+	// consumeSpace writes an unrelated file that leaves only the given number of bytes free.
 	files := 0
-	others := func(free uint64) {
-		files++ // a name that is used twice would replace a file instead of taking more room
+	consumeSpace := func(free uint64) {
+		files++ // reusing a name would replace a file instead of taking more space
 		var s syscall.Statfs_t
 		if err := syscall.Statfs(small, &s); err != nil {
 			t.Fatal(err)
@@ -281,22 +282,22 @@ func TestFullDiskTakesOutput(t *testing.T) {
 		run()
 	}
 	cluster.Eventually(t, "the output is kept", func(context.Context) (bool, error) { return kept() > 39e6, fmt.Errorf("%d bytes", kept()) })
-	others(20 << 20)
-	cluster.Eventually(t, "some of it gives way", func(context.Context) (bool, error) { return kept() < 30e6, fmt.Errorf("%d bytes", kept()) })
+	consumeSpace(20 << 20)
+	cluster.Eventually(t, "some output is deleted", func(context.Context) (bool, error) { return kept() < 30e6, fmt.Errorf("%d bytes", kept()) })
 	if kept() == 0 {
-		t.Error("all of it is gone, though there is room for some")
+		t.Error("all output was deleted, although some of it fits")
 	}
-	cluster.Eventually(t, "all of it gives way", func(context.Context) (bool, error) {
-		others(19 << 20)
+	cluster.Eventually(t, "all output is deleted", func(context.Context) (bool, error) {
+		consumeSpace(19 << 20)
 		return kept() == 0, fmt.Errorf("%d bytes", kept())
 	})
-	if stdout := must(t, n, "task", "logs", run()); stdout != "" { // new tasks are accepted, and run
+	if stdout := must(t, n, "task", "logs", run()); stdout != "" { // new tasks still run
 		t.Errorf("%d bytes are kept of a new task", len(stdout))
 	}
 }
 
-// fillBut writes a file until so many bytes are free beside it.
-func fillBut(t *testing.T, path string, free int64) {
+// fillLeaving writes a file that leaves only the given number of bytes free.
+func fillLeaving(t *testing.T, path string, free int64) {
 	t.Helper()
 	fill(t, path)
 	info, err := os.Stat(path)

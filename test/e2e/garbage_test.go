@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestGarbage sends garbage to every port. The server answers its users as before.
-func TestGarbage(t *testing.T) {
+// TestServerSurvivesInvalidData sends invalid data to every port. The server must keep serving its clients.
+func TestServerSurvivesInvalidData(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	random := make([]byte, 1<<20)
@@ -49,7 +49,7 @@ func TestGarbage(t *testing.T) {
 	stop(t, n.Process)
 }
 
-// send writes the garbage to the address. That the server hangs up meanwhile is its right.
+// send writes garbage to addr. The server may close the connection at any time.
 func send(t *testing.T, addr string, garbage []byte) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)

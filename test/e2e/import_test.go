@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestImportKilled kills imports in their middle, and the server in the middle of one. Run once more, none is missing, none is there
-// twice, and what has ended since it was imported stays ended.
+// TestImportKilled kills several imports partway through, and the server during one of them. After the import is repeated, no task may be
+// missing or duplicated, and tasks that were cancelled in between must stay cancelled.
 func TestImportKilled(t *testing.T) {
 	const number = 12_000
 	dir := t.TempDir()
@@ -50,7 +50,7 @@ func TestImportKilled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cluster.Eventually(t, "the import goes on", func(ctx context.Context) (bool, error) {
+		cluster.Eventually(t, "the import makes progress", func(ctx context.Context) (bool, error) {
 			now, err := pending(ctx)
 			return now > before || now+uint64(len(ended)) == number, err
 		})
@@ -98,8 +98,8 @@ func TestImportKilled(t *testing.T) {
 	stop(t, n.Process)
 }
 
-// TestImportMerges brings the tasks of one cluster into another that has given the same IDs to its own: by a backup, once more, and by a
-// later backup, with a child that comes in a later call than its parent.
+// TestImportMerges imports a backup into a cluster whose own tasks have the same IDs, repeats the import, and then imports a later backup.
+// One child task is imported in a later request than its parent.
 func TestImportMerges(t *testing.T) {
 	from, to := serve(t, t.TempDir(), nil), serve(t, t.TempDir(), nil)
 	const number = 1200
@@ -153,5 +153,5 @@ func TestImportMerges(t *testing.T) {
 			t.Errorf("queue %s: %+v, %v, want %d tasks", queue, q, err, want)
 		}
 	}
-	stop(t, to.Process) // what it wrote is whole
+	stop(t, to.Process) // a clean exit shows that the imported state is intact
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// quickly has a server that is alone lead sooner after its start: it can't lose the leadership.
-var quickly = []string{"--raft-profile", "fast"}
+// fastElection shortens the election after a restart. Short timeouts are safe here, because a single server cannot lose leadership.
+var fastElection = []string{"--raft-profile", "fast"}
 
-// TestKill kills the server again and again under load. After each restart everything that was acknowledged must be
-// there, and what was acknowledged as done must not run again.
-func TestKill(t *testing.T) {
+// TestKilledServerLosesNothing repeatedly kills the server under load. After each restart, every acknowledged task must exist, and no task whose completion was
+// acknowledged may run again.
+func TestKilledServerLosesNothing(t *testing.T) {
 	rounds := 12
 	if !testing.Short() {
 		rounds = 100
@@ -25,16 +25,16 @@ func TestKill(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 
 	dir := t.TempDir()
-	n := serve(t, dir, nil, quickly...)
+	n := serve(t, dir, nil, fastElection...)
 	c := connect(t, n)
 	l := startLoad(t, c, newLedger(), 8, 4)
 	for round := range rounds {
-		// Long enough for some kills to hit a checkpoint, short enough for some to hit the start.
+		// The delay varies so that some kills interrupt a checkpoint and others interrupt startup.
 		before, _ := l.counts()
 		pause(t.Context(), time.Duration(random.IntN(1500))*time.Millisecond)
 		kill(t, n.Process)
-		n = serve(t, dir, n, quickly...)
-		l.checkNews(t, c)
+		n = serve(t, dir, n, fastElection...)
+		l.checkRecent(t, c)
 		if t.Failed() {
 			t.Fatalf("in round %d\n%s", round, n.Stderr)
 		}
@@ -48,10 +48,10 @@ func TestKill(t *testing.T) {
 	checkNoDoubles(t, c)
 	accepted, completed := l.counts()
 	if accepted < 10*rounds || completed < 10*rounds {
-		t.Errorf("only %d enqueues and %d completions were acknowledged: that was no load", accepted, completed)
+		t.Errorf("only %d enqueues and %d completions were acknowledged, too few for a meaningful test", accepted, completed)
 	}
 
-	// What is left gets done, after a last restart without a kill: that of the killed load once its sessions have ended.
+	// After a graceful restart, all remaining tasks complete. Those that the stopped load had leased must wait for its sessions to expire.
 	stop(t, n.Process)
 	n = serve(t, dir, n, "--session-ttl", "10s")
 	l = startLoad(t, c, l.ledger, 0, 4)

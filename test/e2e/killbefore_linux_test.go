@@ -15,17 +15,17 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// killCase is a command that is killed before each change of a file that it makes.
+// killCase is a command that the test kills just before each of its changes to the file system.
 type killCase struct {
-	// args makes what the command needs, anew each time, and returns its arguments.
+	// args prepares fresh input for one run and returns the command's arguments.
 	args func(t *testing.T) []string
-	// after looks at what was left, and has the command run again.
+	// after inspects the files that a run left, and usually repeats the command.
 	after func(t *testing.T, args []string)
-	// trials bounds how many moments are tried in the short run.
+	// trials limits the number of kill points with -short.
 	trials int
 }
 
-// run lets the command come to its end once, to see what it changes, and kills it at moments from its beginning to its end.
+// run runs the command to completion once to record its changes, and then once for each kill point.
 func (k *killCase) run(t *testing.T, addr string) {
 	t.Helper()
 	watch := func(n int) (*process.Traced, []string) {
@@ -62,8 +62,8 @@ func (k *killCase) run(t *testing.T, addr string) {
 	}
 }
 
-// again runs the command to its end.
-func again(t *testing.T, addr string, args []string) (code int, stdout, stderr string) {
+// runCommand runs a command to completion.
+func runCommand(t *testing.T, addr string, args []string) (code int, stdout, stderr string) {
 	t.Helper()
 	code, stdout, stderr, err := process.Run(limited(t), binary, process.Options{Args: args, Env: []string{"ROWLOCK_ADDR=" + addr}})
 	if err != nil {
@@ -72,18 +72,18 @@ func again(t *testing.T, addr string, args []string) (code int, stdout, stderr s
 	return code, stdout, stderr
 }
 
-// mustAgain runs the command to its end, which has to be a good one.
-func mustAgain(t *testing.T, addr string, args ...string) string {
+// mustRunCommand runs a command that must succeed, and returns its output.
+func mustRunCommand(t *testing.T, addr string, args ...string) string {
 	t.Helper()
-	code, stdout, stderr := again(t, addr, args)
+	code, stdout, stderr := runCommand(t, addr, args)
 	if code != 0 {
 		t.Errorf("rowlock %s, once more: exit code %d: %s", strings.Join(args, " "), code, stderr)
 	}
 	return stdout
 }
 
-// names are those of what is in a directory.
-func names(t *testing.T, dir string) []string {
+// dirNames returns the names of the entries of dir.
+func dirNames(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -96,7 +96,7 @@ func names(t *testing.T, dir string) []string {
 	return list
 }
 
-// TestKilledKeygen: there are four keys that belong together in the end, whenever it was killed.
+// TestKilledKeygen checks that repeating a killed `backup keygen` results in four matching key files.
 func TestKilledKeygen(t *testing.T) {
 	k := killCase{trials: 8}
 	k.args = func(t *testing.T) []string {
@@ -110,11 +110,11 @@ func TestKilledKeygen(t *testing.T) {
 		}
 		_, err = os.Stat(filepath.Join(dir, ".keygen"))
 		whole := len(found) == 4 && err != nil
-		code, _, stderr := again(t, "", args)
+		code, _, stderr := runCommand(t, "", args)
 		if refused := code == 4 && strings.Contains(stderr, "already exists"); whole != refused || !whole && code != 0 {
 			t.Errorf("whole %t, and once more: exit code %d: %s", whole, code, stderr)
 		}
-		if list := names(t, dir); strings.Join(list, " ") != "backup-sign.key backup-sign.pub backup.agekey backup.agepub" {
+		if list := dirNames(t, dir); strings.Join(list, " ") != "backup-sign.key backup-sign.pub backup.agekey backup.agepub" {
 			t.Errorf("there are %q", list)
 		}
 		public, err1 := os.ReadFile(filepath.Join(dir, "backup.agepub"))
@@ -131,9 +131,9 @@ func TestKilledKeygen(t *testing.T) {
 	k.run(t, "")
 }
 
-// TestKilledReaders kills what copies tasks or states out of a group or a backup. No file is taken for a whole one that isn't, and
-// nothing temporary stays.
-func TestKilledReaders(t *testing.T) {
+// TestKilledExportsLeaveNoPartialFiles kills the commands that copy tasks or state out of a cluster or a backup. A partial file must never look complete, and
+// the next run must remove all temporary files.
+func TestKilledExportsLeaveNoPartialFiles(t *testing.T) {
 	const tasks = 1500 // more than a page
 	n := serve(t, t.TempDir(), nil)
 	enqueueMany(t, connect(t, n), "q", tasks)
@@ -147,9 +147,9 @@ func TestKilledReaders(t *testing.T) {
 			after: func(t *testing.T, args []string) {
 				path := args[len(args)-1]
 				if _, err := os.Stat(path); err != nil {
-					mustAgain(t, n.API, args...)
+					mustRunCommand(t, n.API, args...)
 				}
-				if list := names(t, filepath.Dir(path)); len(list) != 1 {
+				if list := dirNames(t, filepath.Dir(path)); len(list) != 1 {
 					t.Errorf("there are %q", list)
 				}
 				text, err := os.ReadFile(path)
@@ -164,8 +164,8 @@ func TestKilledReaders(t *testing.T) {
 			trials: trials,
 			args:   func(t *testing.T) []string { return append(args, "--temp-dir", t.TempDir()) },
 			after: func(t *testing.T, args []string) {
-				mustAgain(t, n.API, args...)
-				if left := names(t, args[len(args)-1]); len(left) > 0 {
+				mustRunCommand(t, n.API, args...)
+				if left := dirNames(t, args[len(args)-1]); len(left) > 0 {
 					t.Errorf("left behind: %q", left)
 				}
 			},
@@ -182,7 +182,7 @@ func TestKilledReaders(t *testing.T) {
 	}
 }
 
-// enqueueMany enqueues so many tasks.
+// enqueueMany enqueues the given number of tasks in one call.
 func enqueueMany(t *testing.T, c *client.Client, queue string, tasks int) {
 	t.Helper()
 	batch := make([]client.NewTask, tasks)
@@ -194,14 +194,14 @@ func enqueueMany(t *testing.T, c *client.Client, queue string, tasks int) {
 	}
 }
 
-// dryRun is what a restore of the newest state at a destination would give.
+// dryRun reports the state that restoring the newest backup at dest would produce.
 func dryRun(t *testing.T, dest string, more ...string) (restored struct {
 	Index     uint64 `json:"backup_index"`
 	Hash      string `json:"state_hash"`
 	LiveTasks int    `json:"live_tasks"`
 }) {
 	t.Helper()
-	out := mustAgain(t, "", append([]string{"backup", "restore", "--from", dest, "--dry-run", "-o", "json"}, more...)...)
+	out := mustRunCommand(t, "", append([]string{"backup", "restore", "--from", dest, "--dry-run", "-o", "json"}, more...)...)
 	if err := json.Unmarshal([]byte(out), &restored); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

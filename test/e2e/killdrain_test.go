@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// start begins a command against the node; it is killed when the test ends.
+// start starts a command against the node, and kills it when the test ends.
 func start(t *testing.T, n *process.Node, args ...string) *process.Process {
 	t.Helper()
 	p, err := process.Start(binary, process.Options{Args: args, Env: []string{"ROWLOCK_ADDR=" + n.API}})
@@ -26,7 +26,7 @@ func start(t *testing.T, n *process.Node, args ...string) *process.Process {
 	return p
 }
 
-// TestKilledDrain kills a waiting drain, and then the server: the worker continues to drain, and leaves when it is done.
+// TestKilledDrain kills `workers drain --wait` and then the server. The worker must keep draining, and exit when its task is done.
 func TestKilledDrain(t *testing.T) {
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
@@ -40,11 +40,11 @@ func TestKilledDrain(t *testing.T) {
 		code, stdout, stderr := rowlock(t, n, "workers", "get", "w", "-o", "json")
 		return code == 0 && strings.Contains(stdout, `"draining"`), errors.New(stdout + stderr)
 	}
-	cluster.Eventually(t, "it drains", draining)
+	cluster.Eventually(t, "the worker is draining", draining)
 	kill(t, drain)
 	kill(t, n.Process)
 	n = serve(t, dir, n)
-	cluster.Eventually(t, "it drains still", draining)
+	cluster.Eventually(t, "the worker is still draining", draining)
 	after := enqueue(t, c, "q", "2")
 	again := start(t, n, "workers", "drain", "w", "--wait")
 	touch(t, open)
@@ -52,18 +52,19 @@ func TestKilledDrain(t *testing.T) {
 	if code, err := w.Wait(limited(t)); err != nil || code != 0 {
 		t.Errorf("the worker: exit code %d, %v: %s", code, err, w.Stderr)
 	}
-	if code, err := again.Wait(limited(t)); err != nil || code != 0 && code != 3 { // 3: the worker had left before it asked
+	if code, err := again.Wait(limited(t)); err != nil || code != 0 && code != 3 { // exit code 3 means that the worker had already left
 		t.Errorf("the next drain: exit code %d, %v: %s", code, err, again.Stderr)
 	}
 	if got, err := c.Get(limited(t), after); err != nil || got.State != client.Pending {
-		t.Errorf("the task of after the drain: %+v, %v", got, err)
+		t.Errorf("the task enqueued during the drain: %+v, %v", got, err)
 	}
 	if code, _, stderr := rowlock(t, n, "workers", "drain", "w"); code != 3 {
 		t.Errorf("once it has left: exit code %d: %s", code, stderr)
 	}
 }
 
-// TestKilledResume kills 'cluster resume' at random moments: the cluster is suspended, or it isn't, and the next one says which.
+// TestKilledResume kills `cluster resume` at random times. A second `cluster resume` must report the state correctly and leave the cluster
+// resumed.
 func TestKilledResume(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	enqueue(t, connect(t, n), "q", "1")
@@ -83,7 +84,7 @@ func TestKilledResume(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := must(t, n, "cluster", "resume", "--yes")
-		// The killed one's call may come to its end between the two looks.
+		// The killed command's request may take effect between the status and the second resume, so only one direction is checked.
 		if resumed := !strings.Contains(out, "not suspended"); resumed && s.SuspendedSince == "" {
 			t.Errorf("round %d: %+v, and then: %s", round, s, out)
 		}

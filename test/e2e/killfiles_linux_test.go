@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestKilledLogArchive kills 'backup log': what is at the destination restores whenever that is, and the next run goes on there.
+// TestKilledLogArchive kills `backup log`. The destination must be restorable after every kill, and the next run must continue from it.
 func TestKilledLogArchive(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
@@ -30,17 +30,17 @@ func TestKilledLogArchive(t *testing.T) {
 		if got != archived && got != enqueued {
 			t.Errorf("%d tasks are restored, want %d or %d", got, archived, enqueued)
 		}
-		if got == enqueued { // a killed one leaves a part only now and then: the next one finds what this one left
+		if got == enqueued { // A killed run may still have archived its entries. The next run then starts from those.
 			archived = enqueued
 		}
 	}
 	k.run(t, n.API)
-	mustAgain(t, n.API, "backup", "log", "--to", dest)
+	mustRunCommand(t, n.API, "backup", "log", "--to", dest)
 	archived = -1
 	k.after(t, nil)
 }
 
-// TestKilledPrune kills 'backup prune': what it keeps is whole, and the next run removes the rest.
+// TestKilledPrune kills `backup prune`. The backups that it keeps must be intact, and the next run must remove the rest.
 func TestKilledPrune(t *testing.T) {
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
@@ -67,10 +67,10 @@ func TestKilledPrune(t *testing.T) {
 		if got := dryRun(t, dest); got != newest {
 			t.Errorf("%+v is restored, want %+v", got, newest)
 		}
-		mustAgain(t, n.API, args...)
+		mustRunCommand(t, n.API, args...)
 		var files []string
 		for _, kind := range []string{"full", "log", "verified"} {
-			files = append(files, names(t, filepath.Join(dest, names(t, dest)[0], kind))...)
+			files = append(files, dirNames(t, filepath.Join(dest, dirNames(t, dest)[0], kind))...)
 		}
 		if list := strings.Join(files, " "); kept == "" {
 			kept = list
@@ -80,11 +80,11 @@ func TestKilledPrune(t *testing.T) {
 	}
 	k.run(t, n.API)
 	if strings.Count(kept, " ") != 2 {
-		t.Errorf("these are left: %s, want a full backup, its mark and the log behind it", kept)
+		t.Errorf("these are left: %s, want a full backup, its mark and the log after it", kept)
 	}
 }
 
-// TestKilledVacuum kills the vacuum of a stopped member: its files are sound, the next one ends, and the member serves.
+// TestKilledVacuum kills the vacuum of a stopped member. The files must be intact, the next vacuum must finish, and the member must start.
 func TestKilledVacuum(t *testing.T) {
 	const tasks = 3000
 	template := t.TempDir()
@@ -98,9 +98,9 @@ func TestKilledVacuum(t *testing.T) {
 		return []string{"vacuum", "--data-dir", last}
 	}
 	k.after = func(t *testing.T, args []string) {
-		mustAgain(t, "", "check", "--data-dir", last)
-		mustAgain(t, "", args...)
-		if left := names(t, filepath.Join(last, "incoming")); len(left) > 0 {
+		mustRunCommand(t, "", "check", "--data-dir", last)
+		mustRunCommand(t, "", args...)
+		if left := dirNames(t, filepath.Join(last, "incoming")); len(left) > 0 {
 			t.Errorf("left behind: %q", left)
 		}
 	}
@@ -112,8 +112,8 @@ func TestKilledVacuum(t *testing.T) {
 	stop(t, n.Process)
 }
 
-// TestKilledRebuild kills 'cluster rebuild': no server starts from the half, and the next run goes on, with the old files in one
-// place.
+// TestKilledRebuild kills `cluster rebuild`. A server must refuse the partially rebuilt directory, and the next run must finish with all
+// old files in one directory.
 func TestKilledRebuild(t *testing.T) {
 	n := serve(t, t.TempDir(), nil, "--max-voters", "1")
 	template := t.TempDir()
@@ -136,12 +136,12 @@ func TestKilledRebuild(t *testing.T) {
 	}
 	k.after = func(t *testing.T, args []string) {
 		if _, err := os.Stat(filepath.Join(last, "diverged")); err == nil {
-			code, _, stderr := again(t, "", []string{"server", "--data-dir", last, "--join", n.API, "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"})
+			code, _, stderr := runCommand(t, "", []string{"server", "--data-dir", last, "--join", n.API, "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"})
 			if code == 0 || !strings.Contains(stderr, "repeat 'rowlock cluster rebuild'") {
-				t.Errorf("a server started from the half: exit code %d: %s", code, stderr)
+				t.Errorf("a server started from a partial rebuild: exit code %d: %s", code, stderr)
 			}
 		}
-		if code, _, stderr := again(t, n.API, args); code != 0 && (code != 4 || !strings.Contains(stderr, "is already rebuilt")) {
+		if code, _, stderr := runCommand(t, n.API, args); code != 0 && (code != 4 || !strings.Contains(stderr, "is already rebuilt")) {
 			t.Errorf("once more: exit code %d: %s", code, stderr)
 		}
 		after, ok, err := store.LoadIdentity(last)
@@ -152,15 +152,15 @@ func TestKilledRebuild(t *testing.T) {
 		if err != nil || len(aside) != 1 {
 			t.Fatalf("set aside in %q, %v", aside, err)
 		}
-		if list := names(t, aside[0]); strings.Join(list, " ") != "identity.json raft-log raft.db state.db" {
+		if list := dirNames(t, aside[0]); strings.Join(list, " ") != "identity.json raft-log raft.db state.db" {
 			t.Errorf("set aside are %q", list)
 		}
 		if old, _, err := store.LoadIdentity(aside[0]); err != nil || old != before {
 			t.Errorf("the identity that was set aside is %+v, %v", old, err)
 		}
-		for _, name := range names(t, last) {
+		for _, name := range dirNames(t, last) {
 			if strings.Contains("state.db raft.db raft-log diverged", name) || strings.HasSuffix(name, ".new") {
-				t.Errorf("%s is there still", name)
+				t.Errorf("%s was not moved aside", name)
 			}
 		}
 	}

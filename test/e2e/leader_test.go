@@ -17,30 +17,30 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// TestClientsGoToTheLeader: who knows only a member that follows is at the leader soon, with calls and workers: they don't notice when the
-// member that they knew dies.
-func TestClientsGoToTheLeader(t *testing.T) {
+// TestClientsMoveToLeader checks that clients and workers that know only a follower move to the leader, so that they are unaffected when
+// that follower dies.
+func TestClientsMoveToLeader(t *testing.T) {
 	c := newCluster(t, 3)
 	c.start(0, 1, 2)
-	for range 5 { // on a busy machine another may lead meanwhile, and they go there
+	for range 5 { // try again if the leader changes, as it can on a busy machine
 		c.voters(0, 3)
 		leader := c.leader(0)
 		known := (leader + 1) % 3
-		told := goToTheLeader(t, c, leader, known)
-		if told == "" {
+		problem := runThroughFollower(t, c, leader, known)
+		if problem == "" {
 			return
 		}
 		if c.leader(leader) == leader {
-			t.Fatal(told)
+			t.Fatal(problem)
 		}
 		c.start(known)
 	}
-	t.Error("no leader stays")
+	t.Error("the leader changed in every attempt")
 }
 
-// goToTheLeader has a client and a worker that know a member that follows do tasks before and after that one is killed, and returns what they
-// noticed.
-func goToTheLeader(t *testing.T, c *testCluster, leader, known int) (told string) {
+// runThroughFollower connects a client and a worker to the follower known, and runs a task before and after killing it. If the worker had to
+// reconnect, it returns a description of the problem.
+func runThroughFollower(t *testing.T, c *testCluster, leader, known int) (problem string) {
 	t.Helper()
 	cl, err := client.New(client.Config{Addrs: []string{c.Members[known].API}})
 	if err != nil {
@@ -56,13 +56,13 @@ func goToTheLeader(t *testing.T, c *testCluster, leader, known int) (told string
 		return err == nil && to.Addr.String() == c.Members[leader].API, err
 	})
 
-	said := process.NewLog()
+	workerLog := process.NewLog()
 	own, err := client.New(client.Config{Addrs: []string{c.Members[known].API}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer own.Close()
-	w, err := worker.New(own, worker.Config{Queues: map[string]int{"q": 1}, Logger: slog.New(slog.NewTextHandler(said, nil))})
+	w, err := worker.New(own, worker.Config{Queues: map[string]int{"q": 1}, Logger: slog.New(slog.NewTextHandler(workerLog, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,11 +77,11 @@ func goToTheLeader(t *testing.T, c *testCluster, leader, known int) (told string
 		}
 	}()
 	until(t, cl, enqueue(t, cl, "q", "1"), "done", isState(client.Completed))
-	connected := strings.Count(said.String(), "msg=connected")
+	connected := strings.Count(workerLog.String(), "msg=connected")
 	kill(t, c.Node(known).Process)
 	until(t, cl, enqueue(t, cl, "q", "2"), "done", isState(client.Completed))
-	if n := strings.Count(said.String(), "msg=connected"); n != connected || strings.Contains(said.String(), "no connection") {
-		return fmt.Sprintf("the worker was connected %d times, and then %d:\n%s", connected, n, said)
+	if n := strings.Count(workerLog.String(), "msg=connected"); n != connected || strings.Contains(workerLog.String(), "no connection") {
+		return fmt.Sprintf("the worker was connected %d times, and then %d:\n%s", connected, n, workerLog)
 	}
 	return ""
 }

@@ -10,26 +10,26 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// ledger is what the servers have acknowledged, kept outside of them.
+// ledger records what the servers have acknowledged, independently of them.
 type ledger struct {
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	accepted  []string   // IDs of tasks whose enqueue was acknowledged
 	completed map[string]bool
-	order     []string // completed, in order
-	again     []string // tasks that were handed out after their completion was acknowledged
+	order     []string // the keys of completed, in order of completion
+	again     []string // tasks that were leased after their completion was acknowledged
 	checked   struct{ accepted, completed int }
 }
 
 func newLedger() *ledger { return &ledger{completed: map[string]bool{}} }
 
-// accept notes an acknowledged enqueue.
+// accept records an acknowledged enqueue.
 func (l *ledger) accept(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.accepted = append(l.accepted, id)
 }
 
-// lease notes that a task was handed out.
+// lease records that a task was leased.
 func (l *ledger) lease(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -38,7 +38,7 @@ func (l *ledger) lease(id string) {
 	}
 }
 
-// complete notes an acknowledged completion.
+// complete records an acknowledged completion.
 func (l *ledger) complete(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -55,8 +55,8 @@ func (l *ledger) counts() (accepted, completed int) {
 	return len(l.accepted), len(l.completed)
 }
 
-// news returns what has been acknowledged since it was last called.
-func (l *ledger) news() (accepted, completed []string) {
+// unchecked returns the enqueues and completions that were acknowledged since its last call.
+func (l *ledger) unchecked() (accepted, completed []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	accepted, completed = l.accepted[l.checked.accepted:], l.order[l.checked.completed:]
@@ -64,14 +64,14 @@ func (l *ledger) news() (accepted, completed []string) {
 	return accepted, completed
 }
 
-// checkNews asks the server for everything that was acknowledged since the last check.
-func (l *ledger) checkNews(t *testing.T, c *client.Client) {
+// checkRecent verifies the enqueues and completions that were acknowledged since its last call.
+func (l *ledger) checkRecent(t *testing.T, c *client.Client) {
 	t.Helper()
-	accepted, completed := l.news()
+	accepted, completed := l.unchecked()
 	l.check(t, c, accepted, completed)
 }
 
-// checkAll asks for everything that was ever acknowledged.
+// checkAll verifies all acknowledged enqueues and completions.
 func (l *ledger) checkAll(t *testing.T, c *client.Client) {
 	t.Helper()
 	l.mu.Lock()
@@ -91,7 +91,7 @@ func (l *ledger) check(t *testing.T, c *client.Client, accepted, completed []str
 	problems := inParallel(limited(t), accepted, func(ctx context.Context, id string) error {
 		task, err := c.Get(ctx, id, client.OmitPayload())
 		if err == nil && task.State == client.Completed {
-			l.complete(id) // who reads that it is done may rely on it
+			l.complete(id) // reading a completed task also acknowledges the completion
 		}
 		return err
 	})

@@ -11,13 +11,13 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// The load's tasks are in two queues: one for workers that speak the unary calls, one for a Worker of the SDK.
+// The load uses two queues: one for workers that make unary calls, and one for an SDK worker.
 const (
 	loadQueue   = "load"
 	streamQueue = "stream"
 )
 
-// numbered is the payload of a task of the load: each number is enqueued by one call, which the client may repeat.
+// numbered is the payload of a load task. Each value is enqueued by one call, which the client may retry.
 type numbered struct {
 	Producer int `json:"producer"`
 	Number   int `json:"number"`
@@ -25,7 +25,7 @@ type numbered struct {
 
 func (numbered) Kind() string { return "numbered" }
 
-// load enqueues and completes tasks, without pause, and keeps the ledger.
+// load continuously enqueues and completes tasks, and records them in the ledger.
 type load struct {
 	*ledger
 	client *client.Client
@@ -33,8 +33,8 @@ type load struct {
 	wait   sync.WaitGroup
 }
 
-// startLoad starts producers, each of which waits for one answer after the other, workers that speak the unary calls, and
-// a Worker of the SDK. They go on through the server's deaths until the load is stopped.
+// startLoad starts sequential producers, workers that make unary calls, and one SDK worker. They keep running across server failures until
+// the load is stopped.
 func startLoad(t *testing.T, c *client.Client, l *ledger, producers, workers int) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -72,7 +72,7 @@ func (l *load) end() {
 	l.wait.Wait()
 }
 
-// produce enqueues numbered tasks. A call without an answer is not acknowledged, and its task may or may not exist.
+// produce enqueues numbered tasks. A call that gets no response is not acknowledged, and its task may or may not exist.
 func (l *load) produce(ctx context.Context, producer int) {
 	for n := 0; ctx.Err() == nil; n++ {
 		queue := loadQueue
@@ -83,12 +83,12 @@ func (l *load) produce(ctx context.Context, producer int) {
 		if err == nil {
 			l.accept(receipt.ID)
 		}
-		// A steady trickle rather than a flood: what counts is how often the server dies, not what it can take.
+		// Limit the rate, because these tests measure safety and not throughput.
 		pause(ctx, time.Millisecond)
 	}
 }
 
-// work opens a session and works in it until the server doesn't know it any more, or is away.
+// work opens a session and completes tasks until the session expires or the server is unreachable.
 func (l *load) work(ctx context.Context) {
 	api := rowlockv1.NewWorkerServiceClient(l.client.Conn())
 	session, err := api.OpenSession(ctx, &rowlockv1.OpenSessionRequest{Worker: &rowlockv1.WorkerInfo{
@@ -99,7 +99,7 @@ func (l *load) work(ctx context.Context) {
 		return
 	}
 	for ctx.Err() == nil {
-		// Nothing is held between two rounds: leases whose answer was lost on its way come back to the queue by this.
+		// This heartbeat lists no leases, so it releases any lease whose response was lost.
 		if _, err := api.Heartbeat(ctx, &rowlockv1.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
 			return
 		}
@@ -117,7 +117,7 @@ func (l *load) work(ctx context.Context) {
 	}
 }
 
-// pause waits; it ends early with the context.
+// pause waits for d or until ctx is done.
 func pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -127,7 +127,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// checkNoDoubles checks that no call, repeated or not, made two tasks. Call it when the load has ended.
+// checkNoDoubles checks that no enqueue call created two tasks, even if it was retried. Call it after the load has stopped.
 func checkNoDoubles(t *testing.T, c *client.Client) {
 	t.Helper()
 	first := map[numbered]string{}

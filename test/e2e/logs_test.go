@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// untilLogs waits until the task's output is what is wanted.
+// untilLogs waits until the task's output equals want.
 func untilLogs(t *testing.T, n *process.Node, id, want string, flags ...string) {
 	t.Helper()
 	cluster.Eventually(t, fmt.Sprintf("the output is %q", want), func(context.Context) (bool, error) {
@@ -24,10 +24,10 @@ func untilLogs(t *testing.T, n *process.Node, id, want string, flags ...string) 
 	})
 }
 
-// TestTaskLogs reads what a program writes while it runs, after its worker was killed, beside that of the next attempt, and after the
-// server was killed. It goes with the task.
+// TestTaskLogs reads a task's output while it runs, after its worker is killed, during the next attempt, and after the server is killed.
+// Deleting the task deletes the output.
 func TestTaskLogs(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	dir := t.TempDir()
 	n := serve(t, dir, nil, "--session-ttl", longTTL)
 	c := connect(t, n)
@@ -77,8 +77,8 @@ echo the end >&2
 	}
 }
 
-// TestLogsOfLostMember: a worker goes on writing at another member when its own is killed. What that had is missing until it is back, and the
-// reader is told.
+// TestLogsOfLostMember kills the member that stores a task's output. The worker must continue on another member. Until the first member
+// returns, its part is missing and readers get a warning.
 func TestLogsOfLostMember(t *testing.T) {
 	c := startCluster(t)
 	begun, release := filepath.Join(t.TempDir(), "begun"), filepath.Join(t.TempDir(), "release")
@@ -102,7 +102,7 @@ echo after >&2
 		for i := range c.Members {
 			files, err := filepath.Glob(filepath.Join(c.Members[i].DataDir, "output", "*"))
 			for _, path := range files {
-				if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("before\n")) { // what can't be read now is later
+				if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("before\n")) { // the next poll retries a failed read
 					lost = i
 				}
 			}
@@ -121,7 +121,7 @@ echo after >&2
 	touch(t, release)
 	until(t, api, id, "it completes", isState(client.Completed))
 	untilLogs(t, n, id, "after\n")
-	cluster.Eventually(t, "the reader is told", func(context.Context) (bool, error) {
+	cluster.Eventually(t, "the reader gets a warning", func(context.Context) (bool, error) {
 		_, _, stderr := rowlock(t, n, "task", "logs", id)
 		return strings.Contains(stderr, fmt.Sprintf("no response from n%d", lost)), fmt.Errorf("%s", stderr)
 	})

@@ -22,7 +22,7 @@ import (
 
 const deploy = "../../deploy/"
 
-// unitCommand returns what a systemd unit starts, without the program's name.
+// unitCommand returns the arguments of a systemd unit's ExecStart command.
 func unitCommand(t *testing.T, unit string) []string {
 	t.Helper()
 	command := regexp.MustCompile(`(?m)^ExecStart=rowlock (.+)$`).FindStringSubmatch(readFile(t, deploy+unit))
@@ -41,8 +41,9 @@ func readFile(t *testing.T, path string) string {
 	return string(text)
 }
 
-// TestUnits runs a server and a worker as systemd starts them, with the settings that the package and the unit's text have.
-func TestUnits(t *testing.T) {
+// TestSystemdUnits runs a server and a worker with the commands of the systemd units, using the packaged server settings and the worker settings
+// from the unit's comments.
+func TestSystemdUnits(t *testing.T) {
 	dir := t.TempDir()
 	settings := readFile(t, deploy+"debian/server.yaml")
 	files := map[string]string{"server.yaml": settings, "cluster.yaml": regexp.MustCompile(`(?m)^bootstrap-expect: 1$|^#([a-z])`).ReplaceAllString(settings, "$1")}
@@ -58,7 +59,7 @@ func TestUnits(t *testing.T) {
 	if code, _, stderr, err := process.Run(limited(t), binary, process.Options{Args: []string{"version", "--config", filepath.Join(dir, "cluster.yaml")}}); code != 0 || err != nil {
 		t.Errorf("the settings of a cluster: %s %v", stderr, err)
 	}
-	server, err := process.StartNode(limited(t), binary, nil, append(placed(command, dir), "--data-dir", filepath.Join(dir, "data"), "--credentials-dir", filepath.Join(dir, "none"))...)
+	server, err := process.StartNode(limited(t), binary, nil, append(localizeUnit(command, dir), "--data-dir", filepath.Join(dir, "data"), "--credentials-dir", filepath.Join(dir, "none"))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +73,7 @@ func TestUnits(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "worker-mail.yaml"), []byte(example.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	worker, err := process.Start(binary, process.Options{Args: placed(unitCommand(t, "rowlock-worker@.service"), dir)})
+	worker, err := process.Start(binary, process.Options{Args: localizeUnit(unitCommand(t, "rowlock-worker@.service"), dir)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,12 +84,12 @@ func TestUnits(t *testing.T) {
 	}
 	stop(t, worker)
 	stop(t, server.Process)
-	logs(t, server.Process, `"node_id":"`)
-	logs(t, worker, `"msg":"working"`)
+	checkJSONLog(t, server.Process, `"node_id":"`)
+	checkJSONLog(t, worker, `"msg":"working"`)
 }
 
-// logs holds each line of a log against what docs/runbook/logs.md has collectors take from it; one has the text.
-func logs(t *testing.T, p *process.Process, text string) {
+// checkJSONLog checks that every log line has the JSON fields that docs/runbook/logs.md tells collectors to read, and that some line contains text.
+func checkJSONLog(t *testing.T, p *process.Process, text string) {
 	t.Helper()
 	for line := range strings.Lines(p.Stderr.String()) {
 		var entry struct {
@@ -104,20 +105,20 @@ func logs(t *testing.T, p *process.Process, text string) {
 	}
 }
 
-// placed puts a directory in the place of /etc/rowlock, for the instance mail.
-func placed(args []string, dir string) (out []string) {
+// localizeUnit replaces /etc/rowlock with dir, and the unit's instance name with "mail".
+func localizeUnit(args []string, dir string) (out []string) {
 	for _, arg := range args {
 		out = append(out, strings.NewReplacer("/etc/rowlock", dir, "%i", "mail").Replace(arg))
 	}
 	return out
 }
 
-// TestUnitsAreHardened has systemd look at the units: it understands every line, and finds little that they would need less of.
+// TestUnitsAreHardened checks that systemd accepts every line of the units and rates their exposure below a threshold.
 func TestUnitsAreHardened(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze isn't there")
 	}
-	for unit, threshold := range map[string]string{"rowlock.service": "20", "rowlock-worker@mail.service": "50"} { // of 100
+	for unit, threshold := range map[string]string{"rowlock.service": "20", "rowlock-worker@mail.service": "50"} { // exposure, out of 100
 		path := filepath.Join(t.TempDir(), unit)
 		text := strings.Replace(readFile(t, deploy+strings.Replace(unit, "@mail", "@", 1)), "ExecStart=rowlock ", "ExecStart="+binary+" ", 1)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -132,8 +133,8 @@ func TestUnitsAreHardened(t *testing.T) {
 	}
 }
 
-// TestCompose makes the credentials as the compose file says, and runs its members on ports of this machine: they form a cluster that asks
-// for tokens.
+// TestCompose creates credentials as the Compose file instructs and runs its members on local ports. They must form a cluster that requires
+// tokens.
 func TestCompose(t *testing.T) {
 	text := readFile(t, deploy+"compose.yaml")
 	var file struct {

@@ -11,10 +11,10 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// patience is how long anything may take that should happen soon. It is long, so that a busy machine fails no test.
+// patience limits the wait for something that should happen soon.
 const patience = cluster.DefaultTimeout
 
-// limited is the test's context with an end.
+// limited returns the test's context with a timeout of patience.
 func limited(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -22,8 +22,7 @@ func limited(t *testing.T) context.Context {
 	return ctx
 }
 
-// serve starts a member of a group of one on the data directory; it is killed when the test ends. The addresses of an
-// earlier run are used again.
+// serve starts a single-member cluster on dir, and kills it when the test ends. If before is not nil, its addresses are reused.
 func serve(t *testing.T, dir string, before *process.Node, flags ...string) *process.Node {
 	t.Helper()
 	args := append([]string{"server", "--data-dir", dir, "--bootstrap-expect", "1"}, flags...)
@@ -34,7 +33,7 @@ func serve(t *testing.T, dir string, before *process.Node, flags ...string) *pro
 	t.Cleanup(func() {
 		kill(t, n.Process)
 		if t.Failed() {
-			t.Logf("the server said:\n%s", n.Stderr)
+			t.Logf("server log:\n%s", n.Stderr)
 		}
 	})
 	return n
@@ -47,7 +46,7 @@ func kill(t *testing.T, p *process.Process) {
 	}
 }
 
-// stop ends a process in the orderly way.
+// stop sends SIGTERM and checks that the process exits successfully.
 func stop(t *testing.T, p *process.Process) {
 	t.Helper()
 	signal(t, p, syscall.SIGTERM)
@@ -90,7 +89,7 @@ func rowlock(t *testing.T, n *process.Node, args ...string) (code int, stdout, s
 	return code, stdout, stderr
 }
 
-// must runs a command that has to succeed and returns what it printed.
+// must runs a command that must succeed, and returns its output.
 func must(t *testing.T, n *process.Node, args ...string) string {
 	t.Helper()
 	code, stdout, stderr := rowlock(t, n, args...)
@@ -110,7 +109,7 @@ func work(t *testing.T, n *process.Node, args ...string) *process.Process {
 	t.Cleanup(func() {
 		kill(t, w)
 		if t.Failed() {
-			t.Logf("the worker said:\n%s", w.Stderr)
+			t.Logf("worker log:\n%s", w.Stderr)
 		}
 	})
 	return w

@@ -12,9 +12,9 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// TestTickWaitsForTheWorker: with the overlap policy cancel a handler is asked to stop, and the next tick's task starts only when it has,
-// though the server is killed in between.
-func TestTickWaitsForTheWorker(t *testing.T) {
+// TestOverlapCancelWaitsForHandler checks the overlap policy "cancel". The running handler is asked to stop, and the next tick's task starts only
+// after it has returned, even if the server is killed in between.
+func TestOverlapCancelWaitsForHandler(t *testing.T) {
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)

@@ -13,13 +13,12 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// printedID is the ID that a command printed.
+// printedID returns the ID that a command printed.
 func printedID(out string) string { return strings.TrimSpace(out) }
 
-// TestPlantedSecrets lets payloads and results with secrets take every way through the command line, and then looks for them in all that
-// the server has written and says: its files, its log, its metrics, a backup and an export. A text that isn't encrypted is found there, so
-// that the search is known to find what there is.
-func TestPlantedSecrets(t *testing.T) {
+// TestEncryptedPayloadsNeverLeak sends encrypted payloads and results through every command that accepts them, and then searches for the plaintext in
+// the server's files, logs and metrics, a backup and an export. As a control, the same search must find an unencrypted payload.
+func TestEncryptedPayloadsNeverLeak(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
 	keys := filepath.Join(away, "payload.keys")
 	n := serve(t, filepath.Join(dir, "data"), nil, "--log-level", "debug", "--archive-to", filepath.Join(dir, "archive"), "--archive-every", "1s")
@@ -43,17 +42,17 @@ echo "$payload" | tr a-z A-Z
 	}
 	const secret = "planted-secret"
 
-	// One task, its result, and what each reader sees of them.
+	// Read a task and its result with and without the key.
 	id := printedID(sealed("enqueue", "q", "--kind", "k", "--payload", `{"to":"`+secret+`"}`))
 	shown := sealed("task", "wait", id)
 	if !strings.Contains(shown, secret) || !strings.Contains(shown, strings.ToUpper(secret)) {
-		t.Errorf("whoever has the key sees no payload or result:\n%s", shown)
+		t.Errorf("with the key, the payload or result is missing:\n%s", shown)
 	}
 	if shown := must(t, n, "task", "get", id); !strings.Contains(shown, "encrypted with key") || !strings.Contains(shown, "--payload-keys") {
-		t.Errorf("whoever hasn't the key isn't told:\n%s", shown)
+		t.Errorf("without the key, the hint is missing:\n%s", shown)
 	}
-	if _, _, said := rowlock(t, n, "task", "get", id, "-o", "json"); !strings.Contains(said, "--payload-keys") {
-		t.Errorf("a program's owner who hasn't the key isn't told: %q", said)
+	if _, _, stderr := rowlock(t, n, "task", "get", id, "-o", "json"); !strings.Contains(stderr, "--payload-keys") {
+		t.Errorf("without the key, JSON output gives no hint on stderr: %q", stderr)
 	}
 
 	// Files, workflows, batches and schedules.
@@ -65,7 +64,7 @@ echo "$payload" | tr a-z A-Z
 	sealed("schedule", "put", "s", "q", "--cron", "@yearly", "--payload", `{"to":"`+secret+`"}`)
 	must(t, n, "schedule", "trigger", "s")
 	if got := sealed("schedule", "get", "s"); !strings.Contains(got, secret) {
-		t.Errorf("whoever has the key doesn't see the schedule's payload:\n%s", got)
+		t.Errorf("with the key, the schedule's payload is missing:\n%s", got)
 	}
 
 	// Corrected dead letters, one by its ID and one by an expression.
@@ -86,11 +85,11 @@ echo "$payload" | tr a-z A-Z
 		}
 	}
 
-	if _, _, said := rowlock(t, n, "task", "list", "--payload-keys", keys, "--where", `payload.to == "x"`); !strings.Contains(said, "cannot match fields in encrypted payloads") {
-		t.Errorf("a filter that can't match is taken in silence: %q", said)
+	if _, _, stderr := rowlock(t, n, "task", "list", "--payload-keys", keys, "--where", `payload.to == "x"`); !strings.Contains(stderr, "cannot match fields in encrypted payloads") {
+		t.Errorf("no warning for a filter on encrypted payloads: %q", stderr)
 	}
 
-	// What the server has of all that.
+	// Search everything that the server wrote.
 	const open = "visible-text"
 	must(t, n, "task", "wait", printedID(must(t, n, "enqueue", "q", "--payload", `{"to":"`+open+`"}`)))
 	must(t, n, "enqueue", "nobody", "--payload", `{"to":"`+open+`"}`)
@@ -124,8 +123,8 @@ echo "$payload" | tr a-z A-Z
 	}
 }
 
-// TestSchedulesTakeNewKeys: a file of schedules that is applied again changes nothing, until another key encrypts.
-func TestSchedulesTakeNewKeys(t *testing.T) {
+// TestScheduleApplyUsesRotatedKey checks that applying the same schedule file again changes nothing until the encryption key changes.
+func TestScheduleApplyUsesRotatedKey(t *testing.T) {
 	n, dir := serve(t, t.TempDir(), nil), t.TempDir()
 	keys, file := filepath.Join(dir, "payload.keys"), filepath.Join(dir, "schedules.json")
 	const text = `[{"name":"nightly","spec":{"expression":"@daily"},"task":{"queue":"q","payload":{"to":"ada"}}}]`
@@ -158,7 +157,7 @@ func TestSchedulesTakeNewKeys(t *testing.T) {
 	}
 }
 
-// cutLast cuts a text at the last place of a word.
+// cutLast is like bytes.Cut, but cuts at the last occurrence of word.
 func cutLast(text []byte, word string) (before, after []byte, found bool) {
 	i := strings.LastIndex(string(text), word)
 	if i < 0 {
@@ -167,7 +166,7 @@ func cutLast(text []byte, word string) (before, after []byte, found bool) {
 	return text[:i], text[i+len(word):], true
 }
 
-// contents are all files below a directory, one after the other.
+// contents returns the concatenated contents of all files under dir.
 func contents(t *testing.T, dir string) string {
 	t.Helper()
 	var all strings.Builder
@@ -185,7 +184,7 @@ func contents(t *testing.T, dir string) string {
 	return all.String()
 }
 
-// metrics are those of the server.
+// metrics returns the server's /metrics page.
 func metrics(t *testing.T, n *process.Node) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(limited(t), http.MethodGet, "http://"+n.HTTP+"/metrics", nil)

@@ -20,8 +20,8 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestOutbox has programs write tasks into a table, while the command that empties it is killed, and so is the server: each row that was
-// committed becomes one task, and what is no task stays with its error.
+// TestOutbox kills the relay and the server while an outbox table is drained. Each valid committed row must become exactly one task, and
+// each invalid row must remain with its error.
 func TestOutbox(t *testing.T) {
 	db := postgres.Start(t)
 	dir := t.TempDir()
@@ -71,7 +71,8 @@ func TestOutbox(t *testing.T) {
 	}
 }
 
-// TestOutboxStalls: a relay keeps its rows while it waits for the cluster, loses them when it freezes, and does not hang on the database.
+// TestOutboxStalls checks that a relay keeps its row locks while it waits for the cluster, loses them when it freezes, and times out on a
+// database that hangs.
 func TestOutboxStalls(t *testing.T) {
 	db := postgres.Start(t)
 	db.Run(outbox.Default.Schema())
@@ -120,7 +121,7 @@ func TestOutboxStalls(t *testing.T) {
 	}
 }
 
-// TestOutboxGuide runs the guide's program, and finds its order's task.
+// TestOutboxGuide runs the program from the outbox guide and checks the task that it produces.
 func TestOutboxGuide(t *testing.T) {
 	db := postgres.Start(t)
 	text, err := os.ReadFile("../../docs/guides/outbox.md")
@@ -146,7 +147,7 @@ func TestOutboxGuide(t *testing.T) {
 	}
 	n := serve(t, t.TempDir(), nil)
 	if out := must(t, n, "outbox", "--dsn", db.DSN(), "--once", "-o", "json"); !strings.Contains(out, `"enqueued": 1`) {
-		t.Errorf("it says %s", out)
+		t.Errorf("got output %s", out)
 	}
 	tasks, _, err := connect(t, n).Page(limited(t), client.Query{Queue: "mail"})
 	if err != nil || len(tasks) != 1 || tasks[0].Kind != "receipt" || tasks[0].MaxAttempts != 5 {
@@ -160,8 +161,9 @@ func TestOutboxGuide(t *testing.T) {
 	}
 }
 
-// TestOutboxDoubt: a row is enqueued again under the name of its first request, or, when the servers may have forgotten that, by somebody who has looked.
-func TestOutboxDoubt(t *testing.T) {
+// TestOutboxUnknownOutcome covers rows whose first enqueue has an unknown outcome. The relay resends a recent row with the same request ID. If the
+// servers may have forgotten that ID, it waits for an operator to clear the row's error.
+func TestOutboxUnknownOutcome(t *testing.T) {
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)
 	db.Run(outbox.Default.Schema())
@@ -170,7 +172,7 @@ func TestOutboxDoubt(t *testing.T) {
 		t.Helper()
 		out := must(t, n, "outbox", "--dsn", db.DSN(), "--once", "-o", "json")
 		if want := fmt.Sprintf(`{"enqueued":%d,"refused":%d}`, enqueued, refused); strings.Join(strings.Fields(out), "") != want {
-			t.Errorf("it says %s, want %s", out, want)
+			t.Errorf("got output %s, want %s", out, want)
 		}
 	}
 	drained(1, 1)
@@ -180,7 +182,7 @@ func TestOutboxDoubt(t *testing.T) {
 	db.Run("UPDATE rowlock_outbox SET error = NULL")
 	drained(1, 0)
 
-	// What was refused is judged anew.
+	// A refused row is evaluated again after its error is cleared.
 	db.Run(`INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail", "unique_key": "k"}'), ('{"queue": "mail", "unique_key": "k"}')`)
 	drained(1, 1)
 	tasks, _, err := connect(t, n).Page(limited(t), client.Query{Queue: "mail", Where: `unique_key == "k"`})
@@ -192,8 +194,8 @@ func TestOutboxDoubt(t *testing.T) {
 	drained(1, 0)
 }
 
-// TestOutboxRefusals: rows that the token may not enqueue, or whose queue is full, hold up no others, are tried again later and later, and
-// become one task each once they may.
+// TestOutboxRefusals covers rows that the token may not enqueue or whose queue is full. They must not block other rows, must be retried
+// with backoff, and must each become one task once they are allowed.
 func TestOutboxRefusals(t *testing.T) {
 	db := postgres.Start(t)
 	dir := t.TempDir()
@@ -212,16 +214,16 @@ func TestOutboxRefusals(t *testing.T) {
 		t.Helper()
 		out := must(t, n, "outbox", "--dsn", shop, "--once", "-o", "json", "--token-file", token)
 		if want := fmt.Sprintf(`{"enqueued":%d,"refused":%d}`, enqueued, refused); strings.Join(strings.Fields(out), "") != want {
-			t.Errorf("it says %s, want %s", out, want)
+			t.Errorf("got output %s, want %s", out, want)
 		}
 	}
-	// The first batch is all denied; what doesn't fit into the database's character set is in a row and in an error.
+	// The whole first batch is denied. One row has non-ASCII text, and one error has a character that LATIN1 cannot encode.
 	query(`INSERT INTO rowlock_outbox (task) SELECT '{"queue": "bills"}' FROM generate_series(1, 600);
 		INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "small"}'), ('{"queue": "small"}'), ('{"queue": "mail", "kind": "Gr\u00f6\u00dfe"}'), ('{"queue": "mail", "backoff_initial": 1}')`)
 	drained(some, 2, 602)
 	const pause = "SELECT extract(epoch FROM max(retry_at) - now())::int FROM rowlock_outbox WHERE task->>'queue' = 'bills'"
 	before, _ := strconv.Atoi(query(pause))
-	query("UPDATE rowlock_outbox SET retry_at = retry_at + interval '1 hour'") // however long the next steps take
+	query("UPDATE rowlock_outbox SET retry_at = retry_at + interval '1 hour'") // prevents retries, however long the next steps take
 	drained(some, 0, 0)
 	if left := query(`SELECT task->>'queue', count(*), min(error), min(tries) FROM rowlock_outbox WHERE retry_at > now() GROUP BY 1 ORDER BY 1`); !strings.HasPrefix(left, "bills|600|shop may not enqueue") ||
 		!strings.Contains(left, `mail|1|unknown field "backoff_initial": use "backoff": {"initial_seconds": ?}|1`) || !strings.Contains(left, `small|1|queue "small" is full`) {
@@ -233,7 +235,7 @@ func TestOutboxRefusals(t *testing.T) {
 		t.Errorf("the pause is %d s at first and %d s after six tries", before, after)
 	}
 
-	// The answer to a row's first request was lost, and now its token may not ask for it.
+	// The response to a row's first request was lost, and the token is no longer allowed to repeat that request.
 	id := query(`INSERT INTO rowlock_outbox (task, sent_at) VALUES ('{"queue": "bills", "kind": "lost"}', now()) RETURNING id`)
 	must(t, n, "enqueue", "bills", "--kind", "lost", "--request-id", "outbox/"+id, "--token-file", admin)
 	drained(some, 0, 1)
@@ -244,8 +246,8 @@ func TestOutboxRefusals(t *testing.T) {
 	}
 }
 
-// TestOutboxTurns: rows that were refused and come again hold up no new ones, however many they are, and --once sends none of them twice.
-func TestOutboxTurns(t *testing.T) {
+// TestOutboxRetriesDoNotStarveNewRows checks that any number of retried rows does not starve new rows, and that --once sends no row twice.
+func TestOutboxRetriesDoNotStarveNewRows(t *testing.T) {
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)
 	db.Run(outbox.Default.Schema())
@@ -262,16 +264,17 @@ func TestOutboxTurns(t *testing.T) {
 		t.Errorf("it isn't among the first %d tasks, %v", len(first), err)
 	}
 
-	// Pauses that are over at once stand for a table whose refused rows take longer than a pause.
+	// The trigger makes retries due immediately, as if a pass over the refused rows took longer than their backoff.
 	db.Run(`CREATE FUNCTION soon() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.retry_at = clock_timestamp(); RETURN NEW; END';
 		CREATE TRIGGER soon BEFORE UPDATE ON rowlock_outbox FOR EACH ROW WHEN (NEW.error IS NOT NULL) EXECUTE FUNCTION soon();
 		INSERT INTO rowlock_outbox (task) SELECT '{}' FROM generate_series(1, 3)`)
 	if out := must(t, n, "outbox", "--dsn", db.DSN(), "--once", "-o", "json"); !strings.Contains(out, `"refused": 3`) {
-		t.Errorf("it says %s", out)
+		t.Errorf("got output %s", out)
 	}
 }
 
-// TestImportPostgres moves a table of tasks into queues, twice, with new rows in between: each row becomes one task, as it was written.
+// TestImportPostgres imports a table of tasks twice, with a new row in between. Each row must become exactly one task with its payload
+// unchanged.
 func TestImportPostgres(t *testing.T) {
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)

@@ -8,8 +8,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
-// TestPowerLoss cuts the power under load: what the file system hasn't synced is gone. Everything that was acknowledged
-// must be there when it is back.
+// TestPowerLoss simulates power failures under load, which discard all unsynced writes. Every acknowledged change must survive.
 func TestPowerLoss(t *testing.T) {
 	rounds := 8
 	if !testing.Short() {
@@ -22,14 +21,14 @@ func TestPowerLoss(t *testing.T) {
 	for round := range rounds {
 		pause(t.Context(), time.Duration(300+rand.IntN(1500))*time.Millisecond)
 		d.CutPower(t)
-		// A server that goes on would acknowledge what no disk has.
+		// The server must exit. Otherwise it would acknowledge writes that are on no disk.
 		if code, err := n.Wait(limited(t)); err != nil || code == 0 {
 			t.Errorf("the server did not fail with its disk: exit code %d, error %v", code, err)
 		}
 		kill(t, n.Process)
 		d.Remount(t)
 		n = serve(t, d.Dir, n, "--min-free", "16MiB")
-		l.checkNews(t, c)
+		l.checkRecent(t, c)
 		if t.Failed() {
 			t.Fatalf("in round %d\n%s", round, n.Stderr)
 		}
@@ -40,7 +39,7 @@ func TestPowerLoss(t *testing.T) {
 	accepted, completed := l.counts()
 	t.Logf("%d enqueues and %d completions were acknowledged in %d rounds", accepted, completed, rounds)
 	if accepted < 10*rounds || completed < 10*rounds {
-		t.Error("that was no load")
+		t.Error("too few operations for a meaningful test")
 	}
 	stop(t, n.Process)
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// TestRestoreOntoFullDisk: where there is no room for the restored state nothing is changed, and the same command does it when
-// there is.
+// TestRestoreOntoFullDisk checks that a restore changes nothing if the state does not fit, and succeeds once there is free space.
 func TestRestoreOntoFullDisk(t *testing.T) {
 	from := sourceArchive(t, 20_000, 4000)
 	t.Run("online", func(t *testing.T) {
@@ -24,7 +23,7 @@ func TestRestoreOntoFullDisk(t *testing.T) {
 			t.Errorf("exit code %d: %s", code, stderr)
 		}
 		if got, err := c.Get(limited(t), kept); err != nil || got.Queue != "kept" {
-			t.Errorf("the state of before: %+v %v", got, err)
+			t.Errorf("the previous state: %+v %v", got, err)
 		}
 		if left, err := os.ReadDir(filepath.Join(dir, "incoming")); err != nil || len(left) > 0 {
 			t.Errorf("left behind: %v %v", left, err)
@@ -49,7 +48,7 @@ func TestRestoreOntoFullDisk(t *testing.T) {
 		resize(1024 << 20)
 		code, _, stderr, err = process.Run(limited(t), binary, process.Options{Args: args})
 		if err != nil || code != 0 {
-			t.Errorf("with room: exit code %d: %s %v", code, stderr, err)
+			t.Errorf("with free space: exit code %d: %s %v", code, stderr, err)
 		}
 	})
 }

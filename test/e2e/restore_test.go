@@ -21,7 +21,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// archiveOf makes an archive of a stopped server's state.
+// archiveOf writes a full backup of a stopped server's state and returns its path.
 func archiveOf(t *testing.T, dataDir string) string {
 	t.Helper()
 	s, err := store.Open(store.Options{Dir: dataDir, Logger: slog.New(slog.DiscardHandler), Now: time.Now})
@@ -59,7 +59,7 @@ func archiveOf(t *testing.T, dataDir string) string {
 	return path
 }
 
-// sourceArchive is an archive of a server with so many pending tasks of so many bytes.
+// sourceArchive returns the path of a backup with the given number of pending tasks, each padded with the given number of bytes.
 func sourceArchive(t *testing.T, tasks, bytes int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -76,7 +76,7 @@ func sourceArchive(t *testing.T, tasks, bytes int) string {
 	return archiveOf(t, dir)
 }
 
-// restoredStatus is what `rowlock cluster status` tells of restores.
+// restoredStatus holds the fields of `rowlock cluster status` that a restore affects.
 type restoredStatus struct {
 	ClusterID      string `json:"cluster_id"`
 	LiveTasks      int    `json:"live_tasks"`
@@ -95,8 +95,8 @@ func statusOf(t *testing.T, n *process.Node) (s restoredStatus, err error) {
 	return s, json.Unmarshal([]byte(stdout), &s)
 }
 
-// restore restores a backup through a server, and returns what the command printed. It does what the command says where the leader changes
-// meanwhile.
+// restore restores a backup through a member and returns the command's output. If the command asks for a retry because the leader changed,
+// restore repeats it.
 func (c *testCluster) restore(through int, from string) (stdout string) {
 	c.t.Helper()
 	cluster.Eventually(c.t, "the backup is restored", func(context.Context) (bool, error) {
@@ -146,9 +146,9 @@ func TestRestoreIntoCluster(t *testing.T) {
 		})
 	}
 	if q, err := producer.Queues().Get(limited(t), "lost"); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("the queue of a task of before the restore: %+v %v", q, err)
+		t.Errorf("a queue from before the restore still exists: %+v %v", q, err)
 	}
-	// The producer goes on by itself, and nothing runs yet, whatever the worker asks for.
+	// The producer recovers by itself, but no task is dispatched until the cluster is resumed.
 	id := enqueue(t, producer, "fresh", "2")
 	if out := c.at(0, "task", "explain", id); !strings.Contains(out, "rowlock cluster resume") || strings.Contains(out, "at capacity") {
 		t.Errorf("explain said %s", out)
@@ -167,8 +167,8 @@ func TestRestoreIntoCluster(t *testing.T) {
 	}
 }
 
-// TestRestoreKill kills members while a backup is being restored: when all are back, all have the old state or all the new one.
-func TestRestoreKill(t *testing.T) {
+// TestMembersKilledDuringRestore kills members during a restore. After they restart, all must have the old state or all must have the restored one.
+func TestMembersKilledDuringRestore(t *testing.T) {
 	const saved = 20_000
 	from := sourceArchive(t, saved, 10)
 	rounds := 5
@@ -229,20 +229,20 @@ func TestRestoreKill(t *testing.T) {
 	}
 	c.restore(0, from)
 	c.at(0, "cluster", "resume", "--yes")
-	connectAndEnqueue(t, c)
+	checkAcceptsTasks(t, c)
 	t.Logf("timelines %v", timelines)
 }
 
-// connectAndEnqueue sees to it that the cluster takes tasks.
-func connectAndEnqueue(t *testing.T, c *testCluster) {
+// checkAcceptsTasks checks that the cluster accepts tasks.
+func checkAcceptsTasks(t *testing.T, c *testCluster) {
 	t.Helper()
 	id := enqueue(t, connect(t, c.Node(0)), "after", "1")
 	until(t, connect(t, c.Node(2)), id, "it is there", isState(client.Pending))
 }
 
-// TestRestoreOfflineKill kills the command while it makes data directories: a server refuses what is left, or begins anew; the
-// same command ends it.
-func TestRestoreOfflineKill(t *testing.T) {
+// TestKilledOfflineRestore kills an offline restore while it writes data directories. A server must refuse an unfinished directory, and
+// repeating the command must complete the restore.
+func TestKilledOfflineRestore(t *testing.T) {
 	const saved = 20_000
 	from := sourceArchive(t, saved, 10)
 	seed := uint64(time.Now().UnixNano())
@@ -262,7 +262,7 @@ func TestRestoreOfflineKill(t *testing.T) {
 		if err := restore.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 			t.Fatal(err)
 		}
-		for i := range 3 { // none may start from a part
+		for i := range 3 { // no server may start from a partial restore
 			if _, err := os.Stat(filepath.Join(c.Members[i].DataDir, "restoring")); err != nil {
 				continue
 			}
@@ -273,7 +273,7 @@ func TestRestoreOfflineKill(t *testing.T) {
 			}
 		}
 		code, _, stderr, err := process.Run(limited(t), binary, process.Options{Args: args})
-		if err != nil || code != 0 && !strings.Contains(stderr, "isn't empty") { // or it had been done
+		if err != nil || code != 0 && !strings.Contains(stderr, "isn't empty") { // "isn't empty" means that the first run had finished
 			t.Fatalf("round %d: run again: exit code %d: %s %v", round, code, stderr, err)
 		}
 		c.start(0, 1, 2)

@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// identities are the certificates of a cluster's members and of a client, in files.
+// identities is a directory with a CA certificate, a member certificate and a client certificate.
 type identities struct {
 	t         *testing.T
 	dir       string
@@ -29,14 +29,14 @@ type identities struct {
 func newIdentities(t *testing.T) *identities {
 	t.Helper()
 	i := &identities{t: t, dir: t.TempDir()}
-	i.found()
+	i.newAuthority()
 	i.trust(i.ca)
 	i.issue()
 	return i
 }
 
-// found makes another authority the one that issues.
-func (i *identities) found() {
+// newAuthority creates a new CA, which signs all certificates that are issued afterwards.
+func (i *identities) newAuthority() {
 	i.t.Helper()
 	a, pair, err := cert.NewAuthority("test", time.Now(), time.Hour)
 	if err != nil {
@@ -77,13 +77,13 @@ func (i *identities) flags(name string, more ...string) []string {
 	return append([]string{"--tls-cert", filepath.Join(i.dir, name+".pem"), "--tls-key", filepath.Join(i.dir, name+".key"), "--tls-ca", filepath.Join(i.dir, "ca.pem")}, more...)
 }
 
-// callers enqueue without pause by a client with TLS and one without, for as long as they are wanted. No call may fail.
+// callers runs clients that enqueue continuously until they are stopped. Any failed call fails the test.
 type callers struct {
 	t    *testing.T
 	wait sync.WaitGroup
 }
 
-// caller is one of them.
+// caller is one running client.
 type caller struct {
 	done atomic.Int64
 	stop context.CancelFunc
@@ -111,19 +111,18 @@ func (c *callers) start(config client.Config) *caller {
 	return one
 }
 
-// goesOn waits until the caller has got some more answers.
-func (c *caller) goesOn(t *testing.T) {
+// awaitProgress waits until more than 50 further enqueues have succeeded.
+func (c *caller) awaitProgress(t *testing.T) {
 	t.Helper()
 	was := c.done.Load()
 	cluster.Eventually(t, "enqueues", func(context.Context) (bool, error) {
 		n := c.done.Load() - was
-		return n > 50, fmt.Errorf("%d answers", n)
+		return n > 50, fmt.Errorf("%d responses", n)
 	})
 }
 
-// TestTurningTLSOn turns TLS on in a cluster that runs, and then replaces the authority of all certificates, while clients
-// enqueue: no call fails.
-func TestTurningTLSOn(t *testing.T) {
+// TestEnableTLSWithoutDowntime enables TLS in a running cluster and then rotates the CA, while clients enqueue. No call may fail.
+func TestEnableTLSWithoutDowntime(t *testing.T) {
 	c := newCluster(t, 3, "--raft-profile", "fast")
 	ids := newIdentities(t)
 	all := &callers{t: t}
@@ -143,9 +142,9 @@ func TestTurningTLSOn(t *testing.T) {
 	c.voters(0, 3)
 	plain := all.start(client.Config{Addrs: addrs})
 	t.Cleanup(plain.stop)
-	plain.goesOn(t)
+	plain.awaitProgress(t)
 	restart(turning, 0, 1, 2)
-	plain.goesOn(t)
+	plain.awaitProgress(t)
 
 	files, err := cert.Open(cert.Config{Cert: filepath.Join(ids.dir, "client.pem"), Key: filepath.Join(ids.dir, "client.key"), CA: filepath.Join(ids.dir, "ca.pem")})
 	if err != nil {
@@ -153,12 +152,12 @@ func TestTurningTLSOn(t *testing.T) {
 	}
 	secure := all.start(client.Config{Addrs: addrs, TransportCredentials: files.Credentials()})
 	t.Cleanup(secure.stop)
-	secure.goesOn(t)
+	secure.awaitProgress(t)
 	plain.stop()
 	c.ClientFlags = ids.flags("client")
 	restart(ids.flags("member", "--tls-require-client-cert"), 0, 1, 2)
-	secure.goesOn(t)
-	if _, err := once(t, client.Config{Addrs: addrs[:1], RetryFor: 100 * time.Millisecond}); err == nil {
+	secure.awaitProgress(t)
+	if _, err := enqueueOnce(t, client.Config{Addrs: addrs[:1], RetryFor: 100 * time.Millisecond}); err == nil {
 		t.Error("a client without TLS was served")
 	}
 
@@ -174,10 +173,10 @@ func TestTurningTLSOn(t *testing.T) {
 				return strings.Count(n.Stderr.String(), "certificates reloaded") > lines, errors.New("none")
 			})
 		}
-		secure.goesOn(t)
+		secure.awaitProgress(t)
 	}
 	old := ids.ca
-	ids.found()
+	ids.newAuthority()
 	ids.trust(old, ids.ca)
 	reload()
 	ids.issue()
@@ -189,8 +188,8 @@ func TestTurningTLSOn(t *testing.T) {
 	all.wait.Wait()
 }
 
-// TestTurningTokensOn gives a cluster that runs tokens, and replaces one in use, while clients enqueue: no call fails.
-func TestTurningTokensOn(t *testing.T) {
+// TestEnableTokensWithoutDowntime enables tokens in a running cluster and then rotates a token that is in use, while clients enqueue. No call may fail.
+func TestEnableTokensWithoutDowntime(t *testing.T) {
 	c := newCluster(t, 3, "--raft-profile", "fast")
 	all := &callers{t: t}
 	t.Cleanup(all.wait.Wait)
@@ -211,12 +210,12 @@ func TestTurningTokensOn(t *testing.T) {
 	c.voters(0, 3)
 	anonymous := all.start(client.Config{Addrs: addrs})
 	t.Cleanup(anonymous.stop)
-	anonymous.goesOn(t)
+	anonymous.awaitProgress(t)
 
 	must(t, c.Node(0), "token", "new", "--out", first)
 	c.ClientFlags = []string{"--token-file", first}
 	restart("--accept-anonymous")
-	anonymous.goesOn(t)
+	anonymous.awaitProgress(t)
 	must(t, c.Node(0), "token", "create", "producer", "--role", "producer", "--queues", loadQueue, "--out", held, "--token-file", first)
 	read := func() (string, error) {
 		text, err := os.ReadFile(held)
@@ -224,11 +223,11 @@ func TestTurningTokensOn(t *testing.T) {
 	}
 	named := all.start(client.Config{Addrs: addrs, CallCredentials: client.Token(read, true)})
 	t.Cleanup(named.stop)
-	named.goesOn(t)
+	named.awaitProgress(t)
 	anonymous.stop()
 	restart()
-	named.goesOn(t)
-	if _, err := once(t, client.Config{Addrs: addrs[:1], RetryFor: 100 * time.Millisecond}); err == nil {
+	named.awaitProgress(t)
+	if _, err := enqueueOnce(t, client.Config{Addrs: addrs[:1], RetryFor: 100 * time.Millisecond}); err == nil {
 		t.Error("a client without a token was served")
 	}
 
@@ -240,12 +239,12 @@ func TestTurningTokensOn(t *testing.T) {
 	if now, err := read(); err != nil || now == old {
 		t.Errorf("the token wasn't replaced: %v", err)
 	}
-	named.goesOn(t)
+	named.awaitProgress(t)
 	named.stop()
 	all.wait.Wait()
 }
 
-func once(t *testing.T, config client.Config) (client.Receipt, error) {
+func enqueueOnce(t *testing.T, config client.Config) (client.Receipt, error) {
 	t.Helper()
 	api, err := client.New(config)
 	if err != nil {

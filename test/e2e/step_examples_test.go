@@ -25,7 +25,7 @@ type example struct {
 	program     string
 	log         string
 	worker      *process.Process
-	// recorded maps work that was recorded at a kill to the length of the log at that time.
+	// recorded maps each piece of work that a journal contained after a kill to the length of the log at that time.
 	recorded map[string]int
 }
 
@@ -50,7 +50,7 @@ func (e *example) start(t *testing.T, addrs string) {
 	e.worker = w
 	t.Cleanup(func() {
 		if kill(t, w); t.Failed() {
-			t.Logf("%s said:\n%s", e.program, w.Stderr)
+			t.Logf("log of %s:\n%s", e.program, w.Stderr)
 		}
 	})
 }
@@ -68,8 +68,8 @@ func (e *example) work() (ids []string) {
 	return ids
 }
 
-// noteRecorded remembers the work that the journals have now.
-func (e *example) noteRecorded(t *testing.T, c *client.Client) {
+// updateRecorded adds the work that the journals now contain to e.recorded.
+func (e *example) updateRecorded(t *testing.T, c *client.Client) {
 	var done []string
 	seen := map[string]bool{}
 	for _, work := range e.work() {
@@ -185,7 +185,7 @@ func TestStepExamples(t *testing.T) {
 			return all, nil
 		})
 		for _, e := range examples {
-			e.noteRecorded(t, c)
+			e.updateRecorded(t, c)
 		}
 	}
 	for _, e := range examples {

@@ -12,11 +12,11 @@ import (
 	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// watched is what a Watch told of new tasks.
+// watched holds the events that a watch delivered.
 type watched struct {
-	mu    sync.Mutex // guards news
-	news  []string   // the positions of events
-	tasks map[string]int
+	mu        sync.Mutex // guards the fields below
+	positions []string   // the positions of events
+	tasks     map[string]int
 }
 
 func (w *watched) count(ids []string) (missing int) {
@@ -30,9 +30,9 @@ func (w *watched) count(ids []string) (missing int) {
 	return missing
 }
 
-// TestWatchSurvivesLeaders watches, and waits for a task, through the SDK while one leader is killed and another hangs: the watch tells every
-// task once and in order, and the waiter gets its answer.
-func TestWatchSurvivesLeaders(t *testing.T) {
+// TestWatchSurvivesFailover runs Watch and Wait while one leader is killed and the next is frozen. The watch must deliver every task exactly
+// enqueueOnce, and Wait must return.
+func TestWatchSurvivesFailover(t *testing.T) {
 	c := startCluster(t)
 	api := c.connect()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -54,7 +54,7 @@ func TestWatchSurvivesLeaders(t *testing.T) {
 				return
 			}
 			seen.mu.Lock()
-			seen.news = append(seen.news, e.Position)
+			seen.positions = append(seen.positions, e.Position)
 			if e.From == "" {
 				seen.tasks[e.TaskID]++
 			}
@@ -88,13 +88,13 @@ func TestWatchSurvivesLeaders(t *testing.T) {
 		lead := c.leader(round)
 		if round == 0 {
 			kill(t, c.Node(lead).Process)
-		} else { // it hangs, and keeps its connections
+		} else { // a frozen leader keeps its connections open
 			signal(t, c.Node(lead).Process, syscall.SIGSTOP)
 		}
 		enqueue(50)
-		cluster.Eventually(t, "the watch goes on", func(context.Context) (bool, error) {
+		cluster.Eventually(t, "the watch delivers the new tasks", func(context.Context) (bool, error) {
 			missing := seen.count(ids)
-			return missing == 0, fmt.Errorf("%d of %d tasks weren't told", missing, len(ids))
+			return missing == 0, fmt.Errorf("%d of %d tasks were not delivered", missing, len(ids))
 		})
 		if round == 0 {
 			c.start(lead)
@@ -112,16 +112,16 @@ func TestWatchSurvivesLeaders(t *testing.T) {
 			t.Errorf("the waiter: %v", err)
 		}
 	case <-limited(t).Done():
-		t.Error("the waiter waits on")
+		t.Error("Wait did not return")
 	}
 	seen.mu.Lock()
 	defer seen.mu.Unlock()
 	for id, n := range seen.tasks {
 		if n != 1 {
-			t.Errorf("task %s was told %d times", id, n)
+			t.Errorf("task %s was delivered %d times", id, n)
 		}
 	}
-	if sorted := slices.Clone(seen.news); len(slices.Compact(sorted)) != len(seen.news) {
+	if sorted := slices.Clone(seen.positions); len(slices.Compact(sorted)) != len(seen.positions) {
 		t.Error("a position came twice")
 	}
 }

@@ -23,8 +23,8 @@ func script(t *testing.T, body string) string {
 	return "exec " + path
 }
 
-// waitingScript is a program that appends its task's ID to a file and goes on when another file exists; it then prints
-// what it is told.
+// waitingScript returns a program that appends its task's ID to the file started, waits until the file release exists, and then echoes the
+// shell expression prints.
 func waitingScript(t *testing.T, started, release, prints string) string {
 	return script(t, fmt.Sprintf("echo $ROWLOCK_TASK_ID >>'%s'\nwhile ! [ -e '%s' ]; do sleep 0.02; done\necho %s\n", started, release, prints))
 }
@@ -36,7 +36,7 @@ func touch(t *testing.T, path string) {
 	}
 }
 
-// untilLines waits until the file has so many lines.
+// untilLines waits until the file has at least the given number of lines.
 func untilLines(t *testing.T, path string, lines int) {
 	t.Helper()
 	cluster.Eventually(t, fmt.Sprintf("%s has %d lines", filepath.Base(path), lines), func(context.Context) (bool, error) {
@@ -45,13 +45,13 @@ func untilLines(t *testing.T, path string, lines int) {
 	})
 }
 
-// longTTL outlasts what a busy machine may hold up a worker that lives.
+// longTTL is a session TTL that a live worker does not exceed, even on a busy machine.
 const longTTL = "10s"
 
-// TestStoppedWorker stops a worker for longer than its TTL: its task runs elsewhere; when it wakes, its outcome is refused
-// and it says so.
-func TestStoppedWorker(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestFrozenWorkerLosesLease freezes a worker for longer than its session TTL. Its task must run elsewhere. When the worker resumes, its outcome
+// must be rejected and it must log the lost lease.
+func TestFrozenWorkerLosesLease(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil, "--session-ttl", longTTL)
 	c := connect(t, n)
 	dir := t.TempDir()
@@ -69,7 +69,7 @@ func TestStoppedWorker(t *testing.T) {
 		t.Errorf("completed by %s with %q, %d worker deaths and %d failures", after.WorkerID, after.Result, after.WorkerDeaths, after.RetryCount)
 	}
 
-	// The program of the first worker ends, and the worker wakes to an outcome that nobody wants any more.
+	// Let the first worker's program finish, so that the worker resumes with an outdated outcome.
 	touch(t, release)
 	signal(t, first, syscall.SIGCONT)
 	cluster.Eventually(t, "the first worker notices that it lost the lease", func(context.Context) (bool, error) {
@@ -79,7 +79,7 @@ func TestStoppedWorker(t *testing.T) {
 	if strings.TrimSpace(string(task.Result)) != "second" || task.Token <= before.Token {
 		t.Errorf("result %q, token %d after %d", task.Result, task.Token, before.Token)
 	}
-	// It goes on working.
+	// The first worker still runs new tasks.
 	stop(t, second)
 	again := until(t, c, enqueue(t, c, "q", `"y"`), "the first worker works again", isState(client.Completed))
 	if again.WorkerID != "first" {
@@ -88,10 +88,10 @@ func TestStoppedWorker(t *testing.T) {
 	stop(t, first)
 }
 
-// TestLeavingWorker ends a worker by SIGTERM: it finishes what it can within the grace period and gives back the rest,
-// and no attempt is burnt.
-func TestLeavingWorker(t *testing.T) {
-	t.Parallel() // it mostly waits
+// TestWorkerGracefulShutdown sends SIGTERM to a worker. It must finish what it can within the grace period, and release the other tasks without
+// consuming an attempt.
+func TestWorkerGracefulShutdown(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	dir := t.TempDir()
@@ -110,22 +110,22 @@ exec sleep 100
 	signal(t, w, syscall.SIGTERM)
 	later := enqueue(t, c, "idle", `3`)
 	touch(t, release)
-	until(t, c, quick, "what can be finished is finished", isState(client.Completed))
+	until(t, c, quick, "the quick task completes", isState(client.Completed))
 	if code, err := w.Wait(limited(t)); err != nil || code != 0 {
 		t.Errorf("exit code %d, error %v\n%s", code, err, w.Stderr)
 	}
 	for _, id := range []string{slow, later} {
-		task := until(t, c, id, "what can't is given back", isState(client.Pending))
+		task := until(t, c, id, "the unfinished task is released", isState(client.Pending))
 		if task.Attempt != 0 || task.RetryCount != 0 || task.WorkerDeaths != 0 {
 			t.Errorf("task %s: attempt %d, %d failures, %d worker deaths", id, task.Attempt, task.RetryCount, task.WorkerDeaths)
 		}
 	}
 }
 
-// TestKilledWorker kills a worker while it runs a task, again and again: the task counts the deaths apart from failures,
-// and is put aside as poison.
+// TestKilledWorker repeatedly kills the worker that runs a task. The task must count worker deaths separately from failures, and be
+// quarantined.
 func TestKilledWorker(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil, "--session-ttl", longTTL)
 	c := connect(t, n)
 	started := filepath.Join(t.TempDir(), "started")
@@ -138,7 +138,7 @@ func TestKilledWorker(t *testing.T) {
 		task := until(t, c, id, "the worker's session has ended", func(task *client.TaskInfo) bool { return task.State != client.Running })
 		if task.WorkerDeaths == death {
 			death++
-		} else if workers == 10 { // its word that it had started the task may have died with it, but not each time
+		} else if workers == 10 { // A death is not counted if the worker was killed before it reported the start of the task, but that cannot happen every time.
 			t.Fatalf("after %d deaths the task counts %d", workers, task.WorkerDeaths)
 		}
 	}
