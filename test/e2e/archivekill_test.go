@@ -88,6 +88,7 @@ func TestArchivingLeaderKilled(t *testing.T) {
 // TestOfflinePointInTimeRestore restores two earlier points of a log archive into new data directories. Each must contain the tasks as they were
 // at that point, and no later tasks.
 func TestOfflinePointInTimeRestore(t *testing.T) {
+	t.Parallel()
 	dest := t.TempDir()
 	n := serve(t, t.TempDir(), nil, "--archive-to", dest, "--archive-every", "100ms")
 	c := connect(t, n)

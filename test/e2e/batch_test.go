@@ -13,6 +13,7 @@ import (
 // TestBatchThroughRestarts kills the server while a batch of 100 tasks is running, and again just after the batch is closed. Each task must
 // be counted once, and each callback enqueued once.
 func TestBatchThroughRestarts(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)

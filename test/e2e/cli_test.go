@@ -38,6 +38,7 @@ func list(t *testing.T, n *process.Node, args ...string) []listed {
 
 // TestDeadLetters lists, retries and purges dead letters.
 func TestDeadLetters(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	healthy := filepath.Join(t.TempDir(), "healthy")
@@ -98,6 +99,7 @@ func TestDeadLetters(t *testing.T) {
 
 // TestResetStuckTask finds a task that makes no progress and takes it from its worker without consuming an attempt.
 func TestResetStuckTask(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	started := filepath.Join(t.TempDir(), "started")
@@ -127,6 +129,7 @@ func TestResetStuckTask(t *testing.T) {
 
 // TestCLIRejectsInvalidInput checks that the command line rejects invalid input with a one-line error and enqueues nothing.
 func TestCLIRejectsInvalidInput(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	dir := t.TempDir()
 	write := func(name, content string) string {

@@ -80,6 +80,7 @@ func (c *testCluster) connect() *client.Client {
 
 // TestClusterForms starts three servers concurrently. They must form one cluster in which every member serves every call.
 func TestClusterForms(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	ids := map[string]bool{}
 	for i := range 3 {
@@ -247,6 +248,7 @@ func TestClusterScales(t *testing.T) {
 
 // TestServerWithWorker runs a worker in the process of a server.
 func TestServerWithWorker(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil, "--with-worker", "--exec", "tr a-z A-Z", "--queues", "inside")
 	c := connect(t, n)
 	id := enqueue(t, c, "inside", "loud")

@@ -15,6 +15,7 @@ import (
 
 // TestServerRefusesBadDataDirectory checks that a server refuses a locked or damaged data directory with a clear error.
 func TestServerRefusesBadDataDirectory(t *testing.T) {
+	t.Parallel()
 	used := t.TempDir()
 	n := serve(t, used, nil)
 	c := connect(t, n)
@@ -87,6 +88,7 @@ func copyDirectory(t *testing.T, from string) string {
 
 // TestDamagedPayload flips a bit of a payload on disk. That payload must never be delivered, and other tasks must still run.
 func TestDamagedPayload(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)
@@ -131,6 +133,7 @@ func TestDamagedPayload(t *testing.T) {
 
 // TestCheckReportsTasksOnlyInLog checks that `rowlock check` reports tasks that are only in the log, so that they do not appear to be lost.
 func TestCheckReportsTasksOnlyInLog(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	var n *process.Node
 	for tries := 1; ; tries++ {

@@ -45,6 +45,7 @@ func (c countedWrites) Write(p []byte) (int, error) {
 }
 
 func TestEnqueueConnWithCertificatesAndTokens(t *testing.T) {
+	t.Parallel()
 	ids := newIdentities(t)
 	const token = "a-bootstrap-token-that-is-long-enough-to-pass"
 	ids.write("token", []byte(token))
@@ -78,6 +79,7 @@ const proxiedAddr = "TEST_PROXIED_ADDR"
 
 // A client that must use an HTTP proxy opens no separate enqueue connection, either through the proxy or around it.
 func TestEnqueueThroughHTTPSProxy(t *testing.T) {
+	t.Parallel()
 	if addr := os.Getenv(proxiedAddr); addr != "" { // a process reads the proxy variables only once
 		c, err := client.New(client.Config{Addrs: []string{addr}})
 		if err != nil {

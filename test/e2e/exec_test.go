@@ -17,6 +17,7 @@ var quickRetry = client.Backoff(client.BackoffPolicy{Delays: []time.Duration{10 
 // TestExecWorker runs a program for each task. Its standard output is the result, its exit code decides the outcome, and its standard error is
 // recorded with a failure.
 func TestExecWorker(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	work(t, n, "--queues", "q", "--concurrency", "4", "--exec", script(t, `
@@ -61,6 +62,7 @@ esac
 
 // TestHTTPWorker calls a URL for each task.
 func TestHTTPWorker(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 // TestServerSurvivesInvalidData sends invalid data to every port. The server must keep serving its clients.
 func TestServerSurvivesInvalidData(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
 	random := make([]byte, 1<<20)

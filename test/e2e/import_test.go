@@ -101,6 +101,7 @@ func TestImportKilled(t *testing.T) {
 // TestImportMerges imports a backup into a cluster whose own tasks have the same IDs, repeats the import, and then imports a later backup.
 // One child task is imported in a later request than its parent.
 func TestImportMerges(t *testing.T) {
+	t.Parallel()
 	from, to := serve(t, t.TempDir(), nil), serve(t, t.TempDir(), nil)
 	const number = 1200
 	many := func(n *process.Node, queue string) {

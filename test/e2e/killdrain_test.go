@@ -28,6 +28,7 @@ func start(t *testing.T, n *process.Node, args ...string) *process.Process {
 
 // TestKilledDrain kills `workers drain --wait` and then the server. The worker must keep draining, and exit when its task is done.
 func TestKilledDrain(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)
@@ -66,6 +67,7 @@ func TestKilledDrain(t *testing.T) {
 // TestKilledResume kills `cluster resume` at random times. A second `cluster resume` must report the state correctly and leave the cluster
 // resumed.
 func TestKilledResume(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	enqueue(t, connect(t, n), "q", "1")
 	file := filepath.Join(t.TempDir(), "full.rowlock")

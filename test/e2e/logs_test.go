@@ -80,6 +80,7 @@ echo the end >&2
 // TestLogsOfLostMember kills the member that stores a task's output. The worker must continue on another member. Until the first member
 // returns, its part is missing and readers get a warning.
 func TestLogsOfLostMember(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	begun, release := filepath.Join(t.TempDir(), "begun"), filepath.Join(t.TempDir(), "release")
 	worker, err := process.Start(binary, process.Options{

@@ -44,6 +44,7 @@ func readFile(t *testing.T, path string) string {
 // TestSystemdUnits runs a server and a worker with the commands of the systemd units, using the packaged server settings and the worker settings
 // from the unit's comments.
 func TestSystemdUnits(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	settings := readFile(t, deploy+"debian/server.yaml")
 	files := map[string]string{"server.yaml": settings, "cluster.yaml": regexp.MustCompile(`(?m)^bootstrap-expect: 1$|^#([a-z])`).ReplaceAllString(settings, "$1")}
@@ -115,6 +116,7 @@ func localizeUnit(args []string, dir string) (out []string) {
 
 // TestUnitsAreHardened checks that systemd accepts every line of the units and rates their exposure below a threshold.
 func TestUnitsAreHardened(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze isn't there")
 	}
@@ -136,6 +138,7 @@ func TestUnitsAreHardened(t *testing.T) {
 // TestCompose creates credentials as the Compose file instructs and runs its members on local ports. They must form a cluster that requires
 // tokens.
 func TestCompose(t *testing.T) {
+	t.Parallel()
 	text := readFile(t, deploy+"compose.yaml")
 	var file struct {
 		Services map[string]struct {

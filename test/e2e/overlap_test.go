@@ -15,6 +15,7 @@ import (
 // TestOverlapCancelWaitsForHandler checks the overlap policy "cancel". The running handler is asked to stop, and the next tick's task starts only
 // after it has returned, even if the server is killed in between.
 func TestOverlapCancelWaitsForHandler(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	n := serve(t, dir, nil)
 	c := connect(t, n)

@@ -19,6 +19,7 @@ func printedID(out string) string { return strings.TrimSpace(out) }
 // TestEncryptedPayloadsNeverLeak sends encrypted payloads and results through every command that accepts them, and then searches for the plaintext in
 // the server's files, logs and metrics, a backup and an export. As a control, the same search must find an unencrypted payload.
 func TestEncryptedPayloadsNeverLeak(t *testing.T) {
+	t.Parallel()
 	dir, away := t.TempDir(), t.TempDir()
 	keys := filepath.Join(away, "payload.keys")
 	n := serve(t, filepath.Join(dir, "data"), nil, "--log-level", "debug", "--archive-to", filepath.Join(dir, "archive"), "--archive-every", "1s")
@@ -125,6 +126,7 @@ echo "$payload" | tr a-z A-Z
 
 // TestScheduleApplyUsesRotatedKey checks that applying the same schedule file again changes nothing until the encryption key changes.
 func TestScheduleApplyUsesRotatedKey(t *testing.T) {
+	t.Parallel()
 	n, dir := serve(t, t.TempDir(), nil), t.TempDir()
 	keys, file := filepath.Join(dir, "payload.keys"), filepath.Join(dir, "schedules.json")
 	const text = `[{"name":"nightly","spec":{"expression":"@daily"},"task":{"queue":"q","payload":{"to":"ada"}}}]`

@@ -164,6 +164,7 @@ func TestOutboxGuide(t *testing.T) {
 // TestOutboxUnknownOutcome covers rows whose first enqueue has an unknown outcome. The relay resends a recent row with the same request ID. If the
 // servers may have forgotten that ID, it waits for an operator to clear the row's error.
 func TestOutboxUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)
 	db.Run(outbox.Default.Schema())
@@ -197,6 +198,7 @@ func TestOutboxUnknownOutcome(t *testing.T) {
 // TestOutboxRefusals covers rows that the token may not enqueue or whose queue is full. They must not block other rows, must be retried
 // with backoff, and must each become one task once they are allowed.
 func TestOutboxRefusals(t *testing.T) {
+	t.Parallel()
 	db := postgres.Start(t)
 	dir := t.TempDir()
 	admin, some := filepath.Join(dir, "admin"), filepath.Join(dir, "some")
@@ -248,6 +250,7 @@ func TestOutboxRefusals(t *testing.T) {
 
 // TestOutboxRetriesDoNotStarveNewRows checks that any number of retried rows does not starve new rows, and that --once sends no row twice.
 func TestOutboxRetriesDoNotStarveNewRows(t *testing.T) {
+	t.Parallel()
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)
 	db.Run(outbox.Default.Schema())
@@ -276,6 +279,7 @@ func TestOutboxRetriesDoNotStarveNewRows(t *testing.T) {
 // TestImportPostgres imports a table of tasks twice, with a new row in between. Each row must become exactly one task with its payload
 // unchanged.
 func TestImportPostgres(t *testing.T) {
+	t.Parallel()
 	db := postgres.Start(t)
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)

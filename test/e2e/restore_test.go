@@ -112,6 +112,7 @@ func (c *testCluster) restore(through int, from string) (stdout string) {
 
 // TestRestoreIntoCluster restores a backup into a running cluster, with a producer and a worker that stay connected.
 func TestRestoreIntoCluster(t *testing.T) {
+	t.Parallel()
 	const saved = 500
 	from := sourceArchive(t, saved, 10)
 	c := startCluster(t)

@@ -66,6 +66,7 @@ func requireOptions(t *testing.T, c *client.Client, after, id string, want *pb.N
 }
 
 func TestTaskOptionsSurvive(t *testing.T) {
+	t.Parallel()
 	n := serve(t, t.TempDir(), nil)
 	c, ctx := connect(t, n), t.Context()
 	check := func(_ any, err error) {

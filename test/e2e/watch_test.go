@@ -33,6 +33,7 @@ func (w *watched) count(ids []string) (missing int) {
 // TestWatchSurvivesFailover runs Watch and Wait while one leader is killed and the next is frozen. The watch must deliver every task exactly
 // enqueueOnce, and Wait must return.
 func TestWatchSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	api := c.connect()
 	ctx, cancel := context.WithCancel(t.Context())
