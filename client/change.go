@@ -142,7 +142,7 @@ func change(ctx context.Context, ids []string, call func(ids []string, requestID
 // Schedule is the new run time and priority of a waiting task.
 type Schedule struct {
 	RunAt    time.Time     // an absolute time; set either this or Delay
-	Delay    time.Duration // relative to now; if both are zero, the task runs now, unless Priority is set
+	Delay    time.Duration // relative to now; if both are zero, the task runs now, or keeps its run time if Priority is set
 	Priority *int          // 0 to 9; nil leaves it unchanged
 }
 

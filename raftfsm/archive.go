@@ -16,8 +16,8 @@ import (
 // verdictTimeout is how long a full backup waits for the members to confirm its state hash.
 const verdictTimeout = 30 * time.Second
 
-// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm the state in time, the
-// backup is saved without a verdict. The hashes in later log entries can still verify it.
+// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm its state hash within
+// verdictTimeout, the backup is saved with Manifest.Agreed unset. The hashes in later log entries can still verify it.
 func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 	c := n.config.Archive
 	b, err := n.Backup(ctx)

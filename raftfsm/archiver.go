@@ -19,7 +19,8 @@ const (
 	// cluster creates few objects.
 	smallBytes = 1 << 20
 	smallSpan  = time.Hour
-	// announceBytes is how much of the log may be archived before the position is replicated early, so that members can compact their logs.
+	// announceBytes is the amount of newly archived log after which the archiver replicates the last archived index without waiting for
+	// NoteEvery. Members need that index to compact their logs.
 	announceBytes = 64 << 20
 	// minBackoff and maxBackoff bound the delay after a failure, which doubles each time.
 	minBackoff = time.Second
@@ -56,10 +57,10 @@ type archiver struct {
 	end       *logarchive.Link // end of the chain, or nil if it must be located first
 	tail      archive.Manifest // last archive of the chain, if this leader wrote it
 	began     time.Time        // when the first entries of tail were archived
-	shipped   time.Time        // when the archive was last complete
+	shipped   time.Time        // when the archiver last caught up with the applied log
 	announced time.Time
 	located   time.Time // when the chain was last verified at the destination
-	fresh     bool      // the first recheck, which looks for another writer, is still to come
+	fresh     bool      // set until the first recheck, which looks for another writer
 	resumedAt uint64    // end of the chain when this leader resumed it
 	wrote     []string  // names of the archives written while fresh is set
 
@@ -194,7 +195,7 @@ func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	return a.announce(ctx, a.end.Index)
 }
 
-// announce replicates that members no longer need to keep the entries up to index for the archive.
+// announce proposes a command that tells the members that they need not retain the entries up to index for archiving.
 func (a *archiver) announce(ctx context.Context, index uint64) error {
 	done := make(chan error, 1)
 	a.submit([]task.Command{&task.NoteArchived{Index: index}}, true, func(_ []task.Result, err error) { done <- err })
@@ -214,7 +215,7 @@ func (a *archiver) suspended() (suspended bool) {
 	return suspended
 }
 
-// heldOff reports whether the cluster is unused and the destination belongs to another cluster.
+// heldOff reports whether archiving must wait because this cluster is Unused and the destination belongs to another cluster.
 func (a *archiver) heldOff(ctx context.Context) bool {
 	var unused bool
 	if a.read(func(m *task.Machine) { unused = Unused(m) }); !unused {

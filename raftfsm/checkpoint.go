@@ -204,7 +204,8 @@ func (c *checkpointer) freeze(floor *store.Position, inspect func(*task.Machine,
 		inspect(r.machine, r.position)
 	}
 	if r.position.Index <= c.store.Position().Index {
-		// The last entry's changes may have been noted after the checkpoint that wrote them began. Apply must not wait for them.
+		// The last entry's changes may have been added to c.dirty after the checkpoint that wrote them began. Reset the count, so that
+		// Apply does not wait for changes that are already written.
 		c.change(func() { c.dirty.Store(0) })
 		return false, nil
 	}

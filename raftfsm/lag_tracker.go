@@ -27,7 +27,7 @@ func (p *lagTracker) observe(own, target uint64, now time.Time) {
 	}
 }
 
-// behind returns how long a member at index own has been short of the target, or 0 if it has reached the target.
+// behind returns how long a member whose log index is own has lagged behind the target index, or 0 if it has reached the target.
 func (p *lagTracker) behind(own uint64, now time.Time) time.Duration {
 	if p.since.IsZero() || own >= p.target {
 		return 0

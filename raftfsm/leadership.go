@@ -292,7 +292,7 @@ type transferGuard struct {
 
 	mu    sync.Mutex // guards the fields below
 	timer *time.Timer
-	steps int // timer steps elapsed
+	steps int // number of times that timer has fired; see transferSteps
 }
 
 // transferSteps is the number of timer steps that make up stuckTransfer. A pause of the process, however long, counts as only one step.

@@ -10,8 +10,8 @@ type MemoryConfig struct {
 	// Limit is the heap that the process may use, in bytes. New tasks are refused with ErrNoMemory when the state needs about a third
 	// of it. It also lowers the defaults of Checkpoints and Proposals.
 	Limit uint64
-	// HeapFull reports whether the live heap is close to Limit, whatever holds it. New tasks are refused while it returns true. It
-	// must not block, and may be nil.
+	// HeapFull reports whether the process's whole live heap, not only the state, is close to Limit. New tasks are refused while it returns
+	// true. It must not block, and may be nil.
 	HeapFull func() bool
 }
 

@@ -10,7 +10,7 @@ import (
 
 // Thresholds in percent of the budget. New tasks are refused at 100.
 const (
-	// At evictPercent, records of finished work are evicted until each kind of record takes at most keepPercent.
+	// At evictPercent of the budget, records of finished work are evicted until each kind of record takes at most keepPercent of it.
 	evictPercent, keepPercent = 75, 6
 	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
 	briefPercent, noDetailPercent = 90, 115

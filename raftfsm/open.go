@@ -93,7 +93,8 @@ func (n *Node) open() error {
 	if err := n.log.verify(position); err != nil {
 		return err
 	}
-	if position.Index == 0 && n.log.Entries() == 0 { // a log without a state means a crash before the first checkpoint
+	// An empty state alone does not mean that the directory is new: a crash before the first checkpoint leaves only a log.
+	if position.Index == 0 && n.log.Entries() == 0 {
 		c.Logger.Info("the data directory is new", "data_dir", c.DataDir)
 	} else {
 		c.Logger.Info("state loaded", "index", position.Index, "live_tasks", machine.LiveTasks(), "after", time.Since(start))

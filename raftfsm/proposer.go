@@ -152,7 +152,7 @@ func (p *proposer) enqueue(cs []task.Command, s proposalTimeline, urgent bool, d
 		}
 	}
 	encoded := encode(cs)
-	// Wrapped commands are assembled in several layers.
+	// A command that wraps another is built by several layers of code, so check that the combination can be decoded.
 	if slices.ContainsFunc(cs, func(c task.Command) bool { return task.Inner(c) != c }) {
 		if err := task.CheckCommands(*encoded); err != nil {
 			recycle(encoded)

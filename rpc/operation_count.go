@@ -14,7 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// CountOperation counts one state after another, so that each count can use the summaries of live tasks and of the history.
+// CountOperation counts the tasks that a bulk operation would select. It counts each task state separately, so that it can use the
+// summaries of live tasks and of the history.
 func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
 	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
 	if err != nil {

@@ -380,7 +380,8 @@ func killedLog(index, term uint64) *raft.Log {
 	return e
 }
 
-// killedTerm returns the term of an entry after the given number of writes, which is set by the last write that stored it.
+// killedTerm returns the expected term of the entry at index after the given number of writes. The last write that stored the entry
+// determines its term.
 func killedTerm(index, writes uint64) uint64 {
 	term := index
 	for n := index; n < min(index+3, writes); n++ { // a rewrite writes entries n-2 to n+1

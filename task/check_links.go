@@ -221,7 +221,7 @@ func (c *checker) lists() {
 	c.windows()
 }
 
-// list checks that ids ascend and, unless there is nil, that each one exists.
+// list checks that ids are in ascending order. If the function there is not nil, list also calls it to check that each ID exists.
 func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
 	for i, id := range ids {
 		if i > 0 && ids[i-1] >= id {

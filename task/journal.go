@@ -110,7 +110,7 @@ func (j journal) at(offset int) entry {
 	return e[:e.size()]
 }
 
-// named returns an entry and its offset, or nil.
+// named returns the offset and the entry with the given kind and name. The entry is nil if there is none.
 func (j journal) named(kind EntryKind, name string) (int, entry) {
 	for offset, e := range j.all() {
 		if e.kind() == kind && string(e.name()) == name {
@@ -144,14 +144,14 @@ const (
 	entryKind    = 0
 	entryState   = 1
 	entryFlags   = 2
-	entryNameLen = 3  // minus one
+	entryNameLen = 3  // the length of the name, minus one
 	entryNumber  = 4  // uint32
 	entryStarted = 8  // Time
-	entryEnded   = 16 // Time; while it is pending, the deadline of a child that has not been imported yet, or 0
+	entryEnded   = 16 // Time; for a pending child, the deadline for importing it, or 0
 	entryRef     = 24 // uint64: the deadline of a sleep or signal, the ID of a child, or the revision of a checkpoint
-	entryLen     = 32 // uint32: the size of the value, which is the error text of a failed entry
-	entrySum     = 36 // uint32: its CRC-32C
-	entryReached = 40 // uint32: see position
+	entryLen     = 32 // uint32: the size of the value (for a failed entry, the error text)
+	entrySum     = 36 // uint32: the CRC-32C of the value
+	entryReached = 40 // uint32: see entry.position
 	entryHeader  = 44
 )
 
@@ -188,8 +188,9 @@ func (e entry) valueSum() uint32   { return binary.LittleEndian.Uint32(e[entrySu
 func (e entry) nameEnd() int       { return entryHeader + int(e[entryNameLen]) + 1 }
 func (e entry) name() []byte       { return e[entryHeader:e.nameEnd()] }
 
-// position orders entries as the handler reached them. It shares the counter of numbers, and is the entry's number unless the entry
-// replaces an earlier one or is a signal that arrived early. It is 0 until the handler reaches such a signal.
+// position returns the entry's place in the order in which the handler reached the entries. Positions and entry numbers come from the same
+// counter, and are equal unless the entry replaces an earlier one or is a signal that arrived early. The position of such a signal is 0
+// until the handler reaches it.
 func (e entry) position() uint32     { return binary.LittleEndian.Uint32(e[entryReached:]) }
 func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReached:], p) }
 
@@ -236,7 +237,8 @@ func (e entry) holds(value []byte) bool {
 	return e.valueLen() == len(value) && e.valueSum() == crc32.Checksum(value, castagnoli)
 }
 
-// with returns a copy in another state, which is not awaited. storage is entryExternal, entryOmitted, or 0 for an inline value.
+// with returns a copy of e that has the given state, end time and value, and is not awaited. storage is entryExternal, entryOmitted, or 0
+// for an inline value.
 func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
 	out := append(entry(nil), e[:e.nameEnd()]...)
 	out[entryState], out[entryFlags] = byte(state), storage
@@ -336,7 +338,7 @@ func (m *Machine) dropValue(r *record, j journal, e entry) {
 func (m *Machine) removeEntries(r *record, remove func(entry) bool) {
 	j := m.journalOf(r)
 	first := 0
-	var kept []byte // of the entries after the first removed one
+	var kept []byte // the retained entries that follow the first removed one
 	for offset, e := range j.all() {
 		switch {
 		case remove(e):

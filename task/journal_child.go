@@ -7,7 +7,7 @@ import (
 
 // A child is an ordinary task whose cold fields name the task that spawned it. Its outcome is copied to that task's journal.
 
-// canBeChild reports whether enqueuing t either creates a task that can run by itself or fails.
+// canBeChild reports whether t may be spawned as a child: enqueuing it must either fail or create a new task that depends on no other task.
 func (t *NewTask) canBeChild() bool {
 	return len(t.DependsOn) == 0 && !t.usesGraph() && len(t.Steps) == 0 && t.RetryOf == 0 &&
 		(t.UniqueKey == "" || t.UniqueMode == UniqueReject || t.UniqueMode == UniqueReplace)

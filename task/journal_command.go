@@ -6,7 +6,8 @@ import "math"
 // Code Existing means that the entry was already there. Every write is idempotent.
 type WriteJournal struct{ Writes []JournalWrite }
 
-// JournalWrite creates an entry unless its kind and name exist. Only a checkpoint is overwritten. A refused write changes nothing.
+// JournalWrite creates an entry unless one with the same kind and name exists. Only a checkpoint is overwritten. A refused write changes
+// nothing.
 type JournalWrite struct {
 	ID    ID
 	Token uint64
@@ -33,9 +34,9 @@ type Signal struct {
 	Payload          []byte
 }
 
-// Rewind removes the entries with a name and those that the handler reached later, and retries the task: Items[0] = {ID, Code, State}. It
-// keeps received signals of other names, also removes the losers of the races that it removes, and cancels the removed children. A running
-// task is refused.
+// Rewind removes the entries named Name and all entries that the handler reached later, and retries the task: Items[0] = {ID, Code, State}.
+// It keeps received signals that have other names. If it removes the step that recorded the winner of a race (steps.First), it also removes
+// the entries that lost. It cancels the removed children. A running task is refused.
 type Rewind struct {
 	ID   ID
 	Name string

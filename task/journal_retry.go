@@ -10,11 +10,12 @@ import (
 // retrySuffix ends the name of the sleep between the attempts of a step. The step's failure is final if there is no such sleep.
 const retrySuffix = " (retry)"
 
-// unhandled reports whether nothing was written to the journal by an attempt that could see how an entry ended. Undoing that outcome
-// then contradicts no other entry. An attempt sees the journal as of its lease.
+// unhandled reports whether e ended after the start of the last attempt that wrote to the journal. An attempt sees the journal as of its
+// lease, so no entry can depend on e's outcome, and the outcome can safely be undone.
 func (j journal) unhandled(e entry) bool { return e.ended() > j.time(journalWriterStart) }
 
-// finalFailures returns the sorted numbers of the failed steps that do not wait for a retry: those that the handler passed, and the rest.
+// finalFailures returns the sorted numbers of the failed steps that are not waiting for a retry. passed lists the failures after which the
+// handler continued, and last lists the others.
 func (j journal) finalFailures() (passed, last []uint32) {
 	retrying := map[string]bool{}
 	for _, e := range j.all() {
@@ -50,8 +51,8 @@ func (m *Machine) ReplayedFailures(id ID) (names []string) {
 	return names
 }
 
-// reopenFailures gives a dead letter that is retried another chance at the failures that it did not handle: it runs failed steps again,
-// and waits again for signals that timed out, and for failed children, which are retried too.
+// reopenFailures resets the unhandled failures in the journal of a dead letter that is being retried. Failed steps will run again, and the
+// task will wait again for signals that timed out and for failed children. Children that are dead letters are retried too.
 func (m *Machine) reopenFailures(r *record) {
 	j := m.journalOf(r)
 	if j == nil {
@@ -71,7 +72,7 @@ func (m *Machine) reopenFailures(r *record) {
 		}
 	}
 	_, failed := j.finalFailures()
-	m.removeEntries(r, func(e entry) bool { // j moves only afterwards
+	m.removeEntries(r, func(e entry) bool { // j stays valid during the callbacks
 		return contains(failed, e.number()) || e.state() == EntryTimedOut && j.unhandled(e)
 	})
 	for _, id := range dead {
@@ -112,7 +113,7 @@ func (m *Machine) rewind(c *Rewind) Result {
 	})
 }
 
-// lastReached is the position of an entry, except that a checkpoint belongs where its value was saved.
+// lastReached returns the entry's position or, for a checkpoint, the position at which its value was last saved.
 func (e entry) lastReached() uint32 {
 	if e.kind() == EntryCheckpoint {
 		return e.number()
@@ -120,11 +121,12 @@ func (e entry) lastReached() uint32 {
 	return e.position()
 }
 
-// rewound returns the sorted numbers of the entries that a rewind to a name removes, or none if no entry has the name. from is the position
-// where the rewind starts. Nothing follows a signal that the handler has not reached.
+// rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no entry has that name. from is the position
+// at which the rewind starts. A rewind to a signal that the handler has not reached removes only that signal.
 //
-// A later signal that has arrived is kept: its sender was told so, and will not send it again. An earlier entry is removed if it lost
-// a race that is removed, because a cancelled entry is ready and would win the next one.
+// A later signal that has arrived is kept, because its sender received an acknowledgement and will not resend it. If the step that recorded
+// the winner of a race (steps.First) is removed, so are the entries that the race cancelled. A cancelled entry counts as ready, and would
+// otherwise win the repeated race.
 func (j journal) rewound(name string) (removed []uint32, from uint32) {
 	found := false
 	from = math.MaxUint32

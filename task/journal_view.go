@@ -28,10 +28,10 @@ type JournalEntry struct {
 	StartedAt  Time
 	FinishedAt Time
 	Deadline   Time   // of a sleep, a wait, or a pending child that has not been imported yet
-	Child      ID     // of a child
-	Revision   uint64 // of a checkpoint
+	Child      ID     // set only for a child entry
+	Revision   uint64 // set only for a checkpoint
 
-	sum uint32 // of a value that is OnDisk
+	sum uint32 // checksum of the value, if OnDisk is set
 }
 
 // Size approximates the size of the entry in a response, with its value.
@@ -77,7 +77,7 @@ func (j journal) summary() JournalPage {
 	return JournalPage{Total: total, More: true, Bytes: len(j) + int(j.get(journalValueBytes)) + int(total)*entryOverhead}
 }
 
-// page copies the entries after a number while they fit in the budget. fill adds the value to each.
+// page copies the entries whose numbers are greater than after, as many as fit in budget bytes. It calls fill to add each entry's value.
 func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
 	p := j.summary()
 	p.More = false
@@ -121,7 +121,7 @@ func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
 	}
 }
 
-// fill sets a copy of the value. An external entry without one is OnDisk.
+// fill sets e.Value to a copy of value. If value is empty and the stored entry's value is external, it sets e.OnDisk instead.
 func (e *JournalEntry) fill(stored entry, value []byte) {
 	if len(value) > 0 {
 		e.Value = slices.Clone(value)
@@ -130,7 +130,8 @@ func (e *JournalEntry) fill(stored entry, value []byte) {
 	}
 }
 
-// Journal returns the entries of a live task after a number, as many as fit in budget bytes. It returns false if the task is not live.
+// Journal returns a live task's entries whose numbers are greater than after, as many as fit in budget bytes. It returns false if the task
+// is not live.
 func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 	s := m.index.get(id)
 	if s == 0 {

@@ -104,7 +104,8 @@ func comparePosition(t reporter, r *replica, m *model, id task.ID) {
 		return o.keys.fairKey == of.keys.fairKey && m.before(o, of)
 	})
 	want := task.Place{Ahead: min(most, len(ahead)), Keys: len(keys)}
-	if m.queueOf(of).Settings.PriorityAging > 0 { // Position counts along each lane, where later tasks may be older
+	// With priority aging, skip the comparison of Ahead: Position counts in lane order, and a later task in a lane may be older.
+	if m.queueOf(of).Settings.PriorityAging > 0 {
 		got.Ahead = want.Ahead
 	}
 	same(t, fmt.Sprintf("position of task %d", id), got, want)

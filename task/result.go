@@ -31,7 +31,7 @@ type Leased struct {
 	MaxAttempts   uint16
 	Priority      uint8
 	WorkerDeaths  uint8
-	Redelivered   bool // it was leased before, or this result is replayed
+	Redelivered   bool // the task was leased before, or this result is replayed
 	Timeout       Duration
 	EnqueuedAt    Time
 	FairKey       string

@@ -33,9 +33,10 @@ type lease struct {
 	stopping bool                    // the handler was asked to stop
 	replaced bool                    // the servers rejected the outcome as invalid, so it was replaced by a failure
 
-	confirmed   chan struct{} // closed when the leader knows of the start; nil if the handler need not wait. Set once, by take.
-	unconfirmed bool          // confirmed is still open
-	stuck       bool          // the handler ignores its timeout, and its goroutine has been replaced
+	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler need not wait. take sets it once.
+	confirmed   chan struct{}
+	unconfirmed bool // confirmed is still open
+	stuck       bool // the handler ignores its timeout, and its goroutine has been replaced
 
 	percent  uint32
 	message  string

@@ -21,7 +21,7 @@ func TestJournalValueWithoutKeyBacksOff(t *testing.T) {
 	var progress string
 	task := &RawTask{EnqueuedAt: time.Now().Add(-time.Hour), sink: progressFunc(func(_ int, message string) { progress = message })}
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // skips the pause
+	cancel() // so that Decode does not wait before it returns
 	_, err = (&journalCodec{&coder{Codec: &keyring.Keyring{}}, task}).Decode(ctx, "step:a", sealed)
 	if snooze, ok := errors.AsType[*snoozeError](err); !ok || snooze.delay != maxKeyWait || progress == "" {
 		t.Errorf("got %v with progress %q, want a snooze of %v that names the key", err, progress, maxKeyWait)

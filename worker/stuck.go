@@ -11,7 +11,8 @@ import (
 const (
 	// minStuckLimit is the minimum number of stuck handlers at which a worker stops. The limit is the concurrency if that is higher.
 	minStuckLimit = 16
-	// A task whose previous attempt is still running here is snoozed for as long as that attempt has been held, within these bounds.
+	// If a task's previous attempt is still running on this worker, the task is snoozed for the time that passed between the two leases,
+	// clamped to these bounds.
 	minOverlapSnooze = time.Second
 	maxOverlapSnooze = time.Minute
 )
@@ -28,7 +29,8 @@ func (w *Worker) Healthy() error {
 	return nil
 }
 
-// enforceTimeout cancels a handler at its timeout, in case the servers are unreachable, and replaces it if it then does not return.
+// enforceTimeout cancels a handler at its timeout, in case the servers are unreachable. If the handler still does not return, it is marked
+// as stuck.
 func (w *Worker) enforceTimeout(l *lease, cancel context.CancelCauseFunc) (stop func()) {
 	timeout := l.task.Timeout
 	expire := time.AfterFunc(timeout, func() { cancel(ErrTimeout) })

@@ -22,7 +22,7 @@ var sourceVersion string
 // buildVersion replaces sourceVersion if the linker sets it, as in 'make build VERSION=1.2.3-patched'.
 var buildVersion string
 
-// buildCommit is set by the linker (-X main.buildCommit=…) where the Go tool records no commit by itself.
+// buildCommit is set by the linker (-X main.buildCommit=…) for builds in which the go command embeds no VCS information.
 var buildCommit string
 
 const unknown = "unknown"
@@ -50,12 +50,12 @@ func versionCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// versionInfo is what the binary knows of itself.
+// versionInfo describes the build of this binary.
 type versionInfo struct {
 	Version    string `json:"version"`
 	Commit     string `json:"commit"`
 	CommitTime string `json:"commit_time,omitempty"`
-	// Modified: the working tree had changes that no commit has.
+	// Modified reports whether the working tree had uncommitted changes.
 	Modified bool   `json:"modified"`
 	Go       string `json:"go_version"`
 	Platform string `json:"platform"`
@@ -71,7 +71,7 @@ func version() versionInfo {
 	return v
 }
 
-// record takes over what the Go tool recorded; it knows the commit best.
+// record copies the VCS information that the go command embedded. Its commit takes precedence over buildCommit.
 func (v *versionInfo) record(build *debug.BuildInfo) {
 	for _, setting := range build.Settings {
 		switch setting.Key {
@@ -85,7 +85,7 @@ func (v *versionInfo) record(build *debug.BuildInfo) {
 	}
 }
 
-// line is what --version prints.
+// line returns the output of --version.
 func (v versionInfo) line() string {
 	return fmt.Sprintf("rowlock %s, commit %s, %s %s", v.Version, v.Commit, v.Go, v.Platform)
 }

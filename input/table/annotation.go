@@ -17,7 +17,7 @@ var (
 	noUnit = regexp.MustCompile(`^(?i)([-–—]*|\[.*\]|\(.*\)|units?:?|einheit(en)?:?|text|string)$`)
 	// number matches a number in any locale.
 	number = regexp.MustCompile(`^[-+]?[.,]?\d[\d\s.,']*([eE][-+]?\d+)?$`)
-	// note matches a comment, or a word followed by more text.
+	// note matches a cell that looks like prose: it starts with #, or has a word followed by more text.
 	note = regexp.MustCompile(`^#|\pL{2}:? +\S`)
 )
 

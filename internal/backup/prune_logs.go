@@ -10,7 +10,7 @@ import (
 
 // timelineArchives holds the archives of one timeline that may still be needed.
 type timelineArchives struct {
-	fulls []*Decision // only those that can be opened
+	fulls []*Decision // only the readable full backups
 	logs  []*Decision
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// The pause between two checks of whether the log is archived up to the last full backup grows with the backup's age, from
-// firstLogPause, which is the default archive interval, to logPause. Pruning waits for that check.
+// firstLogPause and logPause bound the delay between checks of whether the log has been archived up to the last full backup. Within these
+// bounds, the delay equals the backup's age. firstLogPause is the default archive interval. Pruning waits for the check.
 const firstLogPause, logPause = 5 * time.Second, 30 * time.Second
 
 func (s *Schedule) nextLogCheck(now time.Time) time.Time {
@@ -107,5 +107,5 @@ func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string)
 	if json.Unmarshal(text, &m) == nil && m.Timeline == timeline {
 		return m.To.Time, nil
 	}
-	return time.Time{}, nil // the mark is invalid; the next verification overwrites it
+	return time.Time{}, nil // the stored logMark is invalid; the next verification overwrites it
 }

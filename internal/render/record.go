@@ -126,7 +126,7 @@ func (b Bytes) asJSON() json.RawMessage {
 	return nil
 }
 
-// asBase64 returns b, which encoding/json writes as base64, unless it is valid JSON.
+// asBase64 returns nil if b is valid JSON. Otherwise it returns b as a []byte, which encoding/json writes as base64.
 func (b Bytes) asBase64() []byte {
 	if b.asJSON() != nil {
 		return nil
@@ -134,7 +134,7 @@ func (b Bytes) asBase64() []byte {
 	return b
 }
 
-// text formats b for a table, truncated to most characters.
+// text formats b for a table. The parameter most is the number of characters after which it is truncated.
 func (b Bytes) text(most int) string {
 	if len(b) == 0 {
 		return ""

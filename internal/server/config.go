@@ -53,7 +53,8 @@ type MembershipConfig struct {
 	Join []string
 	// BootstrapExpect is the number of servers that bootstrap a cluster if Join finds none. Zero never bootstraps.
 	BootstrapExpect int
-	// Exposed, if set, is the error that prevents bootstrapping because the ports are unprotected. An existing cluster only logs a warning.
+	// Exposed is non-nil if the ports are unprotected. The server then refuses to bootstrap a new cluster, and returns this error. A member
+	// of an existing cluster only logs a warning.
 	Exposed error
 	// LeaveOnStop removes the member from the cluster during a graceful shutdown.
 	LeaveOnStop bool

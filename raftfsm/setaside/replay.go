@@ -134,7 +134,7 @@ func (r *Replay) omit(m *task.Machine, c task.Command, p *PanicError) task.Comma
 	return nil
 }
 
-// distrust notes that IDs from the given one on may be assigned differently than they were originally.
+// distrust records that IDs starting at from may differ from the IDs that were originally assigned.
 func (r *Replay) distrust(from task.ID) {
 	if r.summary.UncertainFrom == 0 {
 		r.summary.UncertainFrom = from

@@ -32,7 +32,7 @@ type Config struct {
 	Issuers Issuers
 	// CatchUp waits until this follower has applied all writes that were acknowledged before the call.
 	CatchUp func(ctx context.Context) error
-	// Record asks the leader to add a note to the audit log.
+	// Record asks the leader to add a record to the audit log.
 	Record func(ctx context.Context, note task.AuditNote) error
 	Now    func() time.Time
 	Logger *slog.Logger

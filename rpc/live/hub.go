@@ -212,7 +212,8 @@ func (h *Hub) begin(s *callState) (callers []*Caller) {
 	return callers
 }
 
-// publish stores a response. It notifies all followers if the response changed, and otherwise those that still lack a first response.
+// publish stores a response. If the response changed, it notifies every Follower of the call. Otherwise it notifies only the followers that
+// have not received a response yet.
 func (h *Hub) publish(s *callState, a Answer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,7 +16,7 @@ type Audit struct {
 
 type auditKey struct{}
 
-// BeginAudit returns a context whose proposals are recorded in the audit log with a's note.
+// BeginAudit returns a context whose proposals are recorded in the audit log with a.Note.
 func BeginAudit(ctx context.Context, a *Audit) context.Context {
 	return context.WithValue(ctx, auditKey{}, a)
 }

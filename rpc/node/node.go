@@ -67,7 +67,7 @@ type Lagger interface {
 	Lag() (entries uint64, contact time.Duration)
 }
 
-// State is what the services for queues, schedules and other resources use.
+// State is the interface through which the services for queues, schedules and other resources read and change the state.
 type State interface {
 	Writer
 	Inspector

@@ -14,8 +14,8 @@ import (
 // batchBytes is the approximate uncompressed size limit of a log archive.
 const batchBytes = 16 << 20
 
-// Log reads applied log entries. It calls take for each entry after behind, in order, until the entries total the given number of bytes or
-// the log ends. take may retain the data. If take returns an error, Log stops and returns it unchanged.
+// Log reads the applied log entries that follow the given Link. It calls take for each entry, in order, until the entries total the given
+// number of bytes or the log ends. take may retain the data. If take returns an error, Log stops and returns it unchanged.
 type Log func(ctx context.Context, behind Link, bytes int, take func(Entry) error) error
 
 // Has reports whether the log contains exactly the entries of the archive that m describes. It compares their contents, because another

@@ -171,8 +171,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFullDirectory leaves no space for another name in the log's directory. Appends must succeed while they fit in the active segment, and
-// resume when the next segment can be named.
+// TestFullDirectory fills the disk until the log's directory cannot hold another directory entry. Appends must succeed while they fit in
+// the active segment, and resume once the spare file can be renamed to become the next segment.
 func TestFullDirectory(t *testing.T) {
 	dir := filepath.Join(disktest.New(t, 8<<20).Dir, "log")
 	l, err := create(dir, 16<<10, 8<<10)

@@ -337,7 +337,7 @@ func TestImportKeepsJournal(t *testing.T) {
 	}
 }
 
-// TestWebhookUsesRoutes sleeps with only the headers of the request and the HTTP API.
+// TestWebhookUsesRoutes checks that a webhook endpoint can make its task sleep, using only the request's headers and the HTTP API.
 func TestWebhookUsesRoutes(t *testing.T) {
 	t.Parallel()
 	addr, err := server.HTTPAddr()

@@ -334,7 +334,8 @@ func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string,
 	return stream.CloseAndRecv()
 }
 
-// describeTimelineEnd explains why a target time during a suspension restores the end of the previous timeline.
+// describeTimelineEnd explains why the restored state is older than the target time: the target falls between an earlier restore and
+// 'rowlock cluster resume', when the log is not archived.
 func (r *restored) describeTimelineEnd() string {
 	return fmt.Sprintf("the end of timeline %s: a restore followed, and a suspended cluster is not archived until it is resumed", r.EndOf)
 }

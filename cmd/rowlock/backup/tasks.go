@@ -36,7 +36,7 @@ type backupTasks struct {
 	filter *filter.Filter
 	source *extract.Source
 	name   string
-	remove func() error // releases the archive or the staged state behind source
+	remove func() error // releases the archive or the staged state that source reads
 }
 
 func (b *backupTasks) add(flags *pflag.FlagSet) {

@@ -41,7 +41,8 @@ func (f *TargetFlags) Given() string {
 	return ""
 }
 
-// Reach checks that the servers at addrs accept the credentials, and returns a configuration with the SDK's defaults otherwise.
+// Reach checks that the servers at addrs accept the credentials. It returns a client configuration in which only the addresses and the
+// credentials are set.
 func (f *TargetFlags) Reach(cmd *cobra.Command, addrs []string) (client.Config, error) {
 	f.client.addrs, f.client.addrFlag = addrs, nil
 	config := client.Config{Addrs: addrs}

@@ -14,7 +14,8 @@ import (
 	"github.com/rowlock/rowlock/internal/kubeapi"
 )
 
-// memory stores Secrets, and fails all writes after the first limit. test/k8s/kubelet runs the commands against a real API server.
+// memory stores Secrets in a map. It accepts limit writes and fails all later ones. test/k8s/kubelet runs the commands against a real API
+// server.
 type memory struct {
 	secrets       map[string]kubeapi.Secret
 	writes, limit int

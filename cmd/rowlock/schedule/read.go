@@ -30,7 +30,7 @@ type entry struct {
 	// abridged is set if the entry is an API response without payloads, which may have come from a list. listed is set if it certainly came
 	// from a list.
 	abridged, listed bool
-	// morePages is set if it comes from a list that continues on another page.
+	// morePages is set if the entry came from a list response that has a next page.
 	morePages bool
 }
 
@@ -94,7 +94,7 @@ func readFile(p *cli.Program, path string) (entries []entry, err error) {
 // members splits a JSON object, and refuses duplicate names.
 func members(text []byte) (map[string][]byte, error) {
 	var names map[string]json.RawMessage
-	_ = json.Unmarshal(text, &names) // Object reports the error
+	_ = json.Unmarshal(text, &names) // fields.Object reports the error
 	return fields.Object(text, slices.Collect(maps.Keys(names))...)
 }
 
@@ -131,7 +131,7 @@ func readValue(text []byte) (entries []entry, err error) {
 	return entries, err
 }
 
-// given reports whether a JSON value is present and not empty.
+// given reports whether a JSON value is present and is not null, false, an empty string or an empty array.
 func given(value []byte) bool {
 	return !slices.Contains([]string{"", "null", `""`, "[]", "false"}, string(bytes.Join(bytes.Fields(value), nil)))
 }
@@ -157,8 +157,8 @@ func rawTasks(text []byte) []rawTask {
 	return slices.Concat([]rawTask{s.Task, s.Batch.OnSuccess, s.Batch.OnDeath, s.Batch.OnComplete}, s.Workflow.Tasks, s.Batch.Tasks)
 }
 
-// fromAPI reports whether a schedule was written by the API, where "payload" is base64. In a file, it is a JSON value. The API adds a
-// revision, and over HTTP an empty batch_id to each task.
+// fromAPI reports whether a schedule is in the API's format, in which "payload" is base64, rather than the file format, in which it is a
+// JSON value. It recognizes the API's format by the revision field, or by the empty batch_id that the HTTP API adds to each task.
 func fromAPI(object map[string][]byte, tasks []rawTask) bool {
 	if slices.ContainsFunc(tasks, func(t rawTask) bool { return len(t.Payload) > 0 && t.Payload[0] != '"' }) {
 		return false
@@ -229,7 +229,8 @@ func normalizeIntervals(expression string) string {
 	return strings.Join(lines, "\n")
 }
 
-// cutTasks moves the task, workflow or batch from an object to a request, reading it like the files of other commands.
+// cutTasks parses the task, workflow or batch of object into the request, and deletes it from object. It accepts the same formats as the
+// commands that read task, workflow and batch files.
 func cutTasks(object map[string][]byte, to *rowlockv1.PutScheduleRequest) error {
 	for name, read := range map[string]func(text []byte) error{
 		"task": func(text []byte) (err error) { to.Task, err = taskfile.Parse(text); return err },

@@ -31,7 +31,7 @@ func Values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 }
 
 // values calls fn with each JSON value of a file and the line on which it starts. The values can be one per line, span several lines, or be
-// the elements of a single array, and can be separated by commas. Errors in the file's syntax are LineErrors.
+// the elements of a single array, and can be separated by commas. A syntax error is returned as an *input.LineError.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
 	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), 64<<10), line: 1, maxBytes: longest}
 	list, closed := 0, false // list is the line on which the enclosing array starts, or 0.

@@ -49,12 +49,12 @@ type Kind byte
 // The kinds of frames.
 const (
 	Open     Kind = iota + 1 // the value of the authorization header, or nothing
-	Ready                    // empty: the credentials are valid
+	Ready                    // no body; the credentials are valid
 	Request                  // a rowlock.v1.EnqueueRequest
 	Leader                   // the leader's API address; precedes the Response to a request that was forwarded
 	Response                 // a rowlock.v1.EnqueueResponse
 	Status                   // a google.rpc.Status: the error of Open or of a request
-	Closing                  // empty: the server has not applied, and will not apply, any request to which it has not responded
+	Closing                  // no body; the server has not applied, and will not apply, any request to which it has not responded
 )
 
 // AppendText appends a frame with the given body.

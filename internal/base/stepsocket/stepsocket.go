@@ -62,7 +62,7 @@ type Retries struct {
 	Delays      []time.Duration `json:"delays,omitempty"`
 }
 
-// Response is what the command prints, and its exit code.
+// Response holds the command's output and exit code.
 type Response struct {
 	Run    bool   `json:"run,omitempty"`
 	Key    string `json:"key,omitempty"` // the step's idempotency key; set with Run

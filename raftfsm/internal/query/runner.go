@@ -46,7 +46,7 @@ func NewRunner(view Reader, submit Submitter, c *clock.Clock, logger *slog.Logge
 	return &Runner{view: view, submit: submit, clock: c, logger: logger, wake: make(chan struct{}, 1), filters: map[task.ID]*filter.Filter{}}
 }
 
-// Note records the newest operation after each entry, and wakes the runner if it has changed.
+// Note records the ID of the newest bulk operation, and wakes the runner if the ID has changed. It is called after each log entry.
 func (o *Runner) Note(newest task.ID) {
 	if o.newest.Swap(uint64(newest)) == uint64(newest) {
 		return

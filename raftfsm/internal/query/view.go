@@ -196,8 +196,8 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 	return append(tasks, v.withoutErased(older)...), err
 }
 
-// SiftFinished is like FinishedBefore, for searches. Of the next limit tasks on disk, it decodes only those that pass the sieve, and the
-// oldest.
+// SiftFinished is like FinishedBefore, but for searches. It examines the next limit tasks on disk, and decodes only the oldest one and the
+// tasks that passes accepts.
 func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
 	first := v.watermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {

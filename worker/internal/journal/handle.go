@@ -54,7 +54,8 @@ type Child struct {
 	Task client.NewTask
 }
 
-// Spawn returns the handles of children, and enqueues those that have no entry yet. If it fails, all the names can be used again.
+// Spawn returns the handles of children, and enqueues each child that has no journal entry yet. If it fails, all the names can be used
+// again.
 func Spawn(ctx context.Context, children []Child) ([]Handle, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {

@@ -15,7 +15,7 @@ const (
 	RetrySuffix = " (retry)"
 )
 
-// Action is what follows an error of a step that has a Policy.
+// Action is a Policy's decision about a step's error.
 type Action int
 
 // The actions.
@@ -28,12 +28,12 @@ const (
 	Pass
 )
 
-// Policy decides what follows the error of a step's attempt. Attempts start at 1.
+// Policy decides what to do after an attempt of a step fails. Attempts are numbered from 1.
 type Policy func(attempt int, err error) (Action, time.Duration)
 
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + RetrySuffix} }
 
-// existing returns the entries of the keys that have one.
+// existing returns the entries for the given keys, skipping keys that have no entry.
 func (j *Journal) existing(keys ...key) (entries []*pb.JournalEntry) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// failure is the error of a step in this attempt. It is recorded only when the handler continues, and forgotten if it escapes.
+// failure is the error of a step in this attempt. It is written to the journal only if the handler continues after the error, and is
+// removed again if the handler returns the error.
 type failure struct {
 	name    string
 	err     error
@@ -127,7 +128,8 @@ func (s *scope) run(ctx context.Context, k key, policy Policy, fn func(context.C
 	return value, nil
 }
 
-// shield lets a step finish if its context is cancelled with the cause ErrSuspended, as errgroup does when another goroutine waits.
+// shield returns a context for a step that follows ctx, but ignores a cancellation with the cause ErrSuspended. An errgroup cancels its
+// context with that cause when another of its goroutines suspends the task, and the running step must still finish.
 func (j *Journal) shield(ctx context.Context) (context.Context, func()) {
 	if ctx.Done() == nil || ctx.Done() == j.ctx.Done() {
 		return ctx, func() {}
@@ -160,8 +162,9 @@ func messageOf(text string) string {
 	return cmp.Or(text, "error without a message")
 }
 
-// noteFailure remembers a failure and lets the step be tried again. recorded is how many failures were recorded when the step started.
-// If one of those has the same message, as with a shared sentinel error, it was handled, and only the new one can escape.
+// noteFailure remembers a failure and allows the step to run again. recorded is the number of failures that had been recorded when the step
+// started. If one of them has the same message, as with a shared sentinel error, it counts as handled, so an error that the handler returns
+// is attributed only to the new failure.
 func (j *Journal) noteFailure(f *failure, recorded int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -219,7 +222,7 @@ func (j *Journal) forgetEscaped(escaped func(error) bool) {
 	}
 }
 
-// forget sends a write that also removes entries, and frees the names that it does not write again.
+// forget sends w, extended to remove the given entries. It frees their names for reuse, except for the name that w itself writes.
 func (j *Journal) forget(w *pb.JournalWrite, entries ...*pb.JournalEntry) error {
 	for _, e := range entries {
 		w.Forget = append(w.Forget, e.GetNumber())
