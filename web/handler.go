@@ -18,19 +18,19 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// policy keeps everything out that isn't this server's own: scripts and styles within the page too, so that text which somebody stored can't
-// become one.
+// policy is the Content-Security-Policy. It allows only this server's files and no inline scripts or styles, so that stored text can never
+// run as a script.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
 
-// file is one that is served, with what is worked out once.
+// file is an embedded file with its precomputed headers.
 type file struct {
-	content   []byte
-	packed    func() []byte // at the first request, so that servers start sooner
-	kind, tag string
+	content    []byte
+	compressed func() []byte // compresses on first use, so that servers start sooner
+	kind, tag  string
 }
 
-// Handler serves the page at / and its files below /dashboard/.
+// Handler serves the page at / and its assets under /dashboard/.
 func Handler() (http.Handler, error) {
 	files := map[string]*file{}
 	root, err := fs.Sub(dist, "dist")
@@ -45,10 +45,10 @@ func Handler() (http.Handler, error) {
 		if f.content, err = fs.ReadFile(root, name); err != nil {
 			return err
 		}
-		f.packed = sync.OnceValue(func() []byte { return pack(f.content) })
+		f.compressed = sync.OnceValue(func() []byte { return compress(f.content) })
 		sum := sha256.Sum256(f.content)
 		f.tag = `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
-		if f.kind = kinds[path.Ext(name)]; f.kind == "" {
+		if f.kind = contentTypes[path.Ext(name)]; f.kind == "" {
 			return fmt.Errorf("web: %s: a file of an unknown kind", name)
 		}
 		files["/"+name] = f
@@ -60,8 +60,8 @@ func Handler() (http.Handler, error) {
 	return handler(files), nil
 }
 
-// kinds are given here: what the machine's own table says may be another, with which browsers refuse a script.
-var kinds = map[string]string{
+// contentTypes maps file extensions to content types. The machine's own MIME table may have types for which browsers refuse to run a script.
+var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
@@ -69,8 +69,8 @@ var kinds = map[string]string{
 	".md":   "text/plain; charset=utf-8",
 }
 
-func pack(content []byte) []byte {
-	var out bytes.Buffer // to which writing can't fail
+func compress(content []byte) []byte {
+	var out bytes.Buffer // writes to a buffer cannot fail
 	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
 	_, _ = w.Write(content)
 	_ = w.Close()
@@ -80,7 +80,7 @@ func pack(content []byte) []byte {
 type handler map[string]*file
 
 func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	name, cache := r.URL.Path, "public, max-age=31536000, immutable" // their names change with their content
+	name, cache := r.URL.Path, "public, max-age=31536000, immutable" // asset names change with their content
 	if name == "/" {
 		name, cache = "/index.html", "no-cache"
 	}
@@ -100,7 +100,7 @@ func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	content, tag := f.content, f.tag
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
-		content, tag = f.packed(), strings.TrimSuffix(f.tag, `"`)+`-gzip"`
+		content, tag = f.compressed(), strings.TrimSuffix(f.tag, `"`)+`-gzip"`
 	}
 	h.Set("ETag", tag)
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))

@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// maxPage is how much all files may take on their way to the browser.
-const maxPage = 250_000
+// maxCompressedSize limits the total compressed size of the files, in bytes.
+const maxCompressedSize = 250_000
 
 func get(t *testing.T, h http.Handler, target string, header http.Header) *http.Response {
 	t.Helper()
@@ -79,13 +79,13 @@ func TestFilesAreSmall(t *testing.T) {
 		if path.Ext(name) == ".map" || bytes.Contains(content, []byte("sourceMappingURL")) {
 			t.Errorf("%s is or has a source map", name)
 		}
-		total += len(pack(content))
+		total += len(compress(content))
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if total > maxPage {
-		t.Errorf("the files take %d bytes, of %d", total, maxPage)
+	if total > maxCompressedSize {
+		t.Errorf("the files take %d bytes, of %d", total, maxCompressedSize)
 	}
 }

@@ -14,23 +14,23 @@ import (
 	"strings"
 )
 
-// preface is what the licences ask for besides their text: some want the source code's place named.
+// preface tells where the source code is available, as some licences require.
 const preface = `The program rowlock contains the standard library of Go and the modules below, none of them changed. Their licences follow.
 
 The source code of each module is at the address that is its name, under the tag that is its version. This fetches it too:
   go mod download NAME@VERSION
 `
 
-// platforms are those of .goreleaser.yaml, one of each system: what a program contains doesn't depend on its processor.
+// platforms lists the operating systems in .goreleaser.yaml. The set of included modules does not depend on the architecture.
 var platforms = []string{"linux", "darwin"}
 
-// licence finds the files that a module's licence consists of.
+// licence matches the names of licence and notice files.
 var licence = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents|copyright|authors)([-._].*)?$`)
 
-// module is one that the program contains.
+// module is a module that the program includes.
 type module struct {
 	name, dir string
-	packages  []string // directories
+	packages  []string // the directories of the included packages
 }
 
 func main() {
@@ -44,11 +44,11 @@ func main() {
 	}
 }
 
-// licences returns the licences of all that a program contains.
+// licences returns the licences of everything that a program includes.
 func licences(ctx context.Context, program string) ([]byte, error) {
 	modules := map[string]*module{}
 	for _, system := range platforms {
-		out, err := ask(ctx, system, "list", "-deps", "-f",
+		out, err := runGo(ctx, system, "list", "-deps", "-f",
 			"{{if and .Module (not .Standard)}}{{if not .Module.Main}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}\t{{.Dir}}\t{{if .Module.Replace}}replaced{{end}}{{end}}{{end}}", program)
 		if err != nil {
 			return nil, err
@@ -56,7 +56,7 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 		for line := range strings.Lines(out) {
 			fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 			if len(fields) != 4 {
-				continue // a package of our own
+				continue // a package of the main module or the standard library
 			}
 			if fields[3] != "" {
 				return nil, fmt.Errorf("%s is replaced in go.mod: its licence may ask to say how it differs", fields[0])
@@ -69,7 +69,7 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 			m.packages = append(m.packages, fields[2])
 		}
 	}
-	root, err := ask(ctx, platforms[0], "env", "GOROOT", "GOVERSION")
+	root, err := runGo(ctx, platforms[0], "env", "GOROOT", "GOVERSION")
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 
 // writeDashboard adds the licences of the npm packages in the embedded dashboard, which its build has collected.
 func writeDashboard(ctx context.Context, text *bytes.Buffer) error {
-	dir, err := ask(ctx, platforms[0], "list", "-f", "{{.Dir}}", "github.com/rowlock/rowlock/web")
+	dir, err := runGo(ctx, platforms[0], "list", "-f", "{{.Dir}}", "github.com/rowlock/rowlock/web")
 	if err != nil {
 		return err
 	}
@@ -104,20 +104,20 @@ func writeDashboard(ctx context.Context, text *bytes.Buffer) error {
 	return nil
 }
 
-// ask runs the go command for a system.
-func ask(ctx context.Context, system string, args ...string) (string, error) {
+// runGo runs the go command with GOOS set to system, and returns its output.
+func runGo(ctx context.Context, system string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Env = append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0", "GOFLAGS=")
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, said.String())
+		return "", fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, stderr.String())
 	}
 	return string(out), nil
 }
 
-// write adds the module's licences: those at its top, and those of single packages that came from elsewhere.
+// write appends the licence files in the module's root, in its included packages, and in the directories between them.
 func (m *module) write(text *bytes.Buffer) error {
 	places := map[string]bool{m.dir: true}
 	for _, dir := range m.packages {

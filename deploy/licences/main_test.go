@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestLicences: what the program contains comes with its licences. A module without one can't be passed on.
+// TestLicences checks that the program's licences are collected, and that a module without a licence is an error.
 func TestLicences(t *testing.T) {
 	text, err := licences(t.Context(), "github.com/rowlock/rowlock/cmd/rowlock")
 	if err != nil {

@@ -7,12 +7,11 @@ import (
 	"strings"
 )
 
-// everything marks a room that may import all others, but for the tests.
+// everything allows a component to import all others except test.
 const everything = "*"
 
-// arrows has the rooms and what each may import. A package belongs to the room of its top folder, but for the generated
-// API, which is a room of its own.
-var arrows = map[string][]string{
+// allowedImports lists the components that each component may import. See component for how packages are assigned.
+var allowedImports = map[string][]string{
 	"task":      {},
 	"cert":      {"input"},
 	"rowlockv1": {},
@@ -28,27 +27,27 @@ var arrows = map[string][]string{
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
 	"examples":  {"client", "worker"},
 	"test":      {everything},
-	"bench":     {everything, "test"}, // it runs servers as the end-to-end tests do
+	"bench":     {everything, "test"}, // benchmarks start servers as the end-to-end tests do
 	"deploy":    {},
 }
 
 // testTools are the packages that the test files of any package may import. They import no other package of the project.
 var testTools = []string{"test/faultproxy", "test/process"}
 
-// impure are the packages of the standard library that the pure core must keep out.
+// impure matches the standard packages that the state machine must not import.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
-// excepted are what packages of the core may import all the same: what they read once stays the same for every caller.
+// excepted lists the impure imports that are allowed because they only initialize constant data once.
 var excepted = map[string][]string{
 	"task/cron":   {"sync", "time/tzdata"}, // time zones, which containers often lack
-	"task/filter": {"sync"},                // the language's environment
+	"task/filter": {"sync"},                // the CEL environment
 }
 
-// unlinked are modules that programs which use only the SDK must not link.
+// unlinked matches the modules that the SDK must not link.
 var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.etcd\.io/bbolt|github\.com/grpc-ecosystem/grpc-gateway/v2|github\.com/spf13/cobra)(/|$)`)
 
-// room returns the room of a package by its path within the module.
-func room(rel string) string {
+// component returns the component of a package, given its path within the module. That is its top-level directory, with a few exceptions.
+func component(rel string) string {
 	if rel == "rpc/rowlockv1" || rel == "internal/base/taskoption" || rel == "internal/base/enqueuewire" { // shared by the server and the SDK
 		return "rowlockv1"
 	}
@@ -62,16 +61,16 @@ func room(rel string) string {
 	return top
 }
 
-// Imports checks the arrows between the rooms, test files included.
+// Imports checks the imports between components, including those of test files.
 func Imports(packages []Package) []string {
 	var broken []string
 	for i := range packages {
 		p := &packages[i]
 		rel, _ := p.rel(p.ImportPath)
-		from := room(rel)
-		allowed, known := arrows[from]
+		from := component(rel)
+		allowed, known := allowedImports[from]
 		if !known {
-			broken = append(broken, fmt.Sprintf("%s: %q is no room of the design", p.ImportPath, from))
+			broken = append(broken, fmt.Sprintf("%s: %q is not a known component", p.ImportPath, from))
 			continue
 		}
 		for _, path := range unique(p.Imports, p.TestImports, p.XTestImports) {
@@ -79,23 +78,23 @@ func Imports(packages []Package) []string {
 			if !ours || slices.Contains(testTools, target) && !slices.Contains(p.Imports, path) {
 				continue
 			}
-			to := room(target)
+			to := component(target)
 			if to == from || slices.Contains(allowed, to) || slices.Contains(allowed, everything) && to != "test" {
 				continue
 			}
-			broken = append(broken, fmt.Sprintf("%s imports %s: no arrow runs from %s to %s", p.ImportPath, path, from, to))
+			broken = append(broken, fmt.Sprintf("%s imports %s: %s may not depend on %s", p.ImportPath, path, from, to))
 		}
 	}
 	return broken
 }
 
-// Links checks what the SDK links, however far down.
+// Links checks the transitive dependencies of the SDK.
 func Links(packages []Package) []string {
 	var broken []string
 	for i := range packages {
 		p := &packages[i]
 		rel, _ := p.rel(p.ImportPath)
-		if from := room(rel); from != "client" && from != "worker" && from != "rowlockv1" {
+		if from := component(rel); from != "client" && from != "worker" && from != "rowlockv1" {
 			continue
 		}
 		for _, path := range p.Deps {

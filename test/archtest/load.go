@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Package is what `go list -json` says of one package.
+// Package holds fields of the output of `go list -json`.
 type Package struct {
 	ImportPath   string
 	Name         string
@@ -23,7 +23,7 @@ type Package struct {
 	Imports      []string
 	TestImports  []string
 	XTestImports []string
-	Deps         []string // what the package links, itself not among them, tests aside
+	Deps         []string // transitive dependencies, excluding those of tests
 	Module       *struct{ Path, Dir string }
 	Error        *struct{ Err string }
 }
@@ -33,7 +33,7 @@ func Load(dir string) ([]Package, error) {
 	var stderr bytes.Buffer
 	command := exec.Command("go", "list", "-e", "-json=ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Deps,Module,Error", "./...")
 	command.Dir, command.Stderr = dir, &stderr
-	command.Env = append(os.Environ(), "GOWORK=off") // a workspace around this module isn't about it
+	command.Env = append(os.Environ(), "GOWORK=off") // ignore any enclosing workspace
 	out, err := command.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list in %s: %w: %s", dir, err, stderr.String())
@@ -53,7 +53,7 @@ func Load(dir string) ([]Package, error) {
 	}
 }
 
-// rel is an import path within the package's module; false for one of another module.
+// rel returns an import path relative to the package's module, or false if it belongs to another module.
 func (p *Package) rel(path string) (string, bool) {
 	if path == p.Module.Path {
 		return ".", true
@@ -61,7 +61,7 @@ func (p *Package) rel(path string) (string, bool) {
 	return strings.CutPrefix(path, p.Module.Path+"/")
 }
 
-// files are the package's Go files: those that are linked, or all with its tests.
+// files returns the paths of the package's Go files, optionally including its tests.
 func (p *Package) files(tests bool) []string {
 	names := p.GoFiles
 	if tests {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// wallClock are the functions of package time that read or wait for the wall clock.
+// wallClock lists the functions of package time that read or wait for the wall clock.
 var wallClock = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
 
 // source is one parsed file.
@@ -38,7 +38,7 @@ func (s *source) imports(path string) bool {
 	return slices.ContainsFunc(s.file.Imports, func(spec *ast.ImportSpec) bool { return spec.Path.Value == strconv.Quote(path) })
 }
 
-// calls returns the functions of the standard library's package pkg that the file uses.
+// calls returns the file's references to the named functions of the standard package pkg.
 func (s *source) calls(pkg string, names ...string) []*ast.SelectorExpr {
 	local := ""
 	for _, spec := range s.file.Imports {
@@ -61,14 +61,14 @@ func (s *source) calls(pkg string, names ...string) []*ast.SelectorExpr {
 	return found
 }
 
-// Purity checks that the core's code is a function of its input: nothing of the system is imported, no clock is read, no
-// goroutine is started and no floating-point number is computed with.
+// Purity checks that the state machine is deterministic. It may not import system packages, read a clock, start goroutines or use
+// floating-point numbers.
 func Purity(packages []Package) ([]string, error) {
 	var broken []string
 	for i := range packages {
 		p := &packages[i]
 		rel, _ := p.rel(p.ImportPath)
-		if room(rel) != "task" {
+		if component(rel) != "task" {
 			continue
 		}
 		for _, path := range p.Imports {
@@ -97,7 +97,7 @@ func (s *source) impurities() []string {
 		case *ast.GoStmt:
 			broken = append(broken, s.at(n)+": go: the core starts no goroutine")
 		case *ast.ChanType:
-			broken = append(broken, s.at(n)+": chan: the core has nobody to talk to")
+			broken = append(broken, s.at(n)+": chan: the core uses no channels")
 		case *ast.Ident:
 			if n.Name == "float32" || n.Name == "float64" {
 				broken = append(broken, fmt.Sprintf("%s: %s: processors differ in floating point, the core uses integers", s.at(n), n.Name))

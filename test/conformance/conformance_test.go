@@ -32,17 +32,17 @@ func prepare(m *testing.M) int {
 	return m.Run()
 }
 
-// patience is how long anything may take.
-const patience = time.Minute
+// waitTimeout limits each wait.
+const waitTimeout = time.Minute
 
-// server is one that can be killed and started again at the same addresses, with its data.
+// server is a server that keeps its addresses and data across kills and restarts.
 type server struct {
 	dir  string
 	node *process.Node
 }
 
 func (s *server) start() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	node, err := process.StartNode(ctx, binary, s.node, "dev", "--data-dir", s.dir)
 	if err == nil {
@@ -64,20 +64,20 @@ func newServer(t *testing.T) *server {
 			t.Error(err)
 		}
 		if t.Failed() {
-			t.Logf("the server said:\n%s", s.node.Stderr)
+			t.Logf("server log:\n%s", s.node.Stderr)
 		}
 	})
 	return s
 }
 
-// TestScenarios plays all of them: those that kill the server have one of their own.
+// TestScenarios runs all scenarios. They share one server, except those that kill it.
 func TestScenarios(t *testing.T) {
 	scenarios, err := load(filepath.Join("..", "..", "sdk", "conformance", "scenarios.json"))
 	if err != nil || len(scenarios) == 0 {
 		t.Fatalf("%d scenarios, %v", len(scenarios), err)
 	}
 	shared := newServer(t)
-	t.Run("all", func(t *testing.T) { // ends before the server does
+	t.Run("all", func(t *testing.T) { // waits for the parallel subtests before the server stops
 		for i, s := range scenarios {
 			t.Run(s.Name, func(t *testing.T) {
 				t.Parallel()
@@ -91,26 +91,26 @@ func TestScenarios(t *testing.T) {
 	})
 }
 
-// run is a scenario that is played.
+// run is the state of a running scenario.
 type run struct {
-	ctx     context.Context // the scenario's
+	ctx     context.Context // ends with the scenario
 	server  *server
 	queue   string
 	client  *client.Client
 	kinds   map[string]*kind
-	names   map[string]string // what they stand for: IDs
+	names   map[string]string // IDs, by their names in the scenario
 	watches map[string]*watching
-	stop    func() error // ends the worker; nil: there is none
-	after   func() error // joins what a step began that the next one runs beside
+	stop    func() error // stops the worker; nil if none is running
+	after   func() error // waits for the background work of a "meanwhile" step
 }
 
 func play(t *testing.T, on *server, queue string, s *scenario) {
 	t.Helper()
-	c, err := client.New(client.Config{Addrs: []string{on.node.API}, RetryFor: patience})
+	c, err := client.New(client.Config{Addrs: []string{on.node.API}, RetryFor: waitTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	r := &run{ctx: ctx, server: on, queue: queue, client: c, kinds: map[string]*kind{}, names: map[string]string{}, watches: map[string]*watching{}}
 	defer func() {
 		if r.stop != nil {
@@ -153,7 +153,7 @@ func play(t *testing.T, on *server, queue string, s *scenario) {
 	}
 }
 
-// startWorker starts one with the scenario's handlers.
+// startWorker starts a worker with the scenario's handlers.
 func (r *run) startWorker() error {
 	if len(r.kinds) == 0 {
 		return nil
@@ -176,17 +176,17 @@ func (r *run) startWorker() error {
 	return nil
 }
 
-// id is what a name stands for.
+// id returns the ID that a name refers to.
 func (r *run) id(name string) string {
 	if id := r.names[name]; id != "" {
 		return id
 	}
-	return "nothing is named " + name // which the servers refuse
+	return "nothing is named " + name // an invalid ID, which the server rejects
 }
 
-// await waits for a condition.
+// await polls a condition until it holds or returns an error.
 func (r *run) await(condition func() (bool, error)) error {
-	ctx, cancel := context.WithTimeout(r.ctx, patience)
+	ctx, cancel := context.WithTimeout(r.ctx, waitTimeout)
 	defer cancel()
 	look := time.NewTicker(5 * time.Millisecond)
 	defer look.Stop()
@@ -197,7 +197,7 @@ func (r *run) await(condition func() (bool, error)) error {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
-			return fmt.Errorf("it didn't come to pass: %w", ctx.Err())
+			return fmt.Errorf("the condition never held: %w", ctx.Err())
 		}
 	}
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// kind is the handler of a kind, and what its runs have done.
+// kind is the handler for one task kind, with a record of its runs.
 type kind struct {
 	entries []entry
 	free    chan struct{} // closed by let_go
 	letGo   sync.Once
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	started int
-	stops   []string // why runs that block were told to stop
+	stops   []string // the causes with which blocked runs were canceled
 }
 
 func newKind(entries []entry) *kind { return &kind{entries: entries, free: make(chan struct{})} }
@@ -40,7 +40,7 @@ func (k *kind) wasStopped(cause string) bool {
 	return false
 }
 
-// next is what the run that begins does.
+// next counts a new run and returns its behavior. The last entry repeats.
 func (k *kind) next() entry {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -52,7 +52,7 @@ var causes = map[error]string{
 	worker.ErrCancelled: "cancelled", worker.ErrTimeout: "timeout", worker.ErrShutdown: "shutdown", worker.ErrLeaseLost: "lease_lost",
 }
 
-// stopped notes why a run was told to stop, and returns that.
+// stopped waits until the run is canceled, and records and returns the cause.
 func (k *kind) stopped(ctx context.Context) error {
 	<-ctx.Done()
 	cause := context.Cause(ctx)
@@ -66,11 +66,11 @@ func (k *kind) stopped(ctx context.Context) error {
 	return cause
 }
 
-// handle is the handler.
+// handle performs the next entry.
 func (k *kind) handle(ctx context.Context, t *worker.RawTask) error {
 	e := k.next()
 	if len(e.Progress) == 2 {
-		percent, text := e.Progress[0].(float64), e.Progress[1].(string) // a wrong file panics, which fails the task
+		percent, text := e.Progress[0].(float64), e.Progress[1].(string) // a malformed scenario panics, which fails the task
 		t.Progress(int(percent), text)
 	}
 	if e.Hold {
@@ -105,7 +105,7 @@ func (k *kind) handle(ctx context.Context, t *worker.RawTask) error {
 	return t.SetResult(e.Complete)
 }
 
-// tell returns fields of the task.
+// tell sets the task's result to the named fields of the task.
 func tell(t *worker.RawTask, fields []string) error {
 	all := map[string]any{
 		"id": t.ID, "queue": t.Queue, "kind": t.Kind, "attempt": t.Attempt, "max_attempts": t.MaxAttempts, "priority": t.Priority,
@@ -122,7 +122,7 @@ func tell(t *worker.RawTask, fields []string) error {
 	return t.SetResult(told)
 }
 
-// parents returns how the tasks ended that this one depends on.
+// parents sets the task's result to the states and results of its dependencies.
 func parents(t *worker.RawTask) error {
 	type parent struct {
 		State  string          `json:"state"`

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// scenario is one of the file. Words that aren't known here are errors.
+// scenario is one scenario of scenarios.json. Unknown fields are errors.
 type scenario struct {
 	Name     string             `json:"name"`
 	Kills    bool               `json:"kills"`
@@ -20,7 +20,7 @@ type scenario struct {
 	Steps    []step             `json:"steps"`
 }
 
-// entry is what one run of a handler does.
+// entry describes one run of a handler.
 type entry struct {
 	Progress  []any           `json:"progress"`
 	Hold      bool            `json:"hold"`
@@ -35,7 +35,7 @@ type entry struct {
 	Block     bool            `json:"block"`
 }
 
-// step has one of these.
+// step is one step of a scenario. Exactly one field is set.
 type step struct {
 	Enqueue       *enqueueStep       `json:"enqueue"`
 	Wait          *waitStep          `json:"wait"`
@@ -64,10 +64,10 @@ type step struct {
 	Flood         *floodStep         `json:"flood"`
 }
 
-// doer is a step that can be done.
+// doer is implemented by every kind of step.
 type doer interface{ do(r *run) error }
 
-// only returns the one thing that a step is, and its word.
+// only returns the step's only set field and its JSON name.
 func (s *step) only() (word string, d doer, err error) {
 	v := reflect.ValueOf(s).Elem()
 	for i := range v.NumField() {
@@ -100,7 +100,7 @@ func load(path string) ([]scenario, error) {
 	return file.Scenarios, read.Decode(&file)
 }
 
-// options are those of a task.
+// options holds a task's options.
 type options struct {
 	Priority              *int              `json:"priority"`
 	Delay                 float64           `json:"delay"`
@@ -127,7 +127,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 var modes = map[string]client.Mode{"reject": client.Reject, "return": client.Return, "replace": client.Replace}
 
-// of makes the SDK's options, for the run's queue.
+// of converts the options to those of the SDK, and adds the run's queue.
 func (o *options) of(r *run) ([]client.Option, error) {
 	list := []client.Option{client.Queue(r.queue)}
 	add := func(given bool, option client.Option) {

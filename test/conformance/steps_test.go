@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// args are those of a kind.
+// args returns the arguments of a task.
 func args(kind string, payload json.RawMessage) client.Args { return client.Raw(kind, payload) }
 
 type enqueueStep struct {
@@ -40,7 +40,7 @@ func (s *enqueueStep) do(r *run) error {
 	receipt, err := r.client.Enqueue(ctx, args(s.Kind, s.Payload), opts...)
 	if s.Error != "" {
 		want, known := refusals[s.Error]
-		// Go's options have capitals.
+		// The Go SDK capitalizes option names in its errors.
 		if !known || !errors.Is(err, want) || !strings.Contains(strings.ToLower(err.Error()), s.Message) {
 			return fmt.Errorf("got %w, want %s with %q", err, s.Error, s.Message)
 		}
@@ -90,7 +90,7 @@ func (s *waitStep) do(r *run) error {
 	return nil
 }
 
-// same reports whether a result is the JSON value; null: there is none.
+// same reports whether a result equals the JSON value want. null matches an empty result.
 func same(result, want json.RawMessage) bool {
 	if string(want) == "null" {
 		return len(result) == 0
@@ -163,7 +163,7 @@ type tasksStep struct {
 }
 
 func (s *tasksStep) do(r *run) error {
-	seen := map[string]bool{} // one that ends meanwhile is in both lists
+	seen := map[string]bool{} // a task that finishes between the lists is in both
 	for _, states := range [][]client.State{nil, {client.Completed, client.Cancelled}} {
 		for t, err := range r.client.List(r.ctx, client.Query{Queue: r.queue, States: states, PageSize: 1000}) {
 			if err != nil {
@@ -352,11 +352,11 @@ type watchStep struct {
 	As string `json:"as"`
 }
 
-// watching are the events of a watch so far.
+// watching collects the events of a watch.
 type watching struct {
 	done chan struct{}
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	events []*client.Event
 	err    error
 }
@@ -381,7 +381,7 @@ func (s *watchStep) do(r *run) error {
 	return nil
 }
 
-// states are those to which events have brought a task.
+// states returns the states that a task has entered according to the events.
 func (w *watching) states(id string) (list []client.State, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -19,11 +19,11 @@ import (
 
 const (
 	deploy = "../../deploy"
-	// patience is how long a query may find nothing, however busy the machine is.
-	patience = 3 * time.Minute
+	// waitTimeout limits the wait for a query to return data. It is long so that the test passes on a busy machine.
+	waitTimeout = 3 * time.Minute
 )
 
-// dashboard is what is tested of a dashboard's file.
+// dashboard holds the fields of a dashboard file that the test reads.
 type dashboard struct {
 	UID, Title string
 	Templating struct {
@@ -62,7 +62,7 @@ func dashboards(t *testing.T) (all []dashboard) {
 	return all
 }
 
-// TestDashboards: each query of each dashboard finds something in a cluster that works, and each alert can be evaluated.
+// TestDashboards checks that every dashboard query returns data for a busy cluster, and that every rule can be evaluated.
 func TestDashboards(t *testing.T) {
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
@@ -97,7 +97,7 @@ func startCluster(t *testing.T) *cluster.Cluster {
 		t.Fatal(err)
 	}
 	c := cluster.ForTest(t, binary, 3, "--backup-to", filepath.Join(dir, "backups"), "--archive-to", filepath.Join(dir, "log"))
-	c.Timeout = patience
+	c.Timeout = waitTimeout
 	if err := c.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func startCluster(t *testing.T) *cluster.Cluster {
 // enqueueUntil enqueues tasks that succeed and tasks that fail until cond holds. An error from cond fails the test.
 func enqueueUntil(t *testing.T, c *cluster.Cluster, what string, cond func() (bool, error)) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; <-time.After(200 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; <-time.After(200 * time.Millisecond) {
 		ok, err := cond()
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
@@ -122,7 +122,7 @@ func enqueueUntil(t *testing.T, c *cluster.Cluster, what string, cond func() (bo
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Errorf("%s: there is nothing", what)
+			t.Errorf("%s: no data", what)
 			return
 		}
 		for _, kind := range []string{"0", "100"} {
@@ -169,7 +169,7 @@ scrape_configs:
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = server.Kill() })
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); <-time.After(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); <-time.After(50 * time.Millisecond) {
 		log := server.Stderr.String()
 		if match := listens.FindStringSubmatch(log); match != nil && strings.Contains(log, "Server is ready to receive web requests") {
 			return &prometheus{t, strings.Trim(match[1], `"`)}
@@ -179,8 +179,8 @@ scrape_configs:
 	return nil
 }
 
-// ask calls Prometheus' API.
-func (p *prometheus) ask(path string, query url.Values, data any) error {
+// get calls the Prometheus API and decodes the response's data.
+func (p *prometheus) get(path string, query url.Values, data any) error {
 	request, err := http.NewRequestWithContext(p.t.Context(), http.MethodGet, "http://"+p.address+path+"?"+query.Encode(), nil)
 	if err != nil {
 		return err
@@ -203,15 +203,15 @@ func (p *prometheus) ask(path string, query url.Values, data any) error {
 	return nil
 }
 
-// filled puts in what Grafana puts in for its variables.
-func filled(query string) string {
+// expandVariables replaces Grafana's variables in a query.
+func expandVariables(query string) string {
 	return strings.NewReplacer("$__rate_interval", "1m", "$cluster", ".*", "$queue", ".*").Replace(query)
 }
 
 // finds reports whether a query has a result.
 func (p *prometheus) finds(query string) (bool, error) {
 	var data struct{ Result []any }
-	err := p.ask("/api/v1/query", url.Values{"query": {filled(query)}}, &data)
+	err := p.get("/api/v1/query", url.Values{"query": {expandVariables(query)}}, &data)
 	return len(data.Result) > 0, err
 }
 
@@ -228,18 +228,18 @@ func (p *prometheus) variable(query json.RawMessage) (bool, error) {
 		return false, fmt.Errorf("%q isn't label_values(…)", of.Query)
 	}
 	var values []string
-	err := p.ask("/api/v1/label/"+parts[2]+"/values", url.Values{"match[]": {filled(parts[1])}}, &values)
+	err := p.get("/api/v1/label/"+parts[2]+"/values", url.Values{"match[]": {expandVariables(parts[1])}}, &values)
 	return len(values) > 0, err
 }
 
-// evaluates reports whether all rules have been evaluated. An error is of one that can't be.
+// evaluates reports whether all rules have been evaluated. It returns an error if any evaluation failed.
 func (p *prometheus) evaluates() (bool, error) {
 	var data struct {
 		Groups []struct {
 			Rules []struct{ Name, Health, LastError string }
 		}
 	}
-	if err := p.ask("/api/v1/rules", nil, &data); err != nil {
+	if err := p.get("/api/v1/rules", nil, &data); err != nil {
 		return false, err
 	}
 	done := len(data.Groups) > 0

@@ -21,7 +21,7 @@ func (d *demo) awaitAgreement(ctx context.Context) (leader string, err error) {
 		for _, v := range views {
 			committed = max(committed, v.CommitIndex)
 		}
-		leader, err = views[0].LeaderID, compare(views, previous)
+		leader, err = views[0].LeaderID, checkAgreement(views, previous)
 		return err == nil && previous > 0, err
 	})
 	if err != nil {
@@ -30,12 +30,12 @@ func (d *demo) awaitAgreement(ctx context.Context) (leader string, err error) {
 	return leader, nil
 }
 
-// compare says in what the members aren't in step.
-func compare(views []*client.Status, committed uint64) error {
+// checkAgreement returns an error that describes the first disagreement among the members, or nil.
+func checkAgreement(views []*client.Status, committed uint64) error {
 	for i, v := range views {
 		switch {
 		case v.NodeID != name(i):
-			return fmt.Errorf("%s answers in place of %s", v.NodeID, name(i))
+			return fmt.Errorf("got a response from %s, want %s", v.NodeID, name(i))
 		case v.LeaderID == "" || v.LeaderID != views[0].LeaderID:
 			return fmt.Errorf("%s follows %q, %s follows %q", v.NodeID, v.LeaderID, views[0].NodeID, views[0].LeaderID)
 		case v.AppliedIndex < committed:
@@ -52,7 +52,7 @@ func compare(views []*client.Status, committed uint64) error {
 	return nil
 }
 
-// views is how each member sees the group.
+// views returns each member's status.
 func (d *demo) views(ctx context.Context) ([]*client.Status, error) {
 	views := make([]*client.Status, d.members)
 	err := d.eachMember(func(i int, c *client.Client) (err error) {
@@ -62,7 +62,7 @@ func (d *demo) views(ctx context.Context) ([]*client.Status, error) {
 	return views, err
 }
 
-// eachMember calls f with a client of each member alone.
+// eachMember calls f for each member, with a client that contacts only that member.
 func (d *demo) eachMember(f func(i int, c *client.Client) error) error {
 	for i, addr := range d.cluster.Addrs() {
 		c, err := client.New(client.Config{Addrs: []string{addr}, OneShot: true})

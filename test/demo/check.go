@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// count is how many items are of the kind.
+// count returns the number of items of a kind.
 func count(list []item, kind string) int {
 	n := 0
 	for _, i := range list {
@@ -21,8 +21,8 @@ func count(list []item, kind string) int {
 	return n
 }
 
-// ended returns the queue's tasks in the states, by the path in their payload.
-func (d *demo) ended(ctx context.Context, state client.State) (map[string]*client.TaskInfo, error) {
+// tasksInState returns the queue's tasks in a state, by the path in their payload.
+func (d *demo) tasksInState(ctx context.Context, state client.State) (map[string]*client.TaskInfo, error) {
 	tasks := map[string]*client.TaskInfo{}
 	for task, err := range d.client.List(ctx, client.Query{Queue: queue, States: []client.State{state}, PageSize: 1000}) {
 		if err != nil {
@@ -37,14 +37,14 @@ func (d *demo) ended(ctx context.Context, state client.State) (map[string]*clien
 	return tasks, nil
 }
 
-// checkAll compares every task with what must have become of it.
+// checkAll compares every task with its expected outcome.
 func (d *demo) checkAll(ctx context.Context, list []item) error {
 	d.say("Checking every result against a direct computation")
-	completed, err := d.ended(ctx, client.Completed)
+	completed, err := d.tasksInState(ctx, client.Completed)
 	if err != nil {
 		return err
 	}
-	dead, err := d.ended(ctx, client.DeadLetter)
+	dead, err := d.tasksInState(ctx, client.DeadLetter)
 	if err != nil {
 		return err
 	}
@@ -62,9 +62,9 @@ func (d *demo) checkAll(ctx context.Context, list []item) error {
 	})
 }
 
-// checkRepaired checks that the dead letters have completed, and nothing is left.
+// checkRepaired checks that all tasks have completed, including the former dead letters.
 func (d *demo) checkRepaired(ctx context.Context, list []item) error {
-	completed, err := d.ended(ctx, client.Completed)
+	completed, err := d.tasksInState(ctx, client.Completed)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (d *demo) checkCompleted(i item, task *client.TaskInfo) error {
 	if got := strings.TrimSpace(string(task.Result)); got != want {
 		return fmt.Errorf("%s: the result is %q, want %q", i.path, got, want)
 	}
-	if i.kind != kindMissing { // whose attempts began anew when they were mended
+	if i.kind != kindMissing { // retrying a dead letter resets its attempts
 		if err := checkOutcomes(task); err != nil {
 			return err
 		}

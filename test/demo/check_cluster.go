@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// checkGroup checks that the group has come out of the failover whole.
-func (d *demo) checkGroup(ctx context.Context, list []item, o *outage) error {
+// checkCluster checks that every member has all results after the failover.
+func (d *demo) checkCluster(ctx context.Context, list []item, o *outage) error {
 	if o == nil {
 		return nil
 	}
@@ -41,7 +41,7 @@ func (d *demo) checkGroup(ctx context.Context, list []item, o *outage) error {
 	return nil
 }
 
-// checkProbes checks that each write that was acknowledged is there, and none has been executed twice.
+// checkProbes checks that every acknowledged probe exists, and that none was enqueued twice.
 func (d *demo) checkProbes(ctx context.Context, acks []ack) error {
 	there := map[string]bool{}
 	numbers := map[string]string{}

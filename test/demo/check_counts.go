@@ -10,8 +10,7 @@ import (
 // counts are a queue's totals.
 type counts struct{ enqueued, completed, failed, dead uint64 }
 
-// checkCounts compares the queue's totals with what must have happened: each task completed once, and each attempt that
-// had to fail failed once.
+// checkCounts checks the queue's totals. Each task must have completed at most once, and each intended failure must be counted once.
 func (d *demo) checkCounts(ctx context.Context, list []item, dead int) error {
 	q, err := d.client.Queues().Get(ctx, queue)
 	if err != nil {
@@ -30,8 +29,8 @@ func (d *demo) checkCounts(ctx context.Context, list []item, dead int) error {
 	return nil
 }
 
-// checkOutcomes checks that each attempt of a task has one outcome: the last one the completion, those before it an error.
-// A lease that was lost on its way to the worker is no attempt; no other may be lost, as the worker lives.
+// checkOutcomes checks that the last attempt of a task completed and every earlier one has an error. A lease that never reached the worker
+// does not count as an attempt, and no other lease may be lost, because the worker stays alive.
 func checkOutcomes(task *client.TaskInfo) error {
 	if task.Attempt != len(task.Errors)+1 || task.RetryCount != len(task.Errors) || task.WorkerDeaths != 0 {
 		return fmt.Errorf("%s: %d attempts with %d retries, %d deaths of workers and the errors %v",

@@ -22,7 +22,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 			cmd.Args = []string{"dev", "--data-dir", d.cluster.Members[i].DataDir}
 		}
 	} else {
-		d.say("Starting a group of %d members", d.members)
+		d.say("Starting a cluster of %d members", d.members)
 	}
 	if err := d.cluster.Start(ctx); err != nil {
 		return errors.Join(err, d.cluster.Close())
@@ -37,7 +37,7 @@ func name(i int) string { return fmt.Sprintf("n%d", i+1) }
 func (d *demo) stopCluster(failed bool) error {
 	var errs []error
 	for i := range d.members {
-		errs = append(errs, end(d.cluster.Node(i).Process))
+		errs = append(errs, stopProcess(d.cluster.Node(i).Process))
 	}
 	if failed {
 		errs = append(errs, errors.New(d.cluster.Logs()))

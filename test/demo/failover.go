@@ -15,14 +15,13 @@ import (
 // enoughProbes is the number of writes that must be acknowledged before the kill, and again after it.
 const enoughProbes = 20
 
-// outage is what the death of a leader did to the writes.
+// outage describes the effect of the leader's death on writes.
 type outage struct {
-	acks   []ack         // those that were acknowledged around it
-	length time.Duration // the longest time without any
+	acks   []ack         // the probes acknowledged before, during and after the outage
+	length time.Duration // the longest time without an acknowledgment
 }
 
-// failover kills the leader in the middle of the job, measures how long no write is acknowledged, and starts the member
-// again.
+// failover kills the leader halfway through the job, measures how long writes are unavailable, and restarts the member.
 func (d *demo) failover(ctx context.Context, worker *process.Process, total int) (*outage, error) {
 	leader, err := d.cluster.Leader(ctx, d.cluster.AddrList())
 	if err != nil {
@@ -52,18 +51,18 @@ func (d *demo) failover(ctx context.Context, worker *process.Process, total int)
 		return nil, err
 	}
 	o := &outage{length: longestGap(acks, killed, over)}
-	d.say("Writes are acknowledged again; between two of them passed %.2f s", o.length.Seconds())
-	if err := d.bringBack(ctx, leader); err != nil {
+	d.say("Writes are acknowledged again, after a gap of %.2f s", o.length.Seconds())
+	if err := d.restartMember(ctx, leader); err != nil {
 		return nil, err
 	}
 	if o.acks, err = probe.all(); err != nil {
 		return nil, err
 	}
-	d.say("While it came back, at most %.2f s passed between two writes", longestGap(o.acks, over, time.Now()).Seconds())
+	d.say("While it rejoined, the longest gap between writes was %.2f s", longestGap(o.acks, over, time.Now()).Seconds())
 	return o, nil
 }
 
-// killLeader kills the member that leads by now, before the job is over, and says which it was.
+// killLeader kills the current leader and returns its index. It fails if the job has already finished.
 func (d *demo) killLeader(ctx context.Context, total int) (int, error) {
 	leader, err := d.cluster.Leader(ctx, d.cluster.AddrList())
 	if err != nil {
@@ -81,11 +80,11 @@ func (d *demo) killLeader(ctx context.Context, total int) (int, error) {
 	if err := d.cluster.Node(leader).Kill(); err != nil {
 		return 0, err
 	}
-	return leader, os.WriteFile(filepath.Join(d.work, "killed"), nil, 0o600) // kindLast waits for it
+	return leader, os.WriteFile(filepath.Join(d.work, "killed"), nil, 0o600) // the kindLast task waits for this file
 }
 
-// bringBack starts the member again and waits until it has caught up.
-func (d *demo) bringBack(ctx context.Context, member int) error {
+// restartMember restarts the member and waits until it has caught up.
+func (d *demo) restartMember(ctx context.Context, member int) error {
 	d.say("Starting %s again, on its data directory", name(member))
 	began := time.Now()
 	if err := d.cluster.Start(ctx, member); err != nil {
@@ -95,6 +94,6 @@ func (d *demo) bringBack(ctx context.Context, member int) error {
 	if err != nil {
 		return err
 	}
-	d.say("After %.2f s it follows %s, in step with the others", time.Since(began).Seconds(), leader)
+	d.say("After %.2f s it follows %s and has caught up", time.Since(began).Seconds(), leader)
 	return nil
 }

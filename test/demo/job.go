@@ -18,23 +18,22 @@ const (
 	kindPlain   = "sha256"
 	kindFlaky   = "flaky"
 	kindMissing = "missing"
-	kindLast    = "last" // not done before the leader was killed
+	kindLast    = "last" // does not finish until the leader has been killed
 )
 
-// How many tasks fail on purpose.
+// The numbers of tasks that fail on purpose.
 const (
 	flakyFiles   = 20
 	missingFiles = 5
 )
 
-// item is one task to be, and what must become of it.
+// item describes one task. Its kind determines the expected outcome.
 type item struct {
-	path string // absolute, or in the worker's directory
+	path string // absolute, or relative to the worker's directory
 	kind string
 }
 
-// items makes tasks of the regular files below the directory, at most so many, and of some that don't exist in the
-// worker's directory.
+// items returns an item for each of up to most regular files under dir, followed by items for files that do not exist.
 func items(dir string, most int) ([]item, error) {
 	var list []item
 	errEnough := errors.New("enough")
@@ -75,12 +74,12 @@ func readable(path string) bool {
 	return file.Close() == nil
 }
 
-// taskFile is the items as lines for `rowlock enqueue --from-file`.
+// taskFile encodes the items for `rowlock enqueue --from-file`.
 func taskFile(list []item) ([]byte, error) {
 	var lines bytes.Buffer
 	to := json.NewEncoder(&lines)
 	for _, i := range list {
-		// Any bytes may stand in a path: base64 carries them.
+		// A path may contain any bytes, so it is sent as base64.
 		err := to.Encode(struct {
 			Kind    string `json:"kind"`
 			Payload []byte `json:"payload_base64"`
@@ -92,7 +91,7 @@ func taskFile(list []item) ([]byte, error) {
 	return lines.Bytes(), nil
 }
 
-// result is what the worker's program, which runs in the directory, must have printed for a file.
+// result returns the expected output of the worker's program for a file. A relative path is resolved against dir.
 func result(dir, path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)

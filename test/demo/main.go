@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// limit is how long the demo may take, whatever goes wrong.
+// limit is the timeout of the whole demo.
 const limit = 10 * time.Minute
 
 func main() {
 	var d demo
 	flag.StringVar(&d.binary, "rowlock", "bin/rowlock", "the binary")
-	flag.StringVar(&d.source, "dir", "", "the directory to make tasks of; empty: the sources of Go's standard library")
+	flag.StringVar(&d.source, "dir", "", "the directory whose files are hashed (default: the source of Go's standard library)")
 	flag.IntVar(&d.most, "max", 50_000, "at most this many files")
 	flag.IntVar(&d.concurrency, "concurrency", 2*runtime.NumCPU(), "how many programs the worker runs at once")
-	flag.IntVar(&d.members, "members", 1, "how many servers; of 3 or more, the leader is killed in the middle of the job")
+	flag.IntVar(&d.members, "members", 1, "the number of servers; with 3 or more, the leader is killed during the job")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
@@ -37,10 +37,10 @@ func main() {
 	}
 }
 
-// run does the demo in a temporary directory, which it removes.
+// run runs the demo in a temporary directory, which it then removes.
 func (d *demo) run(ctx context.Context) (err error) {
 	if d.members != 1 && d.members < 3 {
-		return fmt.Errorf("-members %d: want 1, or 3 at least, so that the others can go on when one is killed", d.members)
+		return fmt.Errorf("-members %d: want 1, or at least 3 so that a quorum survives the kill", d.members)
 	}
 	if _, err := exec.LookPath("sha256sum"); err != nil {
 		return errors.New("needs sha256sum (Debian: coreutils)")
@@ -52,7 +52,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 		}
 		d.source = filepath.Join(strings.TrimSpace(string(root)), "src")
 	}
-	for _, path := range []*string{&d.binary, &d.source} { // the worker runs elsewhere
+	for _, path := range []*string{&d.binary, &d.source} { // the worker runs in another directory
 		if *path, err = filepath.Abs(*path); err != nil {
 			return err
 		}

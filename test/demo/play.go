@@ -26,13 +26,13 @@ const (
 	maxAttempts = 3
 )
 
-// demo is one run.
+// demo holds the settings and state of one run.
 type demo struct {
 	binary      string
-	source      string // the directory to make tasks of
-	most        int    // files
+	source      string // the directory whose files are hashed
+	most        int    // the maximum number of files
 	concurrency int
-	members     int // 1: a single node
+	members     int // 1, or at least 3
 	out         io.Writer
 
 	work    string // the temporary directory
@@ -40,14 +40,14 @@ type demo struct {
 	client  *client.Client
 }
 
-// play goes through the scenes.
+// play runs all stages of the demo.
 func (d *demo) play(ctx context.Context) (err error) {
 	start := time.Now()
 	list, err := items(d.source, d.most)
 	if err != nil {
 		return err
 	}
-	if d.members > 1 { // the job must not be over before the leader is killed, however slow that is
+	if d.members > 1 { // keep the job from finishing before the leader is killed
 		if last := len(list) - missingFiles - 1; list[last].kind == kindPlain {
 			list[last].kind = kindLast
 		}
@@ -68,7 +68,7 @@ func (d *demo) play(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, end(worker)) }()
+	defer func() { err = errors.Join(err, stopProcess(worker)) }()
 	began := time.Now()
 	outage, err := d.job(ctx, worker, len(list))
 	if err != nil {
@@ -81,7 +81,7 @@ func (d *demo) play(ctx context.Context) (err error) {
 	if err := d.repair(ctx, worker, list); err != nil {
 		return err
 	}
-	if err := d.checkGroup(ctx, list, outage); err != nil {
+	if err := d.checkCluster(ctx, list, outage); err != nil {
 		return err
 	}
 	if d.members == 1 {
@@ -89,7 +89,7 @@ func (d *demo) play(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	d.say("\nAll is right: %d files hashed by %d programs at a time, %.0f a second; %d failed once and were retried, %d were dead letters until they were fixed. %.1f s in all.",
+	d.say("\nAll checks passed: %d files hashed by %d programs at a time, %.0f a second; %d failed once and were retried, %d were dead letters until they were fixed. %.1f s in all.",
 		len(list), d.concurrency, rate, count(list, kindFlaky), count(list, kindMissing), time.Since(start).Seconds())
 	if outage != nil {
 		d.say("The failover took %.2f s.", outage.length.Seconds())
@@ -98,7 +98,7 @@ func (d *demo) play(ctx context.Context) (err error) {
 	return nil
 }
 
-// job lets the worker do all tasks. The leader of a group is killed in the middle.
+// job waits until the worker has run all tasks. In a cluster, it kills the leader halfway through.
 func (d *demo) job(ctx context.Context, worker *process.Process, total int) (*outage, error) {
 	if d.members == 1 {
 		return nil, d.watch(ctx, worker, total, total)
@@ -113,7 +113,7 @@ func (d *demo) job(ctx context.Context, worker *process.Process, total int) (*ou
 	return outage, d.watch(ctx, worker, total, total)
 }
 
-// enqueue hands all items over, with the command line.
+// enqueue enqueues all items with the command line.
 func (d *demo) enqueue(ctx context.Context, list []item) error {
 	lines, err := taskFile(list)
 	if err != nil {
@@ -151,7 +151,7 @@ func (d *demo) startWorker() (*process.Process, error) {
 	})
 }
 
-// watch shows the progress until so many tasks have completed or are dead.
+// watch prints the progress until the number of completed and dead tasks reaches until.
 func (d *demo) watch(ctx context.Context, worker *process.Process, total, until int) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -161,7 +161,7 @@ func (d *demo) watch(ctx context.Context, worker *process.Process, total, until 
 			return err
 		}
 		ended := int(q.CompletedTotal + q.DeadLetter)
-		if share := 10 * ended / total; share != shown { // some 10 lines
+		if share := 10 * ended / total; share != shown { // print a line for every tenth of the job
 			shown = share
 			d.say("  %6d of %d done, %d running, %d waiting for a retry, %d dead", q.CompletedTotal, total, q.Running, q.Scheduled, q.DeadLetter)
 		}
@@ -178,13 +178,13 @@ func (d *demo) watch(ctx context.Context, worker *process.Process, total, until 
 	}
 }
 
-// repair puts the missing files in their place and retries the dead letters, as an operator would.
+// repair creates the missing files and retries the dead letters, as an operator would.
 func (d *demo) repair(ctx context.Context, worker *process.Process, list []item) error {
 	d.say("\nTasks that failed were tried again, after a pause.")
 	if err := d.show(ctx, "task", "list", "--kind", kindFlaky, "--state", "completed", "--limit", "3"); err != nil {
 		return err
 	}
-	d.say("\nTasks that failed %d times are dead letters: kept, with their errors, until somebody decides.", maxAttempts)
+	d.say("\nTasks that failed %d times are dead letters: they are kept with their errors until an operator retries or deletes them.", maxAttempts)
 	if err := d.show(ctx, "dlq", "list", "--queue", queue); err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (d *demo) repair(ctx context.Context, worker *process.Process, list []item)
 			}
 		}
 	}
-	d.say("The files that they miss are put in their place.")
+	d.say("Creating the missing files.")
 	if err := d.show(ctx, "dlq", "retry", "--queue", queue, "--yes"); err != nil {
 		return err
 	}
@@ -216,8 +216,8 @@ func (d *demo) rowlock(ctx context.Context, args ...string) (string, error) {
 
 func (d *demo) say(format string, args ...any) { fmt.Fprintf(d.out, format+"\n", args...) }
 
-// end stops a process in the orderly way, which must work.
-func end(p *process.Process) error {
+// stopProcess sends SIGTERM and fails unless the process exits successfully.
+func stopProcess(p *process.Process) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := p.Signal(syscall.SIGTERM); err != nil {

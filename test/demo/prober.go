@@ -18,24 +18,24 @@ const (
 	probeTimeout = 250 * time.Millisecond
 )
 
-// prober enqueues small tasks, one after the other, and notes when each was acknowledged.
+// prober enqueues small tasks one at a time, and records when each was acknowledged.
 type prober struct {
 	client *client.Client
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	acks []ack
-	err  error // that no failover explains; it has ended
+	err  error // an error that a failover cannot cause; it stops the prober
 }
 
 // ack is an acknowledged write.
 type ack struct {
-	id string // of the task
+	id string // the task's ID
 	at time.Time
 }
 
-// startProber starts one that goes through these members. It never repeats a call: the next one is a task of its own.
+// startProber starts a prober that uses the given members. It never retries a call, so each call is a distinct task.
 func startProber(ctx context.Context, addrs []string) (*prober, error) {
 	c, err := client.New(client.Config{Addrs: addrs, OneShot: true, RetryFor: -1, AttemptTimeout: probeTimeout})
 	if err != nil {
@@ -64,9 +64,9 @@ func (p *prober) run(ctx context.Context) {
 		}
 		switch {
 		case err == nil:
-			p.note(ack{receipt.ID, time.Now()}, nil)
+			p.record(ack{receipt.ID, time.Now()}, nil)
 		case !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrUnknownOutcome):
-			p.note(ack{}, err)
+			p.record(ack{}, err)
 			return
 		}
 		select {
@@ -77,7 +77,7 @@ func (p *prober) run(ctx context.Context) {
 	}
 }
 
-func (p *prober) note(a ack, err error) {
+func (p *prober) record(a ack, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.err = err; err == nil {
@@ -85,7 +85,7 @@ func (p *prober) note(a ack, err error) {
 	}
 }
 
-// all returns the writes acknowledged so far, or what no failover explains.
+// all returns the writes acknowledged so far, or the error that stopped the prober.
 func (p *prober) all() ([]ack, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +95,7 @@ func (p *prober) all() ([]ack, error) {
 	return p.acks[:len(p.acks):len(p.acks)], nil
 }
 
-// await waits until so many more writes were acknowledged.
+// await waits until the given number of further writes have been acknowledged.
 func (p *prober) await(ctx context.Context, more int) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.DefaultTimeout)
 	defer cancel()
@@ -115,8 +115,7 @@ func (p *prober) await(ctx context.Context, more int) error {
 	return nil
 }
 
-// longestGap is the longest time between two acknowledged writes, of which the second was after the first moment and not
-// after the last.
+// longestGap returns the longest time between consecutive acknowledgments, among the gaps that end in the interval (first, last].
 func longestGap(acks []ack, first, last time.Time) time.Duration {
 	var longest time.Duration
 	for i := 1; i < len(acks); i++ {

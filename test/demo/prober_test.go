@@ -13,8 +13,8 @@ func TestLongestGap(t *testing.T) {
 		acks = append(acks, ack{at: at(ms)})
 	}
 	for _, test := range []struct{ first, last, want int }{
-		{1005, 3020, 2000}, // not what came before, nor after
-		{1500, 3020, 2000}, // it began before
+		{1005, 3020, 2000}, // gaps that end outside the interval are ignored
+		{1500, 3020, 2000}, // the gap may begin before the interval
 		{3010, 3020, 10},
 		{1000, 1005, 0},
 		{0, 9000, 5980},

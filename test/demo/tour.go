@@ -14,10 +14,10 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// tourQueue has the tasks of the tour; their results are checked apart from the files'.
+// tourQueue holds the tasks of the tour, which are checked separately from the job's.
 const tourQueue = "tour"
 
-// next says where to go on from the demo.
+// next is the list of suggestions that ends the demo.
 const next = `
 What to look at next:
   bin/rowlock dev                  a server to play with; it names a worker and a task to try
@@ -26,12 +26,12 @@ What to look at next:
   make demo-cluster                the same on three servers, with the leader killed in the middle
   make demo DEMO_MAX=20000         more files`
 
-// tour shows a workflow and a schedule at work.
+// tour demonstrates a workflow and a schedule.
 func (d *demo) tour(ctx context.Context, list []item) error {
 	return errors.Join(d.workflow(ctx, list), d.schedule(ctx))
 }
 
-// show runs a command, and shows it with what it printed.
+// show runs a command, and prints the command line and its output.
 func (d *demo) show(ctx context.Context, args ...string) error {
 	shown := make([]string, len(args))
 	for i, arg := range args {
@@ -96,7 +96,7 @@ func (d *demo) workflow(ctx context.Context, list []item) error {
 	return nil
 }
 
-// schedule lets a schedule fire twice.
+// schedule creates a schedule and waits for two ticks.
 func (d *demo) schedule(ctx context.Context) error {
 	const name, ticks = "every-second", 2
 	d.say("\nA schedule: a task every second.")
@@ -126,7 +126,7 @@ func (d *demo) schedule(ctx context.Context) error {
 	return errors.Join(d.show(ctx, "schedule", "history", name), d.show(ctx, "schedule", "delete", name, "--yes"))
 }
 
-// results are those of the tour's completed tasks of a kind.
+// results returns the results of the tour's completed tasks of a kind.
 func (d *demo) results(ctx context.Context, kind string) (results []string, err error) {
 	for task, err := range d.client.List(ctx, client.Query{Queue: tourQueue, Kind: kind, States: []client.State{client.Completed}}) {
 		if err != nil {

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	checkTime = 20 * time.Second // bounds the check of one task
-	shown     = 5                // violations that are told in full
+	checkTimeout = 20 * time.Second // limits the check of one task
+	shown        = 5                // the number of violations that an error lists
 )
 
-// History is what clients were told. It is safe for use by many goroutines.
+// History records the calls of clients and their responses. It is safe for concurrent use.
 type History struct {
 	began time.Time
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	tasks   map[string][]Operation
-	calls   map[string]string // the task that each part of an enqueue made
-	holders map[uint64]uint64 // the session that each token was given to
+	calls   map[string]string // the ID of the task that each item of an enqueue call created
+	holders map[uint64]uint64 // the session that received each token
 	ends    map[uint64][]Operation
-	lost    time.Duration // when the first lease call without an answer began
+	lost    time.Duration // the start of the earliest Lease call that got no response
 	errs    []error
 }
 
-// New begins a history.
+// New returns an empty history whose clock starts now.
 func New() *History {
 	return &History{
 		began: time.Now(), tasks: map[string][]Operation{}, calls: map[string]string{}, holders: map[uint64]uint64{},
@@ -38,17 +38,18 @@ func New() *History {
 	}
 }
 
-// Now is the time since the beginning.
+// Now returns the time since the history began.
 func (h *History) Now() time.Duration { return time.Since(h.began) }
 
-// Add notes what a call did to a task.
+// Add records an operation on a task.
 func (h *History) Add(task string, o Operation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.tasks[task] = append(h.tasks[task], o)
 }
 
-// Made notes which task a call of Enqueue made, as the call or the task's payload tells. A call that was repeated makes one task.
+// Made records the task that an enqueue call created, according to the response or the task's payload. It is a violation if one call
+// creates two tasks, even if the call was retried.
 func (h *History) Made(call, task string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -59,7 +60,7 @@ func (h *History) Made(call, task string) {
 	h.calls[call] = task
 }
 
-// Leased notes that a session got a task.
+// Leased records that a session leased a task.
 func (h *History) Leased(session uint64, task string, o Operation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -70,21 +71,21 @@ func (h *History) Leased(session uint64, task string, o Operation) {
 	h.tasks[task] = append(h.tasks[task], o)
 }
 
-// Lost notes a call of Lease that got no answer and may have got tasks.
+// Lost records the start time of a Lease call that got no response, and so may have leased any task.
 func (h *History) Lost(call time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.lost = min(h.lost, call)
 }
 
-// Ended notes that a session was closed, or evicted.
+// Ended records that a session was closed or evicted.
 func (h *History) Ended(session uint64, o Operation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ends[session] = append(h.ends[session], o)
 }
 
-// Acknowledged are the tasks whose enqueue has been answered.
+// Acknowledged returns the IDs of the tasks whose enqueue was acknowledged.
 func (h *History) Acknowledged() (list []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -96,15 +97,15 @@ func (h *History) Acknowledged() (list []string) {
 	return list
 }
 
-// Result is what a check found.
+// Result is the result of Check.
 type Result struct {
 	Tasks, Operations int
-	// Undecided are tasks whose check took too long. Their operations don't count.
+	// Undecided counts the tasks whose check timed out. Operations does not include theirs.
 	Undecided  int
 	Violations []error
 }
 
-// Err is nil if all is explained. It tells the first few things that aren't.
+// Err returns nil if every task's history is linearizable. Otherwise it describes the first few violations.
 func (r *Result) Err() error {
 	list := r.Violations[:min(len(r.Violations), shown)]
 	if n := len(r.Violations) - len(list); n > 0 {
@@ -116,20 +117,20 @@ func (r *Result) Err() error {
 	return errors.Join(list...)
 }
 
-// Check holds the history against the rules.
+// Check checks each task's operations against the model.
 func (h *History) Check() Result {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := Result{Violations: slices.Clone(h.errs)}
 	for task := range h.tasks {
-		operations := h.whole(task)
+		operations := h.completeOperations(task)
 		r.Tasks++
-		switch porcupine.CheckOperationsTimeout(model(), events(operations), checkTime) {
+		switch porcupine.CheckOperationsTimeout(model(), events(operations), checkTimeout) {
 		case porcupine.Ok:
 			r.Operations += len(operations)
 		case porcupine.Illegal:
 			r.Operations += len(operations)
-			r.Violations = append(r.Violations, fmt.Errorf("task %s: no order of these calls explains their answers:\n%s", task, describe(operations)))
+			r.Violations = append(r.Violations, fmt.Errorf("task %s: no order of these calls explains their responses:\n%s", task, describe(operations)))
 		default:
 			r.Undecided++
 		}
@@ -137,8 +138,9 @@ func (h *History) Check() Result {
 	return r
 }
 
-// whole are a task's operations with what other calls tell of it.
-func (h *History) whole(task string) []Operation {
+// completeOperations returns a task's operations, plus the ends of the sessions that leased it and any enqueue that must have happened. It marks the
+// operations that may have seen a stray lease.
+func (h *History) completeOperations(task string) []Operation {
 	list := slices.Clone(h.tasks[task])
 	known, made := map[uint64]bool{}, false
 	for _, o := range h.tasks[task] {
@@ -151,7 +153,7 @@ func (h *History) whole(task string) []Operation {
 			}
 		}
 	}
-	if !made { // by a call without an answer
+	if !made { // the enqueue got no response
 		list = append(list, Operation{Action: Enqueue})
 	}
 	for i := range list {
@@ -163,16 +165,16 @@ func (h *History) whole(task string) []Operation {
 
 func model() porcupine.Model {
 	return porcupine.Model{
-		Init: func() any { return life{} },
+		Init: func() any { return taskState{} },
 		Step: func(state, input, _ any) (bool, any) {
-			l, _ := state.(life)       // that is what Init and Step return
-			o, _ := input.(*Operation) // that is what events makes
+			l, _ := state.(taskState)  // Init and Step return only this type
+			o, _ := input.(*Operation) // events supplies only this type
 			return l.step(o)
 		},
 	}
 }
 
-// events are the operations as porcupine wants them. Those without an answer end after all others.
+// events converts operations to porcupine's format. An operation without a response ends after all others.
 func events(operations []Operation) []porcupine.Operation {
 	list := make([]porcupine.Operation, len(operations))
 	for i := range operations {

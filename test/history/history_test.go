@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// at are the times of an operation, in seconds.
+// at returns o with the given call and response times, in seconds.
 func at(o Operation, call, answer float64) Operation {
 	o.Call, o.Return = time.Duration(call*float64(time.Second)), time.Duration(answer*float64(time.Second))
 	if o.Answer == Unknown {
@@ -26,12 +26,12 @@ func ended(a Action, token uint64, how Answer) Operation {
 	return Operation{Action: a, Answer: how, Token: token}
 }
 
-// failed is an attempt after which the task waits again.
+// failed returns a failure after which the task waits for a retry.
 func failed(token uint64, how Answer) Operation {
 	return Operation{Action: Fail, Answer: how, Token: token, State: Waiting}
 }
 
-// TestViolations: what can't have been true is found.
+// TestViolations checks that histories that are not linearizable are rejected.
 func TestViolations(t *testing.T) {
 	missing := Operation{Action: Read, Answer: Missing}
 	for name, list := range map[string][]Operation{
@@ -58,8 +58,8 @@ func TestViolations(t *testing.T) {
 	}
 }
 
-// TestOpenEnds: a call without an answer explains what it may have done, at any later time, or nothing.
-func TestOpenEnds(t *testing.T) {
+// TestUnknownOutcomes checks that a call without a response may take effect at any later time, or never.
+func TestUnknownOutcomes(t *testing.T) {
 	unknown := func(a Action, token uint64) Operation { return Operation{Action: a, Token: token} }
 	for name, list := range map[string][]Operation{
 		"an enqueue that was executed":       {at(unknown(Enqueue, 0), 0, 0), at(seen(Waiting, 0), 1, 2)},
@@ -92,8 +92,8 @@ func check(list []Operation) Result {
 	return h.Check()
 }
 
-// TestStrays: a call of Lease without an answer may have got any task, until the servers take it back.
-func TestStrays(t *testing.T) {
+// TestLostLeaseResponse checks that a Lease call without a response may hold any task until the cluster reclaims it.
+func TestLostLeaseResponse(t *testing.T) {
 	h := New()
 	h.Lost(2 * time.Second)
 	for _, o := range []Operation{
@@ -116,8 +116,8 @@ func errOf(h *History) error {
 	return r.Err()
 }
 
-// TestSessions: the end of a session gives back what it holds, and nothing else does.
-func TestSessions(t *testing.T) {
+// TestSessionEndReleasesLeases checks that the end of a session releases its own leases and no others.
+func TestSessionEndReleasesLeases(t *testing.T) {
 	h := New()
 	h.Add("T", at(enqueued(), 0, 1))
 	h.Leased(1, "T", at(leased(5), 2, 3))
@@ -132,8 +132,8 @@ func TestSessions(t *testing.T) {
 	}
 }
 
-// TestCalls: one call makes one task, and a token is given out once.
-func TestCalls(t *testing.T) {
+// TestDuplicateTasksAndTokens checks that one call may create only one task, and that a token may be issued only once.
+func TestDuplicateTasksAndTokens(t *testing.T) {
 	h := New()
 	h.Made("call", "A")
 	h.Made("call", "A")

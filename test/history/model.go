@@ -1,20 +1,20 @@
 package history
 
-// life is a task at one moment.
-type life struct {
+// taskState is the model's state for one task.
+type taskState struct {
 	state State
-	// token is the greatest that is known to have been given out, and by is how its lease ended.
+	// token is the highest token known to have been issued, and by is the action that ended its lease.
 	token uint64
 	by    Action
-	// stray is a lease whose holder was never told of it: the servers take it back when they find out.
+	// stray is true if the lease's response never reached its holder. The cluster may reclaim such a lease at any time.
 	stray bool
 	// revision identifies the current payload.
 	revision int
 }
 
-// step says whether a task can answer an operation so, and what it is afterwards. An operation without an answer is always possible:
-// what never took effect is as good as one that took effect when nothing looked any more.
-func (l life) step(o *Operation) (bool, life) {
+// step reports whether the operation's response is possible in this state, and returns the next state. An operation without a response is
+// always possible, because never taking effect is equivalent to taking effect after the last observation.
+func (l taskState) step(o *Operation) (bool, taskState) {
 	if o.Answer == Unknown {
 		if next, ok := l.after(o); ok {
 			return true, next
@@ -43,24 +43,24 @@ func (l life) step(o *Operation) (bool, life) {
 	return l.repeats(o), l
 }
 
-func (l life) gone() bool { return l.state == Absent || l.state == Deleted }
+func (l taskState) gone() bool { return l.state == Absent || l.state == Deleted }
 
 // held reports whether the task runs under the token.
-func (l life) held(token uint64) bool { return l.state == Running && l.token == token }
+func (l taskState) held(token uint64) bool { return l.state == Running && l.token == token }
 
-// free reports whether it may be waiting: also if it runs under a stray lease, which may have ended.
-func (l life) free() bool { return l.state == Waiting || l.state == Running && l.stray }
+// free reports whether the task may be waiting. That includes running under a stray lease, which may have been reclaimed.
+func (l taskState) free() bool { return l.state == Waiting || l.state == Running && l.stray }
 
-// after is the task once the operation has taken effect; false: it has none now.
-func (l life) after(o *Operation) (life, bool) {
-	to := func(s State, ok bool) (life, bool) {
-		return life{state: s, token: l.token, by: o.Action, revision: l.revision}, ok
+// after returns the state after the operation, and whether the operation can take effect in the current state.
+func (l taskState) after(o *Operation) (taskState, bool) {
+	to := func(s State, ok bool) (taskState, bool) {
+		return taskState{state: s, token: l.token, by: o.Action, revision: l.revision}, ok
 	}
 	switch o.Action {
 	case Enqueue:
 		return to(Waiting, l.state == Absent)
 	case Lease:
-		return life{state: Running, token: o.Token, revision: l.revision}, l.free() && o.Token > l.token && o.Revision == l.revision
+		return taskState{state: Running, token: o.Token, revision: l.revision}, l.free() && o.Token > l.token && o.Revision == l.revision
 	case Complete:
 		return to(Completed, l.held(o.Token))
 	case Fail:
@@ -75,7 +75,7 @@ func (l life) after(o *Operation) (life, bool) {
 		}
 		return to(Waiting, l.state == Dead)
 	case Edit, Correct:
-		next := life{state: Waiting, token: l.token, by: l.by, revision: o.Revision}
+		next := taskState{state: Waiting, token: l.token, by: l.by, revision: o.Revision}
 		if l.state == Dead && o.Action == Edit {
 			next.state = Dead
 		}
@@ -88,9 +88,8 @@ func (l life) after(o *Operation) (life, bool) {
 	return l, false
 }
 
-// repeats reports whether the operation was done although it changes nothing: it is what the task's last lease, or the task, had
-// already ended with.
-func (l life) repeats(o *Operation) bool {
+// repeats reports whether the operation may succeed without effect, because it repeats the action that ended the task or its last lease.
+func (l taskState) repeats(o *Operation) bool {
 	switch o.Action {
 	case Complete:
 		return l.state == Completed && l.token == o.Token
@@ -105,11 +104,11 @@ func (l life) repeats(o *Operation) bool {
 }
 
 // refuses reports whether the task's state doesn't allow the operation.
-func (l life) refuses(o *Operation) bool {
+func (l taskState) refuses(o *Operation) bool {
 	switch o.Action {
 	case Complete:
 		return !l.gone() && !l.held(o.Token) && !l.repeats(o)
-	case Fail, Release: // whether a repeated one is recognised depends on what has happened since
+	case Fail, Release: // a repeat may be refused, depending on what has happened since
 		return !l.gone() && !l.held(o.Token)
 	case Cancel:
 		return l.state == Completed
@@ -123,17 +122,17 @@ func (l life) refuses(o *Operation) bool {
 	return false
 }
 
-// read says whether the task can have been seen so.
-func (l life) read(o *Operation) (bool, life) {
+// read reports whether a read can have observed this state, and returns the state that the observation implies.
+func (l taskState) read(o *Operation) (bool, taskState) {
 	switch {
 	case o.Answer == Missing:
 		return l.gone(), l
 	case o.Revision != l.revision:
 		return false, l
 	case o.State == Waiting && l.free():
-		return true, life{state: Waiting, token: l.token, by: l.by, revision: l.revision}
+		return true, taskState{state: Waiting, token: l.token, by: l.by, revision: l.revision}
 	case o.State == Running && o.stray && l.free() && o.Token > l.token:
-		return true, life{state: Running, token: o.Token, stray: true, revision: l.revision}
+		return true, taskState{state: Running, token: o.Token, stray: true, revision: l.revision}
 	case o.State == Running:
 		return l.held(o.Token), l
 	case o.State == Completed:

@@ -15,16 +15,16 @@ type Action uint8
 // The actions.
 const (
 	Enqueue  Action = iota + 1
-	Lease           // under a token
-	Complete        // under a token
-	Fail            // under a token; State is what the task is to become: Waiting or Dead
-	Release         // under a token
+	Lease           // obtains Token
+	Complete        // presents Token
+	Fail            // presents Token; State is the resulting state, Waiting or Dead
+	Release         // presents Token
 	Cancel
 	Retry
 	Delete
 	Reset
-	End     // of the session that holds the lease under the token
-	Read    // State and Token are what was seen
+	End     // ends the session that holds Token
+	Read    // observes State and Token
 	Edit    // sets the payload to Revision
 	Correct // an Edit and a Retry in one step
 )
@@ -35,14 +35,14 @@ var actions = [...]string{
 
 func (a Action) String() string { return actions[a] }
 
-// Answer is how a call ended.
+// Answer is the outcome of a call.
 type Answer uint8
 
 // The answers.
 const (
-	Unknown Answer = iota // none: nobody knows what became of the call
+	Unknown Answer = iota // no response arrived
 	Done
-	Refused // the task's state doesn't allow it, or the token isn't the lease's
+	Refused // the task's state forbids the action, or the token is outdated
 	Missing // there is no such task
 )
 
@@ -50,13 +50,13 @@ var answers = [...]string{"no answer", "done", "refused", "no such task"}
 
 func (a Answer) String() string { return answers[a] }
 
-// State is where a task is in its life, as far as the check tells states apart.
+// State is a task state. States that the check cannot distinguish are merged.
 type State uint8
 
 // The states.
 const (
-	Absent  State = iota // not there yet
-	Waiting              // scheduled, blocked or pending: time makes one of the other
+	Absent  State = iota // not yet enqueued
+	Waiting              // scheduled, blocked or pending, which change without a call
 	Running
 	Completed
 	Cancelled
@@ -68,16 +68,16 @@ var states = [...]string{"absent", "waiting", "running", "completed", "cancelled
 
 func (s State) String() string { return states[s] }
 
-// Operation is what one call did to one task. Its times are since the history's beginning; one without an answer has no Return.
+// Operation is one call on one task. Call and Return are times since the history began. Return is zero if there was no response.
 type Operation struct {
 	Action       Action
 	Answer       Answer
 	State        State
 	Token        uint64
-	Revision     int // of the payload: set by Edit and Correct, seen by Lease and Read; 0: as enqueued
+	Revision     int // the payload's revision, initially 0; set by Edit and Correct, seen by Lease and Read
 	Call, Return time.Duration
 
-	// stray means that a lease may have been given out by then whose holder was never told of it.
+	// stray is true if, by the time of this operation, a lease may have been granted whose response was lost.
 	stray bool
 }
 

@@ -20,26 +20,26 @@ import (
 	"time"
 )
 
-// config says what to run.
+// config holds the command-line flags.
 type config struct {
 	binary  string
-	chaos   string // built here
+	chaos   string // the path of the test/chaos binary, which run builds
 	total   time.Duration
 	side    int
 	length  time.Duration
 	seed    uint64
 	dir     string
-	without string // of the faults: see test/chaos
+	without string // the -without flag of test/chaos
 }
 
 func main() {
 	var c config
 	flag.StringVar(&c.binary, "rowlock", "bin/rowlock", "the binary")
-	flag.DurationVar(&c.total, "for", time.Hour, "for how long to begin histories")
-	flag.IntVar(&c.side, "side", 4, "how many run at the same time")
-	flag.DurationVar(&c.length, "length", 14*time.Second, "how long things go wrong in each history, its start included")
-	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().Unix()), "the first history's seed; the others count on from it")
-	flag.StringVar(&c.without, "without", "", "leave out the faults in whose names one of these words is, comma-separated")
+	flag.DurationVar(&c.total, "for", time.Hour, "how long to keep starting histories")
+	flag.IntVar(&c.side, "side", 4, "the number of concurrent histories")
+	flag.DurationVar(&c.length, "length", 14*time.Second, "how long each history injects faults, including startup")
+	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().Unix()), "the first history's seed; later histories increment it")
+	flag.StringVar(&c.without, "without", "", "skip the faults whose names contain one of these comma-separated words")
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -51,7 +51,7 @@ func main() {
 	}
 }
 
-// run begins histories until the time is over, and writes the table.
+// run starts histories until the time is up, and prints the table.
 func (c config) run(ctx context.Context) (err error) {
 	if c.side < 1 || c.length <= 0 || c.total <= 0 {
 		return errors.New("-side, -length and -for must be more than 0")

@@ -18,10 +18,10 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// historyTime is how much longer than its length a history may take: for what it waits for, test/chaos has bounds of its own.
-const historyTime = 15 * time.Minute
+// historyTimeout is how much longer than its nominal length a history may take. It is generous because test/chaos has its own timeouts.
+const historyTimeout = 15 * time.Minute
 
-// report is what a history tells: see report in test/chaos.
+// report is the result of one history. It mirrors the type report in test/chaos.
 type report struct {
 	Seed          uint64         `json:"seed"`
 	Faults        map[string]int `json:"faults"`
@@ -32,10 +32,10 @@ type report struct {
 	LeftOut       string         `json:"left_out"`
 }
 
-// history runs one. Nil: it was interrupted.
+// history runs one history. It returns nil if it was interrupted.
 func (c config) history(ctx context.Context, seed uint64) *report {
 	file := filepath.Join(c.dir, strconv.FormatUint(seed, 10)+".json")
-	limit, cancel := context.WithTimeout(ctx, c.length+historyTime)
+	limit, cancel := context.WithTimeout(ctx, c.length+historyTimeout)
 	defer cancel()
 	code, stdout, stderr, err := process.Run(limit, c.chaos, process.Options{Args: []string{
 		"-single", "-rowlock", c.binary, "-dir", c.dir, "-seed", strconv.FormatUint(seed, 10), "-for", c.length.String(), "-report", file, "-without", c.without}})
@@ -55,17 +55,17 @@ func (c config) history(ctx context.Context, seed uint64) *report {
 	return r
 }
 
-// table is the sum of all histories.
+// table holds the totals of all histories.
 type table struct {
 	began time.Time
 
-	mu                                                      sync.Mutex // guards what follows
+	mu                                                      sync.Mutex // guards the fields below
 	histories, leaderChanges, tasks, operations, violations int
 	faults                                                  map[string]int
 	leftOut                                                 string
 }
 
-// add counts a history, and tells what was wrong with it.
+// add adds a history to the totals, and prints its violation, if any.
 func (t *table) add(r *report) {
 	if r == nil {
 		return
@@ -98,7 +98,8 @@ func (t *table) print(w io.Writer) {
 	}
 	total := 0
 	counts := map[string]int{}
-	for _, what := range []string{"tasks corrected", "journal entries acknowledged", "signals acknowledged"} { // tallied with the faults
+	// Test/chaos counts these together with the faults.
+	for _, what := range []string{"tasks corrected", "journal entries acknowledged", "signals acknowledged"} {
 		counts[what] = t.faults[what]
 		delete(t.faults, what)
 	}
@@ -121,7 +122,7 @@ func (t *table) print(w io.Writer) {
 	row("violations", t.violations)
 }
 
-// grouped writes a number with commas.
+// grouped formats a number with thousands separators.
 func grouped(n int) string {
 	text := strconv.Itoa(n)
 	var parts []string

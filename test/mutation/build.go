@@ -17,15 +17,15 @@ import (
 	"strings"
 )
 
-// checker type-checks packages of a tree, each against the others as they were compiled.
+// checker type-checks single packages of a tree against the compiled export data of the others.
 type checker struct {
 	tree     string
 	files    *token.FileSet
 	imported types.Importer
-	packages map[string]listed // by their folders
+	packages map[string]listed // by directory
 }
 
-// listed is what `go list` says of a package.
+// listed holds fields of the output of `go list`.
 type listed struct {
 	ImportPath, Dir, Export string
 	GoFiles                 []string
@@ -78,7 +78,7 @@ func (c *checker) check(hunks []hunk) error {
 	return nil
 }
 
-// buildAll applies each mutant in the tree and says which don't apply or build, without running a test.
+// buildAll applies each mutant to the tree and reports the mutants that don't apply or build. It runs no tests.
 func buildAll(ctx context.Context, out io.Writer, tree string, mutants []mutant) error {
 	c, err := newChecker(ctx, tree)
 	if err != nil {

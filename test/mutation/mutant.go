@@ -11,7 +11,7 @@ import (
 // mutant is one patch and the test that must catch it.
 type mutant struct {
 	name string
-	path string // of the patch, absolute
+	path string // the patch's absolute path
 	rule string
 	test []string // arguments of go test
 }
@@ -33,7 +33,7 @@ func readMutants(dir string) ([]mutant, error) {
 	return mutants, nil
 }
 
-// readMutant reads a patch's header: what stands before its first diff.
+// readMutant parses a patch's header, which is the text before the first diff.
 func readMutant(path string) (mutant, error) {
 	absolute, err := filepath.Abs(path)
 	if err != nil {

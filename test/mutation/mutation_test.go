@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestVerdicts applies the mutants of the module in testdata, each of which ends in its own way.
+// TestVerdicts runs the mutants of the module in testdata, which cover the different verdicts.
 func TestVerdicts(t *testing.T) {
 	module := filepath.Join("testdata", "module")
 	mutants, err := readMutants(filepath.Join(module, "patches"))
@@ -65,8 +65,8 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// TestRestored applies a mutant whose deleted line could go to two places when it comes back.
-func TestRestored(t *testing.T) {
+// TestPatchedFileIsRestored checks that a file is restored exactly, even if reversing the patch could put its deleted line in two places.
+func TestPatchedFileIsRestored(t *testing.T) {
 	tree := t.TempDir()
 	path, content := filepath.Join(tree, "x.txt"), "a\nb\n"+strings.Repeat("c\n", 9)+"a\nthe line\nb\n"
 	f := mutant{name: "x", path: filepath.Join(t.TempDir(), "x.patch")}
@@ -89,8 +89,7 @@ func TestRestored(t *testing.T) {
 	}
 }
 
-// TestPatches shows that every patch of this module still applies and that the tests which it names exist, without running
-// them.
+// TestPatches checks that every patch of this module applies and names existing tests. It does not run them.
 func TestPatches(t *testing.T) {
 	mutants, err := readMutants("patches")
 	if err != nil {
@@ -114,7 +113,7 @@ func TestPatches(t *testing.T) {
 	}
 }
 
-// TestRelocate moves a function and a test to other files, and the patch and its header follow.
+// TestRelocate checks that a patch and its header are updated after a function and its test move to another package.
 func TestRelocate(t *testing.T) {
 	root := t.TempDir()
 	write := func(name, content string) {
@@ -156,7 +155,7 @@ func TestRelocate(t *testing.T) {
 	}
 }
 
-func TestHeader(t *testing.T) {
+func TestHeaderRequiresTest(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "001-x.patch")
 	if err := os.WriteFile(path, []byte("Rule: one\n\ndiff --git a/x b/x\nTest: too late\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// relocateAll rewrites the patches that don't apply because their lines have moved to another file, and those whose test
-// has moved to another package. It says what it changed and what is left to do by hand.
+// relocateAll rewrites the patches whose lines have moved to another file or whose test has moved to another package. It prints the patches
+// that it changed and those that need manual work.
 func relocateAll(ctx context.Context, root string, mutants []mutant) error {
 	source, err := readSource(ctx, root)
 	if err != nil {
@@ -36,7 +36,7 @@ func relocateAll(ctx context.Context, root string, mutants []mutant) error {
 	return nil
 }
 
-// source is a source tree: the lines of each of its files.
+// source holds the lines of each Go file in a tree.
 type source struct {
 	root  string
 	files map[string][]string
@@ -58,14 +58,14 @@ func readSource(ctx context.Context, root string) (source, error) {
 	return s, nil
 }
 
-// hunk is one change of a patch: the file and the lines that it was made of, and its text.
+// hunk is one change of a patch: its file, the original lines, and the patch text.
 type hunk struct {
 	file   string
 	before []string
 	text   []string // with the marks ' ', '-' and '+'
 }
 
-// relocate rewrites the mutant's patch if it has to, and reports whether it did.
+// relocate rewrites the mutant's patch if necessary, and reports whether it did.
 func (s source) relocate(ctx context.Context, f mutant) (bool, error) {
 	content, err := os.ReadFile(f.path)
 	if err != nil {
@@ -111,7 +111,7 @@ func readHunks(patch string) []hunk {
 	return hunks
 }
 
-// relocateHunks finds each change's lines in the source, and writes a patch with the places where they are.
+// relocateHunks finds each hunk's lines in the source, and returns a patch with their current positions.
 func (s source) relocateHunks(hunks []hunk) (string, error) {
 	type place struct {
 		line int
@@ -149,7 +149,7 @@ func (s source) relocateHunks(hunks []hunk) (string, error) {
 	return patch.String(), nil
 }
 
-// find returns the file and line where the change's lines stand: in its own file, or in the only one that has them.
+// find returns the position of the hunk's original lines. They must occur once in the hunk's own file, or else once in the whole tree.
 func (s source) find(h hunk) (string, int, error) {
 	if at := index(s.files[h.file], h.before); len(at) == 1 {
 		return h.file, at[0], nil
@@ -167,7 +167,7 @@ func (s source) find(h hunk) (string, int, error) {
 	return file, line, nil
 }
 
-// index returns the numbers, from 1, of the lines where part begins.
+// index returns the 1-based numbers of the lines where part begins.
 func index(lines, part []string) []int {
 	var found []int
 	for i := 0; i+len(part) <= len(lines); i++ {
@@ -178,7 +178,7 @@ func index(lines, part []string) []int {
 	return found
 }
 
-// testNames are the functions in the arguments of `go test -run`.
+// testNames matches the test names in the argument of `go test -run`.
 var testNames = regexp.MustCompile(`\b(?:Test|Example|Fuzz)\w+`)
 
 // lostTests returns the tests that the mutant names and its package doesn't have.
@@ -197,7 +197,7 @@ func (s source) lostTests(f mutant) []string {
 	return lost
 }
 
-// packageDir is the folder of the package whose tests the mutant runs.
+// packageDir returns the directory of the package whose tests the mutant runs.
 func packageDir(f mutant) string {
 	for _, arg := range f.test {
 		if strings.HasPrefix(arg, "./") {
@@ -207,7 +207,7 @@ func packageDir(f mutant) string {
 	return "."
 }
 
-// testDirs returns the folders with a test whose name begins so.
+// testDirs returns the directories that have a test whose name begins with name.
 func (s source) testDirs(name string) []string {
 	var dirs []string
 	for file, lines := range s.files {
@@ -219,7 +219,7 @@ func (s source) testDirs(name string) []string {
 	return slices.Compact(dirs)
 }
 
-// relocateTest returns the patch's header with the package that has the test.
+// relocateTest returns the patch's header, updated to name the package that now has the test.
 func (s source) relocateTest(header string, f mutant) (string, error) {
 	lost := s.lostTests(f)
 	if len(lost) == 0 {

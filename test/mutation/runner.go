@@ -113,8 +113,8 @@ func (r *runner) test(ctx context.Context, m mutant) (verdict, string) {
 			return v, ""
 		}
 	}
-	// The switch can change a test's result: it affects inlining, and a subprocess may not inherit it. Only the patch itself counts against
-	// a mutant.
+	// The switch can change a test's result, because it affects inlining and a subprocess may not inherit it. A mutant therefore fails only
+	// if it also survives as a real patch.
 	r.patching.Lock()
 	defer r.patching.Unlock()
 	if !control.passed {

@@ -11,8 +11,7 @@ import (
 	"strings"
 )
 
-// copyTree copies the files of the working tree that git knows, or would if they were added, to a new directory, which
-// the caller removes.
+// copyTree copies the tracked files and the untracked files that are not ignored to a new directory, which the caller removes.
 func copyTree(ctx context.Context, from string) (string, error) {
 	list := exec.CommandContext(ctx, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	list.Dir = from
@@ -32,7 +31,7 @@ func copyTree(ctx context.Context, from string) (string, error) {
 	return to, nil
 }
 
-// copyFile copies one file. One that was removed from the working tree stays away.
+// copyFile copies one file. It skips a tracked file that was deleted from the working tree.
 func copyFile(from, to string) error {
 	content, err := os.ReadFile(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,8 +46,8 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, content, 0o644)
 }
 
-// applyIn applies the mutant's patch to the tree, and returns what puts the files back. Taking the patch back wouldn't do: where lines have
-// moved, git may put those that it had deleted at another place.
+// applyIn applies the mutant's patch to the tree, and returns a function that restores the files. Reversing the patch would be unsafe,
+// because git may reinsert deleted lines at another position if the code has moved.
 func applyIn(ctx context.Context, tree string, f mutant) (restore func() error, err error) {
 	patch, err := os.ReadFile(f.path)
 	if err != nil {
@@ -77,7 +76,7 @@ func applyIn(ctx context.Context, tree string, f mutant) (restore func() error, 
 func apply(ctx context.Context, tree string, f mutant, options ...string) error {
 	command := exec.CommandContext(ctx, "git", append(append([]string{"apply"}, options...), f.path)...)
 	command.Dir = tree
-	// The tree is no repository, and one that may lie around it must not be taken for its own.
+	// The tree is not a repository, so keep git from using an enclosing one.
 	command.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(tree))
 	if out, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(out)))

@@ -12,13 +12,14 @@ import (
 	"testing"
 )
 
-// Database is a PostgreSQL server of the test's own, which nobody else reaches.
+// Database is a private PostgreSQL server that listens only on a Unix socket.
 type Database struct {
 	t   testing.TB
 	dir string
 }
 
-// Start starts one, as another user where the test runs as root: PostgreSQL refuses that. Where there is no PostgreSQL, the test is skipped.
+// Start starts a server, or skips the test if PostgreSQL is not installed. PostgreSQL refuses to run as root, so a test that runs as root
+// starts it as the user nobody.
 func Start(t testing.TB) *Database {
 	t.Helper()
 	initdb, err := exec.LookPath("initdb")
@@ -78,16 +79,16 @@ func Start(t testing.TB) *Database {
 	return &Database{t, dir}
 }
 
-// DSN is how to connect to it.
+// DSN returns the connection string.
 func (d *Database) DSN() string { return "host=" + d.dir + " user=app dbname=postgres" }
 
 // Run executes statements.
 func (d *Database) Run(sql string) { d.t.Helper(); d.Query(sql) }
 
-// Query returns what psql prints, without frames.
+// Query returns psql's unaligned output, without headers.
 func (d *Database) Query(sql string) string { d.t.Helper(); return d.QueryIn("postgres", sql) }
 
-// QueryIn is Query in another database of the server.
+// QueryIn is like Query, but uses the named database.
 func (d *Database) QueryIn(name, sql string) string {
 	d.t.Helper()
 	cmd := exec.Command("psql", "-v", "ON_ERROR_STOP=1", "-qAtc", sql, "host="+d.dir+" user=app dbname="+name)

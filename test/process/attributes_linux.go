@@ -2,5 +2,5 @@ package process
 
 import "syscall"
 
-// attributes let the process end with its parent, however that ends.
+// attributes makes the kernel kill the process when its parent exits.
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

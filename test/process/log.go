@@ -8,20 +8,20 @@ import (
 	"sync"
 )
 
-// maxLog is how much of the end of its output is kept for each process.
+// maxLog is the size at which a Log discards all but the last maxLog/2 bytes.
 const maxLog = 1 << 20
 
-// Log collects what a process writes. It is safe for use by many goroutines.
+// Log collects the output of a process. It is safe for concurrent use.
 type Log struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	text    []byte
 	changed chan struct{} // closed and replaced at every write
 }
 
-// NewLog returns an empty one.
+// NewLog returns an empty Log.
 func NewLog() *Log { return &Log{changed: make(chan struct{})} }
 
-// Write adds output.
+// Write appends to the log. It never fails.
 func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,7 +41,7 @@ func (l *Log) String() string {
 	return string(l.text)
 }
 
-// await returns the first whole line for which match is true.
+// await waits for the first complete line that satisfies match.
 func (l *Log) await(ctx context.Context, exited <-chan struct{}, match func(line string) bool) (string, error) {
 	for ended := false; ; {
 		l.mu.Lock()
@@ -58,7 +58,7 @@ func (l *Log) await(ctx context.Context, exited <-chan struct{}, match func(line
 		select {
 		case <-changed:
 		case <-exited:
-			ended = true // its last lines may have come meanwhile
+			ended = true // scan once more for its last lines
 		case <-ctx.Done():
 			return "", fmt.Errorf("%w; its output so far:\n%s", context.Cause(ctx), l)
 		}

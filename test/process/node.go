@@ -8,24 +8,25 @@ import (
 	"strings"
 )
 
-// Node is a server that has said that it is ready.
+// Node is a server process that has reported that it is ready.
 type Node struct {
 	*Process
 	API, Raft, HTTP string // the addresses it listens on
 
-	ports *Reservation // keeps them for a later run; nil: the caller has reserved them
+	ports *Reservation // keeps the addresses for a restart; nil if the caller reserved them
 }
 
-// readyLine is how a server says that it serves.
+// readyLine matches the log line with which a server reports that it is ready.
 var readyLine = regexp.MustCompile(`msg=ready\b|"msg":"ready"`)
 
-// StartNode runs args (`server …`, `dev …`) on loopback ports and waits until it is ready. The addresses of an earlier run,
-// where given, are used again; they stay reserved for as long as a node of them is referred to. On an error nothing is left running.
+// StartNode runs a `server` or `dev` command on loopback ports and waits until it is ready. If before is not nil, its addresses are reused.
+// Otherwise StartNode reserves new ones, which stay reserved while a Node that uses them is reachable. If it fails, nothing is left
+// running.
 func StartNode(ctx context.Context, binary string, before *Node, args ...string) (*Node, error) {
 	return StartNodeIn(ctx, binary, nil, before, args...)
 }
 
-// StartNodeIn is StartNode with variables of the environment, KEY=value.
+// StartNodeIn is like StartNode, with additional environment variables of the form KEY=value.
 func StartNodeIn(ctx context.Context, binary string, env []string, before *Node, args ...string) (*Node, error) {
 	n := &Node{}
 	if before != nil {

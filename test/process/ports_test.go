@@ -26,7 +26,7 @@ func TestReserve(t *testing.T) {
 		defer l.Close()
 	}
 	if _, err := Reserve(lastPort); err == nil {
-		t.Error("more than there are are reserved")
+		t.Error("reserved more ports than exist")
 	}
 	var none *Reservation
 	none.Release()

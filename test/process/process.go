@@ -12,27 +12,26 @@ import (
 	"time"
 )
 
-// outputDelay is how long the output of a process that has ended is waited for: a program that it started may hold it
-// open for longer.
+// outputDelay limits the wait for output after a process has exited, because its children may keep the pipes open.
 const outputDelay = time.Second
 
-// Process is a run of the binary.
+// Process is a started program.
 type Process struct {
-	// Stdout and Stderr are what it wrote.
+	// Stdout and Stderr collect its output.
 	Stdout, Stderr *Log
 
 	command *exec.Cmd
 	exited  chan struct{} // closed when the process has ended and its output is complete
-	err     error         // of Wait; readable once exited is closed
+	err     error         // the result of Cmd.Wait; valid once exited is closed
 }
 
-// Options say how to run the binary.
+// Options configures a process.
 type Options struct {
 	Args  []string
-	Env   []string // KEY=value, in place of the parent's ROWLOCK_ variables
+	Env   []string // KEY=value; the parent's ROWLOCK_ variables are not inherited
 	Dir   string
 	Stdin io.Reader
-	// Change may change how the process is started, such as its root, after all else is set; nil: nothing is changed.
+	// Change, if not nil, may modify the command just before it starts.
 	Change func(*exec.Cmd)
 }
 
@@ -58,7 +57,7 @@ func Start(binary string, o Options) (*Process, error) {
 	return p, nil
 }
 
-// environment is that of a process: the parent's, with other ROWLOCK_ variables.
+// environment returns the parent's environment without its ROWLOCK_ variables, followed by ours.
 func environment(ours []string) []string {
 	var list []string
 	for _, variable := range os.Environ() {
@@ -72,10 +71,10 @@ func environment(ours []string) []string {
 // PID returns the process ID.
 func (p *Process) PID() int { return p.command.Process.Pid }
 
-// Exited is closed when the process has ended and its output is complete.
+// Exited returns a channel that is closed when the process has exited and its output is complete.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
-// Signal sends the process a signal. One that has ended already is left alone.
+// Signal sends a signal to the process. It does nothing if the process has exited.
 func (p *Process) Signal(signal syscall.Signal) error {
 	err := p.command.Process.Signal(signal)
 	if errors.Is(err, os.ErrProcessDone) {
@@ -84,7 +83,7 @@ func (p *Process) Signal(signal syscall.Signal) error {
 	return err
 }
 
-// Kill ends the process at once, as kill -9 does, and waits until it is gone.
+// Kill sends SIGKILL and waits until the process has exited.
 func (p *Process) Kill() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil {
 		return err
@@ -93,7 +92,7 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Wait waits for the end of the process and returns its exit code; -1 if a signal ended it.
+// Wait waits for the process to exit and returns its exit code, which is -1 if a signal killed it.
 func (p *Process) Wait(ctx context.Context) (int, error) {
 	select {
 	case <-p.exited:
@@ -107,7 +106,7 @@ func (p *Process) Wait(ctx context.Context) (int, error) {
 	return p.command.ProcessState.ExitCode(), nil
 }
 
-// Run runs the binary to its end.
+// Run runs the binary to completion, or kills it when ctx is done.
 func Run(ctx context.Context, binary string, o Options) (code int, stdout, stderr string, err error) {
 	p, err := Start(binary, o)
 	if err != nil {

@@ -49,13 +49,13 @@ func TestStartNode(t *testing.T) {
 		t.Errorf("exit code %d, error %v", code, err)
 	}
 	if err := n.Kill(); err != nil {
-		t.Errorf("kill of what has ended: %v", err)
+		t.Errorf("kill after exit: %v", err)
 	}
 }
 
 func TestStartNodeThatDies(t *testing.T) {
 	_, err := StartNode(limited(t), "/bin/sh", nil, "-c", "echo 'no such disk' >&2; exit 1")
 	if err == nil || !strings.Contains(err.Error(), "no such disk") {
-		t.Errorf("error %v, want what the process said", err)
+		t.Errorf("error %v, want the process's output", err)
 	}
 }

@@ -17,29 +17,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Never is the number of a change before which no process is killed.
+// Never makes KillBefore trace a process without killing it.
 const Never = -1
 
 // ErrNoTrace means that this machine doesn't let a process trace its children.
 var ErrNoTrace = errors.New("processes can't be traced here")
 
-// Traced is what became of a process that was watched.
+// Traced is the result of KillBefore.
 type Traced struct {
-	Killed         bool // before the change that was asked for
-	Code           int  // its exit code; -1 if a signal ended it
+	Killed         bool // the process reached the requested change and was killed
+	Code           int  // the exit code, or -1 if a signal killed the process
 	Stdout, Stderr string
-	Changes        []Change // of files, those that it made, in order
+	Changes        []Change // the changes that the process made, in order
 }
 
 // Change is a system call that changes a file or a directory.
 type Change struct {
 	Call string
-	Path string // of the file that is written; empty for calls that take a name
+	Path string // the file that is written; empty for calls that take a path
 }
 
-// KillBefore runs the binary, and kills it right before it changes files for the nth time, counted from 0: so a test sees each
-// state of the disk in which kill -9 can leave it. What was written is there after a kill, fsynced or not, so that an fsync is no
-// change. ErrNoTrace: the machine forbids it.
+// KillBefore runs the binary and kills it just before its nth change to the file system, counting from 0. Varying n produces every disk
+// state that SIGKILL can leave. An fsync does not count as a change, because written data survives a kill whether or not it was synced.
+// KillBefore returns ErrNoTrace if the machine forbids tracing.
 func KillBefore(ctx context.Context, binary string, o Options, n int) (*Traced, error) {
 	type end struct {
 		traced *Traced
@@ -47,8 +47,8 @@ func KillBefore(ctx context.Context, binary string, o Options, n int) (*Traced, 
 	}
 	ended := make(chan end, 1)
 	go func() {
-		runtime.LockOSThread()         // ptrace takes orders from the thread that began it
-		defer runtime.UnlockOSThread() // a thread that ended with the goroutine would take with it the processes that it has started
+		runtime.LockOSThread()         // ptrace accepts requests only from the tracing thread
+		defer runtime.UnlockOSThread() // a locked thread exits with its goroutine, which would kill all processes that it has started
 		traced, err := trace(ctx, binary, o, n)
 		ended <- end{traced, err}
 	}()
@@ -56,7 +56,7 @@ func KillBefore(ctx context.Context, binary string, o Options, n int) (*Traced, 
 	return e.traced, e.err
 }
 
-// trace starts the process, and watches it to its end.
+// trace starts the process and traces it until it exits.
 func trace(ctx context.Context, binary string, o Options, n int) (*Traced, error) {
 	stdout, stderr := NewLog(), NewLog()
 	var copies sync.WaitGroup
@@ -110,14 +110,14 @@ func trace(ctx context.Context, binary string, o Options, n int) (*Traced, error
 	return &t.Traced, errors.Join(err, context.Cause(ctx))
 }
 
-// tracer watches the threads of a process.
+// tracer traces the threads of a process.
 type tracer struct {
 	Traced
 	pid, n int
-	known  map[int]bool // threads that have stopped once
+	known  map[int]bool // threads that have stopped at least once
 }
 
-// run goes from stop to stop, until the process has ended.
+// run handles ptrace stops until the process exits.
 func (t *tracer) run() error {
 	var status syscall.WaitStatus
 	if _, err := syscall.Wait4(t.pid, &status, syscall.WALL, nil); err != nil || !status.Stopped() {
@@ -127,9 +127,9 @@ func (t *tracer) run() error {
 	if err := syscall.PtraceSetOptions(t.pid, options); err != nil {
 		return errors.Join(fmt.Errorf("%w: %w", ErrNoTrace, err), syscall.Kill(t.pid, syscall.SIGKILL))
 	}
-	_ = syscall.PtraceSyscall(t.pid, 0) // it fails where the process has died: the next wait tells
+	_ = syscall.PtraceSyscall(t.pid, 0) // fails if the process has died, which the next wait reports
 	for {
-		// Only those of the process' group: the test has other children.
+		// Wait only for this process group, because the test has other children.
 		id, err := syscall.Wait4(-t.pid, &status, syscall.WALL, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
@@ -147,7 +147,7 @@ func (t *tracer) run() error {
 	}
 }
 
-// stopped looks at what stopped a thread, and returns the signal with which it goes on.
+// stopped handles a thread's stop, and returns the signal to deliver when the thread continues.
 func (t *tracer) stopped(id int, signal syscall.Signal) int {
 	first := !t.known[id]
 	t.known[id] = true
@@ -162,13 +162,13 @@ func (t *tracer) stopped(id int, signal syscall.Signal) int {
 			}
 		}
 		return 0
-	case signal == syscall.SIGTRAP, first && signal == syscall.SIGSTOP: // it has begun a thread, or is a new one
+	case signal == syscall.SIGTRAP, first && signal == syscall.SIGSTOP: // a clone event, or the first stop of a new thread
 		return 0
 	}
 	return int(signal)
 }
 
-// syscallInfo is struct ptrace_syscall_info of Linux, as far as it tells of an entry.
+// syscallInfo is Linux's struct ptrace_syscall_info, with the fields for a system call entry.
 type syscallInfo struct {
 	op   uint8
 	_    [3]uint8
@@ -184,13 +184,13 @@ const (
 	atEntry        = 1      // PTRACE_SYSCALL_INFO_ENTRY
 )
 
-// changing are the system calls that change a directory; openat only where it may make a file.
+// changing lists the system calls that change the file system by path. openat counts only with O_CREAT.
 var changing = map[uint64]string{
 	unix.SYS_OPENAT: "create", unix.SYS_RENAMEAT: "rename", unix.SYS_RENAMEAT2: "rename", unix.SYS_UNLINKAT: "remove",
 	unix.SYS_MKDIRAT: "mkdir", unix.SYS_LINKAT: "link", unix.SYS_TRUNCATE: "truncate",
 }
 
-// writing are those that change an open file: its descriptor is an argument.
+// writing lists the system calls that change an open file, with the index of the descriptor argument.
 var writing = map[uint64]struct {
 	call string
 	file int
@@ -200,7 +200,7 @@ var writing = map[uint64]struct {
 	unix.SYS_COPY_FILE_RANGE: {"write", 2}, unix.SYS_SENDFILE: {"write", 0}, unix.SYS_SPLICE: {"write", 2},
 }
 
-// change tells whether a thread is about to change a file.
+// change reports whether a thread is about to change a file, and returns the change.
 func change(pid, id int) (Change, bool) {
 	var info syscallInfo
 	_, _, errno := syscall.Syscall6(syscall.SYS_PTRACE, getSyscallInfo, uintptr(id), unsafe.Sizeof(info), uintptr(unsafe.Pointer(&info)), 0, 0)
@@ -218,8 +218,8 @@ func change(pid, id int) (Change, bool) {
 	return Change{Call: w.call, Path: path}, err == nil && filepath.IsAbs(path) && !strings.HasPrefix(path, "/dev/") && !strings.HasPrefix(path, "/proc/")
 }
 
-// Moments are the numbers of changes that make a difference to the one before: all but writes that follow a write of the same
-// file, of which it takes about one in eight. They are in order, and end with the number of all changes.
+// Moments returns the values of n that are worth passing to KillBefore, in ascending order. It includes every change, except that it keeps
+// only one in eight consecutive writes to the same file. The last value is the total number of changes.
 func (t *Traced) Moments() []int {
 	var moments []int
 	run := 0
@@ -236,10 +236,10 @@ func (t *Traced) Moments() []int {
 	return append(moments, len(t.Changes))
 }
 
-// traceTimeout is how long the machine may take to say whether it lets processes be traced.
+// traceTimeout limits CanTrace.
 const traceTimeout = 10 * time.Second
 
-// CanTrace is nil where KillBefore works.
+// CanTrace returns nil if KillBefore works on this machine.
 func CanTrace(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, traceTimeout)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestKillBefore kills a shell before each of its changes: those before are made, and those from there on aren't.
+// TestKillBefore kills a shell before each of its changes. Only the earlier changes may take effect.
 func TestKillBefore(t *testing.T) {
 	if err := CanTrace(t.Context()); err != nil {
 		t.Skip(err)
@@ -35,7 +35,7 @@ func TestKillBefore(t *testing.T) {
 	}
 }
 
-// TestKillBeforeSparesOthers: processes that run meanwhile outlive one that is watched, whichever thread started them.
+// TestKillBeforeSparesOthers checks that other child processes survive a trace, whichever thread started them.
 func TestKillBeforeSparesOthers(t *testing.T) {
 	if err := CanTrace(t.Context()); err != nil {
 		t.Skip(err)

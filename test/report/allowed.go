@@ -13,7 +13,7 @@ type testName struct{ pkg, test string }
 // allowedSkips has the reason for each test that may be skipped.
 type allowedSkips map[testName]string
 
-// readAllowed reads one test a line: package, test, reason. Empty lines and those that begin with # are passed over.
+// readAllowed parses lines of the form "package test reason". It ignores empty lines and lines that begin with #.
 func readAllowed(from io.Reader) (allowedSkips, error) {
 	allowed := allowedSkips{}
 	lines := bufio.NewScanner(from)

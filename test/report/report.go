@@ -14,35 +14,35 @@ import (
 type event struct {
 	Action     string
 	Package    string
-	ImportPath string // of build events
+	ImportPath string // set in build events
 	Test       string
 	Output     string
 	Elapsed    float64 // seconds
 }
 
-// report collects what ran.
+// report accumulates the results of a test run.
 type report struct {
 	out      io.Writer
-	output   map[testName][]string // of what hasn't ended; the test "" is the package itself
+	output   map[testName][]string // the output of unfinished tests; the test "" is the package itself
 	skipped  []testName
-	why      map[testName]string // what a skipped test said
+	why      map[testName]string // the message of each skipped test
 	failed   []failure
 	passed   int
 	packages int
 	slow     []timed
 }
 
-// failure is a package or test that failed, or a build.
+// failure is a failed test, package or build.
 type failure struct {
 	name    string
-	essence []string // of what it said
+	excerpt []string // the most relevant lines of its output
 }
 
 func newReport(out io.Writer) *report {
 	return &report{out: out, output: map[testName][]string{}, why: map[testName]string{}}
 }
 
-// read takes events until the input ends. Lines that are no events are shown as they are.
+// read processes events until the input ends. It copies other lines to the output.
 func (r *report) read(from io.Reader) error {
 	lines := bufio.NewReader(from)
 	for {
@@ -92,7 +92,7 @@ func (r *report) endTest(name testName, action string) {
 		r.skipped = append(r.skipped, name)
 		r.why[name] = skipReason(r.output[name])
 	case "fail":
-		r.failed = append(r.failed, failure{name.pkg + " " + name.test, essence(r.output[name])})
+		r.failed = append(r.failed, failure{name.pkg + " " + name.test, excerpt(r.output[name])})
 		fmt.Fprint(r.out, strings.Join(r.output[name], ""))
 	}
 }
@@ -108,42 +108,42 @@ func (r *report) endPackage(name testName, action string) {
 		}
 	case "fail":
 		r.packages++
-		said := r.showUnended(name.pkg)
-		r.failed = append(r.failed, failure{name.pkg, essence(append(said, r.output[name]...))})
+		unfinished := r.showUnfinished(name.pkg)
+		r.failed = append(r.failed, failure{name.pkg, excerpt(append(unfinished, r.output[name]...))})
 		fmt.Fprint(r.out, strings.Join(r.output[name], ""))
 	}
 }
 
-// showUnended shows the output of tests that were running when their package died (a panic, or the time limit), and returns it.
-func (r *report) showUnended(pkg string) []string {
-	var said []string
+// showUnfinished prints and returns the output of the tests that were running when their package panicked or timed out.
+func (r *report) showUnfinished(pkg string) []string {
+	var unfinished []string
 	for name, output := range r.output {
 		if name.pkg == pkg && name.test != "" {
-			said = append(said, output...)
+			unfinished = append(unfinished, output...)
 			delete(r.output, name)
 		}
 	}
-	fmt.Fprint(r.out, strings.Join(said, ""))
-	return said
+	fmt.Fprint(r.out, strings.Join(unfinished, ""))
+	return unfinished
 }
 
-// maxEssence is how many lines of a failure are repeated at the end.
-const maxEssence = 15
+// maxExcerpt is how many lines of a failure are repeated at the end.
+const maxExcerpt = 15
 
-// essence is what tells most of a failure: the lines from where the program died or the race detector spoke, else the last ones.
-func essence(output []string) []string {
+// excerpt returns the most relevant lines of a failure: those that begin at a panic, fatal error or race report, or else the last lines.
+func excerpt(output []string) []string {
 	output = slices.DeleteFunc(slices.Clone(output), func(line string) bool {
 		return strings.HasPrefix(line, "=== ") || strings.TrimSpace(line) == ""
 	})
 	for i, line := range output {
 		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.HasPrefix(line, "WARNING: DATA RACE") {
-			return output[i:min(i+maxEssence, len(output))]
+			return output[i:min(i+maxExcerpt, len(output))]
 		}
 	}
-	return output[max(0, len(output)-maxEssence):]
+	return output[max(0, len(output)-maxExcerpt):]
 }
 
-// skipReason is the line that the test gave to t.Skip.
+// skipReason returns the message that the test passed to t.Skip.
 func skipReason(output []string) string {
 	reason := ""
 	for _, line := range output {
@@ -169,7 +169,7 @@ func (r *report) close(allowed allowedSkips, strict bool) error {
 	r.showSlowest()
 	for _, f := range r.failed { // near the end, where people look first
 		fmt.Fprintf(r.out, "--- FAIL: %s\n", f.name)
-		for _, line := range f.essence {
+		for _, line := range f.excerpt {
 			fmt.Fprintf(r.out, "    | %s\n", strings.TrimRight(line, "\n"))
 		}
 	}

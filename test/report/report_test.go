@@ -41,7 +41,7 @@ const unbuilt = `{"ImportPath":"m/e","Action":"build-output","Output":"e.go:1:1:
 func TestReport(t *testing.T) {
 	for _, c := range []struct {
 		name, input, allowed string
-		err                  string // part of the error; empty: none
+		err                  string // a substring of the expected error; empty for success
 		lenient              bool
 		shows, hides         []string
 	}{

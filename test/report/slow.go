@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// slowSeconds is from where on a test is slow.
+	// slowSeconds is the duration from which a test counts as slow.
 	slowSeconds = 5
-	// slowest is how many slow ones are named.
+	// slowest is the maximum number of slow tests to list.
 	slowest = 20
 )
 
@@ -20,14 +20,14 @@ type timed struct {
 	seconds float64
 }
 
-// time notes a test, but not its parts.
+// time records a slow test. It ignores subtests.
 func (r *report) time(name testName, seconds float64) {
 	if seconds >= slowSeconds && !strings.Contains(name.test, "/") {
 		r.slow = append(r.slow, timed{name, seconds})
 	}
 }
 
-// showSlowest names the tests to look at when all of them take too long.
+// showSlowest lists the slowest tests.
 func (r *report) showSlowest() {
 	slices.SortStableFunc(r.slow, func(a, b timed) int { return cmp.Compare(b.seconds, a.seconds) })
 	for _, t := range r.slow[:min(len(r.slow), slowest)] {

@@ -16,11 +16,11 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// examples are those of all alerts.
+// examples holds the examples of all alerts.
 var examples = slices.Concat(healthExamples, taskExamples, resourceExamples, backupExamples)
 
-// TestAlerts: each alert fires on series that should make it fire, from the moment on at which it should, alone, and says what it
-// is meant to; series that just don't should leave all alerts quiet.
+// TestAlerts checks that each alert fires at the expected time, alone and with the expected summary, and that series just below its
+// threshold fire no alert.
 func TestAlerts(t *testing.T) {
 	for _, e := range examples {
 		e.every, e.length = max(e.every, 30*time.Second), max(e.length, 30*time.Minute)
@@ -60,7 +60,7 @@ func quiet(t *testing.T, what string) func(time.Duration, firing) {
 	}
 }
 
-// TestOnlyRowlockMetrics: in a shared Prometheus, no rule matches the series of another program.
+// TestOnlyRowlockMetrics checks that no rule can match another program's series in a shared Prometheus.
 func TestOnlyRowlockMetrics(t *testing.T) {
 	p := parser.NewParser(parser.Options{})
 	file, errs := rulefmt.ParseFile(rulesFile, false, model.UTF8Validation, p, promslog.NewNopLogger())
@@ -84,8 +84,8 @@ func TestOnlyRowlockMetrics(t *testing.T) {
 	}
 }
 
-// TestExamples: every alert has an example, a severity and a page of the runbook.
-func TestExamples(t *testing.T) {
+// TestEveryAlertHasExample checks that every alert has an example, a severity and a runbook page.
+func TestEveryAlertHasExample(t *testing.T) {
 	text, err := os.ReadFile(rulesFile)
 	if err != nil {
 		t.Fatal(err)

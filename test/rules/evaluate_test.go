@@ -15,17 +15,17 @@ import (
 	"github.com/prometheus/prometheus/rules"
 )
 
-// rulesFile is what is tested.
+// rulesFile is the file under test.
 const rulesFile = "../../deploy/prometheus/rowlock.rules.yaml"
 
 // start is the Unix time at which all series begin, in seconds.
 const start = 1_800_000_000
 
-// firing are the alerts that fire at a moment, by name.
+// firing holds the alerts that are firing, by name.
 type firing map[string][]*rules.Alert
 
-// evaluate loads series, in the notation of Prometheus' tests (`metric{label="x"} 0+1x10`) with one sample for each interval, and
-// evaluates the rules as often until the end of so much time. It tells see of each evaluation.
+// evaluate loads series in the notation of Prometheus's tests (`metric{label="x"} 0+1x10`), with one sample per interval. It evaluates the
+// rules once per interval until length has passed, and calls see after each evaluation.
 func evaluate(t *testing.T, series string, interval, length time.Duration, see func(at time.Duration, f firing)) {
 	t.Helper()
 	p := parser.NewParser(parser.Options{})
@@ -46,7 +46,7 @@ func evaluate(t *testing.T, series string, interval, length time.Duration, see f
 		t.Fatal(errors.Join(errs...))
 	}
 	for _, alert := range alerting(groups) {
-		alert.SetRestored(true) // else it waits for the state of an earlier run
+		alert.SetRestored(true) // otherwise the rule waits for its state to be restored
 	}
 	for at := time.Duration(0); at <= length; at += interval {
 		now := time.Unix(start, 0).Add(at)
@@ -67,7 +67,7 @@ func evaluate(t *testing.T, series string, interval, length time.Duration, see f
 	}
 }
 
-// manager evaluates over the suite's storage and notifies nobody.
+// manager returns a rule manager that uses the suite's storage and sends no notifications.
 func manager(suite *promqltest.LazyLoader, p parser.Parser) *rules.Manager {
 	return rules.NewManager(&rules.ManagerOptions{
 		QueryFunc:    rules.EngineQueryFunc(suite.QueryEngine(), suite.Storage()),
@@ -79,7 +79,7 @@ func manager(suite *promqltest.LazyLoader, p parser.Parser) *rules.Manager {
 	})
 }
 
-// alerting are the rules of groups that alert.
+// alerting returns the alerting rules of the groups.
 func alerting(groups map[string]*rules.Group) (list []*rules.AlertingRule) {
 	for _, g := range groups {
 		list = append(list, g.AlertingRules()...)

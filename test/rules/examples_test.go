@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// example is when an alert fires and when it doesn't. The series have a sample every 30 seconds and are looked at for half an hour,
-// unless it says otherwise; `1x3` are four samples, of which the first is at the beginning.
+// example describes when an alert must and must not fire. By default, the series have a sample every 30 seconds and are evaluated for 30
+// minutes. `1x3` means four samples, the first at time zero.
 type example struct {
 	alert string
-	fires string        // series that make it fire, and no other alert
-	after time.Duration // when it fires first; it goes on to the end
-	says  string        // its summary then
-	quiet []string      // series each of which leaves all alerts quiet
+	fires string        // series that fire this alert and no other
+	after time.Duration // when the alert starts firing; it must fire until the end
+	says  string        // the alert's summary at that time
+	quiet []string      // sets of series that must fire no alert
 
 	every, length time.Duration
 }
@@ -83,7 +83,7 @@ var healthExamples = []example{{
 	fires: `
 		rowlock_raft_behind_seconds{instance="n1"} 0x2 0+30x80
 		rowlock_raft_behind_seconds{instance="n2"} 0x84`,
-	quiet: []string{`rowlock_raft_behind_seconds{instance="n1"} 0x4 40 70 0x20 3x60`}, // it loads the state, and lags a little
+	quiet: []string{`rowlock_raft_behind_seconds{instance="n1"} 0x4 40 70 0x20 3x60`}, // a member loads its state and then lags slightly
 }, {
 	alert: "RowlockLeaderUnfit", after: 2*time.Minute + 30*time.Second, says: "n1 transferred leadership: room",
 	fires: `
@@ -125,7 +125,7 @@ var taskExamples = []example{{
 		rowlock_queue_failed_attempts_total{instance="n1", queue="idle"} 9x84
 		rowlock_queue_completed_total{instance="n1", queue="idle"} 9x84`},
 }, {
-	// A second yesterday, and four from half an hour after that on.
+	// Attempts take one second on the first day, and four seconds from 24.5 hours on.
 	alert: "RowlockTasksRunLonger", after: 25*time.Hour + 6*time.Minute,
 	says: "Attempts of queue mail take three times as long as yesterday: 4s",
 	fires: `
@@ -167,7 +167,7 @@ var resourceExamples = []example{{
 		rowlock_log_store_seconds_sum{instance="n1", operation="delete_range"} 0+9x84
 		rowlock_log_store_seconds_count{instance="n1", operation="delete_range"} 0+1x84`},
 }, {
-	// A rate over five minutes that begins at nothing has passed the threshold after four and a half.
+	// A five-minute rate that starts at zero crosses the threshold after 4.5 minutes.
 	alert: "RowlockHighCPU", after: 9*time.Minute + 30*time.Second, says: "n1 uses 90% of its CPUs",
 	fires: `
 		process_cpu_seconds_total{job="rowlock", instance="n1"} 0+54x84
@@ -208,7 +208,7 @@ var resourceExamples = []example{{
 		rowlock_memory_limit_bytes{job="rowlock", instance="n1"} 1000x84`},
 }}
 
-// aged is a Unix time that is so old five minutes after the beginning.
+// aged returns the Unix time that has the given age five minutes after start.
 func aged(age time.Duration) int { return start + 300 - int(age.Seconds()) }
 
 var backupExamples = []example{{

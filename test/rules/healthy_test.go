@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// member is what a healthy member exports of the metrics that the rules ask for; what only the leader does is in leader.
+// member holds a healthy member's series for the metrics that the rules use. The leader's additional series are in leader.
 const member = `
 	up{job="rowlock", instance="%[1]s"} 1x120
 	rowlock_raft_leader{job="rowlock", instance="%[1]s"} %[2]s
@@ -27,7 +27,7 @@ const member = `
 	rowlock_memory_bytes{job="rowlock", instance="%[1]s"} 1e9x120
 	rowlock_memory_limit_bytes{job="rowlock", instance="%[1]s"} 3e9x120`
 
-// leader is what the leader exports; %[2]s is before it leads, %[3]s from then on.
+// leader holds the series that only the leader exports. %[2]s precedes its samples, and %[3]s follows them.
 const leader = `
 	task_queue_size{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 20 400 10 0 30 800 5 20 400 10 0 30 800 5 %[3]s
 	rowlock_worker_sessions{job="rowlock", instance="%[1]s"} %[2]s 8x50 %[3]s
@@ -46,8 +46,8 @@ const leader = `
 	rowlock_backup_trial_restores{job="rowlock", instance="%[1]s"} %[2]s 1x50 %[3]s
 	rowlock_archive_failing{job="rowlock", instance="%[1]s"} %[2]s 0x50 %[3]s`
 
-// TestHealthyGroup: a group with load, some errors and a change of its leader alerts nobody.
-func TestHealthyGroup(t *testing.T) {
+// TestHealthyClusterFiresNoAlert checks that load, a few errors and a change of leader fire no alert.
+func TestHealthyClusterFiresNoAlert(t *testing.T) {
 	yesterday := start - 24*3600
 	series := []string{
 		fmt.Sprintf(member, "n1", "1x50 0x69"),
@@ -56,5 +56,5 @@ func TestHealthyGroup(t *testing.T) {
 		fmt.Sprintf(leader, "n1", "", "stale", yesterday),
 		fmt.Sprintf(leader, "n2", "_x51", "", yesterday),
 	}
-	evaluate(t, strings.Join(series, ""), 30*time.Second, 45*time.Minute, quiet(t, "a healthy group"))
+	evaluate(t, strings.Join(series, ""), 30*time.Second, 45*time.Minute, quiet(t, "a healthy cluster"))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
 )
 
-// rules are Prometheus' file of rules, as far as they are looked at.
+// rules holds the fields of a Prometheus rule file that the test reads.
 type rules struct {
 	Groups []struct {
 		Rules []struct {
@@ -27,7 +27,7 @@ var (
 	histogramPart = regexp.MustCompile(`_(?:bucket|sum|count)$`)
 )
 
-// TestAlerts: the rules ask for metrics that there are, and name pages that there are; the page of alerts tells of each.
+// TestAlerts checks that the rules use documented metrics and link to existing pages, and that the alerts page lists every alert.
 func TestAlerts(t *testing.T) {
 	root := filepath.Join("..", "..")
 	text, err := os.ReadFile(filepath.Join(root, "deploy", "prometheus", "rowlock.rules.yaml"))
@@ -59,7 +59,7 @@ func TestAlerts(t *testing.T) {
 				t.Errorf("%s: %v", r.Alert, err)
 			}
 			if !strings.Contains(page, "`"+r.Alert+"`") {
-				t.Errorf("docs/runbook/alerts.md doesn't tell of %s", r.Alert)
+				t.Errorf("docs/runbook/alerts.md doesn't mention %s", r.Alert)
 			}
 		}
 	}

@@ -16,8 +16,8 @@ import (
 
 const members = 3
 
-// patience is how long anything may take to come about.
-const patience = cluster.DefaultTimeout
+// waitTimeout limits each wait.
+const waitTimeout = cluster.DefaultTimeout
 
 // deployment is the cluster and the workers that a page runs against. The page's shell sends it one request at a time.
 type deployment struct {
@@ -52,7 +52,7 @@ func (d *deployment) start(flags []string, members ...int) error {
 	return d.Start(d.t.Context(), members...)
 }
 
-// shortDir is a directory whose path is short: the program cuts long ones where it prints them.
+// shortDir returns a temporary directory with a short path, because rowlock truncates long paths in its output.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "page") //nolint:usetesting // t.TempDir has the name of the test in it
@@ -67,7 +67,7 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// translate pairs what pages say with what is so here.
+// translate builds the mapping between the addresses and paths in the pages and the real ones.
 func (d *deployment) translate() {
 	backups := filepath.Join(d.dir, "backups")
 	if err := os.Mkdir(backups, 0o700); err != nil {
@@ -89,7 +89,7 @@ func (d *deployment) translate() {
 	d.names, d.real = strings.NewReplacer(pairs...), strings.NewReplacer(back...)
 }
 
-// member starts and ends members, as a page's set-up asks.
+// member implements the member command of setups and checks.
 func (d *deployment) member(verb, number string, flags []string) error {
 	if verb == "start" && number == "all" {
 		return d.start(flags, 0, 1, 2)
@@ -133,7 +133,7 @@ func (d *deployment) crashed(text string) error {
 	return fmt.Errorf("no member has exited with %q", text)
 }
 
-// worker starts and ends workers.
+// worker implements the worker command of setups and checks.
 func (d *deployment) worker(verb, name string, flags []string) error {
 	w := d.workers[name]
 	switch {
@@ -150,7 +150,7 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 	case verb == "stop":
 		return stop(w)
 	case verb == "wait":
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		code, err := w.Wait(ctx)
 		if err == nil && code != 0 {
@@ -161,13 +161,13 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 	return fmt.Errorf("worker %s: want start, stop, kill or wait", verb)
 }
 
-// environment is what commands and workers find: the program, jq, and the group's addresses.
+// environment returns the variables for commands and workers, which provide rowlock, jq and the cluster's addresses.
 func (d *deployment) environment() []string {
 	return []string{"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir}
 }
 
 func stop(p *process.Process) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := p.Signal(syscall.SIGTERM); err != nil {
 		return err

@@ -15,19 +15,18 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// guides are the pages of docs/guides whose blocks of commands, those that begin with ```sh, are executed as they stand, from top to
-// bottom, against a node of their own. A command that fails ends the page. Commands that go on for ever, workers and watches,
-// are started in the background and must have begun without an error.
+// guides lists the pages whose ```sh blocks are executed, from top to bottom, each page against its own server. A failing command fails the
+// page. Commands that never exit, such as workers and watches, run in the background and must not report an error.
 //
-// <!-- setup: … --> makes, unseen by readers, what a block speaks of. <!-- with: 000000000009D=OP --> puts what the variable OP holds
-// in the place of an ID that is an example, from there on. <!-- not executed: why --> goes before a block that can't be.
+// <!-- setup: … --> holds hidden commands that prepare a block. <!-- with: 000000000009D=OP --> replaces an example ID with the variable OP
+// for the rest of the page. <!-- not executed: reason --> skips the next block.
 var guides = []string{
 	"backup", "batches", "command-line", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
 	"queues", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
 	"single-sign-on", "steps", "tokens",
 }
 
-// guidePrelude stands for what a reader has at hand: several terminals, and a yes for what asks.
+// guidePrelude replaces what a reader would do by hand: it runs long commands in the background and confirms prompts.
 const guidePrelude = `
 trap 'echo "in line ${BASH_LINENO[0]} or $LINENO: $BASH_COMMAND" >&2' ERR
 await() { local i; for ((i = 0; i < 300; i++)); do "$@" >await.out 2>&1 && return 0; sleep 0.1; done; cat await.out >&2; return 1; }
@@ -49,14 +48,14 @@ curl() {
 
 var guideComment = regexp.MustCompile(`^<!--\s*(setup|with|not executed|install):\s*(.*)$`)
 
-// script is a page as a script whose lines have the page's numbers.
+// script converts a page to a shell script with the same line numbers.
 func script(text string) (string, error) {
 	const (
 		prose = iota
 		block
 		skipped
 		setup
-		passed // a block of another language, or one that isn't executed
+		passed // inside a block that is not executed
 	)
 	lines := strings.Split(text, "\n")
 	replace := []string{}
@@ -103,17 +102,17 @@ func script(text string) (string, error) {
 	return strings.Join(lines, "\n"), nil
 }
 
-// TestGuides does what the guides say.
+// TestGuides executes the guides.
 func TestGuides(t *testing.T) {
 	for _, name := range guides {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			follow(t, name)
+			runGuide(t, name)
 		})
 	}
 }
 
-// installation puts the node in the place of the names and paths that the pages speak of. A directory that a restore makes is new.
+// installation replaces the addresses and paths in the pages with those of the test. An offline restore gets a new data directory.
 func installation(dir string, node *process.Node) *strings.Replacer {
 	return strings.NewReplacer(
 		"localhost:7302", node.HTTP, "127.0.0.1:7302", node.HTTP,
@@ -126,12 +125,12 @@ func installation(dir string, node *process.Node) *strings.Replacer {
 	)
 }
 
-// follow runs a guide against a new server and returns the output of its commands.
-func follow(t *testing.T, name string) string {
+// runGuide runs a guide against a new server and returns the output of its commands.
+func runGuide(t *testing.T, name string) string {
 	t.Helper()
 	text := read(t, filepath.Join("..", "..", "docs", "guides", name+".md"))
 	dir := t.TempDir()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	args := []string{"server", "--data-dir", filepath.Join(dir, "data"), "--node-id", "rowlock-1", "--bootstrap-expect", "1"}
 	if name == "restore" || name == "backup" {
@@ -146,7 +145,7 @@ func follow(t *testing.T, name string) string {
 			t.Error(err)
 		}
 		if t.Failed() {
-			t.Logf("the server said:\n%s", node.Stderr)
+			t.Logf("server log:\n%s", node.Stderr)
 		}
 	})
 	commands, err := script(installation(dir, node).Replace(text))
@@ -168,7 +167,7 @@ func follow(t *testing.T, name string) string {
 	out := runBash(ctx, t, dir, "exec bash ./page", "ROWLOCK_ADDR="+node.API)
 	said, err := os.ReadFile(filepath.Join(dir, "background.log"))
 	if err == nil && strings.Contains(string(said), "rowlock: ") {
-		t.Errorf("%s.md: what runs in the background said:\n%s", name, said)
+		t.Errorf("%s.md: a background command failed:\n%s", name, said)
 	}
 	return out
 }
@@ -178,7 +177,7 @@ func runBash(ctx context.Context, t *testing.T, dir, commands string, env ...str
 	t.Helper()
 	cmd := exec.CommandContext(ctx, "bash", "-c", commands)
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // workers and watches end with the page
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // lets the test kill background commands too
 	cmd.Env = append(os.Environ(), "PATH="+tools+":"+os.Getenv("PATH"), "HOME="+dir)
 	cmd.Env = append(cmd.Env, env...)
 	out, err := os.Create(filepath.Join(dir, "out"))

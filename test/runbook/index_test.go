@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// procedures are the headings of the runbook of the stack of API server, scheduler, PostgreSQL and Redis that Rowlock replaces, each with
-// the page that answers it, and with what that page must say.
+// procedures lists the runbook headings of the system that Rowlock replaces (an API server, a scheduler, PostgreSQL and Redis). Each has
+// the page that covers it and a text that the page must contain.
 var procedures = []struct{ heading, page, says string }{
 	{"PostgreSQL Vacuum", "disk-full.md", "$ rowlock vacuum --all"},
 	{"Index Maintenance", "disk-full.md", "There are no indexes to rebuild"},
@@ -28,8 +28,8 @@ var procedures = []struct{ heading, page, says string }{
 	{"Worker Optimization", "capacity.md", "Set `--concurrency`"},
 }
 
-// TestIndex: each procedure has its answer, and each page is in the index.
-func TestIndex(t *testing.T) {
+// TestRunbookIndex checks that a page covers each procedure, and that the index lists every page.
+func TestRunbookIndex(t *testing.T) {
 	dir := filepath.Join("..", "..", "docs", "runbook")
 	for _, p := range procedures {
 		if !strings.Contains(read(t, filepath.Join(dir, p.page)), p.says) {

@@ -10,7 +10,7 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// jq is the program of that name, for machines without it: -e fails for null and false, -r prints strings bare.
+// jq implements the jq command with the flags -e, -r and -c, for machines that lack it.
 func jq(args []string) int {
 	raw, exit, query := false, false, ""
 	var in io.Reader = os.Stdin
@@ -22,7 +22,7 @@ func jq(args []string) int {
 			exit = true
 		case "-er", "-re":
 			raw, exit = true, true
-		case "-c": // as it prints anyway
+		case "-c": // the output is always compact
 		default:
 			if query == "" {
 				query = a

@@ -20,7 +20,7 @@ var (
 	markup  = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// resolve looks for a file, and for the heading in it that stands behind #.
+// resolve checks that a link's file exists, and that it has the heading that the link's anchor names.
 func resolve(t *testing.T, target string) error {
 	t.Helper()
 	file, anchor, anchored := strings.Cut(target, "#")
@@ -35,7 +35,7 @@ func resolve(t *testing.T, target string) error {
 	return fmt.Errorf("%s has no heading #%s", file, anchor)
 }
 
-// TestLinks: what the pages and the alerts refer to is there, headings included.
+// TestLinks checks that the links in pages, source files and alerts lead to existing files and headings.
 func TestLinks(t *testing.T) {
 	root := filepath.Join("..", "..")
 	links := 0

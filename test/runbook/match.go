@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// placeholders are what stands for something that differs from run to run.
+// placeholders maps each placeholder to the pattern of the values that it matches.
 var placeholders = map[string]string{
 	"time":     `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)`,
 	"duration": `[+-]?\d+(?:\.\d+)?(?:ns|µs|ms|s|m|h|d)(?:\d+(?:\.\d+)?(?:s|m|h))*`,
@@ -22,7 +22,7 @@ var placeholders = map[string]string{
 
 var placeholder = regexp.MustCompile(`<([A-Za-z][A-Za-z0-9_]*)>`)
 
-// Match holds what was printed against what the page says, and adds the names in capitals that it finds to names.
+// Match compares a command's output with the lines of a page. It adds the values of new uppercase placeholders to names.
 func Match(want []string, got string, names map[string]string) error {
 	lines := strings.Split(strings.TrimRight(got, "\n"), "\n")
 	if strings.TrimSpace(got) == "" {
@@ -52,7 +52,7 @@ func match(want, got []string, names map[string]string) error {
 	return nil
 }
 
-// matchLater finds the rest of the page's lines anywhere further on.
+// matchLater matches want against the first suffix of got that fits.
 func matchLater(want, got []string, names map[string]string) error {
 	if len(want) == 0 {
 		return nil
@@ -70,7 +70,7 @@ func matchLater(want, got []string, names map[string]string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("this isn't printed behind …:\n  %s", strings.Join(want, "\n  "))
+	return fmt.Errorf("this isn't printed after …:\n  %s", strings.Join(want, "\n  "))
 }
 
 func matchLine(want, got string, names map[string]string) error {
@@ -88,7 +88,7 @@ func matchLine(want, got string, names map[string]string) error {
 	return nil
 }
 
-// compile makes the pattern of a line, and returns the names whose values its groups find.
+// compile returns the pattern for a line, and the placeholder names of its capture groups.
 func compile(line string, names map[string]string) (*regexp.Regexp, []string, error) {
 	var b strings.Builder
 	var found []string

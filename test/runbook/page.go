@@ -7,35 +7,35 @@ import (
 	"strings"
 )
 
-// Page is what a page has to execute, in its order.
+// Page holds the executable parts of a page, in order.
 type Page struct {
 	Steps []Step
-	// Kubectl are the commands that need a cluster of Kubernetes.
+	// Kubectl holds the commands that need a Kubernetes cluster.
 	Kubectl []string
 }
 
-// Step is a set-up, or a block of commands with its checks.
+// Step is either a setup or a block of commands with its checks.
 type Step struct {
-	Line     int // in the page, from 1
+	Line     int // 1-based line number in the page
 	Setup    string
 	Commands []Command
 	Checks   []string
 }
 
-// Command is one with what it prints.
+// Command is a command and its expected output.
 type Command struct {
 	Line   int
 	Text   string
 	Output []string
-	Exit   int // or anyExit
+	Exit   int // the expected exit code, or anyExit
 }
 
-// anyExit is of a command whose end depends on the machine.
+// anyExit accepts any exit code, for commands whose result depends on the machine.
 const anyExit = -1
 
 var comment = regexp.MustCompile(`(?s)^<!--\s*(setup|check|exit):\s*(.*?)\s*-->$`)
 
-// Parse reads a page, and refuses blocks that prove nothing.
+// Parse parses a page. It rejects blocks that have no output or no check.
 func Parse(text string) (*Page, error) {
 	p := &parser{lines: strings.Split(text, "\n"), page: &Page{}}
 	for p.at < len(p.lines) {
@@ -57,7 +57,7 @@ func Parse(text string) (*Page, error) {
 			p.at++
 		}
 	}
-	return p.page, p.complete()
+	return p.page, p.requireChecks()
 }
 
 type parser struct {
@@ -70,12 +70,12 @@ func (p *parser) fail(line int, format string, args ...any) error {
 	return fmt.Errorf("line %d: %s", line, fmt.Sprintf(format, args...))
 }
 
-// skip passes over a block that isn't of commands. One that looks like it is a mistake.
+// skip skips a block that is not a console block. It rejects shell blocks, which would not be executed.
 func (p *parser) skip() error {
 	start := p.at + 1
 	switch language := strings.TrimPrefix(p.lines[p.at], "```"); language {
 	case "bash", "sh", "shell", "":
-		return p.fail(start, "a block of %q is executed by nobody: make it ```console, with its output", language)
+		return p.fail(start, "a block of %q is never executed: make it ```console, with its output", language)
 	}
 	for p.at++; p.at < len(p.lines); p.at++ {
 		if p.lines[p.at] == "```" {
@@ -114,11 +114,11 @@ func (p *parser) block() error {
 			c.Output = append(c.Output, line)
 		}
 	}
-	return p.keep(step)
+	return p.addStep(step)
 }
 
-// keep adds a block, without its lines for kubectl.
-func (p *parser) keep(step Step) error {
+// addStep adds a block to the page, and moves its kubectl commands to Page.Kubectl.
+func (p *parser) addStep(step Step) error {
 	printed := 0
 	var own []Command
 	for _, c := range step.Commands {
@@ -169,7 +169,7 @@ func (p *parser) comment() error {
 		return nil
 	}
 	if len(p.page.Steps) == 0 || p.page.Steps[len(p.page.Steps)-1].Setup != "" {
-		return p.fail(start, "%s: belongs behind a block", match[1])
+		return p.fail(start, "%s: must follow a block", match[1])
 	}
 	step := &p.page.Steps[len(p.page.Steps)-1]
 	if match[1] == "check" {
@@ -188,11 +188,11 @@ func (p *parser) comment() error {
 	return nil
 }
 
-// complete refuses a block without a check.
-func (p *parser) complete() error {
+// requireChecks returns an error if any block lacks a check.
+func (p *parser) requireChecks() error {
 	for i := range p.page.Steps {
 		if s := &p.page.Steps[i]; s.Setup == "" && len(s.Checks) == 0 {
-			return p.fail(s.Line, "nothing is checked after the block: say <!-- check: COMMAND --> behind it")
+			return p.fail(s.Line, "nothing is checked after the block: add <!-- check: COMMAND --> after it")
 		}
 	}
 	return nil

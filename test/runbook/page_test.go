@@ -21,18 +21,18 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// A page that would prove nothing is refused.
+// TestParseRefuses checks that malformed pages and blocks that verify nothing are rejected.
 func TestParseRefuses(t *testing.T) {
 	for want, text := range map[string]string{
-		"nothing is checked":     "```console\n$ a\nb\n```\n",
-		"says nothing of what":   "```console\n$ a\n```\n<!-- check: c -->\n",
-		"nothing of what its":    "```console\n$ a\n…\n```\n<!-- check: c -->\n",
-		"executed by nobody":     "```bash\na\n```\n",
-		"output without":         "```console\na\n```\n",
-		"has no end":             "```console\n$ a\n",
-		"must be setup:":         "<!-- skip: this -->\n",
-		"belongs behind a block": "<!-- check: c -->\n",
-		"no exit code":           strings.Replace(whole, "exit: 4", "exit: x", 1),
+		"nothing is checked":   "```console\n$ a\nb\n```\n",
+		"says nothing of what": "```console\n$ a\n```\n<!-- check: c -->\n",
+		"nothing of what its":  "```console\n$ a\n…\n```\n<!-- check: c -->\n",
+		"never executed":       "```bash\na\n```\n",
+		"output without":       "```console\na\n```\n",
+		"has no end":           "```console\n$ a\n",
+		"must be setup:":       "<!-- skip: this -->\n",
+		"must follow a block":  "<!-- check: c -->\n",
+		"no exit code":         strings.Replace(whole, "exit: 4", "exit: x", 1),
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

@@ -11,14 +11,14 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// settled waits until a new group is what an operator finds: all healthy, and at the newest feature level.
-const settled = `
+// awaitSettled waits until all members of a new cluster are healthy and at the highest feature level.
+const awaitSettled = `
 await sh -c 'rowlock cluster members -o json | jq -e "length == 3 and all(.[]; .healthy)"'
 for addr in rowlock-0.rowlock-members:7300 rowlock-1.rowlock-members:7300 rowlock-2.rowlock-members:7300; do
   await sh -c "rowlock cluster status --addr $addr -o json | jq -e '.feature_level == .supported_level and .leader_id != null'"
 done`
 
-// binary is the program, and tools the directory with it and with jq, which the pages find in their PATH.
+// binary is the path of rowlock. tools is the directory with rowlock and jq, which is on the pages' PATH.
 var binary, tools string
 
 func TestMain(m *testing.M) {
@@ -49,7 +49,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// pages are the runbook's, by name.
+// pages parses the runbook's pages and returns them by name.
 func pages(t *testing.T) map[string]*Page {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "runbook", "*.md"))
@@ -73,7 +73,7 @@ func pages(t *testing.T) map[string]*Page {
 	return all
 }
 
-// TestPages does what the runbook says, page by page, and stops at the first thing of a page that isn't as it says.
+// TestPages executes each page of the runbook, and stops a page at its first mismatch.
 func TestPages(t *testing.T) {
 	for name, page := range pages(t) {
 		if len(page.Steps) == 0 {
@@ -89,7 +89,7 @@ func TestPages(t *testing.T) {
 func execute(t *testing.T, page *Page) {
 	t.Helper()
 	s := newShell(t, newDeployment(t))
-	if err := s.setup(settled); err != nil {
+	if err := s.setup(awaitSettled); err != nil {
 		t.Fatal(err)
 	}
 	for i := range page.Steps {

@@ -40,10 +40,10 @@ func runClusterExample(t *testing.T, commands string) {
 	api, raft, http := ports.Addrs[:members], ports.Addrs[members:2*members], ports.Addrs[2*members:]
 	setup := fmt.Sprintf("set -e -o pipefail; api=(- %s); raft=(- %s); http=(- %s); apis=%s\n",
 		strings.Join(api, " "), strings.Join(raft, " "), strings.Join(http, " "), strings.Join(api, ","))
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	dir := t.TempDir()
-	out := runBash(ctx, t, dir, prelude+setup+commands, "PAGE_DIR="+dir, "ROWLOCK_TIMEOUT="+patience.String())
+	out := runBash(ctx, t, dir, prelude+setup+commands, "PAGE_DIR="+dir, "ROWLOCK_TIMEOUT="+waitTimeout.String())
 	for _, want := range []string{`n1\s`, `n2\s`, `n3\s`, `n\d\s+leader`, placeholders["id"] + `$`} {
 		if !regexp.MustCompile(`(?m)^` + want).MatchString(out) {
 			t.Errorf("no line matches %s:\n%s", want, out)

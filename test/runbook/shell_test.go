@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// prelude gives set-ups and checks their own commands. What has to do with processes is done by the test itself, which ends
-// them in any case: the shell asks it over a connection.
+// prelude defines the extra commands of setups and checks. The shell sends member and worker commands to the test over a connection, so
+// that the test owns all processes and can always stop them.
 const prelude = `
-await() { local i; for ((i = 0; i < 600; i++)); do "$@" >"$PAGE_DIR/await" 2>&1 && return 0; sleep 0.1; done; cat "$PAGE_DIR/await" >&2; echo "waited in vain for: $*" >&2; return 1; }
+await() { local i; for ((i = 0; i < 600; i++)); do "$@" >"$PAGE_DIR/await" 2>&1 && return 0; sleep 0.1; done; cat "$PAGE_DIR/await" >&2; echo "timed out waiting for: $*" >&2; return 1; }
 ask() { exec 9<>"/dev/tcp/${CONTROL%:*}/${CONTROL##*:}"; printf '%s\037' "$@" >&9; echo >&9; local answer; read -r answer <&9; exec 9>&-; [ "$answer" = ok ] || { echo "$answer" >&2; return 1; }; }
 member() { ask member "$@"; }
 worker() { ask worker "$@"; }
@@ -49,7 +49,7 @@ func newShell(t *testing.T, d *deployment) *shell {
 	return s
 }
 
-// serve does what the prelude's functions ask for.
+// serve handles the requests of the prelude's functions, one at a time.
 func (s *shell) serve() {
 	for {
 		conn, err := s.control.Accept()
@@ -58,18 +58,18 @@ func (s *shell) serve() {
 		}
 		line, err := bufio.NewReader(conn).ReadString('\n')
 		if err == nil {
-			err = s.obey(strings.Split(strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\037"), "\037"))
+			err = s.handle(strings.Split(strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\037"), "\037"))
 		}
 		answer := "ok"
 		if err != nil {
 			answer = strings.ReplaceAll(err.Error(), "\n", " ")
 		}
 		fmt.Fprintln(conn, answer)
-		_ = conn.Close() // the answer has been written
+		_ = conn.Close() // the response has been written
 	}
 }
 
-func (s *shell) obey(words []string) error {
+func (s *shell) handle(words []string) error {
 	if len(words) < 3 {
 		return fmt.Errorf("%q: want member or worker, a verb, and a number or a name", words)
 	}
@@ -79,9 +79,10 @@ func (s *shell) obey(words []string) error {
 	return s.deployment.worker(words[1], words[2], words[3:])
 }
 
-// run runs a command and returns what it printed, in the words of the page.
+// run runs a command and returns its output, with real addresses and paths replaced by those of the page. If own is true, the command may
+// use the prelude.
 func (s *shell) run(text string, own bool) (output string, code int, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	text = s.deployment.names.Replace(text)
 	if own {
@@ -118,7 +119,7 @@ func (s *shell) setup(text string) error {
 	return nil
 }
 
-// command runs a command and holds its output against the page.
+// command runs a command and compares its exit code and output with the page.
 func (s *shell) command(c *Command) error {
 	out, code, err := s.run(c.Text, false)
 	if err != nil {
@@ -128,14 +129,14 @@ func (s *shell) command(c *Command) error {
 		return fmt.Errorf("ended with %d, not %d:\n%s", code, c.Exit, out)
 	}
 	if err := Match(c.Output, out, s.names); err != nil {
-		return fmt.Errorf("%w\nall of it:\n%s", err, out)
+		return fmt.Errorf("%w\nfull output:\n%s", err, out)
 	}
 	return nil
 }
 
 // check waits until a check succeeds.
 func (s *shell) check(text string) error {
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(waitTimeout); ; {
 		out, code, err := s.run(text, true)
 		if err == nil && code == 0 {
 			return nil

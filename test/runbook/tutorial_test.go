@@ -25,7 +25,7 @@ func TestTutorial(t *testing.T) {
 	for _, block := range blocks {
 		want.WriteString(variableOutput.ReplaceAllString(block[1], "<text>"))
 	}
-	got := follow(t, "getting-started")
+	got := runGuide(t, "getting-started")
 	if err := Match(strings.Split(want.String(), "\n"), got, map[string]string{}); err != nil {
 		t.Errorf("%v\nfull output:\n%s", err, got)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access/oidctest"
 )
 
-// gate stands in front of nginx and drops the requests that a test selects.
+// gate is a proxy in front of nginx that drops the requests that a test selects.
 type gate struct {
 	server  *httptest.Server
 	refused atomic.Pointer[func(*http.Request) bool]
@@ -37,13 +37,13 @@ func (g *gate) before(t *testing.T, addr string) (address string) {
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(func() {
-		g.server.CloseClientConnections() // the page's stream goes on for ever
+		g.server.CloseClientConnections() // the page's stream never ends by itself
 		g.server.Close()
 	})
 	return g.server.URL + prefix
 }
 
-// refuse cuts calls off from now on, also those that are open; nil: none.
+// refuse closes all open connections and drops matching requests from now on. If which is nil, all requests pass again.
 func (g *gate) refuse(which func(*http.Request) bool) {
 	if which == nil {
 		g.refused.Store(nil)
@@ -55,10 +55,10 @@ func (g *gate) refuse(which func(*http.Request) bool) {
 
 func isStream(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/v1/live") }
 
-// call makes a call over HTTP with a token, and returns a text of its answer.
+// call makes an HTTP request with a token, and returns a string field of the response.
 func call(t *testing.T, method, address, token, body, field string) string {
 	t.Helper()
-	for end := time.Now().Add(patience); ; <-time.After(50 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); ; <-time.After(50 * time.Millisecond) {
 		r, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
 		must(t, err)
 		r.Header.Set("Authorization", "Bearer "+token)
@@ -67,7 +67,8 @@ func call(t *testing.T, method, address, token, body, field string) string {
 		var answer map[string]any
 		must(t, errors.Join(json.NewDecoder(response.Body).Decode(&answer), response.Body.Close()))
 		switch {
-		case response.StatusCode == http.StatusServiceUnavailable && time.Now().Before(end): // a new cluster's feature level rises a little later
+		// A new cluster has not yet raised its feature level.
+		case response.StatusCode == http.StatusServiceUnavailable && time.Now().Before(end):
 			continue
 		case response.StatusCode != http.StatusOK:
 			t.Fatalf("%s %s: %v", method, address, answer)
@@ -77,7 +78,7 @@ func call(t *testing.T, method, address, token, body, field string) string {
 	}
 }
 
-// secured starts a server that asks for tokens, behind a proxy.
+// secured starts a server that requires tokens, behind a proxy. It returns the dashboard's URL and the bootstrap token.
 func secured(t *testing.T) (address, root string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "root")
@@ -153,8 +154,8 @@ func TestScopedViewer(t *testing.T) {
 	b.gone(t, "--backup-to")
 }
 
-// TestSignIn: a token is asked for when the server wants one, is kept for the tab, and asked for again when it was revoked. What its holder
-// may not do isn't offered.
+// TestSignIn checks that the dashboard asks for a token when the server requires one, keeps it for the tab, and asks again after it is
+// revoked. Actions that the token does not permit are not offered.
 func TestSignIn(t *testing.T) {
 	t.Parallel()
 	address, root := secured(t)
@@ -199,8 +200,8 @@ func TestSignIn(t *testing.T) {
 	b.quiet(t, "status of 401", "status of 403")
 }
 
-// TestAccess: an admin makes, changes and ends tokens, and reads who did what.
-func TestAccess(t *testing.T) {
+// TestTokenAdministration creates, changes and revokes tokens as an admin, and reads the audit log.
+func TestTokenAdministration(t *testing.T) {
 	t.Parallel()
 	address, root := secured(t)
 	b := open(t)
@@ -231,7 +232,7 @@ func TestAccess(t *testing.T) {
 	b.see(t, "shown only once")
 	second := shown()
 	b.confirm(t, "Done")
-	for _, secret := range []string{first, second} { // the old one goes on for a day
+	for _, secret := range []string{first, second} { // the old secret stays valid for a day
 		if name := call(t, http.MethodGet, address+"v1/whoami", secret, "", "name"); name != "shop" {
 			t.Errorf("after the rotation a token belongs to %q", name)
 		}
@@ -277,7 +278,7 @@ func TestAccess(t *testing.T) {
 	b.quiet(t, "status of 401")
 }
 
-// TestLostConnection: the page says so, keeps what it shows, and goes on by itself.
+// TestLostConnection checks that the page reports a lost connection, keeps its data, and recovers by itself.
 func TestLostConnection(t *testing.T) {
 	t.Parallel()
 	b := open(t)
@@ -294,8 +295,8 @@ func TestLostConnection(t *testing.T) {
 	b.quiet(t, "ERR_EMPTY_RESPONSE", "ERR_CONNECTION", "ERR_INCOMPLETE", "status of 502")
 }
 
-// TestLive: a page hears of changes by its stream alone; without streams it asks.
-func TestLive(t *testing.T) {
+// TestLiveUpdates checks that a page is updated through its stream alone, and polls if streams are unavailable.
+func TestLiveUpdates(t *testing.T) {
 	t.Parallel()
 	b := open(t)
 	g := &gate{}
@@ -313,14 +314,14 @@ func TestLive(t *testing.T) {
 	b.quiet(t)
 
 	asks := func(r *http.Request) bool { return !isStream(r) }
-	g.refused.Store(&asks) // the stream goes on
+	g.refused.Store(&asks) // keeps the open stream
 	enqueue("third")
 	b.see(t, "third")
 	g.refuse(isStream)
 	enqueue("fourth")
 	b.see(t, "fourth")
 
-	// The dead letters are counted as they are, and not as a step of the charts had them.
+	// The dead-letter count must be current, not taken from the last interval of the charts.
 	g.refuse(func(r *http.Request) bool { return isStream(r) || strings.HasSuffix(r.URL.Path, "/v1/activity") })
 	call(t, http.MethodPost, "http://"+server.HTTPAddr+"/v1/tasks", "", `{"tasks": [{"queue": "mail", "kind": "late", "ttl_seconds": 0.001}]}`, "")
 	b.see(t, "late")
@@ -332,8 +333,8 @@ func TestLive(t *testing.T) {
 	b.quiet(t, "status of 404", "ERR_EMPTY_RESPONSE", "ERR_CONNECTION", "ERR_INCOMPLETE", "status of 502")
 }
 
-// TestSignInByIssuer: people sign in by the issuer and come back to the place where they were, a session that ends is renewed without a question
-// while they are signed in there, and signing out ends it.
+// TestSignInByIssuer checks single sign-on. Users return to the page that they came from, an expired session is renewed silently while they
+// are signed in at the issuer, and signing out ends the session.
 func TestSignInByIssuer(t *testing.T) {
 	t.Parallel()
 	provider, other := oidctest.Start(t, "dashboard", ""), oidctest.Start(t, "jobs", "")

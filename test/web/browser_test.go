@@ -23,14 +23,14 @@ import (
 
 // browser is a headless Chromium with one tab.
 type browser struct {
-	ctx context.Context // of the tab
+	ctx context.Context // the tab's context
 	axe string          // the source of axe-core
 
-	mu       sync.Mutex // guards what follows
-	reported []string   // errors on the console, and dialogs that nothing of ours opens
+	mu       sync.Mutex // guards reported
+	reported []string   // console errors and unexpected JavaScript dialogs
 }
 
-// findChromium returns the browser's program. Only outside of CI may it be missing.
+// findChromium returns the browser's path. If it is missing, the test is skipped, or fails in CI.
 func findChromium(t *testing.T) string {
 	t.Helper()
 	for _, name := range []string{os.Getenv("CHROMIUM"), "chromium", "chromium-browser", "google-chrome"} {
@@ -79,7 +79,8 @@ func open(t *testing.T, flags ...chromedp.ExecAllocatorOption) *browser {
 		for e, err := range dialogs {
 			if err == nil {
 				b.note("stored text ran as a script: " + e.Message)
-				_, _ = chromedp.Call(tab, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{}) // or the page hangs
+				// An open dialog blocks the page.
+				_, _ = chromedp.Call(tab, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{})
 			}
 		}
 	})
@@ -92,10 +93,10 @@ func (b *browser) note(text string) {
 	b.reported = append(b.reported, text)
 }
 
-// leftStream is what Chromium may report of a stream that the page has left for another.
+// leftStream is the error that Chromium may report when the page abandons a stream.
 const leftStream = "ERR_INCOMPLETE_CHUNKED_ENCODING"
 
-// quiet fails the test for everything that was reported since the last call, but what it expects.
+// quiet fails the test for each report since the last call that contains none of the expected texts.
 func (b *browser) quiet(t *testing.T, expected ...string) {
 	t.Helper()
 	b.mu.Lock()
@@ -111,7 +112,7 @@ func (b *browser) quiet(t *testing.T, expected ...string) {
 
 func (b *browser) do(t *testing.T, steps ...chromedp.Action[chromedp.Void]) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		t.Fatalf("%v\n%s", err, b.text())
@@ -121,7 +122,7 @@ func (b *browser) do(t *testing.T, steps ...chromedp.Action[chromedp.Void]) {
 // ask evaluates JavaScript on the page.
 func ask[T any](t *testing.T, b *browser, expression string) T {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, waitTimeout)
 	defer cancel()
 	answer, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -130,7 +131,7 @@ func ask[T any](t *testing.T, b *browser, expression string) T {
 	return answer
 }
 
-// text is what the page says, for errors.
+// text returns the page's URL and text, for failure messages.
 func (b *browser) text() string {
 	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second)
 	defer cancel()
@@ -141,17 +142,17 @@ func (b *browser) text() string {
 	return text
 }
 
-// until waits for an expression of JavaScript to be true.
+// until waits for a JavaScript expression to be true.
 func (b *browser) until(t *testing.T, what, expression string) {
 	t.Helper()
 	holds := func(context.Context) (bool, error) { return ask[bool](t, b, "Boolean("+expression+")"), nil }
-	if err := cluster.Until(t.Context(), patience, holds); err != nil {
+	if err := cluster.Until(t.Context(), waitTimeout, holds); err != nil {
 		t.Fatalf("waiting for %q: %v\n%s", what, err, b.text())
 	}
 }
 
 func quote(text string) string {
-	out, _ := json.Marshal(text) // a string can be marshalled
+	out, _ := json.Marshal(text) // marshaling a string cannot fail
 	return string(out)
 }
 
@@ -167,7 +168,7 @@ func (b *browser) gone(t *testing.T, text string) {
 	b.until(t, "without "+text, "document.body && !document.body.innerText.includes("+quote(text)+")")
 }
 
-// visit goes to a page behind the # and waits for its data.
+// visit navigates to a URL fragment and waits for the page's data.
 func (b *browser) visit(t *testing.T, place string) {
 	t.Helper()
 	ask[chromedp.Void](t, b, "void (location.hash = "+quote(place)+")")
@@ -179,7 +180,8 @@ func (b *browser) ready(t *testing.T) {
 	b.until(t, "a page with its data", `document.querySelector("main h1, main .empty") && !document.querySelector("[aria-busy=true], .waiting")`)
 }
 
-// click presses the button, link or option, in an open dialog if there is one, that is named so or, failing that, whose name begins so.
+// click clicks the button, link or option with the given name or, failing that, name prefix. If a dialog is open, it searches only the
+// dialog.
 func (b *browser) click(t *testing.T, name string) {
 	t.Helper()
 	b.clickOn(t, name, `(() => {
@@ -197,7 +199,7 @@ func (b *browser) confirm(t *testing.T, name string) {
 	b.click(t, name)
 }
 
-// clickOn clicks with the mouse on what an expression finds, once it is there.
+// clickOn waits for the element that the expression find returns, and clicks it with the mouse.
 func (b *browser) clickOn(t *testing.T, what, find string) {
 	t.Helper()
 	b.until(t, "to find "+what, find)
@@ -235,7 +237,7 @@ func (b *browser) press(t *testing.T, keys string, modifiers ...chromedp.KeyOpti
 	b.do(t, chromedp.KeyEvent(keys, modifiers...))
 }
 
-// slash presses the key as a keyboard does: what the page takes for itself isn't typed.
+// slash presses the slash key with real key events, so that the page can intercept it as a shortcut.
 func (b *browser) slash(t *testing.T) {
 	t.Helper()
 	for _, kind := range []input.DispatchKeyEventType{input.DispatchKeyEventTypeKeyDown, input.DispatchKeyEventTypeKeyUp} {
@@ -244,7 +246,7 @@ func (b *browser) slash(t *testing.T) {
 	}
 }
 
-// fill replaces what a field holds.
+// fill replaces the contents of the field with the given label.
 func (b *browser) fill(t *testing.T, label, text string) {
 	t.Helper()
 	b.until(t, "a field "+label, `(() => {
@@ -256,7 +258,7 @@ func (b *browser) fill(t *testing.T, label, text string) {
 	b.do(t, chromedp.KeyEvent(text))
 }
 
-// violation is what axe-core found.
+// violation is an accessibility problem that axe-core found.
 type violation struct {
 	ID     string `json:"id"`
 	Impact string `json:"impact"`
@@ -267,7 +269,7 @@ type violation struct {
 	} `json:"nodes"`
 }
 
-// accessible fails the test for what axe-core takes to be serious.
+// accessible fails the test for each violation that axe-core rates as serious.
 func (b *browser) accessible(t *testing.T) {
 	t.Helper()
 	if !ask[bool](t, b, `typeof axe !== "undefined"`) {
@@ -289,7 +291,7 @@ func (b *browser) accessible(t *testing.T) {
 	}
 }
 
-// look is how a person sees the page.
+// look is a window size and color scheme.
 type look struct {
 	name          string
 	width, height int64
@@ -313,13 +315,14 @@ func (b *browser) as(t *testing.T, l look) {
 	must(t, err)
 }
 
-// fits fails the test for a page that is wider than the window. A phone would show all of it smaller, and call that its inner width.
+// fits fails the test if the page is wider than the window. It does not use innerWidth, because a phone zooms out and reports the page's
+// width there.
 func (b *browser) fits(t *testing.T, l look) {
 	t.Helper()
 	b.until(t, "no text beyond the window's edge", fmt.Sprintf("document.documentElement.scrollWidth <= %d", l.width))
 }
 
-// picture keeps the page as an image where ROWLOCK_TEST_PICTURES names a directory.
+// picture saves a screenshot if ROWLOCK_TEST_PICTURES names a directory.
 func (b *browser) picture(t *testing.T, name string) {
 	t.Helper()
 	dir := os.Getenv("ROWLOCK_TEST_PICTURES")

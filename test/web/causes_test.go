@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// TestCauses checks that pages show enough of a failure to act on it, and that a fixed task no longer looks failed.
-func TestCauses(t *testing.T) {
+// TestFailureCauses checks that pages show enough of a failure to act on it, and that a fixed task no longer looks failed.
+func TestFailureCauses(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	const long = "webhook: 422 Unprocessable Entity: java.lang.IllegalArgumentException: unknown currency EURO"

@@ -31,8 +31,8 @@ func (b *browser) closed(t *testing.T) {
 	b.until(t, "no dialog", `!document.querySelector("dialog")`)
 }
 
-// TestChanges checks that an action does what the page showed, once.
-func TestChanges(t *testing.T) {
+// TestActionsApplyOnce checks that an action does what the page showed, once.
+func TestActionsApplyOnce(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	finished := func(t *testing.T, queue string) {

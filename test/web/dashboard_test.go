@@ -14,7 +14,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// TestDashboard opens every page and does on it what people do there.
+// TestDashboard opens every page and performs its main actions.
 func TestDashboard(t *testing.T) {
 	t.Parallel()
 	b := open(t)
@@ -96,7 +96,7 @@ func TestDashboard(t *testing.T) {
 		b.confirm(t, "Save")
 		b.until(t, "the new name alone", `document.querySelector(".views ul").innerText.trim() === "Lost letters"`)
 		b.visit(t, "#/workers")
-		b.do(t, chromedp.Reload()) // the browser keeps it
+		b.do(t, chromedp.Reload()) // the saved view survives a reload
 		b.ready(t)
 		b.press(t, "k", chromedp.KeyModifiers(chromedp.ModifierCtrl))
 		b.until(t, "the palette", `document.activeElement.role === "combobox"`)
@@ -139,7 +139,7 @@ func TestDashboard(t *testing.T) {
 
 	t.Run("task", func(t *testing.T) {
 		b.visit(t, "#/tasks/"+d.dead)
-		b.see(t, `"long": 9007199254740993`) // as it was sent
+		b.see(t, `"long": 9007199254740993`) // the large number is not rounded
 		b.click(t, "Edit and run")
 		b.fill(t, "Payload", `{"to":"grace"}`)
 		b.confirm(t, "Run again")
@@ -212,7 +212,7 @@ func TestDashboard(t *testing.T) {
 		b.visit(t, "#/workflows/"+d.workflow)
 		b.click(t, "Retry")
 		b.see(t, "2 tasks match")
-		b.visit(t, "#/queues/mail") // a dialog is about the page that it was opened on
+		b.visit(t, "#/queues/mail") // navigating closes the dialog
 		b.until(t, "no dialog", `!document.querySelector("dialog")`)
 		b.quiet(t)
 	})
@@ -268,7 +268,8 @@ func TestDashboard(t *testing.T) {
 			from.value = new Date(Date.now() - 8 * 86400e3).toISOString().slice(0, 16);
 			from.dispatchEvent(new Event("input", {bubbles: true}));
 		})()`)
-		runs := `document.querySelector("dialog [type=submit]").innerText.match(/Enqueue ([5-7]) runs/)?.[1]` // of the working days among these
+		// The number of working days in the range.
+		runs := `document.querySelector("dialog [type=submit]").innerText.match(/Enqueue ([5-7]) runs/)?.[1]`
 		b.until(t, "the preview", runs)
 		want := ask[string](t, b, runs)
 		b.accessible(t)
@@ -324,7 +325,7 @@ func TestDashboard(t *testing.T) {
 		if want := nightly(45) + ",changed,ops,9," + payload; stored != want {
 			t.Errorf("stored is %s, want %s", stored, want)
 		}
-		ask[chromedp.Void](t, b, "document.activeElement.blur()") // the next Enter isn't for the button that opened the form
+		ask[chromedp.Void](t, b, "document.activeElement.blur()") // keeps the next Enter from reopening the form
 		b.quiet(t, "status of 400")
 	})
 
@@ -332,7 +333,7 @@ func TestDashboard(t *testing.T) {
 		b.press(t, "k", chromedp.KeyModifiers(chromedp.ModifierCtrl))
 		b.until(t, "the palette", `document.activeElement.role === "combobox" && document.querySelector("dialog[open]")`)
 		b.accessible(t)
-		b.press(t, "enqueue"+kb.Enter) // one dialog takes the place of the other
+		b.press(t, "enqueue"+kb.Enter) // the form replaces the palette
 		b.see(t, "Enqueue a task")
 		b.until(t, "the form", `document.querySelector("dialog[open] form")`)
 		b.press(t, kb.Escape)

@@ -13,33 +13,33 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// hostile is what nobody should be able to make a page run, wherever users may store text.
+// hostile is markup that the tests store wherever users can store text. No page may execute it.
 const hostile = `<img src=x onerror=alert(1)><script>alert(2)</script>`
 
-// patience is how long a test waits for what must come, on however busy a machine. ROWLOCK_TEST_PATIENCE overrides it.
-var patience = func() time.Duration {
+// waitTimeout limits each wait, and is long enough for a busy machine. ROWLOCK_TEST_PATIENCE overrides it.
+var waitTimeout = func() time.Duration {
 	if d, err := time.ParseDuration(os.Getenv("ROWLOCK_TEST_PATIENCE")); err == nil {
 		return d
 	}
 	return time.Minute
 }()
 
-// hour is one that is long over, or far away, so that nothing fires by itself while the tests run.
+// hour is twelve hours from now, so that no schedule fires while the tests run.
 var hour = (time.Now().UTC().Hour() + 12) % 24
 
-// nightly is the expression of a schedule that fires on working days.
+// nightly returns a cron expression that fires on working days.
 func nightly(minute int) string { return fmt.Sprintf("%d %d * * mon-fri", minute, hour) }
 
-// data is what the dashboard shows: a task in each state, and one of everything else.
+// data is the test data: a task in each state, and one of every other kind of object.
 type data struct {
 	client                      *client.Client
-	dead, done, scheduled, busy string // tasks
+	dead, done, scheduled, busy string // task IDs
 	workflow, batch             string
 	step                        string // a task of the workflow
 }
 
-// kept is what a task of the tests is sent with.
-type kept struct{ Text string }
+// taskResult is the result of a test task.
+type taskResult struct{ Text string }
 
 const payload = `{"to":"ada","long":9007199254740993,"html":"<b>bold</b>"}`
 
@@ -121,7 +121,7 @@ func handle(ctx context.Context, t *worker.RawTask) error {
 	case hostile:
 		return errors.New("it broke: " + hostile)
 	}
-	return t.SetResult(kept{hostile})
+	return t.SetResult(taskResult{hostile})
 }
 
 func must(t *testing.T, err error) {

@@ -91,7 +91,7 @@ func (s *site) cli(t *testing.T, args ...string) string {
 func newCluster(t *testing.T, flags ...string) *cluster.Cluster {
 	t.Helper()
 	c := cluster.ForTest(t, binary, 3, flags...)
-	c.Timeout = patience
+	c.Timeout = waitTimeout
 	for i, m := range c.Members {
 		m.ID = fmt.Sprintf("n%d", i+1)
 	}
@@ -107,7 +107,7 @@ func awaitHealthy(t *testing.T, c *cluster.Cluster) {
 // eventually is like cluster.Eventually, but its timeout can be overridden.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	if err := cluster.Until(t.Context(), patience, func(context.Context) (bool, error) { return cond(), nil }); err != nil {
+	if err := cluster.Until(t.Context(), waitTimeout, func(context.Context) (bool, error) { return cond(), nil }); err != nil {
 		t.Fatalf("waiting for %q: %v", what, err)
 	}
 }

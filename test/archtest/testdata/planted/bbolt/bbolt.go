@@ -1,2 +1,2 @@
-// Package bbolt stands for the real one.
+// Package bbolt is a stand-in for the real module.
 package bbolt

@@ -1,2 +1,2 @@
-// Package client is fine but for its test.
+// Package client violates rules only in its test.
 package client

@@ -2,5 +2,5 @@ package store
 
 import "os"
 
-// Close ends the process, which is not for it to decide.
+// Close exits the process, which only a program may do.
 func Close() { os.Exit(1) }

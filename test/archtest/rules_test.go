@@ -39,13 +39,13 @@ func TestModule(t *testing.T) {
 	}
 }
 
-// TestPlanted shows that every check can fail: the module in testdata breaks each of them once.
-func TestPlanted(t *testing.T) {
+// TestEveryRuleCanFail checks that every rule can fail, using a module in testdata that violates each of them.
+func TestEveryRuleCanFail(t *testing.T) {
 	want := []string{
-		"m/store imports m/rpc: no arrow runs from store to rpc",
-		"m/client imports m/raftfsm: no arrow runs from client to raftfsm", // in a test file
-		"m/helpers: \"helpers\" is no room of the design",
-		"m/raftfsm imports m/test/fake: no arrow runs from raftfsm to test",
+		"m/store imports m/rpc: store may not depend on rpc",
+		"m/client imports m/raftfsm: client may not depend on raftfsm", // in a test file
+		"m/helpers: \"helpers\" is not a known component",
+		"m/raftfsm imports m/test/fake: raftfsm may not depend on test",
 		"m/worker links go.etcd.io/bbolt",
 		"m/task imports os: the core is pure",
 		"m/task imports sync/atomic: the core is pure",

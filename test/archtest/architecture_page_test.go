@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// TestWalks shows that the places which docs/ARCHITECTURE.md leads its readers to are there: `folder/file.go` and, in the same
-// cell, the functions in it.
-func TestWalks(t *testing.T) {
+// TestArchitecturePageNamesExistingCode checks that the files and functions named in the tables of docs/ARCHITECTURE.md exist.
+func TestArchitecturePageNamesExistingCode(t *testing.T) {
 	root := filepath.Join("..", "..")
 	page, err := os.ReadFile(filepath.Join(root, "docs", "ARCHITECTURE.md"))
 	if err != nil {
