@@ -20,7 +20,7 @@ var procedures = []struct{ heading, page, says string }{
 	{"Handling Failed Tasks", "dead-letters.md", "$ rowlock dlq retry"},
 	{"Recovering from Worker Node Failures", "stuck-tasks.md", "$ rowlock stuck reset"},
 	{"Handling Database Connection Issues", "connect.md", "$ rowlock doctor --client-only"},
-	{"Complete System Restore", "new-cluster.md", "$ rowlock backup restore"},
+	{"Complete System Restore", "restore.md", "## Restore into a new cluster"},
 	{"Data Recovery", "data-recovery.md", "$ rowlock backup extract"},
 	{"Credential Rotation", "security.md", "## Rotate a credential"},
 	{"Security Auditing", "security.md", "## Audit"},
