@@ -212,14 +212,14 @@ func TestEveryFieldEvaluates(t *testing.T) {
 	}
 }
 
-// TestGuideMatchesImplementation checks that the guide's examples compile, and that the guide lists every field.
+// TestGuideMatchesImplementation checks that the guide's examples compile, and that the reference lists every field.
 func TestGuideMatchesImplementation(t *testing.T) {
 	text, err := os.ReadFile("../../docs/guides/filters.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, examples, _ := strings.Cut(string(text), "| filter | selects |")
-	examples, fields, _ := strings.Cut(examples, "## Fields")
+	examples, _, _ = strings.Cut(examples, "## Fields")
 	n := 0
 	for line := range strings.Lines(examples) {
 		if cell, ok := strings.CutPrefix(line, "| `"); ok {
@@ -233,9 +233,13 @@ func TestGuideMatchesImplementation(t *testing.T) {
 	if n < 10 {
 		t.Errorf("%d examples", n)
 	}
+	reference, err := os.ReadFile("../../docs/reference/filters.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range Fields() {
-		if !strings.Contains(fields, "`"+name+"`") {
-			t.Errorf("the guide lacks %s", name)
+		if !strings.Contains(string(reference), "`"+name+"`") {
+			t.Errorf("the reference lacks %s", name)
 		}
 	}
 }

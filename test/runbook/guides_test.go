@@ -23,7 +23,7 @@ import (
 var guides = []string{
 	"backup", "batches", "command-line", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
 	"queues", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
-	"single-sign-on", "steps", "tokens",
+	"single-sign-on", "steps", "tokens", "../reference/export-format", "../reference/steps",
 }
 
 // guidePrelude replaces what a reader would do by hand: it runs long commands in the background and confirms prompts.

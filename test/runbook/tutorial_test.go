@@ -10,7 +10,7 @@ import (
 var (
 	outputBlock = regexp.MustCompile("(?ms)^```text\n(.*?)^```$")
 	// variableOutput matches the parts of the tutorial's output that differ between runs: timestamps, ages and the worker's name.
-	variableOutput = regexp.MustCompile(placeholders["time"] + ` \(.*\)|\b\d+s\b|vm-\d+`)
+	variableOutput = regexp.MustCompile(placeholders["time"] + ` \(.*\)|\b\d+s\b|laptop-\d+`)
 )
 
 // TestTutorial runs the tutorial and checks that its commands print the output shown on the page, in order.
