@@ -152,7 +152,7 @@ func runGuide(t *testing.T, name string) string {
 	if err != nil {
 		t.Fatalf("%s.md: %v", name, err)
 	}
-	docs, err := filepath.Abs(filepath.Join("..", "..", "docs"))
+	examples, err := filepath.Abs(filepath.Join("..", "..", "examples"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func runGuide(t *testing.T, name string) string {
 			t.Fatal(err)
 		}
 	}
-	if err := os.Symlink(docs, filepath.Join(dir, "docs")); err != nil {
+	if err := os.Symlink(examples, filepath.Join(dir, "examples")); err != nil {
 		t.Fatal(err)
 	}
 	out := runBash(ctx, t, dir, "exec bash ./page", "ROWLOCK_ADDR="+node.API)
