@@ -98,7 +98,7 @@ func TestReasonsAreDocumented(t *testing.T) {
 	}
 	rows := map[string]string{} // reasons, by status
 	for line := range strings.Lines(string(text)) {
-		if cells := strings.Split(line, "|"); len(cells) == 6 {
+		if cells := strings.Split(line, "|"); len(cells) == 5 {
 			for name := range strings.SplitSeq(cells[2], ",") {
 				rows[strings.TrimSpace(name)] += cells[1]
 			}
