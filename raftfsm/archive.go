@@ -16,8 +16,8 @@ import (
 // verdictTimeout is how long a full backup waits for the members to confirm its state hash.
 const verdictTimeout = 30 * time.Second
 
-// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm its state hash within
-// verdictTimeout, the backup is saved with Manifest.Agreed unset. The hashes in later log entries can still verify it.
+// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm the backup's state hash
+// within verdictTimeout, the backup is saved with Manifest.Agreed unset. The hashes in later log entries can still verify the backup.
 func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 	c := n.config.Archive
 	b, err := n.Backup(ctx)
@@ -70,7 +70,7 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	if !c.active {
 		return s, true
 	}
-	// Use the archiver's own position, because the replicated one may anticipate a full backup that is not yet written.
+	// Use the archiver's own position, because the replicated position may refer to a full backup that is not yet written.
 	s.Index, s.At = c.end.Index, c.end.StateTime
 	switch {
 	case c.end.Index != 0 && c.end.Index >= n.Applied():

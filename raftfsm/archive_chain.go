@@ -87,7 +87,7 @@ func (a *archiver) checkContinuity(end logarchive.Link) error {
 // backup.
 //
 // The first recheck comes early, to detect a second writer. A cluster started from a copy of a data directory cannot tell the original
-// cluster's archive from its own until one of them writes to it, and the original writes at least once every NoteEvery.
+// cluster's archive from its own until one of the two clusters writes to the archive. The original writes at least once every NoteEvery.
 func (a *archiver) recheck(ctx context.Context) error {
 	every := a.config.RecheckEvery
 	if a.fresh {
@@ -124,8 +124,8 @@ func (a *archiver) recheck(ctx context.Context) error {
 	return a.resume(ctx, f.end)
 }
 
-// withdraw checks whether another cluster has archived a different history after index after, where this member began writing. If so, it
-// removes the archives that this member wrote, because the destination belonged to the other cluster first.
+// withdraw checks whether another cluster has archived a different history beyond the index after, at which this member began writing. If
+// so, it removes the archives that this member wrote, because the destination belonged to the other cluster first.
 func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, wrote []string) error {
 	if len(wrote) == 0 {
 		return nil
@@ -157,8 +157,9 @@ func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, 
 	return nil
 }
 
-// verifyAsLeader is like lineage.verify, but confirms leadership before it reports ErrOtherHistory. A deposed leader that does not yet know
-// it would otherwise mistake its successor's archives for another history, and remove archives on which they build.
+// verifyAsLeader is like lineage.verify, but confirms leadership before it reports ErrOtherHistory. A leader that does not know that it has
+// been deposed would otherwise mistake its successor's archives for another history, and remove archives on which the successor's archives
+// build.
 func (a *archiver) verifyAsLeader(ctx context.Context, m archive.Manifest) error {
 	if err := a.lineage.verify(ctx, m); !errors.Is(err, ErrOtherHistory) {
 		return err

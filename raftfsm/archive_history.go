@@ -21,7 +21,8 @@ const otherHistoryRemedy = "nothing is written or removed there. If this cluster
 // lineage distinguishes this cluster's archives from those of another cluster with the same ID, such as one started from a copy of a data
 // directory. Indexes and terms are not sufficient, because both histories can use the same ones.
 //
-// An archive of another history is always detected if its entries are still in the log or its epoch is known.
+// An archive of another history is always detected if this member's log still covers the archive's indexes, or if the epoch at those
+// indexes is known.
 type lineage struct {
 	log *appliedLog
 	at  func() store.Position

@@ -133,7 +133,7 @@ func TestArchiveRejectsDivergedCopy(t *testing.T) {
 }
 
 // TestConcurrentCopyWithdrawsItsArchives runs a copy and its original against an archive that ends within their shared history. The cluster
-// that detects the other's history must remove its own archives, leaving only the other's.
+// that detects the other cluster's history must remove its own archives, leaving only those of the other cluster.
 func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 	s, c := newTestBucket(t), testConfig(t, t.TempDir())
 	s.config(&c)
@@ -155,7 +155,7 @@ func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 	closeArchiving(t, refused)
 	propose(t, other.Node, enqueue("q", 1))
 	index, hash := stateOf(other.Node)
-	eventually(t, "the archive is the other's", func() bool { // it may have withdrawn its own archives too
+	eventually(t, "the archive is the other's", func() bool { // the other cluster may have withdrawn its own archives too
 		r, err := s.replay(t, logarchive.Target{Index: index})
 		return err == nil && r.Hash == hash
 	})

@@ -64,7 +64,7 @@ type ArchiveStatus struct {
 	// To is the destination that this member is configured with.
 	To string
 	// Active reports that this member is archiving, which only the leader does. Other members know only the last replicated values of Index
-	// and At. While a full backup is restarting the archive, those values anticipate the backup.
+	// and At. While a full backup is restarting the archive, those values already refer to that backup, although it is not yet written.
 	Active bool
 	// Index is the last entry that is known to be archived, or 0 if there is none. At is the state time at that entry.
 	Index uint64

@@ -179,7 +179,7 @@ func (a *archiver) due() bool {
 	return a.log.log.BytesBehind(a.end.Index) >= a.config.Bytes
 }
 
-// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have been archived since the last time.
+// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have been archived since the last announcement.
 func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	var known task.Archived
 	var level uint32
@@ -221,7 +221,7 @@ func (a *archiver) heldOff(ctx context.Context) bool {
 	if a.read(func(m *task.Machine) { unused = Unused(m) }); !unused {
 		return false
 	}
-	// The request can outlive the timeout, so it works on a copy.
+	// The request can outlive the timeout, so it works on a copy of a.holdoff.
 	holdoff := a.holdoff
 	active, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (bool, error) {
 		return holdoff.Active(ctx, a.config.Bucket, a.cluster, true, a.logger), nil
@@ -269,7 +269,7 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	wrote, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (logarchive.Object, error) {
 		o, err := a.shipper.Put(ctx, b, manifest)
 		if err == nil && merge {
-			// The merged archive is redundant, so failing to remove it is harmless.
+			// The new archive contains all entries of the old one, so failing to remove the old one is harmless.
 			if err := a.config.Bucket.Remove(ctx, old); err != nil {
 				a.logger.Debug("cannot remove a redundant archive", "name", old, "error", err)
 			}

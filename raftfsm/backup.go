@@ -23,7 +23,7 @@ type Backup struct {
 	paced             io.Reader // throttled reader of Image
 	ClusterID, NodeID string
 	Index, Term       uint64 // last entry included
-	// Hash is the state hash. It is computed under the same lock that froze the state for the image, so the two always match.
+	// Hash is the state hash. It is computed under the same lock that froze the state for the image, so the hash always matches the image.
 	Hash         uint64
 	Timeline     uint64
 	FeatureLevel uint32

@@ -16,7 +16,7 @@ import (
 const (
 	// captureStep is the number of tasks that are captured per acquisition of the write lock, which takes about 0.1 ms.
 	captureStep = 512
-	// prepareStep is the number of other records that are encoded per acquisition, which takes about 2 ms.
+	// prepareStep is the number of records other than tasks that are encoded per acquisition of the write lock, which takes about 2 ms.
 	prepareStep = 2048
 )
 
@@ -60,7 +60,7 @@ func newCheckpointer(c CheckpointConfig, r *replica, s *store.Store) *checkpoint
 }
 
 // Checkpoints compete for the disk with log writes, on which callers wait. While the changes are below 1/smallDivisor of the threshold for
-// an early checkpoint, only one in smallEvery intervals has a checkpoint. So few changes are quick to replay after a crash.
+// an early checkpoint, only one in smallEvery intervals has a checkpoint. Changes of that size are quick to replay after a crash.
 const smallDivisor, smallEvery = 32, 10
 
 // run writes checkpoints until ctx is done. It writes one per interval, fewer while little changes, and an early one when much has changed.
@@ -136,7 +136,7 @@ func (c *checkpointer) take(floor *store.Position) error {
 }
 
 // takeAndRun writes a checkpoint of the current state. It calls inspect under the machine's lock at the checkpoint's position, and calls
-// then while the state file is still at that position.
+// the function then while the state file is still at that position.
 func (c *checkpointer) takeAndRun(inspect func(*task.Machine, store.Position), then func() error) error {
 	c.cycle.Lock()
 	defer c.cycle.Unlock()
@@ -283,7 +283,7 @@ func (c *checkpointer) setDirty(dirty int) {
 }
 
 // throttle blocks the application of entries while the changes since the last checkpoint exceed the hard limit. It returns when the next
-// checkpoint has frozen them, or when waiting cannot help.
+// checkpoint has frozen those changes, or when waiting cannot help.
 //
 // This keeps each checkpoint small enough to fit on the disk. A checkpoint writes its changes to new pages and frees the old pages only
 // afterward, so the changes must stay small relative to the free space.

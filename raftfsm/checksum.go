@@ -69,8 +69,8 @@ func (c *checksums) last() uint64 {
 	return 0
 }
 
-// check compares this member's hash with the majority's, if it has a hash at that index. On a mismatch, it marks the data directory and
-// returns ErrDiverged, and the caller must stop the node.
+// check compares this member's hash with the majority's hash, if this member has a hash at agreed.Index. On a mismatch, it marks the data
+// directory as diverged and returns ErrDiverged, and the caller must stop the node.
 func (c *checksums) check(agreed Checksum) error {
 	own, known := hashAt(c.list(), agreed.Index)
 	if !known {

@@ -59,7 +59,7 @@ func (m *member) campaign() {
 	case m.transport.requests <- raft.RPC{Command: now, RespChan: response}:
 		<-response
 	case <-m.done:
-	case <-time.After(100 * time.Millisecond): // it may be the leader by now
+	case <-time.After(100 * time.Millisecond): // the member may be the leader by now
 	}
 }
 

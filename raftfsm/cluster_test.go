@@ -152,7 +152,8 @@ func (g *testCluster) join(i int, voter bool) {
 	}
 }
 
-// leader waits until a running member serves as leader. A deposed leader may still appear to serve, so it chooses the highest term.
+// leader waits until a running member serves as leader, and returns it. A deposed leader may still appear to serve, so the member with the
+// highest term is chosen.
 func (g *testCluster) leader() *member {
 	g.t.Helper()
 	var l *member
@@ -325,7 +326,7 @@ func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
 		l = g.leader()
 		l.network.Close()
 		_, err := l.Propose(t.Context(), enqueue("q", 1))
-		if errors.As(err, &notLeader) { // it stepped down first because the test was delayed
+		if errors.As(err, &notLeader) { // the leader stepped down before the proposal because the test was delayed
 			l.close(t)
 			g.restart(slices.Index(g.members, l))
 			return false
@@ -432,7 +433,7 @@ func TestInstallSnapshot(t *testing.T) {
 	checkEvents(t, g)
 }
 
-// checkEvents checks that all members report the same events, and that each reports earlier positions than it retains as lost.
+// checkEvents checks that all members report the same events, and that each member reports a position before its retained events as lost.
 func checkEvents(t *testing.T, g *testCluster) {
 	t.Helper()
 	events := func(m *member, after task.Position) (out []task.Event) {
@@ -524,7 +525,7 @@ func editLog(t *testing.T, dir string, fn func(log *store.LogStore)) {
 }
 
 // clusterWithStaleMember returns a cluster with one stopped member that needs a snapshot. That member's log has uncommitted entries of an
-// old term, up to beyond entries past the snapshot's index.
+// old term. beyond is the number of those entries that lie past the snapshot's index.
 func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped int) {
 	t.Helper()
 	g = newCluster(t, 3, func(c *Config) {

@@ -114,14 +114,14 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	return min(end, c.archive.from(end))
 }
 
-// archiveWait is how long after the last archive a member without an archive configuration keeps unarchived entries. It allows for a daily
-// archive command that runs up to an hour late.
+// archiveWait is how long a member without an archive configuration keeps unarchived entries, counted from the last archive. It allows for
+// a daily archive command that runs up to an hour late.
 const archiveWait = task.Duration(25 * time.Hour / time.Microsecond)
 
 // archivePin keeps the entries that are not archived yet. Every member keeps them, because any member may become the leader.
 //
-// The log may grow to RaftConfig.ArchiveBytes, and to half of the disk space that is available to it. Beyond that, no entries are kept for
-// the archive, because it will have a gap in any case.
+// The log may grow to RaftConfig.ArchiveBytes or to half of the disk space that is available to the log, whichever is less. Beyond that
+// limit, no entries are kept for the archive, because the archive will have a gap in any case.
 type archivePin struct {
 	replica *replica
 	log     *raftLog

@@ -47,7 +47,7 @@ type Config struct {
 	// SessionTTL is how long a silent worker keeps its leases. Default 30 s, at least 1 s.
 	SessionTTL time.Duration
 	// HoldTimers stops this member, while it leads, from firing timers and schedules, advancing bulk operations and expiring worker
-	// sessions. It lets an operator remove the cause when one of those commands panics.
+	// sessions. If a command for that work panics, HoldTimers gives an operator time to remove the cause.
 	HoldTimers bool
 	// MinFree is the free space in bytes below which new tasks are refused. Default disk.DefaultMinFree.
 	MinFree uint64
@@ -107,7 +107,7 @@ type CheckpointConfig struct {
 type ProposalConfig struct {
 	// EntryBytes is the size at which an entry is full. Default 256 KiB, at most 504 KiB. A larger proposal gets an entry of its own.
 	EntryBytes int
-	// InFlight is the number of entries that are being replicated at a time, 1 to 8. Default 2. The leader raises it, up to 8,
+	// InFlight is the number of entries that are being replicated at a time, 1 to 8. Default 2. The leader raises the number, up to 8,
 	// while the round trip to a quorum is long.
 	InFlight int
 	// PendingBytes and PendingCommands limit the commands that are queued or in flight. Urgent commands may exceed them by an eighth.
@@ -122,8 +122,8 @@ type RaftConfig struct {
 	HeartbeatTimeout, ElectionTimeout, LeaderLeaseTimeout, CommitTimeout time.Duration
 	// TrailingLogs and TrailingBytes limit the checkpointed entries that are kept for lagging members. Defaults 2048 and 64 MiB.
 	TrailingLogs, TrailingBytes uint64
-	// ArchiveBytes limits the size of the log while entries are waiting to be archived. Above it, they are deleted anyway. The archive then
-	// has a gap and restarts with a full backup. Default 1 GiB.
+	// ArchiveBytes limits the size of the log while entries are waiting to be archived. Above this size, unarchived entries are deleted
+	// too. The archive then has a gap and restarts with a full backup. Default 1 GiB.
 	ArchiveBytes uint64
 	// HungDisk is how long a write may take before the node stops, unless it is the only voter. Default disk.DefaultHungAfter (8 s).
 	HungDisk time.Duration
@@ -139,11 +139,12 @@ type RaftConfig struct {
 	full time.Duration
 	// hang is how long a leader continues to send heartbeats while a write is stalled.
 	hang time.Duration
-	// linger is how long the entries after a snapshot are kept once it has been sent, to give its recipient time to load it.
+	// linger is how long the entries after a snapshot are kept once the snapshot has been sent, to give the recipient time to load it.
 	linger time.Duration
 }
 
-// MaxEntryBytes limits the size of a log entry. The limit is needed because raft batches entries by count, not by size.
+// MaxEntryBytes limits the size of a log entry, except as described for MaxLargeEntryBytes. The limit is needed because raft batches
+// entries by count, not by size.
 const MaxEntryBytes = 512<<10 - 1
 
 // From LevelLargeEntries, a proposal that carries a large payload, result or step value gets an entry of up to MaxLargeEntryBytes.

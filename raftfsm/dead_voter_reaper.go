@@ -16,8 +16,8 @@ const (
 )
 
 // deadVoterReaper removes a dead voter once a new member has replaced it. Otherwise the dead voter would count toward the size of the
-// quorum forever. The map holds the time at which each member joined, which is zero if it joined before this member's leadership or has
-// already replaced a voter.
+// quorum forever. The map holds the time at which each member joined. The time is zero for a member that joined before the current
+// leadership began, or that has already replaced a voter.
 //
 // Each new member replaces at most one voter, which must have been unresponsive when the new member joined. All other voters must be
 // healthy, and at least minVoters must remain. The cluster therefore never shrinks, and members are not removed merely because they are
@@ -53,8 +53,8 @@ func (t deadVoterReaper) update(n *Node, now time.Time) deadVoterReaper {
 	return next
 }
 
-// replacement returns a healthy member that joined after since, when the dead voter stopped responding. ok is false if there is none, or if
-// the cluster cannot safely lose the dead voter.
+// replacement returns a healthy member that joined after the dead voter stopped responding, which was at the time since. ok is false if
+// there is no such member, or if the cluster cannot safely lose the dead voter.
 func (t deadVoterReaper) replacement(n *Node, servers []raft.Server, dead raft.Server, since time.Time) (by raft.ServerID, ok bool) {
 	last, left := n.raft.LastIndex(), 0
 	for _, s := range servers {
@@ -78,7 +78,7 @@ func (t deadVoterReaper) replacement(n *Node, servers []raft.Server, dead raft.S
 	return by, ok && left >= minVoters
 }
 
-// retire removes a dead voter that the member by has replaced.
+// retire removes a dead voter from the cluster. by is the member that has replaced it.
 func (t deadVoterReaper) retire(n *Node, dead raft.Server, by raft.ServerID) {
 	if !n.membershipMu.TryLock() { // another membership change is in progress; the next update reevaluates
 		return

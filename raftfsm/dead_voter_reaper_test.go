@@ -58,7 +58,7 @@ func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 	eventually(t, "the log is compacted", func() bool { first, _ := l.log.FirstIndex(); return first > minCompaction })
 	m := g.add(false, short)
 	id, address := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String())
-	m.close(t) // it is unreachable when it is added, and the cluster becomes idle
+	m.close(t) // the standby is unreachable when it is added, and the cluster becomes idle
 	if err := g.leader().raft.AddNonvoter(id, address, 0, 10*time.Second).Error(); err != nil {
 		t.Fatal(err)
 	}

@@ -246,7 +246,8 @@ func TestDivergedLeaderStops(t *testing.T) {
 	}
 }
 
-// TestMismatchWithoutMajorityStopsNoMember checks that mismatches are only counted if every member has a different state.
+// TestMismatchWithoutMajorityStopsNoMember checks that if every member has a different state, the mismatches are counted but no member
+// stops.
 func TestMismatchWithoutMajorityStopsNoMember(t *testing.T) {
 	t.Parallel()
 	x := newHashingCluster(t, 3, nil)

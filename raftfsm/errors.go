@@ -20,9 +20,10 @@ var (
 	ErrNoSpace = store.ErrNoSpace
 	// ErrNoMemory refuses new tasks while the backlog fills the memory budget of some member. Nothing was proposed.
 	ErrNoMemory = errors.New("not enough memory for new tasks")
-	// ErrTooManySessions refuses a worker session while the open ones fill their share of the memory budget. Nothing was proposed.
+	// ErrTooManySessions refuses a worker session while the open sessions fill their share of the memory budget. Nothing was proposed.
 	ErrTooManySessions = errors.New("too many worker sessions")
-	// ErrTooManyWeights refuses fair weights while those of all queues fill their share of the memory budget. Nothing was proposed.
+	// ErrTooManyWeights refuses new fair weights while the weights of all queues fill their share of the memory budget. Nothing was
+	// proposed.
 	ErrTooManyWeights = errors.New("too many fair weights in all queues")
 	// ErrStopped means that the node is stopping or has stopped. Nothing was proposed.
 	ErrStopped = errors.New("this member is stopping")
@@ -41,9 +42,10 @@ var (
 	// emptied, the server rejoins as a new member.
 	ErrNoImage = errors.New("this member doesn't have the restored state that the log asks for")
 	// ErrRestored means that a restore replaced the state on which a command was based. The command was not applied and never will be. The
-	// IDs in it may now identify different objects.
+	// IDs in the command may now identify different objects.
 	ErrRestored = task.ErrRestored
-	// ErrRestart is returned by Run if the state is intact, but Raft's in-memory view of the log is wrong and only a restart corrects it.
+	// ErrRestart is returned by Run if the state is intact, but raft's in-memory view of the log is wrong and only a restart corrects that
+	// view.
 	ErrRestart = errors.New("the process must be restarted")
 )
 

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// levelEarlyElection is the feature level from which every possible leader allows for its predecessor's lease (session.Member.Overlap).
+	// levelEarlyElection is the feature level from which every possible leader extends session deadlines by the time for which its
+	// predecessor's leader lease may still hold (session.Member.Overlap).
 	levelEarlyElection = task.LevelSteps
 	// reconnectGrace is how long a leader has to reconnect before it is probed.
 	reconnectGrace = 75 * time.Millisecond
@@ -22,26 +23,27 @@ const (
 	pollInterval = 15 * time.Millisecond
 	// pollTimeout is how long a member that has a quorum waits for the remaining voters, one of which may be a better candidate.
 	pollTimeout = 200 * time.Millisecond
-	// pollPrefix marks a pre-vote request as a poll. It replaces the sender's address and is followed by the suspected leader's ID.
+	// pollPrefix marks a pre-vote request as a poll. The prefix, followed by the suspected leader's ID, replaces the sender's address.
 	pollPrefix = "without "
 )
 
 // failover starts an election as soon as a quorum finds that the leader's process has ended, without waiting for raft's timers.
 //
-//  1. A voter suspects the leader if an inbound Raft connection has closed, the leader has been silent since, and its address refuses a
-//     new connection. A slow or frozen leader is never suspected, because its connections stay open.
-//  2. It polls the other voters. A voter endorses it only if it suspects the same leader and is a worse candidate. Polls change no
-//     Raft state.
-//  3. With a quorum of endorsements it campaigns as if the leader had transferred leadership to it.
+//  1. A voter suspects the leader if an inbound Raft connection has closed, the leader has been silent since, and the leader's address
+//     refuses a new connection. A slow or frozen leader is never suspected, because its connections stay open.
+//  2. That voter becomes a candidate and polls the other voters. Another voter endorses the candidate only if it suspects the same leader
+//     and ranks below the candidate. Polls change no Raft state.
+//  3. With a quorum of endorsements, the candidate campaigns as if the leader had transferred leadership to it.
 //
-// A suspicion can be wrong, for example behind a firewall that rejects connections. That costs an election but is safe: votes follow
-// the usual rules, reads are confirmed by a quorum, and the new leader allows for the old leader's lease. See ADR 20.
+// A suspicion can be wrong, for example behind a firewall that rejects connections, and the old leader then still runs. That costs an
+// election but is safe: votes follow the usual rules, reads are confirmed by a quorum, and the new leader extends session deadlines by the
+// length of the old leader's lease. See ADR 20.
 type failover struct {
 	node      *Node
 	suspicion atomic.Pointer[suspicion] // nil unless the leader is suspected
 }
 
-// suspicion is one voter's belief that the leader of a term has ended.
+// suspicion is one voter's belief that the process of a term's leader has ended.
 type suspicion struct {
 	leader  raft.Server
 	term    uint64
@@ -89,7 +91,7 @@ func (f *failover) run(ctx context.Context) {
 	}
 }
 
-// suspect examines the leader after a connection has closed. It returns nil unless the leader appears to have ended.
+// suspect examines the leader after a connection has closed. It returns nil unless the leader's process appears to have ended.
 func (f *failover) suspect(ctx context.Context) *suspicion {
 	n := f.node
 	s := &suspicion{term: n.raft.CurrentTerm(), since: time.Now()}
@@ -103,7 +105,8 @@ func (f *failover) suspect(ctx context.Context) *suspicion {
 	if !sleep(ctx, reconnectGrace) || !f.holds(s) || !n.network.Refuses(ctx, string(s.leader.Address)) {
 		return nil
 	}
-	// Raft may still be writing the leader's last entries, which change this member's rank. A request of term 0 waits for them.
+	// raft may still be writing the leader's last entries, which change this member's rank. raft handles requests in order, so its response
+	// to a request of term 0, which it rejects as stale, shows that those writes have finished.
 	if !n.transport.deliver(ctx, &raft.AppendEntriesRequest{RPCHeader: f.header()}) || !f.holds(s) {
 		return nil
 	}
@@ -179,8 +182,8 @@ func (f *failover) poll(ctx context.Context, s *suspicion, voter raft.Server, ve
 	}
 }
 
-// respond returns the response to a poll, or nil if the request is for raft. That includes polls of a member without a leader, which
-// raft treats as ordinary pre-votes.
+// respond returns the response to a poll, or nil if raft must handle the request. raft handles ordinary pre-votes, and also any poll that
+// arrives while this member has no leader, which it treats as an ordinary pre-vote.
 func (f *failover) respond(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
 	suspected, polls := strings.CutPrefix(string(q.Addr), pollPrefix)
 	r := f.node.raft
@@ -197,7 +200,8 @@ func (f *failover) respond(q *raft.RequestPreVoteRequest) *raft.RequestPreVoteRe
 	return response
 }
 
-// campaign makes raft start an election. TimeoutNow is the only way to do that early, and voters that still have a leader accept its votes.
+// campaign makes raft start an election. TimeoutNow is the only way to start one early, and it makes voters consider the vote requests even
+// if they still have a leader.
 func (f *failover) campaign(ctx context.Context, s *suspicion) {
 	t := f.node.transport
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)

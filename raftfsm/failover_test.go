@@ -20,7 +20,7 @@ func untimed(c *Config) {
 	c.ChecksumInterval = time.Hour
 }
 
-// untimedCluster starts voters behind relays. The first one leads, and all have applied the feature level.
+// untimedCluster starts n voters behind relays. It returns once the first voter leads and all voters have reached the given feature level.
 func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*faultproxy.Proxy) {
 	t.Helper()
 	var relays []*faultproxy.Proxy
@@ -32,7 +32,7 @@ func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*faultpr
 			relays = append(relays, newRelay(t, c))
 		})
 	}
-	t.Cleanup(func() { // a leader would wait for its lease to end
+	t.Cleanup(func() { // otherwise a leader's shutdown would wait for its lease to end
 		for _, m := range g.running() {
 			_ = m.raft.Shutdown().Error()
 		}
@@ -47,10 +47,10 @@ func untimedCluster(t *testing.T, n int, level uint32) (*testCluster, []*faultpr
 	return g, relays
 }
 
-// mute stops an idle leader from sending, as a stalled disk does.
+// mute stops an idle leader from sending heartbeats and entries, as a stalled disk does.
 func (m *member) mute() { m.log.speed.begin(time.Now().Add(-time.Hour)) }
 
-// successor waits until a member other than the first serves.
+// successor waits until a member other than the first one serves as leader, and returns that member.
 func (g *testCluster) successor() (next *member) {
 	g.t.Helper()
 	eventually(g.t, "a new leader", func() bool {
@@ -81,7 +81,8 @@ func TestEarlyElection(t *testing.T) {
 	}
 }
 
-// The survivor with the longer log is elected in one term, although the other would win the tie-break.
+// TestEarlyElectionPrefersTheLongestLog checks that the survivor with the longer log is elected in one term, although the other survivor
+// would win the tie-break.
 func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
@@ -99,7 +100,8 @@ func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 	}
 }
 
-// A follower that has lost the leader is not endorsed by one that still hears from it, even if it is the better candidate.
+// TestNoEarlyElectionByOneFollower checks that a follower that has lost the leader is not endorsed by a follower that still hears from the
+// leader, even if the first follower is the better candidate.
 func TestNoEarlyElectionByOneFollower(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
@@ -113,7 +115,8 @@ func TestNoEarlyElectionByOneFollower(t *testing.T) {
 	g.expectNoElection(term)
 }
 
-// Both followers lose their connections and hear nothing, but the leader's address still accepts connections.
+// TestNoEarlyElectionWhileTheLeaderListens checks that no election starts if both followers lose their connections and hear nothing from
+// the leader, but the leader's address still accepts connections.
 func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
@@ -124,7 +127,8 @@ func TestNoEarlyElectionWhileTheLeaderListens(t *testing.T) {
 	g.expectNoElection(term)
 }
 
-// A released version does not allow for its predecessor's lease, so a cluster that may contain one waits for the timers.
+// TestNoEarlyElectionInAMixedCluster checks that a cluster below levelEarlyElection waits for raft's timers. Such a cluster may contain a
+// released version, which as a new leader does not allow for its predecessor's lease.
 func TestNoEarlyElectionInAMixedCluster(t *testing.T) {
 	t.Parallel()
 	g, _ := untimedCluster(t, 3, levelEarlyElection-1)
@@ -133,7 +137,8 @@ func TestNoEarlyElectionInAMixedCluster(t *testing.T) {
 	g.expectNoElection(term)
 }
 
-// A leader that stops gracefully has transferred leadership, and its closed connections cause no second election.
+// TestNoEarlyElectionAfterAGracefulStop checks that the closed connections of a leader that has transferred leadership and stopped
+// gracefully cause no second election.
 func TestNoEarlyElectionAfterAGracefulStop(t *testing.T) {
 	t.Parallel()
 	g, _ := untimedCluster(t, 3, task.SupportedLevel)
@@ -143,7 +148,8 @@ func TestNoEarlyElectionAfterAGracefulStop(t *testing.T) {
 	g.expectNoElection(term + 1)
 }
 
-// The leader is replaced while it runs and its lease holds. It must not serve a read, which would miss the new leader's write.
+// TestWronglySuspectedLeaderServesNoReads replaces a leader that is still running and whose lease still holds. The old leader must not
+// serve a read, which would miss the new leader's write.
 func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 3, task.SupportedLevel)
@@ -155,7 +161,8 @@ func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 	relays[0].Block("")
 	relays[1].Cut()
 	relays[2].Cut()
-	// A message that was in flight can dispel the suspicion, and raft's timers are off. This stands in for the election timer.
+	// A message that was in flight can dispel the suspicion, and raft's timers are off. The loop below therefore stands in for the election
+	// timer.
 	timer := time.Now()
 	eventually(t, "a new leader", func() bool {
 		if time.Since(timer) > 2*time.Second && g.members[1].raft.State() != raft.Leader && g.members[2].raft.State() != raft.Leader {

@@ -33,8 +33,8 @@ func newProposer(c ProposalConfig, clk *clock.Clock, m *metrics) (*proposer, err
 }
 
 // yieldThreshold is the number of proposals per recent entry at which the flusher yields before sealing. Go runs the flusher as soon as the
-// first caller blocks, ahead of requests that have already arrived, and yielding lets those requests join the entry. For a single caller,
-// it would only wake another thread.
+// first caller blocks, ahead of requests that have already arrived, and yielding lets those requests join the entry. With a single caller,
+// yielding would only wake another thread.
 const yieldThreshold = 3
 
 // flush seals entries until ctx is done.

@@ -66,8 +66,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return f.responses[:len(logs)]
 }
 
-// apply applies a command entry. For metrics, agreed is when raft reported the entry as committed, and committed is when it was also on
-// this member's disk.
+// apply applies a command entry. For metrics, agreed is when raft reported the entry as committed, and committed is when the entry was also
+// on this member's disk.
 func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	var ours *batch
 	if h, err := task.ReadHeader(l.Data); err == nil && h.Node == f.proposer.node {
@@ -152,7 +152,8 @@ func (f *fsm) Restore(stream io.ReadCloser) error {
 	if received == nil {
 		return errors.New("restore: no state has been received")
 	}
-	// raft never passes an entry to the FSM twice, so an older state would permanently lack the entries in between.
+	// raft never passes an entry to the FSM twice. After installing an older state, this member would permanently lack the entries that it
+	// has applied beyond that state.
 	if at := f.replica.at().Index; received.position.Index < at {
 		return errors.Join(fmt.Errorf("restore: the state is at entry %d, but this member has applied %d",
 			received.position.Index, at), os.Remove(received.path))

@@ -76,7 +76,7 @@ func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
 	full := g.members[0]
 	g.transfer(full)
 	remove := fillDisk(t, dir, 4<<20)
-	large := raft.ServerAddress(strings.Repeat("x", 8<<20)) // small entries still fit, so it remains the leader
+	large := raft.ServerAddress(strings.Repeat("x", 8<<20)) // small entries still fit on the disk, so the member remains the leader
 	eventually(t, "the leader attempts the change", func() bool {
 		g.transfer(full)
 		err := full.raft.AddNonvoter("large", large, 0, 10*time.Second).Error()

@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A heartbeat that is being handled when its member stops can still write the term, so the log must stay open until it has finished.
+// TestShutdownWaitsForHeartbeats checks that the log stays open until raft has finished handling a heartbeat. A heartbeat that is in
+// progress when the member stops can still write the term.
 func TestShutdownWaitsForHeartbeats(t *testing.T) {
 	t.Parallel()
 	g := newCluster(t, 3, nil)
@@ -23,7 +24,7 @@ func TestShutdownWaitsForHeartbeats(t *testing.T) {
 			close(entered)
 			<-m.log.stop
 			select {
-			case <-m.done: // the member did not wait
+			case <-m.done: // the member stopped without waiting for the heartbeat
 			case <-time.After(500 * time.Millisecond):
 			}
 			written <- m.log.LogStore.SetUint64([]byte("probe"), 1)

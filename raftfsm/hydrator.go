@@ -12,7 +12,7 @@ import (
 // which cannot change its leader, would lease the task in a tight loop.
 const unreadableDelay = task.Duration(60_000_000)
 
-// hydrator reads the payloads of leased tasks that have been evicted from memory.
+// hydrator reads the payloads, journal values and parent results of leased tasks from the state file if they have been evicted from memory.
 type hydrator struct {
 	store   *store.Store
 	replica *replica

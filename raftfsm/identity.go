@@ -9,8 +9,9 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// identify loads the member's identity from the data directory, or creates one. If the Raft log has been lost, it assigns a new
-// incarnation. The server no longer knows how it voted or which entries it acknowledged, so it must not act as the same member.
+// identify loads the member's identity from the data directory, or creates one. If the directory has neither a Raft log nor a state, it
+// assigns a new incarnation. Such a server no longer knows how it voted or which entries it acknowledged, so it must not act as the same
+// member.
 func identify(c Config, p store.Position) (store.Identity, error) {
 	id, ok, err := store.LoadIdentity(c.DataDir)
 	if err != nil {

@@ -17,8 +17,8 @@ type lagTracker struct {
 	caughtUp bool      // whether any target has been reached
 }
 
-// observe records the member's own index and the index that it must catch up with. The latter becomes the new target once the previous
-// target has been reached.
+// observe records own, the member's index, and target, the index that the member must catch up with. The tracker adopts the new target only
+// once the member has reached the previous one.
 func (p *lagTracker) observe(own, target uint64, now time.Time) {
 	reached := !p.since.IsZero() && own >= p.target
 	p.caughtUp = p.caughtUp || reached || own >= target

@@ -50,7 +50,7 @@ type leaderHealth struct {
 	leaderSince     time.Time     // start of this member's leadership, or zero
 	tryAgain        time.Time     // earliest time of the next transfer
 	pause           time.Duration // delay after the next failed transfer
-	committed       uint64        // last commit index seen; since is when the stall timer was last reset
+	committed       uint64        // last commit index seen; the field since is when the stall timer was last reset
 	since           time.Time
 	lastStallCheck  time.Time     // time of the last call of stalled
 	stallTimeout    time.Duration // current stall timeout
@@ -153,8 +153,9 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	return "", ""
 }
 
-// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space for new tasks, and "" otherwise. New
-// tasks must then be rejected. They would use up the followers' remaining space, and outcomes could no longer be committed.
+// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space for new tasks, and "" otherwise.
+// Without such a majority, new tasks must be rejected: they would use up the followers' remaining space, and outcomes could no longer be
+// committed.
 func (d *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 	var full []string
 	withSpace := 0
@@ -226,8 +227,8 @@ func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 
 // stalled reports whether entries have been waiting too long without any being committed.
 //
-// The timer is reset while a snapshot is being sent. Its recipient accepts no entries, possibly for a long time, and an election would only
-// leave workers without a leader. Time during which this process was paused does not count either.
+// The timer is reset while a snapshot is being sent. The snapshot's recipient accepts no entries, possibly for a long time, and an election
+// would only leave workers without a leader. Time during which this process was paused does not count either.
 func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 	if gap := now.Sub(d.lastStallCheck); gap > 4*leaderHealthInterval && !d.since.IsZero() {
 		d.since = d.since.Add(gap)
@@ -256,7 +257,7 @@ func (d *leaderHealth) stepDown() {
 }
 
 // admissionError returns the error with which to reject new tasks, or nil to accept them. err is the result of this member's own space
-// check. If it is nil, tasks are still rejected while too few voters have space.
+// check. Even if err is nil, tasks are rejected while too few voters have space.
 func (d *leaderHealth) admissionError(err error) error {
 	switch {
 	case err != nil:

@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The lease lasts for length from the start of the last
-// round that a quorum acknowledged, so it expires at most that long after a successor is elected.
+// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The field length is the lease's duration, counted from
+// the start of the last round that a quorum acknowledged. The lease therefore expires at most that long after a successor is elected.
 //
 // A valid lease does not rule out a successor, which an early election or a leadership transfer can produce at any time. Reads must
-// therefore use confirm, never valid.
+// therefore call confirm, never valid.
 //
 // Confirmations are batched: all callers that arrive during one round share the next round.
 type leaderLease struct {

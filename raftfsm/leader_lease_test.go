@@ -28,7 +28,7 @@ func TestLeaseBatchesConfirmations(t *testing.T) {
 		go ask()
 		time.Sleep(time.Millisecond)
 		for range 100 {
-			go ask() // these arrive after the first round began, so they need another
+			go ask() // these callers arrive after the first round began, so they need another round
 		}
 		time.Sleep(15 * time.Millisecond)
 		if n := asked.Load(); n != 2 {

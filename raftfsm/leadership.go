@@ -251,7 +251,7 @@ func lostLeadership(err error) bool {
 		errors.Is(err, raft.ErrRaftShutdown) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
-// remindEvery is how often the leader logs that the cluster is suspended. The log may be an operator's only sign of it.
+// remindEvery is how often the leader logs that the cluster is suspended. The message may be an operator's only sign of the suspension.
 const remindEvery = time.Minute
 
 // remind logs periodic warnings while the cluster is suspended or timers are on hold, until ctx is done.
@@ -285,7 +285,7 @@ func (l *leadership) remind(ctx context.Context) {
 const stuckTransfer = 5 * time.Second
 
 // transferGuard stops a leader that is stuck in a failed leadership transfer (raft#696). Such a leader rejects every proposal, but its
-// heartbeats keep the followers from electing another.
+// heartbeats keep the followers from electing another leader.
 type transferGuard struct {
 	probe func() error // proposes an entry that has no effect
 	fatal *fatal

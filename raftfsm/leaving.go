@@ -89,7 +89,7 @@ func (n *Node) transferToRemaining(c raft.Configuration, nodeIDs []string) error
 	return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy", ErrMajority, n.identity.NodeID)
 }
 
-// mayPromote reports whether a member may become a voter, which it may not while it is leaving.
+// mayPromote reports whether a member may become a voter. A member that is leaving may not.
 func (n *Node) mayPromote(id raft.ServerID) bool {
 	nodeIDs := n.releasing.Load()
 	return nodeIDs == nil || !slices.Contains(*nodeIDs, identity.NodeOf(id))

@@ -24,7 +24,7 @@ func TestEntryIsNotAppliedBeforeLeaderWritesIt(t *testing.T) {
 		stableLeader(c)
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
-			c.Raft.hang, c.Raft.HungDisk = testTimeout, 2*testTimeout // keep it the leader for the whole test
+			c.Raft.hang, c.Raft.HungDisk = testTimeout, 2*testTimeout // keep this member the leader for the whole test
 		}
 	})
 	leader := g.members[0]

@@ -109,8 +109,8 @@ func (n *Node) addStandby(ctx context.Context, id, address string) error {
 	return n.awaitChange(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, changeTimeout))
 }
 
-// replace removes a member whose node ID or address a joining server has taken, for example after its disk was wiped. It fails if that
-// member is still alive.
+// replace removes a member whose node ID or address a joining server has taken, for example after the member's disk was wiped. It fails if
+// that member is still alive.
 func (n *Node) replace(ctx context.Context, s raft.Server) error {
 	c, err := n.leaderConfiguration() // an earlier call may have changed the configuration
 	if err != nil {
@@ -127,15 +127,16 @@ func (n *Node) replace(ctx context.Context, s raft.Server) error {
 	return n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout))
 }
 
-// Remove removes a member from the cluster. If that member is the leader, it transfers leadership and returns a *NotLeaderError, and the
-// caller must repeat the call on the new leader.
+// Remove removes a member from the cluster. If that member is the leader, Remove only transfers leadership and returns a *NotLeaderError,
+// and the caller must repeat the call on the new leader.
 func (n *Node) Remove(ctx context.Context, id string) error {
 	return n.shrink(ctx, id, "removed", func(s raft.Server) raft.IndexFuture {
 		return n.raft.RemoveServer(s.ID, 0, changeTimeout)
 	})
 }
 
-// Demote makes a voter a standby until Promote is called. If that voter is the leader, it first transfers leadership, as with Remove.
+// Demote makes a voter a standby until Promote is called. If that voter is the leader, Demote only transfers leadership and the caller must
+// repeat the call, as with Remove.
 func (n *Node) Demote(ctx context.Context, id string) error {
 	c, s, err := n.member(id)
 	if err != nil {

@@ -127,7 +127,7 @@ func TestRemovalKeepsMajority(t *testing.T) {
 		t.Errorf("remove nobody: got %v, want ErrNoMember", err)
 	}
 	g.mustApply(enqueue("q", 1))
-	g.admit(g.restart(i)) // it can also rejoin
+	g.admit(g.restart(i)) // the removed member can also rejoin
 	g.awaitVoters("n1", "n2", "n3")
 	g.converge()
 }
@@ -203,7 +203,7 @@ func TestRemovingLeaderTransfersLeadership(t *testing.T) {
 }
 
 // TestWipedServerRejoinsAsNewMember checks that a wiped server rejoins as a new member with the same node ID and address, and that no
-// server can take those of a live member.
+// server can take the node ID or address of a live member.
 func TestWipedServerRejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
 	g := newCluster(t, 3, stableLeader)

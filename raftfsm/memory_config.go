@@ -7,11 +7,11 @@ const MinMemoryLimit = 64 << 20
 
 // MemoryConfig bounds the memory of a member. The zero value sets no bound, but the limits of other members still apply.
 type MemoryConfig struct {
-	// Limit is the heap that the process may use, in bytes. New tasks are refused with ErrNoMemory when the state needs about a third
-	// of it. It also lowers the defaults of Checkpoints and Proposals.
+	// Limit is the heap that the process may use, in bytes. New tasks are refused with ErrNoMemory when the state needs about a third of
+	// the limit. Setting a limit also lowers the defaults of Config.Checkpoints and Config.Proposals.
 	Limit uint64
-	// HeapFull reports whether the process's whole live heap, not only the state, is close to Limit. New tasks are refused while it returns
-	// true. It must not block, and may be nil.
+	// HeapFull reports whether the process's whole live heap, not only the state, is close to Limit. New tasks are refused while HeapFull
+	// returns true. The function must not block, and may be nil.
 	HeapFull func() bool
 }
 
@@ -24,8 +24,8 @@ const (
 
 // memoryBudget returns how large the state's footprint may grow; 0 means unlimited.
 //
-// The state gets a third. Another third is for the second copy that exists while the member installs a snapshot, verifies a backup
-// or runs a check. The rest is for requests, proposals, checkpoints, cached payloads and garbage.
+// The state gets a third of the memory limit. Another third is for the second copy of the state that exists while the member installs a
+// snapshot, verifies a backup or runs a check. The rest is for requests, proposals, checkpoints, cached payloads and garbage.
 func (c Config) memoryBudget() uint64 {
 	limit := c.Memory.Limit
 	fixed := idleMemory + eventMemory*uint64(max(c.Events, 0))

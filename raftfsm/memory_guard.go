@@ -8,23 +8,27 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Thresholds in percent of the budget. New tasks are refused at 100.
+// These thresholds are percentages of the memory budget. New tasks are refused at 100 percent.
 const (
-	// At evictPercent of the budget, records of finished work are evicted until each kind of record takes at most keepPercent of it.
+	// At evictPercent, records of finished work are evicted until each kind of record takes at most keepPercent of the budget.
 	evictPercent, keepPercent = 75, 6
 	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
 	briefPercent, noDetailPercent = 90, 115
-	// At journalPercent, steps and signals are refused. The threshold is high because tasks need them to finish, which frees memory.
+	// At journalPercent, steps and signals are refused. The threshold is high because tasks need steps and signals in order to finish, and
+	// finished tasks free memory.
 	journalPercent = 115
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
 	overshootPercent = 5
-	// sharePercent limits worker sessions, and likewise fair weights. Both are accepted while memory is full, to let operators drain it.
+	// sharePercent limits the memory of worker sessions and, separately, that of fair weights. Both are accepted while memory is full, so
+	// that operators can drain the backlog.
 	sharePercent = 25
-	// requestsPercent is how much request IDs may take before even recent ones are evicted. Enqueues alone cannot reach it.
+	// requestsPercent is how much memory request IDs may take before even recent IDs are evicted. Enqueues alone cannot reach this
+	// threshold.
 	requestsPercent = 110
 )
 
-// unsurveyedBytes is how large the state may grow before the leader must know the budgets of the other members. No budget is smaller.
+// unsurveyedBytes is how large the state may grow before the leader must know the budgets of the other members. No member can have a
+// smaller budget.
 const unsurveyedBytes = MinMemoryLimit / 8
 
 // clusterMemory summarizes the memory of all members. Every member holds the whole state, so the smallest budget applies.
@@ -32,12 +36,13 @@ type clusterMemory struct {
 	budget    uint64 // 0 if unlimited
 	limitedBy string // node ID of the member with that budget
 	heapFull  string // node ID of a member whose heap is nearly full, or empty
-	surveyed  bool   // every member was asked at least once, by this member or by a leader
+	surveyed  bool   // every member was asked for its budget at least once, by this member or by a leader
 }
 
 func (c *clusterMemory) percent(n uint64) uint64 { return c.budget / 100 * n }
 
-// refusal returns an ErrNoMemory if a state of the given size may not grow. It names no queue: the caller may not be allowed to see it.
+// refusal returns an error that wraps ErrNoMemory if a state of the given size may not grow. The error names no queue, because the client
+// may not be allowed to see that queue.
 func (c *clusterMemory) refusal(used uint64) error {
 	const remedy = "run workers, purge tasks or raise --memory-limit; 'rowlock doctor' names the largest queue"
 	switch {
@@ -50,7 +55,7 @@ func (c *clusterMemory) refusal(used uint64) error {
 	return nil
 }
 
-// memoryGuard refuses proposals that would grow the state beyond the memory of the smallest member.
+// memoryGuard refuses proposals that would grow the state beyond the smallest memory budget of any member.
 type memoryGuard struct {
 	replica  *replica
 	cluster  atomic.Pointer[clusterMemory] // set by memoryMonitor
@@ -67,7 +72,8 @@ func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
 // refusal returns the error that new tasks get now, or nil.
 func (g *memoryGuard) refusal() error { return g.cluster.Load().refusal(g.replica.footprint.Load()) }
 
-// admit reserves memory for commands of the given encoded size. The caller releases it once they are applied or have failed.
+// admit reserves memory for commands of the given encoded size. The caller releases the reservation once the commands are applied or have
+// failed.
 func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err error) {
 	c := g.cluster.Load()
 	if c.budget == 0 {
@@ -136,7 +142,7 @@ func (g *memoryGuard) footprint() (f task.Footprint) {
 	return f
 }
 
-// mebibytes rounds like 'rowlock doctor', so that both show the same budget.
+// mebibytes formats a size in MiB. It rounds like 'rowlock doctor', so that error messages and that command show the same budget.
 func mebibytes(n uint64) string { return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20)) }
 
 func opensProducer(c task.Command) bool {
@@ -184,7 +190,8 @@ func (g *memoryGuard) retried(cs []task.Command) (all bool) {
 	return all
 }
 
-// limitTicks wraps the source of due schedule ticks, so that one entry allocates little. The other ticks stay due.
+// limitTicks wraps the source of due schedule ticks, so that the ticks of one entry allocate at most about overshootPercent of the budget.
+// The ticks that it leaves out stay due. While new tasks are refused, it leaves out all ticks.
 func (g *memoryGuard) limitTicks(due func() []task.Command) func() []task.Command {
 	return func() []task.Command {
 		if g.refusal() != nil {
@@ -211,7 +218,7 @@ func ticksWithin(m *task.Machine, ticks []task.ScheduleTick, bytes uint64) []tas
 	return ticks
 }
 
-// entryPrefix returns the command that must precede cs in their entry to keep errors from filling memory, or nil.
+// entryPrefix returns the command that must precede cs in their entry to keep task errors from filling memory, or nil if none is needed.
 func (g *memoryGuard) entryPrefix(cs []task.Command) task.Command {
 	c, used := g.cluster.Load(), g.replica.footprint.Load()
 	if c.budget == 0 || used < c.percent(briefPercent) && c.heapFull == "" || !slices.ContainsFunc(cs, recordsErrors) {

@@ -109,7 +109,8 @@ func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 	t.Error("100,000 signals were accepted while memory was full")
 }
 
-// TestSmallestMemberLimitsTheCluster also checks that the limit holds while that member is down, under a new leader too.
+// TestSmallestMemberLimitsTheCluster checks that the smallest memory limit of any member applies to the whole cluster. The limit must also
+// hold while that member is down, even under a new leader.
 func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 	t.Parallel()
 	g := newCluster(t, 3, func(c *Config) {
@@ -214,7 +215,8 @@ func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
 	}
 }
 
-// TestSessionsAndWeightsHaveTheirOwnShare checks that both are accepted while memory is full, but not without limit.
+// TestSessionsAndWeightsHaveTheirOwnShare checks that worker sessions and fair weights are accepted while memory is full, but not without
+// limit.
 func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
 	g.awaitSupportedLevel()
@@ -248,7 +250,8 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	g.mustApply(set(0))
 }
 
-// TestRecentRequestIDsDoNotOutgrowMemory uses requests that are accepted while memory is full.
+// TestRecentRequestIDsDoNotOutgrowMemory checks that the memory of recent request IDs stays bounded. It uses requests that are accepted
+// even while memory is full.
 func TestRecentRequestIDsDoNotOutgrowMemory(t *testing.T) {
 	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()
@@ -282,7 +285,7 @@ func (g *testCluster) finishAll(queue string, tasks int, kind task.OutcomeKind, 
 func longSessions(c *Config) { c.SessionTTL = time.Hour }
 
 func TestErrorsDoNotOutgrowMemory(t *testing.T) {
-	const tasks = 5000 // with 20 MB of errors
+	const tasks = 5000 // their errors total 20 MB
 	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
 	g.awaitSupportedLevel()
 	g.mustApply(enqueue("q", tasks))
@@ -293,7 +296,8 @@ func TestErrorsDoNotOutgrowMemory(t *testing.T) {
 	}
 }
 
-// TestParentResultsLeaveMemory checks that results are evicted by a checkpoint and by a load, and that children still get them.
+// TestParentResultsLeaveMemory checks that parent results are evicted from memory by a checkpoint and when the state is loaded, and that
+// children still receive them.
 func TestParentResultsLeaveMemory(t *testing.T) {
 	const pairs = 200
 	g := newCluster(t, 1, longSessions)

@@ -56,8 +56,8 @@ func (m *memoryMonitor) run(ctx context.Context) {
 	}
 }
 
-// survey finds the smallest budget. A member that is down still counts, because it must be able to come back. Followers learn the
-// result from the leader, so that it survives an election.
+// survey finds the smallest budget of all members. A member that is down still counts, because it must be able to load the state when it
+// returns. Followers learn the result from the leader, so that the result survives an election.
 func (m *memoryMonitor) survey() *clusterMemory {
 	n := m.node
 	known, own := *n.memory.cluster.Load(), n.memoryStatus()
@@ -96,8 +96,8 @@ func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 	}
 }
 
-// evict proposes the eviction of records of finished work while memory is short, so that they do not block new tasks. It returns after at
-// most one interval.
+// evict proposes the eviction of records of finished work while memory is short, so that those records do not block new tasks. It returns
+// after at most memoryInterval.
 func (m *memoryMonitor) evict(ctx context.Context) {
 	n, c := m.node, m.node.memory.cluster.Load()
 	ctx, cancel := context.WithTimeout(ctx, memoryInterval)

@@ -29,7 +29,7 @@ func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
 	if err != nil { // this member is not the leader
 		return
 	}
-	// While a wiped server rejoins, two members can have the same node ID.
+	// While a wiped server rejoins, two members can have the same node ID. Export only the first, because labels must be unique.
 	shown := map[string]bool{}
 	for _, m := range members {
 		if shown[m.Member.NodeID] {

@@ -77,7 +77,7 @@ func (n *Node) Sessions() *session.Keeper { return n.leadership.sessions }
 func (n *Node) SetDispatcher(d Dispatcher) { n.leadership.attach(d) }
 
 // Submit replicates commands, which stay adjacent in one entry. It calls done exactly once, either with one result per command or with an
-// error that Propose could return. The caller must not modify the commands until then.
+// error that Propose could return. The caller must not modify the commands until done is called.
 //
 // done runs on an internal goroutine, usually the one that applies entries, and must not block. It may call Submit, but not Propose or
 // Read.
@@ -90,7 +90,7 @@ func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, e
 
 // Propose replicates a command and returns its result.
 //
-// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooLarge,
+// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooLarge, ErrLevel,
 // ErrRestored or ErrStopped, the command was not applied and never will be. After ErrUnknownOutcome or the context's error, the command may
 // have been applied or may be applied later.
 func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error) {

@@ -85,7 +85,7 @@ func start(t testing.TB, c Config) *member {
 		m.err = n.Run(ctx)
 	}()
 	t.Cleanup(func() {
-		// Otherwise it waits for stopped peers until its lease ends.
+		// Shut raft down first. A leader would otherwise wait for stopped peers until its lease ends.
 		if c.Raft.HeartbeatTimeout == stableLeaderTimeout && n.raft.State() == raft.Leader {
 			runWithTimeout(testTimeout, func() { _ = n.raft.Shutdown().Error() })
 		}

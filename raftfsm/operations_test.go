@@ -85,7 +85,7 @@ func TestOperationSurvivesFailover(t *testing.T) {
 	g := newCluster(t, 3, noExpiry)
 	f := newFailingWorker(g, "q")
 	ids := f.deadLetters("q", n, "first")
-	// Slow enough to outlast a pause of the test.
+	// The rate is low enough for the operation to outlast a pause of the test.
 	start := plan(task.OperationPlan{Action: task.OperationRetry, Queue: "q", Filter: `error == "first"`, Rate: uint32(n / 10)})
 	op := g.mustApply(&task.Request{ID: "one", Command: start}).Items[0].ID
 	again := g.mustApply(&task.Request{ID: "one", Command: start}).Items[0].ID

@@ -28,8 +28,8 @@ type OutputQuery = output.Query
 var ErrNoOutput = errors.New("this member does not store task output")
 
 const (
-	// outputTick is how often the output's limits are enforced and its space is released on a full disk. outputSweep is how often the
-	// output of deleted tasks is erased.
+	// outputTick is how often the limits on stored output are enforced, and how often output is deleted to free space on a full disk.
+	// outputSweep is how often the output of deleted tasks is erased.
 	outputTick  = time.Second
 	outputSweep = 10 * time.Minute
 	// The pause after a sweep is at least sweepRest times as long as the sweep.

@@ -38,7 +38,7 @@ type peerMonitor struct {
 type peerStatus struct {
 	Description
 	at    time.Time  // time of the last response
-	since time.Time  // time of the first failed poll since then; zero if the last poll succeeded
+	since time.Time  // time of the first failed poll after the last response; zero if the last poll succeeded
 	err   error      // error of the last poll
 	log   lagTracker // lag of the member's log behind the leader's
 }

@@ -13,9 +13,10 @@ import (
 const (
 	// maxAppendEntries is the most entries that raft puts in one request.
 	maxAppendEntries = 64
-	// maxRequestBytes bounds the entries of one request on the wire, so that each fits in raftTimeout on a slow link.
+	// maxRequestBytes bounds the total size of the entries in one request, so that a slow link can carry the request within raftTimeout.
 	maxRequestBytes = 4 << 20
-	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The extra request is for a commit index update.
+	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one request beyond maxInFlight is for a
+	// commit index update.
 	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
 	// drainTimeout is how long a closing pipeline waits for outstanding responses.
 	drainTimeout = 250 * time.Millisecond
@@ -25,9 +26,9 @@ var errLagging = errors.New("the follower is too far behind for pipelining")
 
 // pipeline sends requests to a follower without waiting for earlier responses.
 //
-// raft stops reading responses after the first rejection but keeps sending, so the library's pipeline fills up and blocks the sender
-// forever (raft#612). This wrapper never lets the library's pipeline fill. Senders wait here instead, and the first rejection or error
-// fails them, after which raft falls back to one request at a time.
+// raft stops reading responses after the first rejection but keeps sending, so raft's own pipeline fills up and blocks the sender forever
+// (raft#612). This wrapper never lets raft's pipeline fill. Senders wait in the wrapper instead, and the first rejection or error fails the
+// waiting senders, after which raft falls back to one request at a time.
 type pipeline struct {
 	transport *transport
 	id        raft.ServerID
@@ -38,7 +39,7 @@ type pipeline struct {
 	freed           chan struct{} // signaled when a request is acknowledged
 
 	last    raft.AppendFuture // future of the last request that was sent
-	skipped bool              // the last request was not sent
+	skipped bool              // whether skip dropped raft's most recent request
 
 	closing   chan struct{} // closed when raft reads no more responses
 	aborted   chan struct{} // closed when outstanding responses are no longer awaited
@@ -46,10 +47,10 @@ type pipeline struct {
 	closeOnce sync.Once
 }
 
-// AppendEntriesPipeline implements raft.Transport.
+// AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a follower that lags.
 //
-// A pipeline sends one request per new entry or commit timeout, so a follower that lags catches up faster without it. raft asks again after
-// every successful request.
+// A pipeline sends one request per new entry or commit timeout, so such a follower catches up faster without a pipeline. raft asks for a
+// pipeline again after every successful request.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.lags(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
@@ -68,7 +69,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return p, nil
 }
 
-// lags reports whether a follower lacks more than half a request of entries.
+// lags reports whether a follower lacks more than half of the entries that fit in one request.
 func (t *transport) lags(id raft.ServerID) bool {
 	if t.receiver.raft == nil {
 		return false
@@ -100,7 +101,7 @@ func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 	repeated := p.skipped
 	p.skipped = len(args.Entries) == 0 && p.requests.Load() > 0
 	if p.skipped && repeated {
-		time.Sleep(time.Millisecond) // during a leadership transfer, raft sends them in a loop until the follower has caught up
+		time.Sleep(time.Millisecond) // during a leadership transfer, raft sends such updates in a loop until the follower has caught up
 	}
 	return p.skipped
 }
@@ -157,7 +158,7 @@ func (p *pipeline) relay() {
 			return
 		}
 		if f.Error() != nil || p.transport.incoming(p.id, f.Request(), f.Response(), f.Start()) != nil {
-			*f.Response() = raft.AppendEntriesResponse{} // raft ignores a future's error, and treats this as a rejection
+			*f.Response() = raft.AppendEntriesResponse{} // raft ignores a future's error, but treats an empty response as a rejection
 		}
 		accepted := f.Response().Success && f.Response().Term == f.Request().Term
 		select {

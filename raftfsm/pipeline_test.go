@@ -53,7 +53,8 @@ func appendEntry(p raft.AppendPipeline, index uint64, data []byte) error {
 	return err
 }
 
-// raft stops reading responses after a rejection and keeps sending (raft#612).
+// TestPipelineAfterRejection checks that a rejection does not block the sender forever. raft stops reading responses after a rejection and
+// keeps sending (raft#612).
 func TestPipelineAfterRejection(t *testing.T) {
 	t.Parallel()
 	follower := scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", false) })
@@ -98,7 +99,8 @@ func TestPipelineChecksResponses(t *testing.T) {
 	}
 }
 
-// A response confirms leadership as of when its request was sent, however long it was in the pipeline.
+// TestPipelinedResponseDoesNotConfirmLaterReads checks that a response confirms leadership only as of the time at which its request was
+// sent, however long the request was in the pipeline.
 func TestPipelinedResponseDoesNotConfirmLaterReads(t *testing.T) {
 	t.Parallel()
 	tr, proceed := sender(t, "test"), make(chan struct{})
@@ -178,7 +180,8 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// A follower catches up from the log on the largest entries, which raft puts in one request of several times maxRequestBytes.
+// TestCatchUpOnLargeEntries checks that a follower catches up from a log of maximum-size entries. raft puts such entries in one request of
+// several times maxRequestBytes.
 func TestCatchUpOnLargeEntries(t *testing.T) {
 	t.Parallel()
 	g := newCluster(t, 3, stableLeader)
@@ -198,7 +201,7 @@ func TestCatchUpOnLargeEntries(t *testing.T) {
 	}
 }
 
-// On a slow network the leader sends further entries before the first is acknowledged.
+// TestEntriesOverlapOnASlowNetwork checks that on a slow network the leader sends further entries before the first entry is acknowledged.
 func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 	t.Parallel()
 	g, relays := untimedCluster(t, 2, task.SupportedLevel)

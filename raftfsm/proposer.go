@@ -21,7 +21,7 @@ const (
 	maxInFlight = setaside.MaxInFlight
 	// companionReserve is the number of bytes that each entry reserves for its header and companions.
 	companionReserve = 8 << 10
-	// maxProposal is the largest encoded size of the commands in one proposal.
+	// maxProposal is the largest encoded size of the commands in one proposal. From LevelLargeEntries, the limit is maxLargeProposal.
 	maxProposal      = MaxEntryBytes - companionReserve
 	maxLargeProposal = MaxLargeEntryBytes - companionReserve
 	// urgentDivisor lets urgent commands exceed the limits on pending proposals by 1/urgentDivisor.
@@ -68,8 +68,8 @@ type batch struct {
 
 // proposer packs commands into entries (group commit) and delivers the results to each caller.
 //
-// A proposal is always in exactly one of queue, refused and inFlight. The goroutine that removes it from the proposer calls its done
-// callback, so the callback runs exactly once.
+// A proposal is always in exactly one of the fields queue, refused and inFlight. The goroutine that removes the proposal from the proposer
+// calls its done callback, so the callback runs exactly once.
 type proposer struct {
 	config ProposalConfig
 	log    interface {
@@ -168,7 +168,7 @@ func (p *proposer) enqueue(cs []task.Command, s proposalTimeline, urgent bool, d
 	reserved, err := p.memory.admit(cs, len(*encoded))
 	if err == nil {
 		err = p.add(cs, proposal{n: len(cs), encoded: encoded, done: done, basedOn: s, memory: reserved}, urgent)
-	} else if closed := p.closedError(); closed != nil { // a follower redirects the caller instead of reporting its own memory
+	} else if closed := p.closedError(); closed != nil { // a follower redirects the caller instead of returning its memory error
 		err = closed
 	}
 	if err != nil {
@@ -263,7 +263,7 @@ func (p *proposer) open() {
 	p.leads = !p.ended
 }
 
-// close rejects the queued proposals with why, and stops accepting new ones. raft decides the outcome of the entries in flight.
+// close rejects the queued proposals with the error why, and stops accepting new ones. raft decides the outcome of the entries in flight.
 func (p *proposer) close(why error) {
 	p.mu.Lock()
 	p.leads = false
@@ -362,7 +362,7 @@ func (n *Node) SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done 
 }
 
 // enterTimeline switches to a new timeline. It rejects the queued proposals, which belong to the old timeline, and closes the proposer
-// until this member starts serving as leader again.
+// until this member starts serving as leader again. It does nothing if the timeline is unchanged.
 //
 // It must be called before the new state becomes visible. A proposal based on the old state is then either already queued, and rejected
 // here, or arrives later and finds a different timeline or a closed proposer.

@@ -120,7 +120,7 @@ func (l *raftLog) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// Set and SetUint64 store the term and the vote. raft cannot continue if they fail.
+// Set and SetUint64 store the term and the vote. raft cannot continue if one of these writes fails.
 func (l *raftLog) Set(key, value []byte) error {
 	return l.mustWrite(func() error { return l.LogStore.Set(key, value) })
 }
@@ -129,8 +129,8 @@ func (l *raftLog) SetUint64(key []byte, value uint64) error {
 	return l.mustWrite(func() error { return l.LogStore.SetUint64(key, value) })
 }
 
-// GetLog reads an entry. raft panics if it cannot read an entry that it must apply, so a corrupt entry instead blocks the caller and makes
-// Run return an error.
+// GetLog reads an entry. raft panics if it cannot read an entry that it must apply. If the entry is corrupt, GetLog therefore never
+// returns, and makes Run return an error instead.
 func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
 	if recent := l.tail.get(index); recent != nil {
 		*log = *recent

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// TestReconcileSnapshot checks that after a snapshot is installed, the log starts at its index with an entry of its term. With another
-// term, the leader would send snapshots forever (raft#697).
+// TestReconcileSnapshot checks that after a snapshot is installed, the log starts at the snapshot's index with an entry of the snapshot's
+// term. If that entry had another term, the leader would send snapshots forever (raft#697).
 func TestReconcileSnapshot(t *testing.T) {
 	const first, last, old = 5, 20, 2
 	for name, test := range map[string]struct {

@@ -15,7 +15,8 @@ import (
 )
 
 // receiver filters the requests of other servers before raft sees them. It rejects requests that would be unsafe to handle, responds to
-// some itself, and adjusts AppendEntries requests. See transport for the hazard of requests that are meant for another server.
+// some requests in place of raft, and adjusts AppendEntries requests. See transport for the hazard of requests that are meant for another
+// server.
 type receiver struct {
 	self    raft.ServerID
 	founder bool // whether this process has agreed to bootstrap a cluster; see mayVoteUnaddressed
@@ -122,8 +123,9 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// awaitHeartbeats waits for the heartbeats that raft is handling. They run on the transport's goroutines, so raft.Shutdown does not wait
-// for them, and one that sees the shutdown as a change of state writes the term. Raft ignores heartbeats that begin after its shutdown.
+// awaitHeartbeats waits for the heartbeats that raft is handling, and must be called between raft's shutdown and the closing of the log.
+// Heartbeats run on the transport's goroutines, so raft.Shutdown does not wait for them. A heartbeat that sees the shutdown as a change of
+// state writes the term, and that write needs an open log. raft ignores heartbeats that begin after its shutdown.
 func (t *transport) awaitHeartbeats() {
 	t.heartbeats.Lock()
 	defer t.heartbeats.Unlock()
@@ -144,8 +146,8 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
 		// Flush entries left from this member's leadership. Otherwise raft could acknowledge entries that are only in memory, and the
-		// sender would count them as durable. If this member still leads, it may append more entries after the flush. Those need no flush,
-		// because the sender built its request before they existed.
+		// sender would count them as durable. If this member still leads, it may append more entries after the flush. Those entries need no
+		// flush, because the sender built its request before they existed.
 		if err := r.log.tail.waitWritten(r.log.tail.lastUnwritten(), false); err != nil {
 			return nil, err
 		}
@@ -188,16 +190,16 @@ func (r *receiver) checkTarget(request any) error {
 // mayVoteUnaddressed reports whether this server may handle a vote request of the given term that names no target.
 //
 // Such a request comes from an older version, which does not check who responds. If this server has lost its disk, the request may be meant
-// for its previous incarnation. The vote would count for that incarnation, and could elect a candidate that lacks entries which it had
-// acknowledged.
+// for the server's previous incarnation. The vote would count for that incarnation, and could elect a candidate that lacks entries which
+// the previous incarnation had acknowledged.
 //
-// The server therefore votes only if its own ID is in its configuration and the term is later than its current term. The previous
-// incarnation is removed before the new one is added, so a majority has stored the removal by then. In a later term, that majority rejects
-// any candidate whose log lacks the removal, however this server votes. The current term is not safe, because some voters may have voted in
-// it before they stored the removal.
+// The server therefore votes only if its own ID is in its configuration and the request's term is later than its current term. The previous
+// incarnation is removed before the new one is added, so a majority has stored the removal by the time the new ID is in a configuration. In
+// a later term, that majority rejects any candidate whose log lacks the removal, regardless of how this server votes. The current term is
+// not safe, because some voters may have voted in that term before they stored the removal.
 //
 // A server without a configuration votes only if it has agreed to bootstrap a cluster, because the first election takes place before the
-// configuration reaches it.
+// configuration reaches the server.
 func (r *receiver) mayVoteUnaddressed(term uint64) bool {
 	node := r.raft.Load()
 	if node == nil {

@@ -43,8 +43,8 @@ type ReplayConfig struct {
 	Hashes map[uint64]string
 	// Check enables a check of all invariants of the final state.
 	Check bool
-	// SetAside, if not nil, receives the commands that panic and the later commands that their omission affects, and the replay continues
-	// without them. Otherwise a panic ends the replay with a *setaside.PanicError.
+	// SetAside, if not nil, receives the commands that panic, and the replay continues without those commands. It also receives the later
+	// commands that the omission affects. If SetAside is nil, a panic ends the replay with a *setaside.PanicError.
 	SetAside *os.File
 	// Logger is required.
 	Logger *slog.Logger
@@ -85,7 +85,7 @@ var (
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	set(&c.SupportedLevel, task.SupportedLevel)
 	if c.Pace != nil {
-		set(&c.Bytes, 8<<20) // its checkpoints compete with the member's log for the disk
+		set(&c.Bytes, 8<<20) // the replay's checkpoints compete with the member's log for the disk
 	}
 	set(&c.Bytes, 32<<20)
 	if err := emptyDir(c.Dir); err != nil {
@@ -109,7 +109,8 @@ func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	return r, err
 }
 
-// replayOnce makes one pass over the archives. If aside is not nil, it applies the entries and writes to file.
+// replayOnce makes one pass over the archives. If aside is not nil, the entries are applied through aside, which writes the commands that
+// it sets aside to file.
 func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, file io.Writer) (r Replayed, err error) {
 	if err := unpackFull(ctx, c); err != nil {
 		return r, fmt.Errorf("%s: %w", c.Plan.Full.Name, err)
@@ -174,7 +175,7 @@ type replayer struct {
 	position store.Position
 	hashes   checksums
 	aside    *setaside.Replay // nil unless commands may be set aside
-	file     io.Writer        // receives those commands
+	file     io.Writer        // receives the commands that are set aside
 	result   Replayed
 	now      task.Time // state time at position
 	reached  bool      // whether the target has been reached
@@ -283,7 +284,7 @@ func (p *replayer) applyCommands(l *raft.Log) (effects task.Effects, err error) 
 		return effects, err
 	}
 	if effects, err = p.aside.Apply(p.machine, l, p.file); p.aside.Changed() {
-		effects.Checksums, p.config.Hashes = nil, nil // they describe a state that includes the omitted command
+		effects.Checksums, p.config.Hashes = nil, nil // these hashes describe a state that includes the omitted command
 	}
 	return effects, err
 }

@@ -12,7 +12,7 @@ const (
 	// replayStep is how many bytes of entries are applied between two pauses: about a millisecond of work.
 	replayStep = 32 << 10
 	// replaySpeedup is the minimum speed of a replay relative to the speed at which the log was written. The log can grow faster than the
-	// pacer's rate, and each scheduled replay would then take longer than the one before.
+	// pacer's rate, so without this minimum each scheduled replay would take longer than the one before.
 	replaySpeedup = 4
 )
 
@@ -24,7 +24,7 @@ type replayPace struct {
 	pending int       // bytes applied since the last pause
 }
 
-// wait is called after an entry of the given size has brought the state to the time now.
+// wait pauses the replay as the pacer requires. It is called after each entry, with the entry's size and the resulting state time.
 func (p *replayPace) wait(ctx context.Context, size int, now task.Time) error {
 	if p.pending += size; p.pending < replayStep {
 		return nil

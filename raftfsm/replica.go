@@ -72,7 +72,7 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 		return out, err
 	}
 	// A restore entry does not advance the position. The state after that entry is the restored one, and a checkpoint must not record the
-	// old state at its index.
+	// old state at the entry's index.
 	if out.effects.Image.Timeline == 0 {
 		r.position = positionAfter(r.position, l)
 	}
@@ -88,9 +88,9 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	return out, nil
 }
 
-// crashOnPanic terminates the process if err reports a panic. The machine is then partly modified, so the caller's write lock must never
-// be released: a read or a checkpoint would see a state that no log produces. That rules out a graceful shutdown, and also a panic on
-// this goroutine, which would run the deferred unlock.
+// crashOnPanic terminates the process if err reports a panic. The machine is then partly modified, and a read or a checkpoint would see a
+// state that no log produces. The caller's write lock must therefore never be released. That rules out a graceful shutdown, and also a
+// panic on the calling goroutine, which would run the deferred unlock.
 func (r *replica) crashOnPanic(err error) {
 	var p *setaside.PanicError
 	if !errors.As(err, &p) {

@@ -209,7 +209,8 @@ func removeIfThere(path string) error {
 type ImageAnnouncement struct {
 	// Term is the leader's term. A member that has seen a later term rejects the file.
 	Term uint64
-	// After is a log index. No entry after it refers to an earlier file, so a member that has applied it can delete such files.
+	// After is a log index. No entry after that index refers to a previously staged file, so a member that has applied the log up to After
+	// can delete such files.
 	After  uint64
 	SHA256 [sha256.Size]byte
 	Size   uint64 // in bytes
@@ -228,7 +229,7 @@ var errLevelRose = fmt.Errorf("%w: the cluster's feature level has risen since t
 // imagesLock is held while staged state files are removed.
 //
 // A delayed request of a deposed leader must not remove a file that a later leader has distributed. dropImages therefore checks the term
-// and removes the files under this lock. Either it sees the later term, or it finishes before the later leader's file is stored.
+// and removes the files under this lock. Either dropImages sees the later term, or it finishes before the later leader's file is stored.
 type imagesLock struct{ sync.Mutex }
 
 // stageImage stages the prepared file on this member and returns its digest. It first commits a Tick as a barrier, because an earlier
@@ -303,7 +304,7 @@ func (n *Node) sendImage(ctx context.Context, d Discoverer, to raft.Server, term
 	if err != nil {
 		return err
 	}
-	// The recipient may not have applied an earlier restore yet, and must keep that restore's file until it has.
+	// The recipient may not have applied an earlier restore yet, and must keep that restore's file until it has done so.
 	a := ImageAnnouncement{Term: term, After: n.replica.applied.index.Load(), SHA256: sum, Size: uint64(info.Size())}
 	return d.SendImage(ctx, string(to.Address), a, f)
 }
@@ -329,8 +330,9 @@ func (n *Node) TakeImage(ctx context.Context, a ImageAnnouncement, from io.Reade
 // installImage applies a restore entry. It replaces the state with the file that the entry names, at the entry's position.
 //
 // It is safe against crashes. Until the file is swapped in, the old state file and the log are unchanged, so a restarted member applies the
-// entry again. After the swap, the state file is at the entry's position. No checkpoint is allowed in between, because the records that the
-// cluster keeps already include the entry's effects, which must be applied only once.
+// entry again. After the swap, the state file is at the entry's position. No checkpoint is allowed between applying the entry and the swap.
+// The records that the cluster keeps across the restore already include the entry's effects, so a restart from such a checkpoint would
+// apply those effects twice.
 func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	path, err := f.store.KeptImage(c.SHA256)
 	if err != nil {

@@ -104,8 +104,8 @@ func TestNoCheckpointDuringRestore(t *testing.T) {
 	}
 }
 
-// TestRestoreFailsIfLevelRises checks that a restore that was prepared at a lower feature level is aborted. It would lower the level, and
-// admit members that do not support the state.
+// TestRestoreFailsIfLevelRises checks that a restore that was prepared at a lower feature level is aborted. Such a restore would lower the
+// level, and admit members that do not support the state.
 func TestRestoreFailsIfLevelRises(t *testing.T) {
 	g := newCluster(t, 1, func(c *Config) { stableLeader(c); supporting(task.LevelFeatures)(c) })
 	for i := 1; i < 3; i++ {

@@ -122,8 +122,8 @@ func runWithTimeout(d time.Duration, fn func()) {
 	}
 }
 
-// stepDown transfers leadership to another voter, if this member is the leader and there is one. It returns when the transfer has succeeded
-// or failed, which takes at most about two election timeouts.
+// stepDown transfers leadership to another voter, if this member is the leader and is not the only voter. It returns when the transfer has
+// succeeded or failed, which takes at most about two election timeouts.
 func (n *Node) stepDown() {
 	if n.raft.State() != raft.Leader || isOnlyVoter(n.raft, identity.ServerID(n.identity)) {
 		return

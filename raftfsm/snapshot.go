@@ -130,8 +130,8 @@ func (s *snapshotStream) Close() error {
 }
 
 // stream copies the state file and returns a reader of the copy. A slow follower must not keep a read transaction open, because that
-// prevents bbolt from reusing free pages. Only if there is no space for a copy does stream read from the transaction. On success, it takes
-// ownership of view.
+// prevents bbolt from reusing free pages. stream reads directly from the transaction only if there is no space for a copy. On success, it
+// takes ownership of view.
 func (s *snapshots) stream(view *store.View) (io.ReadCloser, error) {
 	if !hasSpaceFor(s.dir, view.Size()) {
 		return pipe(view), nil
@@ -175,7 +175,7 @@ func hasSpaceFor(dir string, size int64) bool {
 	return err == nil && free > 5*uint64(size)
 }
 
-// Create returns a sink for a new snapshot. raft writes a snapshot from the leader to the sink. For a local snapshot, it calls
+// Create returns a sink for a new snapshot. raft writes a snapshot from the leader to the sink. For a local snapshot, raft calls
 // localSnapshot.Persist, which writes a checkpoint instead.
 func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {

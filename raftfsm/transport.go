@@ -83,7 +83,7 @@ func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, lo
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:          s,
 			MaxPool:         pooledConns,
-			MaxRPCsInFlight: maxPipelined + 2, // raft's queues hold two fewer and must never fill; see pipeline
+			MaxRPCsInFlight: maxPipelined + 2, // raft's queues hold two requests fewer than this value, and must never fill; see pipeline
 			Timeout:         raftTimeout,
 			Logger:          newRaftLogger(logger),
 		}),
@@ -257,7 +257,7 @@ func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, 
 	return t.AppendEntries(id, target, &raft.AppendEntriesRequest{RPCHeader: self}, &raft.AppendEntriesResponse{})
 }
 
-// acknowledge records that the peer has accepted this server as the leader of its term.
+// acknowledge records that the peer has accepted request q, and so accepts this server as the leader of the request's term.
 func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
 	if q.Term > p.term || q.Term == p.term && sent.After(p.ackedSentAt) {
 		p.term, p.ackedSentAt = q.Term, sent
@@ -313,7 +313,7 @@ func (t *transport) Close() error {
 	return err
 }
 
-// spawn runs fn on a goroutine that Close waits for, unless the transport is closed.
+// spawn runs fn on a goroutine that Close waits for. It returns false without running fn if the transport is closed.
 func (t *transport) spawn(fn func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -142,7 +142,8 @@ func (*noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New(
 func (*noMachine) Restore(r io.ReadCloser) error { return r.Close() }
 
 // TestVotesForUnaddressedRequests covers vote requests that name no target. A member and a founder must handle them. An empty server must
-// not, because it may be mistaken for its previous incarnation, and neither must a cluster whose feature level excludes older versions.
+// reject them, because it may be mistaken for its previous incarnation. So must a member of a cluster whose feature level excludes older
+// versions.
 func TestVotesForUnaddressedRequests(t *testing.T) {
 	tr := legacyTransport(t, "test")
 	ask := func(m *member) bool {

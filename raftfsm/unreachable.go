@@ -10,12 +10,13 @@ import (
 // longestProbePause bounds the pause between two heartbeats to an unreachable follower.
 const longestProbePause = 250 * time.Millisecond
 
-// awaitFollower delays the failure of a replication request until the follower responds to a heartbeat, or this member stops replicating
-// to it. raft's own heartbeats count too, and reach a follower whose address has changed.
+// awaitFollower delays the failure of a replication request until the follower responds to a heartbeat, or this member stops replicating to
+// the follower. It sends heartbeats itself, but a response to one of raft's heartbeats also counts. Those reach a follower whose address
+// has changed.
 //
-// raft doubles its pause after each failed request, up to ten seconds, and does not cut it short when heartbeats succeed again. A
-// restarted follower would get no entries for that long, and could not take over from the leader. With this delay, an outage of any
-// length counts as one failure.
+// raft doubles its pause after each failed request, up to ten seconds, and does not cut the pause short when heartbeats succeed again. A
+// restarted follower would get no entries for that long, and could not take over from the leader. With this delay, an outage of any length
+// counts as one failure.
 func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntriesRequest) {
 	if heartbeat := failed.PrevLogEntry == 0 && len(failed.Entries) == 0; heartbeat {
 		return
@@ -40,7 +41,7 @@ func (t *transport) respondedAfter(id raft.ServerID, since time.Time) bool {
 	return t.peer(id).responded.After(since)
 }
 
-// replicatesTo reports whether this member is the leader of the term, and the server is a member.
+// replicatesTo reports whether this member is the leader of the given term and the server id is in its configuration.
 func (t *transport) replicatesTo(id raft.ServerID, term uint64) bool {
 	if t.receiver.raft == nil {
 		return false

@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Each failure doubles raft's pause, so a request to an unreachable follower must not fail until a retry can succeed.
+// TestReplicationWaitsForAnUnreachableFollower checks that a request to an unreachable follower does not fail until a retry can succeed,
+// because each failure doubles raft's pause.
 func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(t *testing.T, g *testCluster, leader *member, follower int){

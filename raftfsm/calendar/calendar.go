@@ -136,9 +136,9 @@ func allowed(p *task.SchedulePolicy) int {
 	return 1
 }
 
-// late examines the ticks, starting at first, that were due before cut. It returns a suffix of them that has more than keep ticks, or all
-// of them if there are no more than that. It also returns their number, which above maxCounted may be a lower bound, and the tick that
-// follows them.
+// late examines the ticks, starting at first, that were due before cut. It returns the latest of these late ticks: more than keep of them,
+// or all of them if there are at most keep. counted is the total number of late ticks, and may be only a lower bound if it exceeds
+// maxCounted. next is the first tick that is not late.
 func (c calendar) late(first nominalTick, cut task.Time, keep int) (ticks []nominalTick, counted int, next nominalTick) {
 	head, next := c.walk(first, cut, maxCounted)
 	if next.nominal == 0 || next.due >= cut {

@@ -20,7 +20,7 @@ func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.Ch
 		_, effects, err := setaside.Apply(m, l, false)
 		switch {
 		case err == nil || errors.Is(err, task.ErrRestored):
-			return effects.Image.Timeline == 0, nil // later entries apply to the restored state
+			return effects.Image.Timeline == 0, nil // stop at a restore entry, because later entries apply to the restored state
 		case errors.As(err, &panicked):
 			return false, err
 		}
@@ -30,7 +30,7 @@ func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.Ch
 	return report, panicked, err
 }
 
-// refusePanic refuses an operation that would leave a member unable to start.
+// refusePanic returns the error for an operation after which the member still could not start, because its log has an entry that panics.
 func refusePanic(p *setaside.PanicError) error {
 	return fmt.Errorf("%w: %w: %s", ErrRefused, p, setaside.Remedy)
 }

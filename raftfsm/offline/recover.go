@@ -25,10 +25,10 @@ type Recovery struct {
 	LiveTasks           uint64
 }
 
-// Recover makes a stopped member the only member of a new cluster that has its state. It is for use after a majority of the old cluster has
-// been lost permanently. confirm is called before the change, and an error from it cancels the recovery.
+// Recover makes a stopped member the only member of a new cluster, which keeps the member's state. It is for use after a majority of the
+// old cluster has been lost permanently. confirm is called before the change, and an error from confirm cancels the recovery.
 //
-// The new cluster has a new cluster ID, so an old member that returns cannot connect to it until its data directory is removed.
+// The new cluster has a new cluster ID, so an old member that returns cannot connect until the old member's data directory is removed.
 // Acknowledged writes that had not reached this member are lost, and uncommitted entries at the end of its log are kept. Task IDs and
 // fencing tokens advance past any value that the lost members could have issued.
 func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) (err error) {
@@ -69,7 +69,7 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if !ok || r.LastIndex == 0 {
 		return fmt.Errorf("%w: the data directory holds no state to recover", ErrRefused)
 	}
-	own, former := "", "" // former matches by node ID, in case the identity was lost and recreated
+	own, former := "", "" // former is the address found by node ID, in case the identity was lost and recreated
 	for _, m := range members.Servers {
 		r.Members = append(r.Members, identity.NodeOf(m.ID))
 		switch {
@@ -125,8 +125,8 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 	if err != nil || last <= p.Index {
 		return err
 	}
-	// Commands after a restore entry apply to the restored state, and are skipped here. The machine's feature level is sufficient from then
-	// on, because a restore requires LevelFeatures.
+	// Commands after a restore entry apply to the restored state, and are skipped here. The machine's feature level then stops advancing,
+	// but is already high enough for Recovery.entries, because a restore requires LevelFeatures.
 	replaced := false
 	for i := max(first, p.Index+1); i <= last; i++ {
 		var entry raft.Log

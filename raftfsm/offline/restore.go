@@ -114,7 +114,7 @@ func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summar
 		Restoration: func(m *task.Machine, p store.Position) (task.Restoration, error) {
 			return task.Restoration{
 				Now: r.Now().UnixMicro(), Index: p.Index, Timeline: m.Timeline().ID + 1, Why: r.Why,
-				Counters: m.Counters().Ahead(), // advance even if the local clock is behind that of an earlier restore
+				Counters: m.Counters().Ahead(), // advance the counters even if the local clock is behind the clock of an earlier restore
 			}, nil
 		},
 		Place: func(p store.Position) store.Position { return foundingPosition(p.Index, configuration) },

@@ -19,7 +19,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// unfinishedSetAside marks a data directory whose state may already differ from that of its cluster.
+// unfinishedSetAside is the divergence mark of a data directory during a set-aside with NewCluster, when its state may already differ from
+// that of its cluster.
 const unfinishedSetAside = "setting commands aside was interrupted: repeat 'rowlock cluster set-aside --new-cluster'"
 
 // SetAside moves the commands that panic from the log of a stopped member to a file. Package setaside explains why members that do this
@@ -40,7 +41,8 @@ type SetAside struct {
 type SetAsideReport struct {
 	setaside.Summary
 
-	// File holds the commands. Its name includes a digest of its content. It is empty if no command panics.
+	// File is the path of the file that holds the commands, or empty if no command panics. The file's name includes a digest of its
+	// content.
 	File string `json:"file,omitempty"`
 	// LastIndex and LastTerm identify the end of the member's log.
 	LastIndex uint64 `json:"last_index"`
@@ -51,7 +53,8 @@ type SetAsideReport struct {
 
 // Run sets the commands aside. It is idempotent: after a crash, run it again.
 //
-// It returns ErrRefused if a leader has applied the entry and NewCluster is not set, or if omitting commands does not avoid the panic.
+// It returns ErrRefused if a leader has applied the entry that panics and NewCluster is not set, or if omitting commands does not avoid the
+// panic.
 func (o SetAside) Run(ctx context.Context) (SetAsideReport, error) {
 	j := &setAsideJob{SetAside: o, replay: setaside.Replay{Applied: o.NewCluster}}
 	changed, err := j.changeFiles(ctx)
@@ -79,7 +82,7 @@ type setAsideJob struct {
 	file     bytes.Buffer
 }
 
-// changeFiles does the part of the job that holds the directory's lock.
+// changeFiles does the part of the job that requires the data directory's lock.
 func (j *setAsideJob) changeFiles(ctx context.Context) (changed bool, err error) {
 	options := store.Options{Dir: j.DataDir, Logger: j.Logger, Now: time.Now}
 	if j.store, err = store.Open(options); err != nil {
@@ -156,7 +159,7 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 		return err
 	}
 	var evidence *setaside.Evidence
-	restored := false // later entries apply to the restored state
+	restored := false // set after a restore entry, because later entries apply to the restored state
 	for p := &j.position; p.Index < last; {
 		var l raft.Log
 		if err := errors.Join(ctx.Err(), j.log.GetLog(p.Index+1, &l)); err != nil {
@@ -190,7 +193,7 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 }
 
 func (j *setAsideJob) writeFile() error {
-	if j.report.File == "" { // an interrupted run wrote it
+	if j.report.File == "" { // an earlier, interrupted run has already written the file
 		return nil
 	}
 	if err := disk.MakeDirs(filepath.Dir(j.report.File)); err != nil {
@@ -226,11 +229,11 @@ func (j *setAsideJob) checkpoint() error {
 	return j.store.Commit(j.machine.Frozen(), j.position)
 }
 
-// dropLog makes members that join receive the state instead of entries that no longer lead to it.
+// dropLog deletes the log, whose entries no longer lead to the state. Members that join then receive a snapshot instead of those entries.
 func (j *setAsideJob) dropLog() error { return j.log.DeleteRange(0, j.position.Index) }
 
 func (j *setAsideJob) formCluster() error {
-	j.machine = nil // Recover loads its own
+	j.machine = nil // release the memory, because Recover loads its own copy of the state
 	return Recover(j.DataDir, "", j.Logger, func(r Recovery) error {
 		j.report.NewClusterID = r.NewClusterID
 		return nil

@@ -235,7 +235,8 @@ func TestSetAsideKeepsLaterReferences(t *testing.T) {
 	}
 }
 
-// TestSetAsideWithholdsUncertainReferences omits a command that assigned fewer IDs than it has tasks. Originally, task 5 was "y".
+// TestSetAsideWithholdsUncertainReferences omits a command that assigned fewer IDs than it has tasks, so that later IDs are uncertain. In
+// the original history, task 5 was "y".
 func TestSetAsideWithholdsUncertainReferences(t *testing.T) {
 	twice := task.NewTask{Queue: "q", UniqueKey: "k"}
 	dir := stopped(t, "", entry(1, &task.Enqueue{Tasks: []task.NewTask{twice, twice, {Queue: "q", Kind: "bad"}}}),

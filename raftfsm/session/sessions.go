@@ -259,8 +259,8 @@ func (s *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// checksPerTTL is the minimum number of checks that Run makes per TTL. A much longer gap means that the process was paused or lost its
-// lease.
+// checksPerTTL is the minimum number of checks that Run makes per TTL. A much longer gap between checks means that the process was paused
+// or lost its leader lease.
 const checksPerTTL = 10
 
 // check extends the deadlines after a pause, proposes expiries and changes in silence, and returns the delay until the next check.
@@ -374,8 +374,8 @@ func (s *Keeper) expired(c *task.ExpireSessions, rs []task.Result, err error) {
 	}
 }
 
-// beatsPerTTL is the minimum number of heartbeats that a worker sends per TTL. Its session is silent once a heartbeat is overdue by more
-// than one check interval.
+// beatsPerTTL is the minimum number of heartbeats that a worker sends per TTL. A session is silent once a heartbeat is overdue by more than
+// one check interval.
 const beatsPerTTL = 3
 
 // inherit continues the countdown of a session that an earlier leader marked as silent. The two leaders' clocks may differ, so the
@@ -431,7 +431,7 @@ func (s *Keeper) mark(term uint64, list []task.Silence) {
 	})
 }
 
-// unmark reverts the local flags after a mark has failed, so that the next check proposes it again.
+// unmark reverts the local flags after a MarkSilent command has failed, so that the next check proposes the changes again.
 func (s *Keeper) unmark(list []task.Silence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,7 +23,8 @@ func tasks(queue string, n int) *task.Enqueue {
 	return &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: queue, Kind: "k", Priority: 5}}, n)}
 }
 
-// keeperTest is a Keeper on a real state machine without raft. Commands are applied immediately, or fail with fail.
+// keeperTest is a Keeper on a real state machine without raft. Commands are applied immediately, unless the field fail holds an error for
+// them.
 type keeperTest struct {
 	*Keeper
 	t *testing.T
@@ -171,7 +172,8 @@ func TestSessionsExpire(t *testing.T) {
 	})
 }
 
-// The previous leader can renew a session until its lease ends, and the worker then counts a full TTL.
+// TestNewLeaderAllowsForThePreviousLease checks that a new leader adds Member.Overlap to each deadline. The previous leader can renew a
+// session until its lease ends, and the worker counts a full TTL from that renewal.
 func TestNewLeaderAllowsForThePreviousLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newKeeperTest(t)

@@ -18,16 +18,16 @@ type Evidence struct {
 	// Before holds the machine's counters before that entry.
 	Before task.Counters
 
-	later int // command entries seen
+	later int // number of command entries seen after the failing entry
 }
 
-// Applied takes the next entry and reports whether its proposer had applied the failing one.
+// Applied examines the next log entry, l, and reports whether the leader that proposed l had applied the failing entry.
 func (e *Evidence) Applied(l *raft.Log) bool {
 	if l.Type != raft.LogCommand {
 		return false
 	}
 	h, commands, err := task.ReadEntry(l.Data)
-	if err != nil || h.Timeline == task.AnyTimeline { // the latter is written offline
+	if err != nil || h.Timeline == task.AnyTimeline { // entries with AnyTimeline are written offline, not by a leader
 		return false
 	}
 	e.later++

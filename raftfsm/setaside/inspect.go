@@ -10,7 +10,7 @@ import (
 
 // This file reads commands by reflection, so that it covers command types that are added later.
 
-// Messages list at most this many commands of an entry, and this many items of a command.
+// A message lists at most maxCommands commands of an entry, and at most maxItems items of a command.
 const maxCommands, maxItems = 20, 3
 
 // describe returns a command's type and identifying fields. The result is logged, so it contains no user data beyond names.
@@ -36,7 +36,7 @@ func describeValue(v reflect.Value) string {
 	}
 }
 
-// abbreviate joins the first items of a list of n, and counts the rest.
+// abbreviate formats and joins the first limit items of a list of n items, and appends the number of remaining items.
 func abbreviate(n, limit int, item func(int) string) string {
 	var parts []string
 	for i := range min(n, limit) {

@@ -6,10 +6,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Reason says why a command is in the file.
+// Reason says why a command was written to the file of commands that are set aside.
 type Reason string
 
-// The reasons. Only Panicked occurs unless Replay.Applied is set.
+// These are the values of Reason. Only Panicked occurs unless Replay.Applied is set.
 const (
 	// Panicked marks a command that was omitted because it panics.
 	Panicked Reason = "panicked"

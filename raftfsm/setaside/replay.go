@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxPanics bounds the passes of a Replay.
+// maxPanics limits the commands that a Replay omits because they panic, and so the number of its passes.
 const maxPanics = 1000
 
 // ErrCannotSetAside means that omitting commands does not avoid a panic.
@@ -25,7 +25,8 @@ type location struct {
 	position int
 }
 
-// Replay applies a log without the commands that panic. A panic leaves the machine unusable, so each one starts another pass.
+// Replay applies a log without the commands that panic. A panic leaves the machine unusable, so each panic starts another pass over the
+// log.
 type Replay struct {
 	// Applied says that a cluster applied the whole log, so later commands may depend on the omitted ones.
 	Applied bool
@@ -38,7 +39,7 @@ type Replay struct {
 type pass struct {
 	summary   Summary
 	rewritten []*raft.Log
-	lastToken uint64 // before the first omitted command
+	lastToken uint64 // last fencing token that was issued before the first omitted command
 	err       error  // first error from writing the file
 }
 
@@ -172,7 +173,7 @@ func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(ta
 	switch code := rejection(result); {
 	case code != task.OK:
 		record(c, Rejected, code.Error())
-		if code != task.NotLive { // the log doesn't say whether it was rejected originally too
+		if code != task.NotLive { // the log does not say whether the command was also rejected originally
 			r.distrust(next)
 		}
 	case ambiguous:
@@ -181,8 +182,8 @@ func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(ta
 	return result
 }
 
-// matchLeases gives outcomes the tokens that their tasks have in this replay, where one missing task shifts all later leases. It removes
-// and returns the outcomes of tasks whose identity is uncertain.
+// matchLeases gives each outcome the token that its task has in this replay, because one missing task shifts the tokens of all later
+// leases. It removes and returns the outcomes of tasks whose identity is uncertain.
 func (r *Replay) matchLeases(m *task.Machine, c *task.Finish) (withheld []task.Outcome) {
 	for i, o := range c.Outcomes {
 		if r.uncertain(o.ID) {

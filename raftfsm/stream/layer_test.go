@@ -80,7 +80,7 @@ func TestNonMembersDoNotBlockListener(t *testing.T) {
 		_, _ = c.Write(b)
 	}
 	go echo(s)
-	// Handled sequentially, the two stalled connections would take longer.
+	// If connections were handled sequentially, the two stalled connections would delay this dial beyond its timeout.
 	c, err := s.Dial(raft.ServerAddress(s.Addr().String()), 8*time.Second)
 	if err != nil {
 		t.Fatal(err)

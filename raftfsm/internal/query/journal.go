@@ -7,7 +7,7 @@ import (
 )
 
 // maxChildReads limits the children that are looked up for one page of a finished task's journal, because a view blocks the application of
-// entries. A child counts once more for each childReadBytes of its payload and result.
+// entries. Each child counts as one read, plus one for every childReadBytes of its payload and result.
 const maxChildReads, childReadBytes = 1000, 16 << 10
 
 // ReadJournal returns the journal entries of a live or finished task with numbers above after, as many as fit in budget bytes. If values is
@@ -45,7 +45,7 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 			e.FollowInHistory(t, &child)
 			reads += 1 + (len(child.Payload)+len(child.Result))/childReadBytes
 		}
-		if budget -= e.Size(); budget < 0 { // outcomes make entries larger
+		if budget -= e.Size(); budget < 0 { // adding a child's outcome makes the entry larger
 			page.Entries, page.More = page.Entries[:i], true
 			break
 		}
@@ -64,7 +64,7 @@ func omitValues(entries []task.JournalEntry) {
 	}
 }
 
-// JournalValues reads the values of entries that are on disk.
+// JournalValues fills in those values of entries that are stored only on disk.
 func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 	if !slices.ContainsFunc(entries, func(e task.JournalEntry) bool { return e.OnDisk }) {
 		return nil

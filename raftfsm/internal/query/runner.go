@@ -26,7 +26,7 @@ const (
 )
 
 // Runner advances bulk operations while this member is the leader. It scans for matching tasks and proposes one step at a time. The state
-// holds the cursor of the last step, so the next leader finds the tasks that this one had not yet proposed.
+// holds the cursor of the last step, so the next leader finds the tasks that this leader had not yet proposed.
 type Runner struct {
 	view   Reader
 	submit Submitter
@@ -167,7 +167,8 @@ func (o *Runner) next(ctx context.Context, j *job) (task.Command, error) {
 	return step, err
 }
 
-// filterOf returns an operation's filter, or the reason why it cannot be compiled. That can happen if a different version validated it.
+// filterOf returns an operation's filter, or the reason why the filter cannot be compiled. Compilation can fail if a different version
+// validated the filter.
 func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	if f := o.filters[op.ID]; f != nil {
 		return f, ""

@@ -48,7 +48,7 @@ type Scan struct {
 	End bool
 
 	Visited uint64    // number of tasks visited, matching or not
-	Failed  []task.ID // tasks for which the filter failed; the scan pauses at task.MaxOperationStep of them
+	Failed  []task.ID // tasks for which the filter returned an error; the scan pauses at task.MaxOperationStep of them
 
 	Examples int         // maximum number of matching tasks that Count adds to Found
 	Found    []task.Task // examples collected by Count, without payloads
@@ -326,12 +326,12 @@ func (s *Scan) countEncoded(ctx context.Context, v *View) (n uint64, err error) 
 		return 0, nil
 	}
 	left, judge := countHistory, s.Filter.At(s.Now, ctx.Err)
-	var last task.Headline // chance caches the result for tasks with the state, kind and priority of last
+	var last task.Headline // chance caches the filter's result for tasks with the same state, kind and priority as last
 	var chance task.Chance
 	err = v.PassEncoded(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.EncodedTask) bool {
 		if s.selects(h.ID, h.State, h.Kind) {
 			if s.Filter != nil && (h.State != last.State || h.Kind != last.Kind || h.Priority != last.Priority) {
-				// The task may have failed.
+				// A headline does not say whether the task has failed, so assume that it may have.
 				last, chance = h.Headline, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true})
 			}
 			if chance == task.SomeChance {

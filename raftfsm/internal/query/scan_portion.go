@@ -134,15 +134,15 @@ func (s *Scan) sift(ctx context.Context, p *portion, take func(i int) (more bool
 	return nil
 }
 
-// rewind positions the scan after task i of the portion. After the last task, the position is already correct.
+// rewind positions the scan after task i of the portion. If i is the portion's last task, the position is already correct.
 func (s *Scan) rewind(p *portion, i int) {
 	if i < len(p.positions)-1 {
 		s.At, s.Visited, s.End = p.positions[i].at, p.positions[i].visited, false
 	}
 }
 
-// evaluate evaluates the filter for the tasks in [from, to) until the deadline, but always for the first task of the portion. It leaves one
-// processor free for other work.
+// evaluate evaluates the filter for the tasks in [from, to), and stops at the deadline until. The first task of the portion is evaluated
+// even after the deadline. evaluate leaves one processor free for other work.
 func (p *portion) evaluate(ctx context.Context, until time.Time, from, to int) []evaluation {
 	n := to - from
 	p.results = slices.Grow(p.results[:0], n)[:n]

@@ -104,7 +104,8 @@ func (v *View) hydrate(t *task.Task) error {
 	return hydrate(disk, t)
 }
 
-// hydrate loads an evicted payload from disk, which must have been opened under the same lock under which t was read.
+// hydrate loads the evicted payload of t from disk. The caller must have opened disk and read t without releasing the state lock in
+// between.
 func hydrate(disk *store.View, t *task.Task) error {
 	if !t.PayloadOnDisk {
 		return nil
@@ -196,8 +197,8 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 	return append(tasks, v.withoutErased(older)...), err
 }
 
-// SiftFinished is like FinishedBefore, but for searches. It examines the next limit tasks on disk, and decodes only the oldest one and the
-// tasks that passes accepts.
+// SiftFinished is like FinishedBefore, but for searches. It examines the next limit tasks on disk, and decodes only the oldest of them and
+// those that the function passes accepts.
 func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
 	first := v.watermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
