@@ -158,8 +158,8 @@ func (t *Timing) Add(other *Timing) {
 	t.Sum += other.Sum
 }
 
-// Since returns the counts that were added after before, an earlier copy of t. If t has a lower total, it is treated as having restarted at
-// zero.
+// Since returns the counts that were added after before, an earlier copy of t. If t has a lower total than before, t is treated as having
+// restarted at zero.
 func (t *Timing) Since(before *Timing) Timing {
 	if t.Count() < before.Count() {
 		return *t
@@ -201,8 +201,8 @@ func (q *queue) timed() *timings {
 	return q.timings
 }
 
-// MeterQueues appends the metrics of up to limit queues to to, starting at the queue number from. It also returns the number from which to
-// continue, or 0 if no queues remain.
+// MeterQueues appends the metrics of up to limit queues to the slice to, starting at the queue number from. It also returns the number from
+// which to continue, or 0 if no queues remain.
 func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueMeter, uint32) {
 	for n := max(from, 1); int(n) < len(m.queues); n++ {
 		if limit == 0 {
@@ -225,7 +225,8 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 	return to, 0
 }
 
-// Add adds the increase from before to now. A counter that has decreased, as after a restore, is treated as having restarted at zero.
+// Add adds to t the increase of each counter between the readings before and now. A counter that has decreased, as after a restore, is
+// treated as having restarted at zero.
 func (t *QueueTotals) Add(now, before *QueueTotals) {
 	grown := func(now, before uint64) uint64 {
 		if now < before {

@@ -28,15 +28,15 @@ func (m *Machine) replace(c *Replace) Result {
 	}
 	item := m.accept(&c.Task)
 	if item.Code == OK {
-		if s := m.index.get(c.ID); s != 0 { // the new task may already have replaced it through its unique key
+		if s := m.index.get(c.ID); s != 0 { // the new task may already have replaced the old one through its unique key
 			m.toFinished(s, m.tasks.at(s), Cancelled, ReasonCancelled, nil)
 		}
 	}
 	return Result{Items: []Item{item}}
 }
 
-// amend copies the payload, queue, priority and timeout of to into a waiting task or dead letter, and makes it runnable. The task keeps its
-// ID, so it stays in its workflow and batch.
+// amend gives a waiting task or dead letter the payload, queue, priority and timeout of the new task to, and makes it runnable. The amended
+// task keeps its ID, so it stays in its workflow and batch.
 func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 	q, code := m.queueFor(to.Queue)
 	switch {
@@ -109,7 +109,8 @@ func (m *Machine) retry(s slot, r *record) Code {
 	return WrongState
 }
 
-// delete removes a task without adding it to the history. It refuses a running task and, unless only is None, a task in any state but only.
+// delete removes a task without adding it to the history. It refuses a running task. If the argument only is not None, it also refuses a
+// task in any other state.
 func (m *Machine) delete(s slot, r *record, only State) Code {
 	if r.state == Running || only != None && r.state != only {
 		return WrongState

@@ -8,9 +8,9 @@ import (
 
 // alarm is a deadline for a record other than a live task.
 //
-// Alarms are lazy: an alarm may fire before the record's current deadline, in which case it is set again. Members can therefore have
-// different alarms, for example after a restart. To keep their states equal, the work that a Tick does within its budget must depend only
-// on the records' own deadlines, never on the alarms.
+// Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm is set again. Members can therefore have
+// different alarms, for example after a restart. To keep the members' states equal, the work that a Tick does within its budget must depend
+// only on the records' own deadlines, never on the alarms.
 type alarm struct {
 	at   Time
 	kind alarmKind
@@ -39,8 +39,9 @@ func (a *alarm) before(b *alarm) bool {
 // alarms is a heap with the earliest alarm first.
 type alarms = heap[alarm, *alarm]
 
-// firedEarly reports whether an alarm set for at precedes its record's current deadline. From LevelFeatures on, that is so even if both
-// times have passed: the caller sets a new alarm, so that records are always handled in deadline order.
+// firedEarly reports whether an alarm that was set for the time at precedes its record's current deadline. From LevelFeatures on, such an
+// alarm counts as early even if both times have passed. The caller then sets a new alarm, so that records are always handled in deadline
+// order.
 func (m *Machine) firedEarly(at, deadline Time) bool {
 	return deadline > m.now || m.level >= LevelFeatures && deadline > at
 }

@@ -192,8 +192,8 @@ func (m *Machine) each(ids []ID, gone State, fn func(slot, *record) Code) Result
 	return Result{Items: items}
 }
 
-// Interceptor controls how the command at a position of an entry, counted from 1, is applied. It may pass the command or a substitute to
-// execute, or skip it. It is meant for offline recovery: a member that used one would diverge from the others.
+// Interceptor controls how the command at a position of an entry, counted from 1, is applied. It may call execute with the command or a
+// substitute, or skip the command. It is meant for offline recovery: a member that used an Interceptor would diverge from the others.
 type Interceptor func(position int, c Command, execute func(Command) Result) Result
 
 // Applying reports where Apply was when it panicked: the position of the command in its entry, counted from 1, and the last task that the

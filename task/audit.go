@@ -21,8 +21,8 @@ type AuditNote struct {
 	Outcome string // result of an action that has no command
 }
 
-// Audited applies a command and adds an audit record for it in the same step. Its result is the command's. Without a command, it only adds
-// the record.
+// Audited applies a command and adds an audit record for it in the same step. The result is that of the wrapped command. Without a command,
+// Audited only adds the record.
 //
 // An Audited may wrap a Request or be wrapped in one. Either way, a retried request is recorded once. Nothing is recorded for a command
 // that returns ResolveAgain.
@@ -340,7 +340,8 @@ func (c *Audited) decode(r *reader) {
 const LevelAuditGroup = level5
 
 // AuditGroup adds one audit record for the commands that follow it in its entry. The record has the sum of their changes, or the first
-// refusal if all were refused. Replayed commands do not count, so a repeated request is recorded once. Its own result is empty.
+// refusal if all were refused. Replayed commands do not count, so a repeated request is recorded once. The result of the AuditGroup command
+// itself is empty.
 type AuditGroup struct {
 	Note     AuditNote
 	Commands uint32
@@ -360,7 +361,8 @@ type auditGroup struct {
 	executed bool
 }
 
-// observe is called after each command of an entry. A group ends with its entry at the latest.
+// observe adds a command's result to the current group, and adds the audit record when the group ends. It is called after each command of
+// an entry. last marks the entry's last command, which ends the group even if the group expected more commands.
 func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
 	if g.left == 0 {
 		if begin, ok := c.(*AuditGroup); ok {
@@ -385,10 +387,10 @@ func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
 // LevelAuditTargets is the feature level from which the target of an audit record may be long enough to list a request's tasks.
 const LevelAuditTargets = level5
 
-// maxAuditTarget is the limit of a target from LevelAuditTargets. Any 1,000 IDs take less than 12 KiB.
+// maxAuditTarget is the maximum length of a target in bytes from LevelAuditTargets on. Any 1,000 IDs take less than 12 KiB.
 const maxAuditTarget = 16 << 10
 
-// auditIDsPrefix precedes the packed IDs at the end of a target. They are part of the target, and not a field of their own, so that
+// auditIDsPrefix precedes the packed IDs at the end of a target. The IDs are part of the target, and not a field of their own, so that
 // earlier versions can verify the record's hash.
 const auditIDsPrefix = ", ids:"
 

@@ -8,8 +8,8 @@ import (
 const (
 	// maxBatches limits live and finished batches together below LevelEviction.
 	maxBatches = 100_000
-	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. It is small because they are rewritten whenever the batch's counts
-	// change.
+	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. The limit is small because the callbacks are rewritten whenever the
+	// batch's counts change.
 	MaxBatchCallbackBytes = 64 << 10
 	// maxCallbackBytes limits the encoded callbacks of all batches below LevelEviction.
 	maxCallbackBytes = 256 << 20
@@ -105,7 +105,7 @@ func removeID(list *[]ID, id ID) {
 	}
 }
 
-// compactIDs removes the IDs of dropped records from a list once they make up half of it.
+// compactIDs removes the IDs of dropped records from a list once they make up half of the list.
 func compactIDs[T any](list []ID, byID map[ID]*T) []ID {
 	if len(list) <= 2*len(byID)+64 {
 		return list
@@ -258,7 +258,7 @@ func (b *batch) expiresAt() Time {
 }
 
 // armBatchIdle sets the idle alarm of a batch that can expire, unless one is already set. An existing alarm fires early and is then set
-// again, so a batch has at most one however often it becomes idle.
+// again, so a batch has at most one idle alarm, however often it becomes idle.
 func (m *Machine) armBatchIdle(b *batch) {
 	if at := b.expiresAt(); at != 0 && !b.idleArmed {
 		b.idleArmed = true
@@ -298,7 +298,7 @@ func (m *Machine) cancelBatch(c *CancelBatch) Result {
 	}
 	m.markBatchClosed(b)
 	if n > 0 {
-		b.mark, b.cursor = m.nextID, b.id // all its tasks have higher IDs than the batch
+		b.mark, b.cursor = m.nextID, b.id // all tasks of the batch have higher IDs than the batch
 		insertID(&m.batches.cancelling, b.id)
 	}
 	return Result{Items: []Item{{ID: b.id, Other: n}}}
@@ -429,16 +429,16 @@ func (m *Machine) updateBatchEnd(b *batch) {
 // maxJoined is how many batches may count a task besides its own.
 const maxJoined = 1000
 
-// mayJoinBatch reports whether the holder of a unique key is below maxJoined. It returns true if mode would not return the holder in place
-// of the new task.
+// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches. It also returns true if mode would not
+// return the holder in place of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	s := m.index.get(m.unique[key].holder)
 	return s == 0 || mode != UniqueReturn && mode != UniqueDebounce || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
 }
 
 // joinBatch adds the existing task that a unique key returned to the batch of the requested task, so that the batch waits for the work
-// regardless of who enqueued it first. Cancelling the batch does not cancel that task. A finished task is not added, because there is
-// nothing to wait for.
+// regardless of who enqueued it first. Cancelling the batch does not cancel the existing task. A finished task is not added, because there
+// is nothing to wait for.
 func (m *Machine) joinBatch(batch ID, resp Item) Item {
 	s := m.index.get(resp.ID)
 	if batch == 0 || resp.Code != Existing || s == 0 || m.level < levelDuplicateJoinsBatch {

@@ -36,7 +36,7 @@ type callback struct {
 	since    Time   // time of the first refusal
 	next     Time   // time of the next attempt, or 0 if there is none
 
-	listed bool   // it is in a queue's heap of waiters
+	listed bool   // the callback is in a queue's heap of waiters
 	queue  uint32 // number of that queue
 	size   int    // payload size; set together with listed
 }
@@ -51,7 +51,7 @@ const (
 	CallbackTTL Duration = 7 * 24 * 3600 * second
 )
 
-// makeDue marks a waiting callback as due. stepCallbacks enqueues it later, because makeDue runs in the middle of another task's
+// makeDue marks a waiting callback as due. stepCallbacks enqueues the callback later, because makeDue runs in the middle of another task's
 // transition.
 func (m *Machine) makeDue(b *batch, k CallbackKind) {
 	if b.callbacks[k].state == CallbackWaiting {
@@ -80,7 +80,7 @@ func (m *Machine) stepCallbacks(limit int) {
 	}
 }
 
-// nextDue returns the first due callback, and removes its batch from the due list if the batch has no other.
+// nextDue returns the first due callback, and removes its batch from the due list if the batch has no other due callback.
 func (m *Machine) nextDue() (*batch, CallbackKind, bool) {
 	if len(m.batches.due) == 0 {
 		return nil, 0, false
@@ -166,7 +166,7 @@ func (m *Machine) callbackAlarm(id ID, firedAt Time) bool {
 	return found
 }
 
-// newTask decodes the template. The result aliases it.
+// newTask decodes the template. The result aliases the template.
 func (c *callback) newTask() NewTask {
 	var t NewTask
 	r := reader{b: c.template}
@@ -200,8 +200,8 @@ func (c *callback) waitsForSpace() bool {
 // addWaiter adds a refused callback to the waiters of its queue.
 //
 // Invariant: if a queue can accept its first waiter, the queue is in batches.queuesWithSpace, and the waiter is enqueued by the command
-// that freed the space or by the following ones. Other queues therefore need no checks, and a queue without waiters adds no cost to its
-// tasks. The waiters are derived from the replicated state, so a restarted member enqueues them in the same order.
+// that freed the space or by the following commands. Queues outside that list therefore need no checks, and a queue without waiters adds no
+// cost to its tasks. The waiters are derived from the replicated state, so a restarted member enqueues them in the same order.
 func (m *Machine) addWaiter(b *batch, k CallbackKind) {
 	c := &b.callbacks[k]
 	if !c.waitsForSpace() || c.listed {
@@ -243,7 +243,8 @@ func (m *Machine) stillWaits(w waiter) bool {
 	return b != nil && b.callbacks[w.kind].waitsForSpace()
 }
 
-// firstWaiter returns a queue's first waiter, or a nil batch if it has none, and whether the queue can accept it. It removes stale entries.
+// firstWaiter returns a queue's first waiter, or a nil batch if the queue has no waiter, and reports whether the queue can accept that
+// waiter. It removes stale entries.
 func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
 	for len(q.waiting) > 0 {
 		w := q.waiting[0]

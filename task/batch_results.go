@@ -15,8 +15,8 @@ const (
 	MaxResultHoldBytes          = 1 << 30
 )
 
-// resultHold marks the first finished member of a batch in one queue's history. Until the batch has finished, the history is kept from
-// there on. A history can only be trimmed at its old end, so the hold also keeps later tasks that are not members.
+// resultHold marks the first finished member of a batch in one queue's history. Until the batch has finished, the history is kept from that
+// member onward. A history can only be trimmed at its old end, so the hold also keeps later tasks that are not members.
 type resultHold struct {
 	queue    uint32
 	sequence uint64
@@ -62,7 +62,7 @@ func (m *Machine) holdHistory(id ID, q *queue) {
 	m.touchBatch(b)
 }
 
-// releaseResults returns the results of a batch's members to their queues' own retention.
+// releaseResults releases a batch's holds, so that the results of its members are subject to the normal retention of their queues again.
 func (m *Machine) releaseResults(b *batch) {
 	for _, h := range b.holds {
 		if q := m.queues[h.queue]; h.place != 0 && q != m.tombstone {
@@ -78,8 +78,8 @@ func (m *Machine) resultsDropped(b *batch) bool {
 	return slices.ContainsFunc(b.holds, func(h *resultHold) bool { return h.sequence < m.queues[h.queue].history.first })
 }
 
-// awaitCallback keeps a batch unfinished while the task of a callback is live. That includes an existing task that stands in for the
-// callback because of its unique key, and a dead letter, which may be retried.
+// awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an existing task that stands in for the
+// callback because of its unique key. It may also be a dead letter, which can be retried.
 func (m *Machine) awaitCallback(b *batch, c *callback) {
 	if m.level >= levelBatchResults && c.code.Err() == nil && m.index.get(c.task) != 0 {
 		c.live = true
@@ -94,7 +94,7 @@ func (m *Machine) callbackFinished(task ID) {
 		return
 	}
 	delete(m.batches.byCallback, task)
-	slices.Sort(waiting) // a restarted member has them in this order
+	slices.Sort(waiting) // a restarted member has the batches in this order
 	for _, id := range slices.Compact(waiting) {
 		b := m.batches.byID[id]
 		for i := range b.callbacks {

@@ -99,7 +99,7 @@ type Checkpoint struct {
 
 	removed    []ID // Frozen adds these to Tasks as deletions, unless they are in reimported
 	reimported map[ID]struct{}
-	versions   series[Record] // Records receives the last version of each
+	versions   series[Record] // encoded versions of records; Frozen puts the last version of each in Records
 }
 
 // dirtySet tracks the changes since the last Freeze, and the tasks that the frozen checkpoint has yet to capture.
@@ -126,7 +126,7 @@ type dirtySet struct {
 	cp        *Checkpoint
 	captured  series[TaskChange] // moved to cp.Tasks by Frozen
 	sorted    bool
-	unshed    int  // the number of cp's first tasks that Shed has not examined yet
+	unshed    int  // number of leading tasks in cp that Shed has not examined yet
 	dormant   []ID // cp's tasks whose payloads and values leave memory regardless of the budget
 
 	chunk  []byte   // current chunk of copyBytes
@@ -186,7 +186,7 @@ func (m *Machine) touch(s slot, r *record) {
 	if d.frozenGen != 0 && r.gen == d.frozenGen {
 		m.capture(r)
 	}
-	if r.gen == d.gen && r.flags&flagRehash == 0 { // hashed since its first change
+	if r.gen == d.gen && r.flags&flagRehash == 0 { // the task has been hashed since its first change
 		d.changedAgain.push(s)
 	}
 	r.flags |= flagRehash // after capture, which hashes the old version and clears the flag
@@ -219,7 +219,7 @@ func (m *Machine) Freeze() {
 	d.cp.versions, d.versions = d.versions, series[Record]{}
 	d.cp.removed = d.removed // there may be millions, so Frozen processes them without the lock
 	for _, id := range d.reimported {
-		if m.index.get(id) != 0 { // it is rewritten instead of deleted
+		if m.index.get(id) != 0 { // the task is rewritten instead of deleted
 			if d.cp.reimported == nil {
 				d.cp.reimported = map[ID]struct{}{}
 			}

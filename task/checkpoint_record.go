@@ -50,8 +50,8 @@ func (d *dirtySet) keyed(k Kind, key uniqueKey) { d.records.add(recordKey{kind: 
 
 func (d *dirtySet) unique(key uniqueKey) { d.keyed(KindUnique, key) }
 
-// Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be very many, such as one for each of a
-// million fair keys. A record that changes again is encoded again.
+// Prepare encodes changed records in advance, so that Freeze has few left to encode. There can be very many changed records, such as one
+// for each of a million fair keys. A record that changes again is encoded again.
 //
 // Each call encodes up to n records, plus the growth of the backlog since the previous call, so repeated calls finish under any load.
 // Prepare reports whether at most n records remain. It needs the write lock, which may be released between calls.

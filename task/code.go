@@ -36,7 +36,7 @@ const (
 	// WrongTerm refuses an expiry, silence or restore that was decided in another Raft term.
 	WrongTerm
 	// ResolveAgain means that the command must be rebuilt from the current state, for example because a parent is neither live nor included
-	// in it.
+	// in the command.
 	ResolveAgain
 	// NoSuchQueue means that the queue does not exist.
 	NoSuchQueue
@@ -72,7 +72,7 @@ const (
 	TaskExists
 	// HasDependants refuses to replace a task on which others depend.
 	HasDependants
-	// IDOutOfRange refuses an ID that is far above all that can have been assigned.
+	// IDOutOfRange refuses an ID that is far above every ID that can have been assigned.
 	IDOutOfRange
 	// ParentMissing refuses to import a blocked task that waits for a parent that does not exist.
 	ParentMissing
@@ -92,7 +92,7 @@ const (
 	JournalFull
 	// SignalTooLate refuses a signal whose wait has timed out or was cancelled.
 	SignalTooLate
-	// NoSuchStep names a journal entry that doesn't exist.
+	// NoSuchStep means that the named journal entry does not exist.
 	NoSuchStep
 	// TaskSuspended refuses to run a task that waits for journal entries.
 	TaskSuspended

@@ -95,7 +95,7 @@ func newCold(t *NewTask, l *resolvedParents) cold {
 }
 
 func (c *cold) append(b []byte) []byte {
-	if c.batch != 0 { // batchOf relies on it being the first
+	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = appendUint(append(b, coldBatch), uint64(c.batch))
 	}
 	if c.uniqueKey != "" {
@@ -342,7 +342,7 @@ func (m *Machine) setColdBytes(r *record, b []byte) {
 	queue := m.tasks.shape(r).queue
 	m.tasks.cold.add(queue, old, -1)
 	m.tasks.cold.add(queue, r.cold, +1)
-	if old != 0 { // released last, because the new fields may alias it
+	if old != 0 { // released last, because the new fields may alias the old item
 		m.arena.release(old)
 	}
 }
@@ -457,8 +457,8 @@ const (
 	droppedText = "(memory was full)"
 )
 
-// LimitErrorDetail applies to the commands that follow it in the same entry. The leader adds it when memory is short: outcomes
-// can't be refused, and a task with ten long errors needs over 200 times the memory that it was admitted with.
+// LimitErrorDetail limits the error detail that the following commands in the same entry record. The leader adds it when memory is short:
+// outcomes cannot be refused, and a task with ten long errors needs over 200 times the memory that it was admitted with.
 type LimitErrorDetail struct{ Detail ErrorDetail }
 
 func (c *LimitErrorDetail) encode(b []byte) []byte { return append(b, byte(c.Detail)) }
@@ -472,7 +472,7 @@ func (m *Machine) limitErrorDetail(c *LimitErrorDetail) Result {
 	return Result{}
 }
 
-// trim shortens a task's errors and progress message to the detail d. It is called after either is recorded.
+// trim shortens a task's errors and progress message to the detail d. It is called after an error or a progress message is recorded.
 func (d ErrorDetail) trim(c *cold) {
 	if d == DetailFull {
 		return

@@ -35,7 +35,8 @@ type Request struct {
 	Command Command
 	// Owner scopes ID to a caller. If it is empty, the ID is shared. See LevelRequestOwners.
 	Owner string
-	// SkipShared, with Owner, ignores the shared response for ID: the proposer found that it belongs to another caller.
+	// SkipShared makes a request with an Owner ignore the shared response for ID. The proposer sets it if that response belongs to another
+	// caller.
 	SkipShared bool
 }
 
@@ -88,7 +89,7 @@ type NewTask struct {
 	OnParentFailure ParentFailure
 	Ended           []ParentOutcome // parents that the proposer found in the history, with their results
 	Batch           ID              // batch to add it to, or 0
-	AddedBy         LeaseRef        // lease of a running member of Batch, which may add tasks after it is closed
+	AddedBy         LeaseRef        // lease of a running task in Batch, which may add tasks after the batch is closed
 	Steps           []JournalEntry  // its initial journal
 	SpawnedBy       ID              // the task whose child it is, or 0
 
@@ -113,7 +114,7 @@ type Enqueue struct {
 // OpenProducer registers a producer: Items[0].ID is its ID.
 type OpenProducer struct {
 	Name  string
-	Owner string // the caller who may use it; see LevelRequestOwners
+	Owner string // the caller who may use the producer; see LevelRequestOwners
 }
 
 // QueueWeight is a queue that a session serves in proportion to Weight (1 to 1000).
@@ -164,9 +165,9 @@ type Silence struct {
 	For     Duration
 }
 
-// MarkSilent records since when sessions have been silent, so that the next leader continues their countdown. Otherwise frequent elections
-// could keep a dead worker's session alive indefinitely. Items[i].Code is each session's outcome. Term is the proposer's Raft term, and the
-// command is refused in any other.
+// MarkSilent records when sessions became silent, so that the next leader continues their countdown. Otherwise frequent elections could
+// keep a dead worker's session alive indefinitely. Items[i].Code is each session's outcome. Term is the proposer's Raft term, and the
+// command is refused in any other term.
 type MarkSilent struct {
 	Term     uint64
 	Silences []Silence
@@ -231,10 +232,11 @@ type Progress struct{ Items []ProgressItem }
 type Cancel struct{ IDs []ID }
 
 // Replace enqueues a new task and cancels a scheduled, pending or dead-lettered task in the same step, so that workers never receive both.
-// Items[0] describes the new task, as for Enqueue. With the code NotLive or WrongState, it has the old task's ID, and nothing was changed.
+// Items[0] describes the new task, as for Enqueue. With the code NotLive or WrongState, Items[0] has the old task's ID, and nothing was
+// changed.
 //
 // A task in a workflow or batch is changed in place instead: it receives the new task's payload, queue, priority and timeout, and Items[0]
-// has its ID.
+// has the ID of the changed task.
 type Replace struct {
 	ID   ID
 	Task NewTask
@@ -246,8 +248,8 @@ type Retry struct{ IDs []ID }
 // Delete removes live tasks that aren't running: Items[i] = {ID, Code, State}.
 type Delete struct {
 	IDs []ID
-	// Only restricts the deletion to tasks in this state, unless it is None. A caller that deletes the result of a listing sets it, because
-	// a task may have changed state since.
+	// Only, unless it is None, restricts the deletion to tasks in this state. A caller that deletes the result of a listing sets Only,
+	// because a task may have changed state since the listing.
 	Only State
 }
 
@@ -328,8 +330,8 @@ type PurgeQueue struct{ Queue string }
 type Tick struct{}
 
 // Checksum asks every member to compute its state hash after this entry. It also announces the result of an earlier round: a strict
-// majority of the voters had Hash after the entry with index Agreed, which is 0 if there is no result yet. The command does not change the
-// state. The machine passes it to its owner in Effects.
+// majority of the voters had Hash after the entry with index Agreed. Agreed is 0 if there is no result yet. The command does not change the
+// state. The machine passes the command to its owner in Effects.
 type Checksum struct {
 	Agreed uint64
 	Hash   uint64

@@ -5,8 +5,8 @@ const LevelCorrectInPlace = level5
 
 // Correct changes a live task that is not running: Items[0] = {ID, Code, State}. A refused correction leaves the task unchanged.
 //
-// The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys, schedule and waiters still refer to it.
-// A different Queue moves it as Move does.
+// The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys, schedule and waiters still refer to it. If
+// Queue names a different queue, the task is moved as by Move.
 type Correct struct {
 	ID         ID
 	Queue      string // empty keeps the queue
@@ -112,7 +112,7 @@ func (m *Machine) applyCorrection(s slot, r *record, q *queue, c *Correct) {
 }
 
 // setPriority changes the priority of a task that is not running. A pending task goes to the back of its new priority, unless it has a
-// singleton key: then it keeps its order, which decides its turn among the ordered tasks of that key.
+// singleton key. Such a task keeps its order, which decides its turn among the ordered tasks of that key.
 func (m *Machine) setPriority(s slot, r *record, priority uint8) {
 	if r.state == Pending {
 		m.unlink(r)

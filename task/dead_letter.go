@@ -16,7 +16,7 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 }
 
 // moveToDeadLetterQueue moves a new dead letter to q's dead letter queue, if q has one. The task is moved only once, even if that queue has
-// a dead letter queue of its own. Its unique key has already been released, and the key's window continues in q.
+// a dead letter queue of its own. The task's unique key has already been released, and the key's window continues in q.
 func (m *Machine) moveToDeadLetterQueue(r *record, q *queue) {
 	name := q.settings.DeadLetterQueue
 	if name == "" || name == q.name {

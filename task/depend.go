@@ -143,7 +143,7 @@ func (m *Machine) stepCascades() {
 				later++
 				continue
 			}
-			// Stale entries vanish at a restart, so they must not affect the Tick.
+			// Stale entries of f.children vanish at a restart, so they must not affect where the Tick stops, or members would diverge.
 			if m.budget == 0 && (waiting || m.level < LevelFeatures) {
 				return
 			}

@@ -103,7 +103,7 @@ func (t *dispatchKeyTable) release(n uint32, requirements *interner[string]) {
 // satisfies reports whether the session has all required labels.
 func (s *session) satisfies(require []Label) bool { return matchesLabels(s.labels, s.pool, require) }
 
-// Satisfies reports whether the session's worker has all required labels. Its pool counts as the label "pool".
+// Satisfies reports whether the session's worker has all required labels. The worker's pool counts as the label "pool".
 func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Labels, s.Pool, require) }
 
 func matchesLabels(labels []Label, pool string, require []Label) bool {

@@ -197,7 +197,7 @@ func (m *Machine) deleteDocument(c *DeleteDocument) Result {
 	return Result{Items: []Item{{}}}
 }
 
-// is reports whether d, which is nil for a missing document, satisfies the condition revision.
+// is reports whether d, which is nil for a missing document, satisfies revision, the If condition of a command.
 func (d *document) is(revision uint64) bool {
 	switch {
 	case revision == AnyRevision:

@@ -188,7 +188,7 @@ func (t *NewTask) isPlain() bool {
 func (m *Machine) setInitialState(s slot, r *record, t *NewTask, blocked bool) {
 	at := t.runAt(m.now)
 	if blocked {
-		m.tasks.setAt(r, at) // its run time once it is unblocked
+		m.tasks.setAt(r, at) // the task's run time once it is unblocked
 		m.transit(s, r, Blocked)
 		return
 	}
@@ -233,8 +233,8 @@ func (t *NewTask) runAt(now Time) Time {
 	return t.RunAt
 }
 
-// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL counts from the new run time at. It must be
-// called before the run time is changed.
+// moveExpiry shifts the expiry of a task that has never been leased, so that its remaining TTL counts from at, the new run time. It must be
+// called before the task's run time is changed.
 func (m *Machine) moveExpiry(r *record, at Time) {
 	from, x := m.now, m.tasks.extra(r)
 	if r.state == Scheduled || r.state == Blocked {

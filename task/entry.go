@@ -101,7 +101,8 @@ func Enqueued(entry []byte) (n int) {
 	return n
 }
 
-// readEntry is ReadEntry with the tasks of Enqueue commands allocated from spare, unless that is nil. They are valid until spare is reused.
+// readEntry is like ReadEntry, but allocates the tasks of Enqueue commands from spare, unless spare is nil. Those tasks are valid until
+// spare is reused.
 func readEntry(entry []byte, spare *spareTasks) (Header, []Command, error) {
 	h, b, err := splitHeader(entry)
 	if err != nil {

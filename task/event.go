@@ -89,8 +89,8 @@ type Event struct {
 	Percent   uint8 // of EventProgress
 }
 
-// eventRecord is an event as stored in the ring: 48 bytes without pointers. Its numbers stay valid because queue numbers are never reused,
-// and the record holds a reference to its kind in the interner.
+// eventRecord is an event as stored in the ring: 48 bytes without pointers. Its queue and kind numbers stay valid because queue numbers are
+// never reused, and the record holds a reference to its kind in the interner.
 type eventRecord struct {
 	index     uint64
 	at        Time
@@ -108,8 +108,8 @@ type eventRecord struct {
 
 func (e *eventRecord) position() Position { return Position{e.index, e.ordinal} }
 
-// eventLog is a ring buffer of the newest events. It is not part of the replicated state: each member chooses its size, and after a restart
-// it starts with the replayed entries. An event at a given position is the same on every member.
+// eventLog is a ring buffer of the newest events. It is not part of the replicated state: each member chooses the buffer's size, and after
+// a restart the buffer starts with the events of the replayed entries. An event at a given position is the same on every member.
 type eventLog struct {
 	ring          []eventRecord     // its length is a power of two
 	total         uint64            // events so far; the newest is at total-1
@@ -124,8 +124,8 @@ type eventLog struct {
 	tally    *tallier // nil until KeepEvents
 }
 
-// KeepEvents allocates a buffer for the newest number events, rounded up to a power of two. If number is 0, no events are kept. since is
-// the index of the last entry that the state includes. Call it once, before Apply.
+// KeepEvents allocates a buffer for the newest events. Its capacity is number, rounded up to a power of two. If number is 0, no events are
+// kept. since is the index of the last entry that the state includes. Call KeepEvents once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
 	m.events = eventLog{since: since, index: since, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
 	if number > 0 {

@@ -84,7 +84,8 @@ func (q *evictionQueue) exceeds(b *bounds) bool {
 	return len(q.heap) > b.finished || q.bytes > b.finishedBytes
 }
 
-// evictExcess enforces the limits on finished workflows and batches. It runs between commands, when no transition refers to them.
+// evictExcess enforces the limits on finished workflows and batches. It runs between commands, when no transition in progress refers to
+// those records.
 func (m *Machine) evictExcess() {
 	if m.level < LevelEviction {
 		return
@@ -116,7 +117,8 @@ func (m *Machine) evictRequest() {
 // CanEvict reports whether another is needed.
 type EvictFinished struct {
 	KeepBytes uint64
-	// MaxRequestBytes bounds request IDs of any age, because leases and cancellations add them and are never refused. 0 is no bound.
+	// MaxRequestBytes limits the memory of request IDs regardless of their age, because leases and cancellations add request IDs and are
+	// never refused. 0 is unlimited.
 	MaxRequestBytes uint64
 }
 
@@ -160,7 +162,8 @@ func (m *Machine) nextEviction(c *EvictFinished, now Time) func(*Machine) {
 	return nil
 }
 
-// GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished can free the finished part.
+// GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished can free the memory of the finished
+// records.
 func (m *Machine) GroupBytes() (live, finished int) {
 	finished = m.workflows.finished.bytes + m.batches.finished.bytes
 	return m.workflows.size + m.batches.size - finished, finished
@@ -168,7 +171,7 @@ func (m *Machine) GroupBytes() (live, finished int) {
 
 // Usage describes how much of one cluster-wide limit is in use.
 type Usage struct {
-	Name      string // stable, in snake case: it is a metric label
+	Name      string // stable and in snake case, because it is used as a metric label
 	Used, Max uint64
 	// Evicts is true if the oldest record is evicted at the limit, and false if new records are refused.
 	Evicts bool

@@ -22,7 +22,8 @@ func (f Footprint) Total() uint64 {
 
 // Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares them with the real heap.
 const (
-	// taskFootprint includes the extra record and the timer that a task gets when it runs, because a lease can't be refused.
+	// taskFootprint includes the extra record and the timer that a task gets when it runs. They are counted in advance because a lease
+	// cannot be refused.
 	taskFootprint         = 168
 	shapeFootprint        = 88
 	kindFootprint         = 192
@@ -53,7 +54,7 @@ const (
 func (m *Machine) MemoryFootprint() Footprint {
 	dispatch := m.fairKeys.live()*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
 	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
-	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // the others are held only by events
+	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // any further kinds are referenced only by events
 	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total +
 		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
 		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
@@ -95,12 +96,13 @@ func (m *Machine) TickFootprint(schedule string) uint64 {
 	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
 }
 
-// footprint counts the key twice, because the embedded dispatchKeys hold separate copies of its parts.
+// footprint estimates the memory of the interned keys in bytes. It counts h.key twice, because the embedded dispatchKeys hold separate
+// copies of its parts.
 func (h *internedKeys) footprint() int {
 	return dispatchKeysFootprint + 2*len(h.key) + len(h.require)*labelFootprint
 }
 
-// footprint depends only on fields that don't change while the session is open.
+// footprint estimates the session's memory in bytes. It depends only on fields that do not change while the session is open.
 func (s *session) footprint() int {
 	n := sessionFootprint + len(s.worker) + len(s.pool)
 	for i := range s.queues {

@@ -110,7 +110,7 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	if code := m.admitToBatch(t); code != OK {
 		return Item{Code: code}
 	}
-	if t.UniqueMode == UniqueDebounce { // it might update an existing task instead of creating a member
+	if t.UniqueMode == UniqueDebounce { // a debounced task might update an existing task instead of creating a member
 		return Item{Code: Invalid}
 	}
 	if m.level < levelQuotaAfterReplace && !g.admits(q, t, nil) {
@@ -167,8 +167,8 @@ func (m *Machine) checkMemberKey(g *graphCheck, q *queue, t *NewTask, i int) (It
 	return Item{}, r
 }
 
-// admits counts t against the quota of q, and reports whether it fits after the graph's preceding tasks and without the task that it
-// replaces. q is nil if the queue does not exist yet.
+// admits counts t against the quota of q, and reports whether t fits once the graph's preceding tasks are added and the task that t
+// replaces is removed. q is nil if the queue does not exist yet.
 func (g *graphCheck) admits(q *queue, t *NewTask, replaced *record) bool {
 	l := g.added[t.Queue]
 	if replaced != nil { // any underflow cancels out when the queue's usage is added

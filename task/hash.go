@@ -58,8 +58,8 @@ func (m *Machine) hashAhead() {
 	}
 }
 
-// hashTasks hashes the tasks that changed since the last Freeze. It leaves the newest keep entries of dirty.tasks, and likewise of
-// dirty.changedAgain.
+// hashTasks hashes the tasks that changed since the last Freeze. It leaves the newest keep entries of dirty.tasks unhashed, and likewise
+// those of dirty.changedAgain.
 func (m *Machine) hashTasks(keep int) {
 	d := &m.dirty
 	for ; len(d.tasks)-d.hashed > keep; d.hashed++ {

@@ -28,8 +28,8 @@ const (
 	maxBlockBytes = 1 << 20
 	// blockParts is the minimum number of blocks into which a retention age or count is divided.
 	blockParts = 16
-	// heldBlockParts is the number of blocks beyond which a held history is cut more coarsely. A short retention makes tiny blocks,
-	// which would otherwise accumulate in the queue's record.
+	// heldBlockParts is the number of blocks beyond which a history that a batch holds is divided into larger blocks. A short retention
+	// makes tiny blocks, which would otherwise accumulate in the queue's record.
 	heldBlockParts = 256
 )
 
@@ -136,17 +136,19 @@ func (m *Machine) armRetention(q *queue) {
 	m.alarms.push(alarm{at: q.history.armed, kind: alarmRetention, id: uint64(q.number)})
 }
 
-// rearmRetention invalidates a queue's retention alarm if a change of retention may have made it too late. The following retain sets a new
-// one.
+// rearmRetention invalidates a queue's retention alarm if, after a change of retention, the alarm may fire too late. The next call of
+// retain sets a new alarm.
 func (m *Machine) rearmRetention(q *queue) {
 	if h := &q.history; m.level < levelStableRetentionAlarm || len(h.blocks) == 0 || q.retentionDeadline() < h.armed {
 		h.armed = 0
 	}
 }
 
-// retentionAlarm drops expired history. An alarm that precedes the oldest block's deadline is set again, even if both times have passed. A
-// restarted member has its alarm exactly at that deadline, so this rule makes all members trim at the same point relative to the end of a
-// Tick's budget.
+// retentionAlarm drops expired history.
+//
+// Members can have different alarms: a restarted member has its alarm exactly at the oldest block's deadline, and another member may have
+// an earlier one. An alarm that precedes that deadline is therefore set again, even if both times have passed. This rule makes all members
+// trim at the same point relative to the end of a Tick's budget.
 func (m *Machine) retentionAlarm(q *queue, firedAt Time) {
 	h := &q.history
 	if m.level >= levelStableRetentionAlarm {
@@ -230,7 +232,7 @@ type sequenceRange struct{ first, next uint64 }
 const maxErased = 1024
 
 // erase records the deletion of a finished task, and returns false for a duplicate. Remembering only recent deletions is enough: a proposer
-// looks the task up first, so a duplicate arises only from a deletion applied between that lookup and its command.
+// looks the task up first, so a duplicate arises only from a deletion that is applied between that lookup and the proposer's command.
 func (h *history) erase(sequence uint64) bool {
 	for _, e := range h.erased {
 		if e.first <= sequence && sequence < e.next {

@@ -48,8 +48,9 @@ type ImportTasks struct {
 	Imports uint64
 }
 
-// imports counts the commands that imported at least one task. It helps detect stale lookups: a task that the proposer did not find can
-// have appeared since only through an import, or as a new task with an ID at or above the nextID of that time.
+// imports counts the commands that imported at least one task. The count helps detect stale lookups. A task that the proposer did not find
+// can have appeared since the lookup in only two ways: through an import, or as a new task with an ID at or above the nextID at the time of
+// the lookup.
 type imports struct{ count uint64 }
 
 // ImportMark returns the values for ImportTasks.Next and Imports. The proposer reads them when it looks up the tasks.
@@ -85,7 +86,7 @@ func (m *Machine) CheckImport(c *ImportTasks) []Item {
 	return items
 }
 
-// isStale reports whether a task that the proposer did not find in the history may have entered it since.
+// isStale reports whether a task that the proposer did not find in the history may have entered the history since the lookup.
 func (m *Machine) isStale(c *ImportTasks) bool {
 	before := make(map[ID]struct{}, len(c.Tasks))
 	for i := range c.Tasks {
@@ -132,7 +133,7 @@ func (m *Machine) importOne(c *ImportTasks, t *ImportedTask) Item {
 		return item
 	}
 	if s := m.index.get(t.ID); s != 0 {
-		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because it is not running
+		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because the task is not running
 	}
 	item.State = m.createImported(t, &deps)
 	return item
@@ -145,10 +146,10 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
 	r.id = t.ID
 	m.nextID = max(m.nextID, t.ID+1)
 	shape := shape{queue: q.number, kind: m.kinds.acquire(t.Kind), priority: t.Priority}
-	m.applyLimits(r, &shape, &t.NewTask, &QueueSettings{}) // its limits are already resolved
+	m.applyLimits(r, &shape, &t.NewTask, &QueueSettings{}) // the task's limits are already resolved
 	r.enqueued = notLater(t.EnqueuedAt, m.now)
 	x := extra{expires: t.ExpiresAt, attempt: t.Attempt, failures: t.Failures, deaths: t.Deaths}
-	if m.level >= levelTTLEndsAtLease && x.attempt > 0 { // it started before its TTL ended
+	if m.level >= levelTTLEndsAtLease && x.attempt > 0 { // the task started before its TTL ended
 		x.expires = 0
 	}
 	m.tasks.setExtra(r, x)
@@ -184,7 +185,7 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
 	return r.state
 }
 
-// clearParentOutcome discards the stored outcome of an imported task that has dependents, because it is now a live parent again.
+// clearParentOutcome discards the stored outcome of an imported task that has dependents, because the task is now a live parent again.
 func (m *Machine) clearParentOutcome(id ID) {
 	p := m.parents.byID[id]
 	if p == nil || !p.ended {
@@ -217,7 +218,7 @@ func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked b
 }
 
 // cold returns the cold fields of an imported task. The task does not rejoin its workflow, batch or schedule, which have already counted
-// its end.
+// the task as ended.
 func (t *ImportedTask) cold(m *Machine, deps *resolvedParents) cold {
 	n := t.NewTask
 	n.Batch, n.callbackOf, n.callback = 0, 0, 0

@@ -3,7 +3,8 @@ package task
 // queueAdmission reports whether n more queues can be created without evicting one that is spared.
 type queueAdmission func(n int, spared func(name string) bool) bool
 
-// validateImport decides whether a task can be imported, and returns its dependencies. It changes nothing itself, but admit may.
+// validateImport decides whether a task can be imported, and returns its dependencies. It changes nothing itself, but the function admit
+// may evict idle queues.
 func (m *Machine) validateImport(c *ImportTasks, t *ImportedTask, admit queueAdmission) (Item, resolvedParents) {
 	item := Item{ID: t.ID}
 	s := m.index.get(t.ID)
@@ -37,7 +38,7 @@ func (m *Machine) mayReplace(c *ImportTasks, r *record) Code {
 	switch {
 	case !c.Replace || r.state == Running:
 		return TaskExists
-	// Deleting it would end its dependents' wait.
+	// Deleting the live task would end the wait of the tasks that depend on it.
 	case m.blockedOn[r.id] != nil || m.parents.byID[r.id] != nil || m.index.get(m.spawnerOf(r)) != 0:
 		return HasDependants
 	}
@@ -72,7 +73,7 @@ func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 		return Draining
 	case !countsForQuota(t.State):
 		return OK
-	case t.ID < q.purgeMark && t.ID > q.purgeCursor: // the purge would delete it immediately
+	case t.ID < q.purgeMark && t.ID > q.purgeCursor: // the purge would delete the task immediately
 		return BeingPurged
 	}
 	var replaced *record
@@ -92,7 +93,7 @@ func importable(s State) bool {
 	return s == Scheduled || s == Blocked || s == Pending || s == DeadLetter
 }
 
-// admitKey checks that an imported task's unique key is available, and otherwise returns its holder. A dead letter needs no key.
+// admitKey checks that an imported task's unique key is available, and otherwise returns the key's holder. A dead letter needs no key.
 func (m *Machine) admitKey(t *ImportedTask) (holder uint64, code Code) {
 	q := m.queueNames[t.Queue]
 	if t.UniqueKey == "" || t.State == DeadLetter || q == nil {

@@ -29,8 +29,8 @@ type indexPage struct {
 	used  uint32
 }
 
-// seek locates the first page at or after base. It returns the block, the index in that block, which may be its length, and whether the
-// page for base exists.
+// seek locates the first page at or after base. It returns the block's index, the page's index in that block, and whether the page for base
+// exists. The page's index may equal the block's length.
 func (x *index) seek(base uint64) (b, i int, there bool) {
 	n := len(x.blocks)
 	if n == 0 || base < x.firsts[0] {

@@ -23,8 +23,8 @@ const (
 	// maxJournalBytes bounds the encoded journal, so that the cold fields fit in one arena item.
 	maxJournalBytes = 1792 << 10
 
-	// A value is stored inline if it has at most maxInlineValue bytes and the journal has fewer than maxInlineJournal. The entries of
-	// a larger journal therefore keep their size when they finish, and are updated without moving the others.
+	// A value is stored inline if it has at most maxInlineValue bytes and the journal has fewer than maxInlineJournal bytes. The entries of
+	// a larger journal therefore keep their size when they finish, and are updated without moving the other entries.
 	maxInlineValue   = 256
 	maxInlineJournal = 64 << 10
 )
@@ -259,7 +259,8 @@ func (e entry) valid() bool {
 		(storage == entryOmitted || e.valueLen() <= MaxEntryValue && (storage == 0 || storage == entryExternal && e.valueLen() > 0))
 }
 
-// The following functions change the journal of a task that has been touched. Each may move the journal in the arena.
+// The following functions change a task's journal, and the caller must have called touch for the task. Each may move the journal in the
+// arena.
 
 // journalOf returns a task's journal, or nil.
 func (m *Machine) journalOf(r *record) journal {
@@ -280,7 +281,8 @@ func (m *Machine) openJournal(r *record) journal {
 	return m.journalOf(r)
 }
 
-// splice replaces n bytes at an offset of j, the task's journal, and returns the new journal. Most changes fit in the existing arena item.
+// splice replaces n bytes at an offset of j, the task's journal, by the bytes in with, and returns the new journal. Most changes fit in the
+// existing arena item.
 func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journal {
 	old := m.coldBytes(r)
 	at, size := len(old)-len(j)+offset, len(old)+len(with)-n

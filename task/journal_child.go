@@ -28,8 +28,8 @@ func (m *Machine) spawnerOf(r *record) ID {
 	return m.coldOf(r).spawner
 }
 
-// liveChild returns the task of a child entry, if it is live. After an import, its ID may belong to an unrelated task, or be lower than
-// its parent's. A child must be younger than its parent, so that imported tasks cannot form a cycle.
+// liveChild returns the task of a child entry, if that task is live. After an import, the ID in the entry may belong to an unrelated task,
+// or be lower than the parent's ID. A child must be younger than its parent, so that imported tasks cannot form a cycle.
 func (m *Machine) liveChild(parent *record, e entry) *record {
 	s := m.index.get(e.child())
 	if s == 0 {
@@ -76,7 +76,7 @@ func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
 		return
 	}
 	e := j.at(own)
-	// An operator may retry a child before its dead parent.
+	// An operator may retry a child before its dead parent. If the child then completes, its result replaces the unhandled failure.
 	if e.state() == EntryPending || state == EntryDone && r.state == DeadLetter && e.state() == EntryFailed && j.unhandled(e) {
 		j = m.finishEntry(s, r, j, own, state, value)
 	}
@@ -91,7 +91,7 @@ const lostChild = "the task is no longer live, and its outcome is unknown"
 // failLostChildren ends the pending entries whose children cannot report any more, as after an import or a repair.
 func (m *Machine) failLostChildren(s slot, r *record) {
 	m.finishEntries(s, r, func(e entry) (EntryState, string) {
-		if e.kind() != EntryChild || e.deadline() != 0 { // with a deadline, it may still be imported
+		if e.kind() != EntryChild || e.deadline() != 0 { // a child with a deadline may still be imported
 			return EntryPending, ""
 		}
 		switch child := m.liveChild(r, e); {
@@ -104,8 +104,8 @@ func (m *Machine) failLostChildren(s slot, r *record) {
 	})
 }
 
-// abandon has the next Tick cancel the child of an entry, even a dead letter, which could otherwise be retried. Deferring it bounds the
-// work of one command for any tree of tasks.
+// abandon has the next Tick cancel the child of an entry, even if the child is a dead letter, which could otherwise be retried. Deferring
+// the cancellation bounds the work of one command for any tree of tasks.
 func (m *Machine) abandon(parent *record, e entry) {
 	if e.state() != EntryPending && e.state() != EntryFailed {
 		return
@@ -144,7 +144,8 @@ func (m *Machine) stepAbandoned() {
 	}
 }
 
-// addsToBatch reports whether a lease is held by a member of the batch, which may add tasks after it is closed.
+// addsToBatch reports whether the lease by is the current lease of a task in b. Such a task may add tasks after the batch is closed, unless
+// the batch is cancelled.
 func (m *Machine) addsToBatch(by LeaseRef, b *batch) bool {
 	s := m.index.get(by.ID)
 	return s != 0 && !b.cancelled && m.heldUnder(m.tasks.at(s), by.Token) && m.isInBatch(m.tasks.at(s), b.id)

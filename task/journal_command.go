@@ -2,7 +2,7 @@ package task
 
 import "math"
 
-// WriteJournal changes the journals of running tasks. Items[i] = {ID, Code, State}, and Written[i] is the entry as it is afterwards.
+// WriteJournal changes the journals of running tasks. Items[i] = {ID, Code, State}, and Written[i] is the entry as it is after the write.
 // Code Existing means that the entry was already there. Every write is idempotent.
 type WriteJournal struct{ Writes []JournalWrite }
 
@@ -16,7 +16,7 @@ type JournalWrite struct {
 	Value []byte // of a step or checkpoint
 	// Failed records a step as failed. Value is the error text.
 	Failed bool
-	// Duration is how long a step ran, how long to sleep, or the timeout of a wait, where 0 means none.
+	// Duration is how long a step ran, how long to sleep, or the timeout of a wait. A wait with the duration 0 has no timeout.
 	Duration Duration
 	// Revision makes a checkpoint write conditional: it is ignored unless the stored revision is lower. 0 always overwrites.
 	Revision uint64
@@ -25,8 +25,8 @@ type JournalWrite struct {
 	Cancel   []uint32 // numbers of pending entries to cancel
 }
 
-// Signal delivers a named value to a live task: Items[0] = {ID, Code, State}. Code Existing means that the task already has the signal,
-// and SignalTooLate that its wait has timed out or was cancelled.
+// Signal delivers a named value to a live task: Items[0] = {ID, Code, State}. Code Existing means that the task already has the signal.
+// SignalTooLate means that the task's wait for the signal has timed out or was cancelled.
 type Signal struct {
 	ID               ID // if 0, the task is the holder of UniqueKey in Queue
 	Queue, UniqueKey string
@@ -36,7 +36,7 @@ type Signal struct {
 
 // Rewind removes the entries named Name and all entries that the handler reached later, and retries the task: Items[0] = {ID, Code, State}.
 // It keeps received signals that have other names. If it removes the step that recorded the winner of a race (steps.First), it also removes
-// the entries that lost. It cancels the removed children. A running task is refused.
+// the entries that lost the race. It cancels the children whose entries it removes. A running task is refused.
 type Rewind struct {
 	ID   ID
 	Name string

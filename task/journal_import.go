@@ -26,14 +26,14 @@ func (t *NewTask) validSteps(b *bounds) bool {
 
 func (e *JournalEntry) valid() bool {
 	if e.State == EntryPending && e.Kind != EntrySignal && e.Kind != EntryChild && (e.Kind != EntrySleep || e.Deadline <= 0) {
-		return false // it could never finish
+		return false // the pending entry could never finish
 	}
 	return e.Kind != NoEntry && e.State != 0 && validEntry(e.Name, e.Value) &&
 		max(e.Number, e.Position) <= math.MaxUint32-MaxJournalEntries
 }
 
-// adoptSteps gives a task that is being created its parent and its initial journal. The entries keep their numbers if these
-// ascend, because positions are compared with them.
+// adoptSteps gives a task that is being created its parent and its initial journal. The entries keep their numbers if the numbers ascend,
+// because entry positions are compared with entry numbers.
 func (m *Machine) adoptSteps(r *record, t *NewTask) {
 	if t.SpawnedBy != 0 {
 		r.flags |= flagChild
@@ -60,7 +60,7 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 		if e.Omitted && e.State != EntryPending && len(e.Value) == 0 {
 			j.at(offset)[entryFlags] = entryOmitted
 		}
-		if e.Kind != EntrySignal || e.State != EntryDone { // a worker wrote it, under a lease that began no later
+		if e.Kind != EntrySignal || e.State != EntryDone { // a worker wrote the entry, under a lease that began no later than e.StartedAt
 			j.setTime(journalWrittenAt, m.now)
 			j.setTime(journalWriterStart, max(j.time(journalWriterStart), e.StartedAt))
 		}
@@ -70,8 +70,9 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 	j.set(journalLast, max(j.get(journalLast), furthest))
 }
 
-// An import may bring a parent and its children in any order and in separate commands, while workers already run the ones that have
-// arrived. Whichever comes second restores the link. The proposer looks up children that finished before their parent arrived.
+// An import may bring a parent and its children in any order and in separate commands, while workers already run the tasks that have
+// arrived. The import of the parent or the child, whichever comes second, restores the link between them. The proposer looks up children
+// that finished before their parent arrived.
 
 // ChildImportWait is how long an imported parent waits for a child to be imported too.
 const ChildImportWait = 3600 * second
@@ -88,8 +89,8 @@ func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
 	return false
 }
 
-// rejoinChildren links an imported task with the children that were imported before it, and expects the others. Its journal has the
-// entries of steps, in order.
+// rejoinChildren links an imported task with the children that were imported before it, and sets a deadline for the import of its other
+// pending children. The task's journal must have the entries of steps, in the same order.
 func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
 	j, offset := m.journalOf(r), journalHeader
 	for i := range steps {
@@ -104,11 +105,12 @@ func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
 	}
 }
 
-// followMovedParent updates a child that names its parent by the original ID, because it was imported before the parent got a new one.
+// followMovedParent updates a child that names its parent by the parent's original ID, because the child was imported before the parent got
+// a new ID.
 func (m *Machine) followMovedParent(s slot, parent *record, e *JournalEntry) {
 	child := m.tasks.at(s)
 	c := m.coldOf(child)
-	unfinished := e.State == EntryPending || e.State == EntryFailed // the proposer has translated only these IDs
+	unfinished := e.State == EntryPending || e.State == EntryFailed // the proposer has translated the child IDs only of these entries
 	if unfinished && c.spawner != 0 && c.spawner != parent.id && c.spawner.MayBe(parent.id) && child.youngerThan(parent) {
 		m.touch(s, child)
 		c.spawner = parent.id
@@ -171,10 +173,10 @@ func (e *JournalEntry) IsPendingChild() bool {
 	return e.Kind == EntryChild && e.State == EntryPending && e.Child != 0
 }
 
-// IsChildOf reports whether a task was spawned by another, which an import may have given a new ID.
+// IsChildOf reports whether t was spawned by the task parent, to which an import may have given a new ID.
 func (t *Task) IsChildOf(parent ID) bool { return t.SpawnedBy != 0 && t.SpawnedBy.MayBe(parent) }
 
-// Follow gives a pending entry the outcome of its child, if it has one. A result of more than maxBytes is omitted, and an error is
+// Follow gives a pending entry the outcome of its child, if the child has one. A result of more than maxBytes is omitted, and an error is
 // truncated.
 func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 	e.Deadline = 0

@@ -10,8 +10,8 @@ import (
 // retrySuffix ends the name of the sleep between the attempts of a step. The step's failure is final if there is no such sleep.
 const retrySuffix = " (retry)"
 
-// unhandled reports whether e ended after the start of the last attempt that wrote to the journal. An attempt sees the journal as of its
-// lease, so no entry can depend on e's outcome, and the outcome can safely be undone.
+// unhandled reports whether e ended after the start of the last attempt that wrote to the journal. An attempt sees the journal as it was
+// when the attempt was leased. No entry can therefore depend on the outcome of an unhandled entry, and that outcome can safely be undone.
 func (j journal) unhandled(e entry) bool { return e.ended() > j.time(journalWriterStart) }
 
 // finalFailures returns the sorted numbers of the failed steps that are not waiting for a retry. passed lists the failures after which the
@@ -98,7 +98,7 @@ func (m *Machine) rewind(c *Rewind) Result {
 		m.touch(s, r)
 		m.removeEntries(r, func(e entry) bool {
 			if !contains(removed, e.number()) {
-				if e.position() >= from { // a signal, which the handler will reach again
+				if e.position() >= from { // a signal that is kept, and that the handler will reach again
 					e.setPosition(0)
 				}
 				return false
@@ -138,7 +138,7 @@ func (j journal) rewound(name string) (removed []uint32, from uint32) {
 	if !found {
 		return nil, from
 	}
-	losers := map[Time][]uint32{} // by the time of their cancellation, which is when the step that records the winner ended
+	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
 	backoff := name + retrySuffix
 	for _, e := range j.all() {
 		named := string(e.name()) == name || e.kind() == EntrySleep && string(e.name()) == backoff
@@ -182,8 +182,9 @@ func (m *Machine) RemovedBy(id ID, name string) []JournalEntry {
 // RemovedBy is Machine.RemovedBy for a task from DecodeFinished.
 func (t *Task) RemovedBy(name string) []JournalEntry { return t.journal.removedBy(name) }
 
-// StepsBefore returns the initial journal of a task that repeats a finished one from an entry, as Rewind would leave it.
-// It returns false if there is no such entry. The history keeps only small values; the other entries have Omitted set.
+// StepsBefore returns the initial journal for a new task that repeats the finished task t from the named entry. The journal is as Rewind
+// would leave it. StepsBefore returns false if there is no such entry. The history keeps only small values, so entries with larger values
+// have Omitted set.
 func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {
 	removed, from := t.journal.rewound(name)
 	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
@@ -192,7 +193,7 @@ func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {
 		}
 		switch {
 		case contains(removed, e.Number):
-		case e.Kind == EntryChild && e.State == EntryPending && t.State == Cancelled: // it was cancelled with its parent
+		case e.Kind == EntryChild && e.State == EntryPending && t.State == Cancelled: // the child was cancelled with its parent
 		default:
 			steps = append(steps, e)
 		}

@@ -35,9 +35,11 @@ func JournalValueKey(id ID, number uint32) []byte {
 	return key[:]
 }
 
-// cachedValue is a value in the arena. Cached values count as cached payloads. The state hash covers them through their entries' checksums.
+// cachedValue is a journal value in the arena. Cached values count as cached payloads. The state hash covers them through their entries'
+// checksums.
 //
-// Invariant: a value is cached until the state file has it, so a changed record without a cached value is a deleted one.
+// Invariant: a value is cached until the state file has it. A record that is marked as changed but has no cached value has therefore been
+// deleted.
 type cachedValue struct {
 	ref    ref
 	length int
@@ -113,8 +115,8 @@ func (m *Machine) isDormant(r *record) bool {
 	return (x.reason == ReasonSleeping || x.reason == ReasonWaitingForSignal) && (x.at == 0 || x.at-m.now >= dormantAfter)
 }
 
-// evictDormant frees the payload and values of a task in the committed checkpoint. A task that has changed since is left to the next one,
-// because it may have values that the state file lacks.
+// evictDormant frees the payload and values of a task in the committed checkpoint. A task that has changed since that checkpoint is left to
+// the next checkpoint, because the task may have values that the state file lacks.
 func (m *Machine) evictDormant(id ID) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
@@ -152,7 +154,7 @@ func (l *Loader) value(key, record []byte) error {
 	return nil
 }
 
-// claimValues matches the entries of a journal with the loaded values, and returns the numbers of those that have none.
+// claimValues matches the entries of a journal with the loaded values, and returns the numbers of the entries whose values are missing.
 func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 	for _, e := range j.all() {
 		if !e.has(entryExternal) {
@@ -168,8 +170,8 @@ func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 	return missing
 }
 
-// linkValues checks a loaded task's journal against the values. A repair removes the entries whose values are lost, so that their steps
-// run again, but keeps children: their results are also in the history.
+// linkValues checks a loaded task's journal against the loaded values. A repair removes the entries whose values are lost, so that their
+// steps run again. It keeps child entries, because the children's results are also in the history.
 func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	m := l.m
 	missing := l.claimValues(r.id, m.journalOf(r))
@@ -191,7 +193,7 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	return true, nil
 }
 
-// dropUnusedValues refuses values that no journal refers to, unless the loader repairs.
+// dropUnusedValues returns an error for a value that no journal refers to. A repairing loader drops such values instead.
 func (l *Loader) dropUnusedValues() error {
 	for _, v := range l.values {
 		if v.used {

@@ -162,7 +162,8 @@ func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, 
 	return entries, total, int(j.get(journalRemaining)) < total
 }
 
-// UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, without waiting for them.
+// UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, and that it was not
+// waiting for.
 func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 	s := m.index.get(id)
 	if s == 0 {

@@ -4,8 +4,8 @@ import "slices"
 
 // A suspended task is Scheduled or Blocked, and its reason says what it waits for.
 //
-// Invariant: exactly the pending entries that it waits for are flagged entryAwaited, journalRemaining is between 1 and their number,
-// and its timer is the earliest of their deadlines.
+// Invariant: exactly the pending entries that the task waits for are flagged entryAwaited, journalRemaining is between 1 and the number of
+// those entries, and the task's timer is the earliest of their deadlines.
 
 // Suspended reports whether the reason is that of a task that waits for journal entries.
 func (r Reason) Suspended() bool {
@@ -14,7 +14,7 @@ func (r Reason) Suspended() bool {
 
 func (m *Machine) isSuspended(r *record) bool { return m.tasks.extra(r).reason.Suspended() }
 
-// suspendTask ends a lease until the entries of an outcome are ready, without counting the attempt.
+// suspendTask ends a task's lease without counting the attempt, and suspends the task until the entries that the outcome awaits are ready.
 func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	m.touch(s, r)
 	m.expireEntries(s, r)
@@ -68,7 +68,7 @@ func (j journal) waitsFor() (why Reason, at Time) {
 	return why, at
 }
 
-// endSuspension is called when a suspended task leaves its state.
+// endSuspension clears a task's awaited flags and its reason. It is called when a suspended task leaves its state.
 func (m *Machine) endSuspension(r *record) {
 	j := m.journalOf(r)
 	for _, e := range j.all() {
@@ -85,13 +85,14 @@ func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state En
 		j.add(journalRemaining, -1)
 	}
 	ended := m.now
-	if d := j.at(offset).deadline(); d != 0 { // it may be noticed late, and a race is decided by this time
+	if d := j.at(offset).deadline(); d != 0 { // the deadline may be noticed late, and the end time decides the winner of a race
 		ended = min(ended, d)
 	}
 	return m.setEntry(r, j, offset, state, ended, value)
 }
 
-// finishEntries passes each pending entry to outcome, and ends it with the returned state and error text unless that is EntryPending.
+// finishEntries passes each pending entry to outcome, and ends the entry with the returned state and error text, unless that state is
+// EntryPending.
 func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntryState, string)) {
 	j := m.journalOf(r)
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
@@ -135,7 +136,8 @@ func (m *Machine) resumeIfReady(s slot, r *record) {
 	m.timers.set(s, m.tasks.deadline(r))
 }
 
-// rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits for none is refused.
+// rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits for no sleep is refused, unless c.KeepTime
+// is set.
 func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	var sleeps []entry
 	for _, e := range m.journalOf(r).all() {

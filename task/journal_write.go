@@ -38,7 +38,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	}
 	forget := slices.Sorted(slices.Values(w.Forget))
 	_, old := m.journalOf(r).named(w.Kind, w.Name)
-	var position uint32 // that the new entry inherits
+	var position uint32 // position that the new entry inherits from the old one, or 0
 	if old != nil && w.Kind != EntrySignal && w.Kind != EntryChild {
 		position = old.position()
 	}
@@ -91,7 +91,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 		j.setTime(journalWrittenAt, m.now)
 		j.setTime(journalWriterStart, m.tasks.extra(r).started)
 	}
-	if progress && endsIteration { // otherwise occasional failures would add up and end any endless loop
+	if progress && endsIteration { // reset the counters, or occasional failures would add up and end a task that loops indefinitely
 		x := m.tasks.extend(r)
 		x.attempt, x.failures = 1, 0
 		m.updateSummary(s, r, r.state)
@@ -99,7 +99,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	return j.at(offset), OK
 }
 
-// reach gives an entry the latest number as its position.
+// reach records that the handler has reached e, by making the journal's highest assigned number the entry's position.
 func (j journal) reach(e entry) {
 	e.setPosition(j.get(journalLast))
 	j.set(journalFurthest, e.position())
@@ -194,7 +194,8 @@ func (m *Machine) madeProgress(r *record) bool {
 	return j.time(journalWrittenAt) != 0 && j.time(journalWriterStart) == m.tasks.extra(r).started
 }
 
-// inProgress reports whether a task is running or has recorded work. A newer task with its unique key neither replaces nor changes it.
+// inProgress reports whether a task is running, is suspended or has recorded work. A newer task with the same unique key neither replaces
+// nor changes such a task.
 func (m *Machine) inProgress(r *record) bool {
 	return r.state == Running || m.isSuspended(r) || m.journalOf(r).time(journalWrittenAt) != 0
 }

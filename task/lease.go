@@ -61,7 +61,7 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	x.started = m.now
 	x.at = 0
 	if m.level >= levelTTLEndsAtLease {
-		x.expires = 0 // it started before its TTL ended
+		x.expires = 0 // the task started before its TTL ended
 	}
 	if timeout := m.tasks.shape(r).timeout; timeout > 0 {
 		x.at = after(m.now, Duration(timeout)*1000)
@@ -75,8 +75,8 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	}
 }
 
-// next returns the task that the session receives next. It removes any selected task that a purge or cancellation covers. If that uses up
-// the budget, it returns false and announces the queue, so that the dispatcher tries again.
+// next returns the task that the session receives next. It removes any selected task that a purge or cancellation covers. If those removals
+// use up the budget, it returns false and announces the queue, so that the dispatcher tries again.
 func (m *Machine) next(s *session) (slot, bool) {
 	for {
 		l, ok := m.pick(s)
@@ -231,7 +231,7 @@ func (q *queue) freeSlots() uint64 {
 }
 
 // pendingFor counts the tasks that are eligible for the session now. All suspect tasks together count as at most one, because a session
-// runs only one. Once the count reaches enough, the remaining queues of a pattern are skipped.
+// runs only one at a time. Once the count reaches the value enough, the remaining queues of a pattern are skipped.
 func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 	if m.suspended() || s.draining {
 		return 0

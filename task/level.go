@@ -10,7 +10,7 @@ import (
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
 const SupportedLevel uint32 = 5
 
-// BaseLevel is the first feature level. A state that records no level has it.
+// BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
 
 // The feature levels after BaseLevel, named after what they enable.

@@ -1,8 +1,8 @@
 package task
 
 // NoteArchived records that the log is archived up to Index, so that members need not retain those entries for archiving, and a new leader
-// continues from there. The leader proposes it periodically, not after every archive write. It also proposes it while the cluster is idle,
-// which advances the state time so that the archive covers the idle period.
+// continues from there. The leader proposes the command periodically, not after every archive write. It does so even while the cluster is
+// idle, which advances the state time so that the archive covers the idle period.
 type NoteArchived struct {
 	Index uint64 // last archived entry
 }
@@ -19,7 +19,8 @@ const archivedID = 1<<64 - 1
 // Archived returns how far the log has been archived.
 func (m *Machine) Archived() Archived { return m.archived }
 
-// noteArchived refuses a lower index, because a former leader's command may arrive after the new leader's.
+// noteArchived records the archive's progress. It refuses an index below the recorded one, because a former leader's command may arrive
+// after the new leader's.
 func (m *Machine) noteArchived(c *NoteArchived) Result {
 	if c.Index == 0 || c.Index < m.archived.Index {
 		return Result{Code: Invalid}

@@ -61,7 +61,7 @@ type Machine struct {
 	tombstoneHash     uint64         // contribution of the deleted queues to the state hash
 	purges            []uint32       // queues that are being purged, by number
 	idle              numberSet      // superset of the idle queues
-	deadLetterSources map[string]int // by name, how many other queues use a queue for dead letters
+	deadLetterSources map[string]int // by queue name, how many other queues send their dead letters to that queue
 	sessions          sessionTable
 	patterns          patterns // queue patterns that sessions serve
 	unique            map[uniqueKey]uniqueEntry

@@ -123,7 +123,7 @@ func (m *Machine) operate(o *operation, t *OperationTask) {
 		o.Changed++
 		if o.Stage != stageAll {
 			o.Canary = append(o.Canary, t.ID)
-			// Only retries have a canary, and they leave the task live.
+			// Only a bulk retry has a canary, and a retried task stays live.
 			o.CanarySetbacks = append(o.CanarySetbacks, m.setbacks(m.tasks.at(m.index.get(t.ID))))
 		}
 	case NotLive:
@@ -186,8 +186,8 @@ func (m *Machine) markDependencyFailed(s slot, r *record) {
 	x.at, x.reason = m.now, ReasonDependency
 }
 
-// evaluateCanary ends a canary stage once each of its tasks has ended or failed again, or its wait has elapsed. It stops the operation if
-// too many failed.
+// evaluateCanary ends a canary stage once each of the stage's tasks has ended or failed again, or the canary wait has elapsed. It stops the
+// operation if too many of those tasks failed.
 func (m *Machine) evaluateCanary(o *operation) Result {
 	known, failed := m.canary(&o.Operation)
 	if known < len(o.Canary) && m.now < o.NextAt {

@@ -97,8 +97,8 @@ func (p *OperationPlan) Finished() bool { return len(p.States) > 0 && p.States[0
 type OperationCursor struct{ A, B uint64 }
 
 // cursorBackwards is the value of B when live tasks are visited from newest to oldest. Cancellations and deletions use this order to remove
-// a task before its parents, so that it neither dies nor starts because a parent was removed first. Retries go forwards, so that a task
-// waits for the parents that were retried before it.
+// a task before its parents, so that the task neither dies nor starts because a parent was removed first. Retries go forwards, so that a
+// task waits for the parents that were retried before it.
 const cursorBackwards = 1
 
 // Backwards reports whether a cursor over live tasks goes from the newest to the oldest.

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// parent is a task that live tasks depend on. Its outcome is kept for them independently of history retention.
+// parent is a task that live tasks depend on. Its outcome is kept for those tasks independently of history retention.
 //
 // Invariant: children counts the live tasks that have an edge to the parent, and the parent exists exactly while that count is positive.
 // The outcome of an ended parent is stored in the state file, and the count is derived from the tasks. Results in memory count as cached
@@ -134,7 +134,7 @@ func (m *Machine) Parents(id ID) []ParentOutcome {
 	return m.outcomes(m.tasks.at(s), map[ID][]byte{})
 }
 
-// outcomes implements Parents. Calls that share the map copies also share one copy of each result.
+// outcomes implements Parents. Calls that pass the same map as copies share one copy of each result.
 func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
 	if r.flags&flagParents == 0 {
 		return nil
@@ -227,9 +227,9 @@ func (m *Machine) releaseResult(p *parent) {
 	p.result = 0
 }
 
-// evictResult frees a result that the state file has, if too many are cached.
+// evictResult frees a result that the state file has, if too many result bytes are cached.
 //
-// Invariant: the record of an evicted result is never encoded again. An outcome doesn't change until it is deleted.
+// Invariant: the record of an evicted result is never encoded again, because an outcome does not change until it is deleted.
 func (m *Machine) evictResult(key []byte) {
 	if m.parents.cached <= maxCachedResults {
 		return

@@ -41,7 +41,7 @@ func (m *Machine) openProducer(c *OpenProducer) Result {
 	case m.level < LevelEviction && len(m.producers) >= maxProducers:
 		return Result{Code: TooManyProducers}
 	case m.level >= LevelEviction && len(m.producers) >= m.bounds.producers:
-		m.evictProducer() // its later requests are refused with UnknownProducer, never applied twice
+		m.evictProducer() // the evicted producer's later requests are refused with UnknownProducer, never applied twice
 	}
 	m.lastProducer++
 	p := &producer{id: m.lastProducer, name: strings.Clone(c.Name), floor: 1, responses: map[uint64][]response{}}
@@ -52,7 +52,7 @@ func (m *Machine) openProducer(c *OpenProducer) Result {
 	return Result{Items: []Item{{ID: ID(p.id)}}}
 }
 
-// touchProducer records a use. It must follow any change of the responses that the producer keeps.
+// touchProducer records that a producer was used. It must follow any change of the responses that the producer keeps.
 func (m *Machine) touchProducer(p *producer) {
 	p.lastUsed = m.now
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
@@ -142,7 +142,7 @@ func appendItems(b []byte, items []Item) []byte {
 	return b
 }
 
-// nthInRun returns the item n places after it in a run.
+// nthInRun returns the item that is n places after the given item in a run.
 func nthInRun(it Item, n int) Item {
 	it.ID += ID(n)
 	if it.Other != 0 {

@@ -42,7 +42,7 @@ type queue struct {
 	timings *timings // nil until a task is leased
 
 	waiting      waiters // refused callbacks that wait for space
-	mayHaveSpace bool    // it is in batches.queuesWithSpace
+	mayHaveSpace bool    // the queue is in batches.queuesWithSpace
 
 	announced bool // already in this entry's Effects.Ready
 	dirty     bool // already in the dirty set
@@ -86,7 +86,7 @@ func (m *Machine) setQueue(c *SetQueue) Result {
 		return Result{Code: code}
 	}
 	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
-		if _, code := m.queueFor(dead, q.name); code != OK { // create it now, so that it exists when a task dies
+		if _, code := m.queueFor(dead, q.name); code != OK { // create the dead letter queue now, so that it exists when a task dies
 			return Result{Code: code}
 		}
 	}
@@ -165,7 +165,7 @@ func (m *Machine) stepPurge() bool {
 	})
 	m.budget -= len(targets)
 	for _, s := range targets {
-		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because it is not running
+		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because the task is not running
 	}
 	if finished {
 		q.purgeMark, q.purgeCursor = 0, 0
@@ -278,11 +278,11 @@ func (m *Machine) evictForQueues(n int, spared func(name string) bool) bool {
 }
 
 // dropIdle drops the oldest idle queue that is not spared, and reports whether there was one. At the queue limit, every request for a new
-// queue calls it, so it examines only the queues that may have become idle since it last found them in use.
+// queue calls dropIdle. It therefore examines only the queues that may have become idle since it last found them in use.
 func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	for n := m.idle.next(m.idle, 1); n != 0; n = m.idle.next(m.idle, n+1) {
 		q := m.queues[n]
-		if q != m.tombstone && q.keysUntil > m.now { // keep it in the set, because nothing touches a queue when a window ends
+		if q != m.tombstone && q.keysUntil > m.now { // keep the queue in the set, because nothing touches a queue when a window ends
 			continue
 		}
 		if q == m.tombstone || !m.isIdle(q) {

@@ -124,7 +124,8 @@ func (m *Machine) eachPending(s *session, i int, fn func(q *queue) bool) {
 	m.eachOf(m.patterns.pending, s, i, fn)
 }
 
-// eachOf is eachPending with a pattern's queues restricted to the set some. fn may remove the current queue from the set.
+// eachOf is like eachPending, but restricts a pattern's queues to the given set instead of the queues with pending tasks. fn may remove the
+// current queue from the set.
 func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bool) {
 	sq := &s.queues[i]
 	if sq.pattern == nil {

@@ -296,13 +296,13 @@ func (q *queue) admits(payload int, replaced *record) bool {
 	return (s.MaxTasks == 0 || tasks <= s.MaxTasks) && (s.MaxBytes == 0 || bytes <= s.MaxBytes)
 }
 
-// admitsMore reports whether a new task fits in the quota once l is added.
+// admitsMore reports whether a new task fits in the quota once the usage l is added.
 func (q *queue) admitsMore(l quotaUsage, payload int) bool {
 	s := &q.settings
 	return (s.MaxTasks == 0 || q.quotaTasks()+l.tasks+1 <= s.MaxTasks) && (s.MaxBytes == 0 || q.bytes+l.bytes+uint64(payload) <= s.MaxBytes)
 }
 
-// admitsAfter reports whether a new task fits in the quota once gone is removed.
+// admitsAfter reports whether a new task fits in the quota once the usage gone is removed.
 func (q *queue) admitsAfter(gone quotaUsage, payload int) bool {
 	s := &q.settings
 	return (s.MaxTasks == 0 || q.quotaTasks()-gone.tasks < s.MaxTasks) && (s.MaxBytes == 0 || q.bytes-gone.bytes+uint64(payload) <= s.MaxBytes)

@@ -8,10 +8,10 @@ type bucket Time
 
 func (b *bucket) take(r Rate, now Time) { *b = bucket(after(max(Time(*b), now), r.interval())) }
 
-// clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without it, a
-// queue whose rate rises from one task per hour to one per second could still wait an hour.
+// clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without the
+// limit, a queue whose rate rises from one task per hour to one per second could still wait an hour.
 //
-// Invariant: a bucket never exceeds this limit. take preserves that, because it is called only when allows is true.
+// Invariant: a bucket never exceeds this limit. take preserves the invariant, because take is called only when allows is true.
 func (b *bucket) clamp(r Rate, now Time) bool {
 	if empty := after(now, r.slack()+r.interval()); !r.IsZero() && Time(*b) > empty {
 		*b = bucket(empty)
@@ -26,7 +26,8 @@ func (b bucket) allows(r Rate, now Time) bool { return r.IsZero() || b.opensAt(r
 // opensAt returns when the next task may start.
 func (b bucket) opensAt(r Rate) Time { return Time(b) - r.slack() }
 
-// due returns when the bucket must next be checked: when it allows the next task if it is closed, and otherwise when it is full.
+// due returns when the bucket must next be checked. For a closed bucket, that is when it allows the next task. For an open bucket, it is
+// when the bucket is full.
 func (b bucket) due(r Rate, closed bool) Time {
 	if closed && !r.IsZero() {
 		return b.opensAt(r)
@@ -91,7 +92,8 @@ func (l *limiter) postpone(m *Machine, w wake, r Rate, closed bool) bool {
 	return true
 }
 
-// arm resets a bucket that has become full, and reports whether it did. Otherwise it ensures that a wake is scheduled in time.
+// arm resets a bucket that has become full, and reports whether it did. If the bucket is not full, arm ensures that a wake is scheduled no
+// later than the bucket is due.
 func (l *limiter) arm(m *Machine, w wake, r Rate) (full bool) {
 	if l.limit == 0 {
 		return false

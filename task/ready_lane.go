@@ -5,8 +5,8 @@ const priorities = 10
 
 // link inserts a task into its lane.
 //
-// Invariant: a lane's orders ascend. Insertion takes constant time because a new order is below or above all earlier ones, and a state
-// file's tasks are linked by ascending order. Only setPriority inserts between two tasks, and only in the lane of a singleton key.
+// Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order is below or above all earlier ones, and
+// a state file's tasks are linked by ascending order. Only setPriority inserts between two tasks, and only in the lane of a singleton key.
 func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
 
 // linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if session is 0.
@@ -46,7 +46,8 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 	m.updateNode(n, was)
 }
 
-// successor returns the first task after an order that lies between a lane's head and tail. It searches from both ends.
+// successor returns the lane's first task with a higher order than the given one, which must lie between the orders of the lane's head and
+// tail. It searches from both ends.
 func (m *Machine) successor(l *node, order int64) slot {
 	for front, back := l.head, l.tail; ; front, back = m.tasks.at(front).next, m.tasks.at(back).prev {
 		if m.tasks.at(front).order > order {

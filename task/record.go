@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// recordVersion is the base version of state file records. leveledMeta is the version of the meta record from feature level 2 on. It starts
-// with the feature level, which determines whether the rest can be read.
+// recordVersion is the base version of state file records. leveledMeta is the version of the meta record from feature level 2 on. Such a
+// record starts with the feature level, which determines whether the rest can be read.
 const (
 	recordVersion = 1
 	leveledMeta   = 2

@@ -249,7 +249,7 @@ func (d *repair) finish(m *Machine) {
 	})
 	m.endAnnounced()
 	for t := range m.fairKeys.each {
-		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // its tasks are lost
+		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // the fair key's tasks are lost
 			t.turn, t.used = 0, 0
 			m.touchFairKey(t)
 			m.dropFairKeyIfUnused(t)

@@ -70,8 +70,8 @@ func (m *Machine) MayHaveForgotten(id string, since Time) bool {
 	if l.evictedUntil != 0 && since <= l.evictedUntil {
 		return true
 	}
-	// Requests dropped for the count limit are older than all retained ones. Once a retained request expires by age, the TTL of those
-	// dropped requests has elapsed too, and the first condition covers them.
+	// Requests dropped for the count limit are older than all retained ones. Once a retained request expires by age, the log is no longer
+	// full. By then the TTL of those dropped requests has elapsed too, so the comparison with requestTTL covers them.
 	return since < m.now-requestTTL || l.entries.len() == l.limit && since <= l.entries.at(0).at
 }
 
@@ -227,7 +227,7 @@ func (r *reader) owner() string {
 
 // RequestBegun reports whether a command, or another part of the same enqueue request, has been applied and is still remembered.
 func (m *Machine) RequestBegun(c Command) bool {
-	if _, ok := c.(*AuditGroup); ok { // the commands of the group decide
+	if _, ok := c.(*AuditGroup); ok { // the result depends only on the commands of the group
 		return true
 	}
 	e, _ := Inner(c).(*Enqueue)
@@ -243,7 +243,7 @@ func (m *Machine) RequestBegun(c Command) bool {
 		return false
 	}
 	first := *r
-	if e != nil && e.Part > 0 { // the ID of a later part is that of the first, followed by "#" and its number
+	if e != nil && e.Part > 0 { // a later part's ID is the first part's ID, followed by "#" and the part's number
 		first.ID = strings.TrimSuffix(r.ID, "#"+strconv.FormatUint(uint64(e.Part), 10))
 	}
 	return m.HasResponse(r) || m.HasResponse(&first)

@@ -31,7 +31,7 @@ type Counters struct {
 // or until the restore takes effect.
 const SpareIDs = 1 << 24
 
-// Ahead returns the minimum counters for a state that replaces a state with the counters c.
+// Ahead returns c advanced by SpareIDs. These are the minimum counters for a state that replaces a state with the counters c.
 func (c Counters) Ahead() Counters {
 	return Counters{
 		NextID: c.NextID + SpareIDs, LastToken: c.LastToken + SpareIDs, LastSession: c.LastSession + SpareIDs, LastProducer: c.LastProducer + SpareIDs,
@@ -60,8 +60,8 @@ type Restoration struct {
 	Why      string // reason for the suspension; at most 1 KiB
 }
 
-// idsPerSecond converts the Unix time of a restore to the minimum value of its counters. It exceeds the IDs and tokens that a cluster can
-// issue per second, so values issued after the backup are never reissued.
+// idsPerSecond converts the Unix time of a restore to the minimum value of the restored state's counters. It exceeds the number of IDs and
+// tokens that a cluster can issue per second, so values issued after the backup are never reissued.
 const idsPerSecond = 1 << 20
 
 // timelineImports is the shift that gives each timeline its own range of import counts, so that an import prepared in another timeline is
@@ -113,7 +113,8 @@ type InstallImage struct {
 	SHA256   [32]byte // of the file
 	Timeline uint64   // timeline that the file begins
 	Term     uint64   // term of the leader that distributed the file
-	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file instead of replacing them. See Machine.Adopts.
+	// Adopt, if set, makes the cluster add its tokens and audit log to those in the file, instead of replacing those in the file. See
+	// Machine.Adopts.
 	Adopt Adoption
 }
 
@@ -279,9 +280,9 @@ type Adoption struct {
 	Hash     [sha256.Size]byte
 }
 
-// Adopts decides whether restoring a backup should bring its tokens, settings and audit log into this cluster. Only a new cluster adopts
-// them: one that shares no history with the backup, has not been restored before, and has either no tokens or never had a task. Any
-// other cluster has the more recent knowledge of who is allowed in.
+// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit log into this cluster. Only a new cluster
+// adopts them: one that shares no history with the backup, has not been restored before, and either has no tokens or has never had a task.
+// Any other cluster keeps its own tokens, which are more recent than the backup's.
 func (m *Machine) Adopts(backup *Machine) Adoption {
 	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
 	inUse := m.TokenRecords() > 0 && m.nextID > 1
@@ -303,8 +304,8 @@ func (m *Machine) TokenRecords() int {
 	return 0
 }
 
-// KeptAfter is Kept for an adoption. The records are added to those of the backup: a document replaces one of the same name, and the audit
-// records are renumbered and rehashed to continue the backup's chain.
+// KeptAfter is like Kept, but for an adoption. The returned records are added to those of the backup: a document replaces the backup's
+// document of the same name, and the audit records are renumbered and rehashed to continue the backup's chain.
 func (m *Machine) KeptAfter(a Adoption) []Record {
 	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
 	for _, r := range m.Audit(0, len(m.audit.entries)) {

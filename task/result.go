@@ -54,7 +54,7 @@ type Revoked struct {
 	Why     RevokeReason
 }
 
-// StopRequest asks the session that holds a lease to end the attempt. The lease remains valid until it does.
+// StopRequest asks the session that holds a lease to end the attempt. The lease remains valid until the attempt ends.
 type StopRequest struct {
 	Session uint64
 	Lease   LeaseRef
@@ -91,7 +91,7 @@ type Effects struct {
 	Ready []string
 	// Revoked lists the leases that ended without an outcome from their worker.
 	Revoked []Revoked
-	// Stopping lists the leases whose workers are asked to stop. They remain valid until then.
+	// Stopping lists the leases whose workers are asked to stop. Each lease remains valid until its attempt ends.
 	Stopping []StopRequest
 	// Closed lists the sessions that ended.
 	Closed []uint64

@@ -91,8 +91,8 @@ func (m *Machine) heldByPause(s *schedule, o occurrence) bool {
 	return s.paused && (o.origin != FromTrigger || m.level < levelTriggerWhilePaused)
 }
 
-// wakeStartable makes the next Tick check every queued tick that can fire. Loading does the same, so restarted members agree with the
-// others.
+// wakeStartable makes the next Tick check every queued tick that can fire. A member does the same when it loads its state, so restarted
+// members agree with the others.
 func (m *Machine) wakeStartable() {
 	for _, s := range m.schedules.sorted {
 		if m.startable(s) {

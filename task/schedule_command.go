@@ -58,8 +58,8 @@ const (
 	OverlapQueueOne
 	// OverlapTerminate cancels the earlier tasks without waiting for their workers.
 	OverlapTerminate
-	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the others to stop, and queues the tick until all
-	// have ended. A further tick replaces the queued one.
+	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the running tasks to stop, and queues the tick
+	// until all earlier tasks have ended. A further tick replaces the queued one.
 	OverlapCancel
 
 	overlapCount
@@ -90,7 +90,7 @@ type PutSchedule struct {
 	Paused   bool
 	Next     Time // first nominal time, or 0 if there is none
 	Due      Time // when that tick fires: Next plus jitter
-	// Offset applies to a due tick of the replaced definition, which the put may fire.
+	// Offset is the zone offset for a due tick of the replaced definition, which this command may fire.
 	Offset ZoneOffset
 }
 
@@ -103,7 +103,7 @@ type SetSchedulePaused struct {
 	Name      string
 	Paused    bool
 	Next, Due Time
-	Revision  uint64 // for which Next and Due were computed, or 0 for any; requires LevelScheduleRevision
+	Revision  uint64 // revision for which Next and Due were computed, or 0 for any; requires LevelScheduleRevision
 }
 
 // TriggerSchedule fires a schedule manually, even if it is paused: Items[0] = {ID, Code, State, Other: GroupKind}. The code OK with the ID

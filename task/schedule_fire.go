@@ -179,7 +179,7 @@ func (m *Machine) leaveSchedule(r *record, to State) {
 		return
 	}
 	i, found := m.runOf(s, r)
-	if !found { // backfilled, a retried dead letter, or from a deleted schedule of the same name
+	if !found { // the task was backfilled, is a retried dead letter, or is from a deleted schedule of the same name
 		return
 	}
 	as, ended := m.endOf(s.live[i], to)
@@ -311,9 +311,9 @@ func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
 	m.touchSchedule(s)
 }
 
-// resolveDueTick is called before a schedule's next tick is replaced. If that tick's nominal time has passed, so that only jitter or a late
-// leader has delayed it, it fires now or the ledger records why it did not. next is the first tick of the new definition. If next is no
-// later than the old tick, it takes that tick's place.
+// resolveDueTick is called before a schedule's next tick is replaced. If the old tick's nominal time has passed, only jitter or a late
+// leader has delayed that tick. The old tick then fires now, or the ledger records why it did not. next is the first tick of the new
+// definition. If next is no later than the old tick, next takes the old tick's place and resolveDueTick does nothing.
 func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
 		return
@@ -333,7 +333,8 @@ func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 // reachedLimit reports whether n has reached bound, where 0 is unlimited.
 func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }
 
-// The placeholders of a template. They are replaced as bytes, wherever they are; nothing else is interpreted.
+// These are the placeholders of a template. They are replaced byte for byte wherever they occur, and nothing else in the template is
+// interpreted.
 const (
 	// PlaceholderTime becomes the nominal time in RFC 3339, UTC: 2026-03-29T01:00:00Z.
 	PlaceholderTime = "{{nominal_time}}"
@@ -352,7 +353,8 @@ type ZoneOffset int32
 // maxZoneOffset bounds a ZoneOffset in both directions.
 const maxZoneOffset = 24 * 60 * 60
 
-// ExpandPayload replaces the placeholders of a schedule without SchedulePolicy.ExpandAll. The result may be the template itself.
+// ExpandPayload replaces the placeholders in the payload of a schedule that does not set SchedulePolicy.ExpandAll. The result may be the
+// template itself.
 func ExpandPayload(template []byte, schedule string, nominal Time) []byte {
 	return expandBytes(template, placeholderValues(schedule, nominal))
 }

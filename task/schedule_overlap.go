@@ -57,8 +57,8 @@ func (m *Machine) skipQueued(s *schedule) {
 	}
 }
 
-// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. If not, it is also refused in the current
-// state.
+// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. A false result implies that the tick's
+// task is also refused in the current state.
 func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 	if s.groupSize > 0 {
 		return m.wouldAcceptGroup(s, o)
@@ -103,10 +103,10 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 }
 
 // cancelThenFire implements OverlapCancel. It cancels the schedule's waiting tasks, asks the workers of its running tasks to stop, and
-// queues the tick until they have. The tick replaces any that is already queued.
+// queues the tick until those tasks have ended. The tick replaces any tick that is already queued.
 //
 // Invariant: a task that is asked to stop keeps its lease until its worker reports an outcome or the lease ends otherwise. The tick's task
-// therefore never runs concurrently with earlier ones.
+// therefore never runs concurrently with the tasks of earlier ticks.
 func (m *Machine) cancelThenFire(s *schedule, o occurrence) Item {
 	m.stopLive(s)
 	m.skipQueued(s)

@@ -299,7 +299,7 @@ func (t *taskIterator) advance(id ID, s slot) bool {
 }
 
 // run iterates over the filter's ID range in the filter's direction, and reports whether no selected task remains. If the filter selects
-// only running tasks, it reads the sessions' leases instead of the index where that is within the scan limit.
+// only running tasks, and their number is within the scan limit, run reads the sessions' leases instead of the index.
 func (t *taskIterator) run(f *ListFilter) (end bool) {
 	m := t.m
 	if f.Backwards && f.Below == 0 {
@@ -437,7 +437,7 @@ func (p *Portion) Add(t *Sight, payload bool) {
 	n := len(p.sights)
 	p.sights = slices.Grow(p.sights, 1)[:n+1]
 	c := &p.sights[n]
-	*c = Sight{labels: c.labels[:0], errors: c.errors[:0]} // reuse their memory
+	*c = Sight{labels: c.labels[:0], errors: c.errors[:0]} // reuse the memory of these slices
 	t.m.outline(&c.Task, t.r)
 	c.cold = p.keep(t.coldBytes())
 	if payload && t.r.payload != 0 {

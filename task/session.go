@@ -213,7 +213,7 @@ func (m *Machine) markSilent(c *MarkSilent) Result {
 
 // endSession removes a session and requeues its tasks. Each task whose token is in started counts a worker death.
 func (m *Machine) endSession(s *session, started map[uint64]bool) {
-	m.dropAllSticky(s) // first, so that the requeued tasks are not reserved for it
+	m.dropAllSticky(s) // do this first, so that the requeued tasks are not reserved for this session
 	m.announceReserved(s)
 	for s.head != 0 {
 		i := s.head

@@ -7,9 +7,9 @@ import (
 
 // singleton is the state of one singleton key in a queue. Only one task with the key runs at a time.
 //
-// An ordered task holds the key from its first lease until it ends, even while it backs off or is pending again. While it is pending, it
-// has a lane of its own. If there is no holder and an ordered task is pending, the oldest pending task runs next, regardless of its kind or
-// priority.
+// An ordered task holds the key from its first lease until it ends, even while it backs off or is pending again. While the holder is
+// pending, it has a lane of its own. If there is no holder and an ordered task is pending, the oldest pending task runs next, regardless of
+// its kind or priority.
 //
 // Invariant: running is the number of leased tasks with the key. The singleton exists while it has a pending task, a running task or a
 // holder.

@@ -88,7 +88,7 @@ func (s *slab) reshape(r *record, change func(s *shape)) {
 // extra returns a task's extra for reading. Tasks without one share a zero value.
 func (s *slab) extra(r *record) *extra { return s.extras.at(r.extra) }
 
-// extend returns a task's extra for writing, allocating it if necessary. The task keeps it until it leaves memory.
+// extend returns a task's extra for writing, allocating it if necessary. The task keeps the extra until the task leaves memory.
 func (s *slab) extend(r *record) *extra {
 	if r.extra == 0 {
 		r.extra, _ = s.extras.alloc()
@@ -137,7 +137,7 @@ func (m *Machine) keysOf(r *record) *internedKeys { return m.dispatchKeys.at(m.t
 const (
 	// flagOnDisk means that the task is in the state file or in a pending checkpoint.
 	flagOnDisk = 1 << iota
-	// flagPayloadOnDisk means the same for its current payload.
+	// flagPayloadOnDisk means that the task's current payload is in the state file or in a pending checkpoint.
 	flagPayloadOnDisk
 	// flagUnique means that the task holds its unique key.
 	flagUnique

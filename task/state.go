@@ -62,13 +62,13 @@ const (
 	ReasonSuperseded
 	// ReasonNotNeeded means that the task required the failure of a parent that completed.
 	ReasonNotNeeded
-	// ReasonParentCancelled is a child that was cancelled with or by the task that spawned it.
+	// ReasonParentCancelled means that the task is a child that was cancelled with or by the task that spawned it.
 	ReasonParentCancelled
-	// ReasonSleeping is a suspended task that waits only for timers.
+	// ReasonSleeping means that the task is suspended and waits only for timers.
 	ReasonSleeping
-	// ReasonWaitingForSignal is a suspended task that waits for a signal, and possibly for timers and children.
+	// ReasonWaitingForSignal means that the task is suspended and waits for a signal, and possibly for timers and children.
 	ReasonWaitingForSignal
-	// ReasonWaitingForChildren is a suspended task that waits for children, and possibly for timers.
+	// ReasonWaitingForChildren means that the task is suspended and waits for children, and possibly for timers.
 	ReasonWaitingForChildren
 
 	reasonCount

@@ -53,7 +53,7 @@ func newSummaryIndex() summaryIndex {
 
 func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summaryChunk-1)] }
 
-// updateSummary records a task's cohort and its state to. It must be called whenever either changes.
+// updateSummary records a task's cohort and its new state, to. It must be called whenever the cohort or the state changes.
 func (m *Machine) updateSummary(s slot, r *record, to State) {
 	c := &m.summaryIndex
 	for int(s>>summaryBits) >= len(c.marks) {
@@ -140,7 +140,7 @@ func (c *summaryIndex) mayHave(s slot, bits labelBits) bool {
 	return bits == 0 || chunk != nil && chunk[s&(summaryChunk-1)]&bits == bits
 }
 
-// eachLabel calls fn for the labels of a task, until it returns false. They alias the arena.
+// eachLabel calls fn for each label of a task, until fn returns false. The labels alias the arena.
 func (m *Machine) eachLabel(r *record, fn func(l Label) bool) {
 	if r.cold == 0 {
 		return

@@ -2,9 +2,10 @@ package task
 
 import "slices"
 
-// A large purge or cancellation takes many Ticks. A task that it has not reached yet could meanwhile be leased, returned for a unique key,
-// or dead-lettered because its parent was removed first. To prevent that, code that is about to act on a task first calls sweep, which
-// removes a covered task immediately. The outcome therefore depends neither on the order of a Tick's steps nor on its budget.
+// A large purge or cancellation takes many Ticks. A task that the purge or cancellation has not reached yet could meanwhile be leased,
+// returned for a unique key, or dead-lettered because its parent was removed first. To prevent that, code that is about to act on a task
+// first calls sweep, which removes a covered task immediately. The outcome therefore depends neither on the order of a Tick's steps nor on
+// the Tick's budget.
 
 // sweep deletes or cancels a task that an unfinished purge, workflow cancellation or batch cancellation covers, and reports whether it did.
 func (m *Machine) sweep(s slot, r *record) bool {
@@ -12,7 +13,7 @@ func (m *Machine) sweep(s slot, r *record) bool {
 	case !m.sweeping():
 		return false
 	case m.isPurged(m.queueOf(r), r):
-		_ = m.delete(s, r, None) // cannot fail, because it is not running
+		_ = m.delete(s, r, None) // cannot fail, because the task is not running
 	case m.isBeingCancelled(r):
 		_ = m.cancel(s, r) // cannot fail for a live task
 	default:
@@ -44,8 +45,8 @@ func (m *Machine) isBeingCancelled(r *record) bool {
 	return w != nil && r.id < w.cursor
 }
 
-// sweepHolder sweeps the holder of a unique key before a new task claims the key. It leaves a holder that is in waits, the new task's
-// parents.
+// sweepHolder sweeps the holder of a unique key before a new task claims the key. It does not sweep a holder that is in waits, the list of
+// parents that the new task waits for.
 func (m *Machine) sweepHolder(key uniqueKey, waits []ID) {
 	if !m.sweeping() {
 		return
@@ -68,8 +69,9 @@ func (m *Machine) rank(r *record) ID {
 	return m.coldOf(r).rank
 }
 
-// needsNewRank reports whether a task that starts waiting needs a new rank. That protects it from a purge in progress in its queue. It also
-// protects a retried dead letter that becomes blocked from pending cascades for the previous end of its parents.
+// needsNewRank reports whether a task that starts waiting needs a new rank. A new rank protects the task from a purge in progress in its
+// queue. If a retried dead letter becomes blocked, the new rank also protects it from cascades that are still pending for the previous end
+// of its parents.
 func (m *Machine) needsNewRank(r *record, from, to State) bool {
 	return m.level >= levelAtomicSweeps && !waits(from) && waits(to) && (r.id < m.queueOf(r).purgeMark || from == DeadLetter && to == Blocked)
 }

@@ -5,16 +5,18 @@ package task
 const TallyStep Duration = 10_000_000
 
 const (
-	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue, and beyond
-	// maxTallyQueues counts, further queues share a single count.
+	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue. Once the step
+	// has maxTallyQueues counts, further queues share a single count.
 	maxTallyKinds, maxTallyQueues = 1024, 4096
-	// maxTallyCounts bounds the counts that wait for TakeTally. Beyond it they are discarded when the next step begins.
+	// maxTallyCounts bounds the counts that wait for TakeTally. Once this number is reached, all waiting counts are discarded when the next
+	// step begins.
 	maxTallyCounts = 8192
 )
 
 // Tally has the events that a member applied since the previous TakeTally. It is not part of the replicated state.
 type Tally struct {
-	// The tallies of this machine together have every event after the entry Since, whose state time is SinceTime.
+	// Since is the index of an entry, and SinceTime is the state time at that entry. Together, this tally and the earlier tallies of this
+	// machine include every event after that entry.
 	Since     uint64
 	SinceTime Time
 	// Index is the last entry that was applied, and Now is the state time.
@@ -42,7 +44,7 @@ type tallier struct {
 	stepEnd Time
 	byKey   map[tallyKey]*TallyCount // the counts of the current step
 	made    int                      // how many counts the current step has
-	cache   [128]tallySlot           // spares most events the map lookup
+	cache   [128]tallySlot           // lets most events skip the lookup in byKey
 }
 
 type tallySlot struct {
@@ -120,7 +122,8 @@ func (m *Machine) tallyCount(q *queue, r *record) *TallyCount {
 	}
 	key := tallyKey{q.number, m.tasks.shape(r).kind}
 	slot := &t.cache[(key.queue*37+key.kind)%uint32(len(t.cache))]
-	if kind := *m.kinds.at(key.kind); slot.key != key || slot.kind != kind { // no queue has the number 0
+	// An empty slot never matches, because no queue has the number 0.
+	if kind := *m.kinds.at(key.kind); slot.key != key || slot.kind != kind {
 		*slot = tallySlot{key, kind, t.find(key, q.name, kind)}
 	}
 	slot.count.Index = m.events.index
@@ -128,7 +131,8 @@ func (m *Machine) tallyCount(q *queue, r *record) *TallyCount {
 }
 
 func (t *tallier) find(key tallyKey, queue, kind string) *TallyCount {
-	if c := t.byKey[key]; c != nil && c.Kind == kind { // the number of a kind is reused once no task has it
+	// Compare the names, because the number of a kind is reused once no task has that kind.
+	if c := t.byKey[key]; c != nil && c.Kind == kind {
 		return c
 	}
 	if t.byKey == nil {

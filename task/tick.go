@@ -47,7 +47,7 @@ func (m *Machine) fire(s slot, r *record) {
 		m.resumeIfReady(s, r)
 	case r.state == Running:
 		m.timedOut(s, r)
-	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // it was leased before the cluster reached that level
+	case x.expires != 0 && x.token != 0 && m.level >= levelTTLEndsAtLease: // the task was leased before the cluster reached that level
 		m.touch(s, r)
 		m.tasks.extend(r).expires = 0
 		m.timers.set(s, m.tasks.deadline(r))

@@ -179,15 +179,15 @@ func (m *Machine) endAnnounced() {
 	}
 }
 
-// placeFirst assigns a task that becomes pending an order before all others of its priority.
+// placeFirst gives a task that becomes pending an order that puts it ahead of all other tasks of its priority.
 func (m *Machine) placeFirst(r *record) {
 	r.order = m.front
 	m.tasks.setAt(r, 0)
 	m.front--
 }
 
-// placeLast assigns a task that becomes pending an order after all others of its priority. A task that holds an ordered singleton key goes
-// to the front instead, because it blocks the key's other tasks.
+// placeLast gives a task that becomes pending an order that puts it behind all other tasks of its priority. A task that holds an ordered
+// singleton key goes to the front instead, because it blocks the key's other tasks.
 func (m *Machine) placeLast(r *record) {
 	if r.flags&flagHolds != 0 {
 		m.placeFirst(r)

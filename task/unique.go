@@ -41,7 +41,7 @@ func (m *Machine) isRerun(key uniqueKey, t *NewTask) bool {
 	return taken && t.RetryOf == e.holder && !m.hasKey(e.holder, key) && m.level >= levelRetryInUniqueWindow
 }
 
-// claimOf is claim for a key with the entry e. ended reports whether its holder has ended.
+// claimOf is like claim, for a key with the entry e. ended reports whether the key's holder has ended.
 func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item, victim slot, free bool) {
 	if ended && e.until <= m.now {
 		return Item{}, 0, true
@@ -56,7 +56,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 		if s := m.index.get(e.holder); !m.inProgress(m.tasks.at(s)) {
 			return Item{}, s, true
 		}
-	case UniqueDebounce: // debounce has already handled a waiting holder
+	case UniqueDebounce: // Machine.debounce has already handled a waiting holder
 		if ended {
 			return Item{}, 0, true
 		}
@@ -98,7 +98,7 @@ func (m *Machine) protectUniqueWindows() {
 	}
 }
 
-// releaseUnique releases the key of a task that has ended. The entry remains until its window ends.
+// releaseUnique releases the key of a task that has ended. The key's entry remains until the key's window ends.
 func (m *Machine) releaseUnique(r *record) {
 	if r.flags&flagUnique == 0 {
 		return
@@ -138,7 +138,7 @@ func (c *cold) windowEnd(enqueued Time) Time {
 }
 
 // hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead letter that was moved and retried holds its
-// key in the new queue, while its window may continue in the old one.
+// key in the new queue, while its window may continue in the old queue.
 func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 	s := m.index.get(id)
 	if s == 0 {
@@ -190,7 +190,7 @@ func (m *Machine) postpone(s slot, r *record, t *NewTask) {
 	switch {
 	case r.state == Blocked:
 		m.moveExpiry(r, at)
-		m.tasks.setAt(r, at) // its run time once it is unblocked
+		m.tasks.setAt(r, at) // the task's run time once it is unblocked
 		m.timers.set(s, m.tasks.deadline(r))
 	case r.state == Scheduled && x.failures > 0 && x.at > at:
 	case at > m.now:

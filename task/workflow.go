@@ -29,8 +29,8 @@ type workflow struct {
 	created Time
 	counts  Counts
 	ended   Time // when its last task left memory, or 0
-	// cancelled is set once the workflow is cancelled. Tasks with IDs below cursor have yet to be cancelled; it is 0 if no cancellation is
-	// in progress.
+	// cancelled is set once the workflow is cancelled. Tasks with IDs below cursor have yet to be cancelled. cursor is 0 if no cancellation
+	// is in progress.
 	cancelled bool
 	cursor    ID
 
