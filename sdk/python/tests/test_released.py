@@ -1,4 +1,4 @@
-"""Every public name and parameter of the released SDK still exists. ROWLOCK_TEST_RELEASE=1 rewrites the list."""
+"""Every public name and parameter of the released SDKs still exists. ROWLOCK_TEST_RELEASE=1 adds the current ones to the list."""
 
 import importlib
 import inspect
@@ -49,14 +49,14 @@ def public_names(reexported):
             continue
         for name, value in vars(module).items():
             if not name.startswith("_") and is_ours(value) and (reexported or value.__module__ == module.__name__):
-                documented = found.name in ("testing", "keyring", "logs")
+                documented = found.name in ("testing", "keyring", "logs", "steps", "outbox", "django")
                 yield from describe(f"{found.name}.{name}", value if documented else None)
 
 
 class Released(unittest.TestCase):
     def test_names_still_exist(self):
-        if os.environ.get("ROWLOCK_TEST_RELEASE"):
-            RELEASED.write_text("\n".join(sorted(set(public_names(reexported=False)))) + "\n")
         released = set(RELEASED.read_text().splitlines())
+        if os.environ.get("ROWLOCK_TEST_RELEASE"):
+            RELEASED.write_text("\n".join(sorted(released | set(public_names(reexported=False)))) + "\n")
         self.assertIn("Client.enqueue", released)
         self.assertEqual(sorted(released - set(public_names(reexported=True))), [])

@@ -1,4 +1,4 @@
-// Every export of the released SDK still exists, with its members. ROWLOCK_TEST_RELEASE=1 rewrites the list.
+// Every export of the released SDKs still exists, with its members. ROWLOCK_TEST_RELEASE=1 adds the current ones to the list.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -29,8 +29,9 @@ function* exportsOf(file: string): Generator<string> {
 it("exports every released name", () => {
   const testing = [...exportsOf("dist/esm/testing/index")].map((name) => `testing ${name}`);
   const current = new Set([...exportsOf("dist/esm/index"), ...testing]);
-  if (process.env.ROWLOCK_TEST_RELEASE) writeFileSync(RELEASED, `${[...current].sort().join("\n")}\n`);
   const released = readFileSync(RELEASED, "utf8").trim().split("\n");
+  const all = [...new Set([...released, ...current])].sort();
+  if (process.env.ROWLOCK_TEST_RELEASE) writeFileSync(RELEASED, `${all.join("\n")}\n`);
   assert.ok(released.includes("Client.enqueue"));
   const missing = released.filter((name) => !current.has(name));
   assert.deepEqual(missing, []);
