@@ -317,7 +317,7 @@ def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Ope
             return _winner(name, handles, (yield from journal.value(entry, Any)))
         if ready := [h for h in handles if h._entry["state"] != "pending"]:
             winner = min(ready, key=lambda h: records.read_time(h._entry["finished_at"]))
-            data = stored.encode({"kind": winner.kind, "name": winner.name}, Any)
+            data = journal.encode("step", name, {"kind": winner.kind, "name": winner.name}, Any)
             # The losers stay pending in this attempt, because one may finish just before it is cancelled.
             cancel = [] if keep else [entry["number"] for entry in pending]
             return _winner(name, handles, (yield from journal.end_step(name, data, Any, cancel=cancel)))

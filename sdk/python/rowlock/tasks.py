@@ -27,7 +27,7 @@ class Task(Generic[P, C, R]):
     """A function that can be enqueued. Calling it directly runs it in the current process.
 
     The payload is a JSON object of the arguments by name. If the only parameter is a dataclass, a Pydantic model, a msgspec struct
-    or a TypedDict, that object is the payload. `new` and `enqueue` raise `InvalidError` for a value that would not arrive intact.
+    or a TypedDict, that object is the payload. `new` and `enqueue` raise `InvalidError` for a value that would lose data.
     """
 
     def __init__(
@@ -73,13 +73,13 @@ class Task(Generic[P, C, R]):
         """Enqueue the task. When this returns, a majority of the servers have it on disk."""
         client = self._client or default_client()
         receipt = client.enqueue(self.new(*args, **kwargs), request_id=self._request_id)
-        return Receipt(receipt.id, receipt.existing, None, client, self.returns)
+        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
 
     async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Like `enqueue`, for asyncio."""
         client = self._client or default_client()
         receipt = await client.aenqueue(self.new(*args, **kwargs), request_id=self._request_id)
-        return Receipt(receipt.id, receipt.existing, None, client, self.returns)
+        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
 
     @property
     def returns(self) -> Any:

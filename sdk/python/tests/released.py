@@ -1,4 +1,4 @@
-"""Extracts the released SDK from the repository's history."""
+"""Extracts released SDKs from the repository's history."""
 
 import subprocess
 import tempfile
@@ -6,13 +6,18 @@ from pathlib import Path
 
 from tests.server import ROOT
 
-COMMIT = "2bdac1bd28dc9d1b3258746bbefd3cc3c5c291b4"
+FIRST = "0.2.0"
+"""The first release that had this SDK."""
+
+_RELEASES = [line.split() for line in (ROOT / ".ci" / "released").read_text().splitlines()]
+COMMITS = dict(_RELEASES[[version for version, _ in _RELEASES].index(FIRST) :])
+"""The commit of each version of this SDK, oldest first."""
 
 
-def checkout(test) -> Path:
-    """Return a temporary directory with the released sdk/python."""
+def checkout(test, version=FIRST) -> Path:
+    """Return a temporary directory with a released sdk/python."""
     directory = tempfile.TemporaryDirectory()
     test.addCleanup(directory.cleanup)
-    archive = subprocess.check_output(["git", "archive", f"{COMMIT}:sdk/python"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", f"{COMMITS[version]}:sdk/python"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", directory.name], input=archive, check=True)
     return Path(directory.name)

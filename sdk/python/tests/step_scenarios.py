@@ -200,7 +200,7 @@ class Scenarios:
     def test_a_catch_all_cannot_mistake_a_journal_error_for_a_failed_step(self):
         runs = []
         problems = {
-            "cannot be stored": lambda: steps.step("charge", lambda: NOON),
+            "cannot be stored": lambda: steps.step("charge", lambda: {1: "a", "1": "b"}),
             "used twice": lambda: [steps.step("a", int) for _ in range(2)],
             "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
             "does not match its type": lambda: steps.spawn_many({"a": double.new(1)}, into=Invoice)[0].result(),
@@ -219,6 +219,19 @@ class Scenarios:
                 self.result(ident)
             self.assertNotIn("failed", self.states(ident).values())
         self.assertEqual(runs, [])
+
+    def test_values_without_a_type_change_form_with_one_warning(self):
+        seen = []
+
+        @task(kind=f"untyped-{type(self).__name__}")
+        def untyped():
+            seen.append([steps.step(f"time-{i}", lambda: NOON) for i in range(3)])
+            steps.sleep("pause", 0.01)
+
+        with self.assertLogs("rowlock", "WARNING") as logs:
+            self.result(self.begin(untyped))
+        self.assertEqual(seen, [[NOON.isoformat()] * 3] * 2)
+        self.assertEqual(sum("is of type datetime but would arrive as str" in line for line in logs.output), 1)
 
     def test_bytes_in_a_union(self):
         @task
@@ -292,7 +305,7 @@ class Scenarios:
             "include the loop variable": lambda: [steps.step("a", int) for _ in range(2)],
             "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
             "1 to 256 bytes": lambda: steps.step("a\n", fail),
-            "of type datetime but would arrive as str.*into=": lambda: steps.step("a", lambda: NOON),
+            "different number of items.*into=": lambda: steps.step("a", lambda: {1: "a", "1": "b"}),
             "the limit is 1,048,576": lambda: steps.step("a", lambda: "x" * (1 << 20)),
             "use astep": lambda: steps.step("a", later),
             "block the event loop": lambda: asyncio.run(blocks()),

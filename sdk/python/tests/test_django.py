@@ -1,6 +1,7 @@
 """A Django project with a worker started by its management command."""
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
@@ -181,7 +182,6 @@ class Backend(unittest.TestCase):
         for error, call in [
             (TypeError, lambda: self.jobs.add.enqueue(timezone.now())),
             (TypeError, lambda: self.jobs.reserve.enqueue(1)),
-            (rowlock.InvalidError, lambda: self.jobs.add.enqueue({1: "a"})),
             (TaskResultDoesNotExist, lambda: self.jobs.add.get_result("0000000000ZZZ")),
             (TaskResultDoesNotExist, lambda: self.jobs.add.get_result("not an ID")),
             (TaskResultDoesNotExist, lambda: self.jobs.add.get_result(self.client.enqueue("os.system").id)),
@@ -189,6 +189,26 @@ class Backend(unittest.TestCase):
         ]:
             with self.subTest(error), self.assertRaises(error):
                 call()
+
+    def test_values_are_those_of_the_immediate_backend(self):
+        from tests import corpus
+
+        extras = [float("nan"), [float("-inf")], "\ud800", b"text", range(2), {True: 1}, {(1,): 2}, object()]
+        pairs = []
+        with self.assertLogs("rowlock", "WARNING") as logs:
+            for value in corpus.VALUES + corpus.LOSSY + extras:
+                try:
+                    want = self.jobs.echo.using(backend="immediate").enqueue(value).return_value
+                except (TypeError, ValueError) as e:
+                    self.assertRaises(type(e), self.jobs.echo.enqueue, value)
+                else:
+                    pairs.append((self.jobs.echo.enqueue(value), want))
+        self.assertEqual(logs.output, ["WARNING:rowlock:task shop.jobs.echo: value has keys that would arrive as strings"])
+        self.assertGreater(len(pairs), 50)
+        for result, want in pairs:
+            self.client.wait(result.id, 60)
+            result.refresh()
+            self.assertEqual(json.dumps(result.return_value), json.dumps(json.loads(json.dumps(want))))
 
     def test_in_memory(self):
         from django.tasks.signals import task_enqueued

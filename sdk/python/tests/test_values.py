@@ -17,6 +17,7 @@ from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -115,6 +116,9 @@ class Configured(pydantic.BaseModel, use_enum_values=True):
     _count: int = 0
 
 
+strict = mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1")
+
+
 def arrive(hint, value):
     handler = task_of(hint)
     return handler.arguments(handler.new(value).data()).args[0]
@@ -155,27 +159,63 @@ class Values(unittest.TestCase):
                 received = arrive(hint, value)
                 self.assertEqual((received, repr(received)), (value, repr(value)))
 
-    def test_values_that_would_change_are_refused(self):
+    @strict
+    def test_equal_values_are_accepted_silently(self):
+        for hint, value in [
+            (Any, Status.PAID),
+            (Any, Slug("a")),
+            (list, [[1, {"a": Status.PAID}]]),
+            (dict, {Status.PAID: collections.OrderedDict(a=Level.LOW)}),
+            (Any, collections.defaultdict(list, a=[1])),
+            (collections.deque[int], collections.deque([1], 5)),
+        ]:
+            with self.subTest(value), self.assertNoLogs("rowlock"):
+                self.assertEqual(arrive(hint, value), value)
+
+    def test_values_that_change_form_are_logged_once_or_refused_in_strict_mode(self):
+        for hint, value, want, message in [
+            (Charge, Urgent(1), Charge(1), "value is of type Urgent but would arrive as Charge: add Urgent to the annotation"),
+            (list[Charge | Urgent], [Charge(1), Urgent(1)], [Charge(1)] * 2, "JSON cannot tell these types apart"),
+            (bytes, "/w==", b"\xff", "would arrive as bytes"),
+            (Any, Decimal(15), "15", "would arrive as str: annotate it as Decimal"),
+            (dict, collections.OrderedDict(at=[NOON]), {"at": [NOON.isoformat()]}, "value['at'][0] is of type datetime"),
+            (dict, {1: "a"}, {"1": "a"}, "value (a key) is of type int"),
+            (Any, (1, 2), [1, 2], "would arrive as list"),
+            (Any, Charge(1), {"order": 1}, "would arrive as dict"),
+            (typing.Hashable, UUID(int=1), str(UUID(int=1)), "would arrive as str"),
+            (str, b"abc", "YWJj", "would arrive as str"),
+            (datetime, date(2030, 1, 31), datetime(2030, 1, 31), "would arrive as datetime"),
+            (set[int], [1, 1], {1}, "different number of items"),
+        ]:
+            handler = task_of(hint)
+            with self.subTest(message, hint=hint):
+                with self.assertLogs("rowlock", "WARNING") as logs:
+                    payloads = [handler.new(value).data(), handler.options(delay=1).new(value).data()]
+                self.assertEqual([handler.arguments(payload).args[0] for payload in payloads], [want, want])
+                self.assertEqual([message in line for line in logs.output], [True])
+                with strict, self.assertRaises(InvalidError) as caught:
+                    handler.new(value)
+                self.assertIn(message, str(caught.exception))
+
+    def test_each_parameter_has_its_own_warning(self):
+        handler = Task(lambda a, b, **more: None)
+        with self.assertLogs("rowlock", "WARNING") as logs:
+            for i in range(3):
+                handler.new(NOON, (i,), **{f"key{i}": NOON})
+        self.assertEqual([line.split(": ")[1].split()[0] for line in logs.output], ["a", "b", "key0"])
+
+    def test_values_that_would_lose_data_are_refused(self):
         loop = []
         loop.append(loop)
         for hint, value, message in [
-            (Charge, Urgent(1), "value is of type Urgent but would arrive as Charge: add Urgent to the annotation"),
             (list[Charge], [Charge(1), Refund(1)], "value[1] is of type Refund but would arrive as Charge"),
-            (list[Charge | Urgent], [Charge(1), Urgent(1)], "JSON cannot tell these types apart"),
+            (Charge, {"order": 1, "reason": "x"}, "value is of type dict but would arrive as Charge"),
             (pydantic.BaseModel, Hidden(), "BaseModel cannot be instantiated"),
-            (bytes, "test", "would arrive as bytes"),
-            (list, [[1, {"a": Status.PAID}]], "value[0][1]['a'] is of type Status"),
-            (Any, Decimal(15), "would arrive as str: annotate it as Decimal"),
-            (dict, {"at": [NOON]}, "value['at'][0] is of type datetime"),
-            (dict, {1: "a"}, "value (a key) is of type int"),
-            (Any, (1, 2), "would arrive as list"),
-            (Any, Status.PAID, "would arrive as str"),
-            (typing.Hashable, UUID(int=1), "would arrive as str"),
-            (str, b"abc", "would arrive as str"),
+            (bytes, "2030-01-31", "would arrive as bytes"),
+            (dict, {1: "a", "1": "b"}, "different number of items"),
+            (Any, [NOON, Login(password="hunter2")], "Pydantic masks secrets"),
             (date, datetime(2030, 1, 31), "would arrive as date"),
             (float, 2**53 + 1, "would arrive as float"),
-            (set[int], [1, 1], "different number of items"),
-            (collections.deque[int], collections.deque([1], 5), "maxlen"),
             (Cents, Cents(1), "value.amount would arrive with a different value"),
             (Hidden, Hidden(note="x"), "value.note would arrive with a different value"),
             (Login, Login(password="hunter2"), "value.password would be lost. Pydantic masks secrets"),
@@ -230,6 +270,10 @@ class Values(unittest.TestCase):
         for hint in (datetime, str, list[str] | str):
             self.assertEqual(task_of(hint).new("{{nominal_time}}").data(), b'{"value":"{{nominal_time}}"}')
 
+    def test_a_placeholder_that_would_not_match_its_annotation_is_logged(self):
+        with self.assertLogs("rowlock", "WARNING"):
+            self.assertEqual(task_of(int).new("{{nominal_unix}}").data(), b'{"value":"{{nominal_unix}}"}')
+
     def test_decoding_errors_have_a_location(self):
         for value, hint, message in [
             ({"lines": [{"text": 1}]}, Page, "lines.0.text: Input should be a valid string"),
@@ -275,8 +319,9 @@ class Annotations(unittest.TestCase):
         def cost(price: Decimal, days: Iterable[date], share: Fraction | None = None) -> Fraction: ...
 
         self.assertEqual(cost.arguments(cost.new(Decimal(15), [date.min]).data()).args, (Decimal(15), [date.min]))
-        with self.assertRaisesRegex(InvalidError, "not defined at run time: Fraction"):
+        with self.assertLogs("rowlock", "WARNING") as logs:
             cost.new(Decimal(15), [], Decimal(1))
+        self.assertIn("not defined at run time: Fraction", logs.output[0])
 
     def test_a_name_can_be_defined_after_the_first_use(self):
         f = define("@task\ndef f(a: 'Later', b: int = 0): ...\nf.new(1)\nLater = Decimal")

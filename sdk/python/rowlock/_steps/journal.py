@@ -242,7 +242,7 @@ class Journal:
     def encode(self, kind: str, name: str, value: Any, hint: Any) -> bytes:
         """Return a value as it is stored, before encryption."""
         try:
-            data = stored.encode(value, hint)
+            data = stored.encode(value, hint, self.running.kind, f"{kind} {name!r}")
         except (TypeError, ValueError, RuntimeError) as e:
             advice = " (state the type with a return annotation or into=)" if hint is Any else ""
             raise errors.Permanent(f"the value of {kind} {name!r} cannot be stored: {e}{advice}") from None

@@ -1,7 +1,8 @@
 """Converts arguments and results to and from JSON.
 
-`encode` writes a value according to its class, `decode` reads it according to an annotation, and `compare` verifies the round trip.
-`signature` applies all three to the arguments of a function.
+`encode` writes a value according to its class, `decode` reads it according to an annotation, and `fallback` reads what only
+version 0.2.0 accepted. `compare` finds what the round trip changes, and `policy` decides whether to accept that. `signature`
+applies all of them to the arguments of a function.
 """
 
 from __future__ import annotations
@@ -10,14 +11,15 @@ import json
 from typing import Any
 
 from rowlock._values.encode import dumps
-from rowlock._values.signature import Signature, reader
+from rowlock._values.fallback import Mismatch, convert
+from rowlock._values.signature import Signature, read
 
-__all__ = ["Signature", "dumps", "is_json", "loads"]
+__all__ = ["Mismatch", "Signature", "convert", "dumps", "is_json", "loads"]
 
 
 def loads(data: bytes, into: Any = Any) -> Any:
     """Decode JSON into the given type. Empty data decodes to None."""
-    return reader(into)(json.loads(data)) if data else None
+    return read(json.loads(data), into) if data else None
 
 
 def is_json(data: bytes) -> bool:

@@ -1,7 +1,7 @@
-"""Verifies that a decoded value is the value that was sent.
+"""Finds the difference between a value that is sent and the value that is decoded from its JSON.
 
-The two must have the same classes and contents throughout. The only exception is a lossless conversion that the annotation asks
-for, such as an int to `float`, a tuple to `list[int]` or a string to `UUID`.
+Values are compared, not their classes. A lossless conversion that the annotation asks for, such as an int to `float`, a tuple to
+`list[int]` or a string to `UUID`, is not a difference.
 """
 
 from __future__ import annotations
@@ -10,14 +10,14 @@ import dataclasses
 import enum
 import marshal
 import typing
-from collections import defaultdict, deque
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping
 from datetime import datetime, time
 from decimal import Decimal
 from typing import Any
 
 from rowlock._values import hints
-from rowlock._values.encode import SECRET, is_secret
+from rowlock._values.encode import SECRET, dumps, is_secret
 
 PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000", "{{nominal_date}}": "2030-01-31"}
 """Sample values for the placeholders that the server replaces in the payload of a schedule."""
@@ -29,12 +29,29 @@ _KEY = object()  # the step from a mapping to one of its keys
 _Path = tuple[tuple[Any, Any], ...]  # the decoded containers above a value, each with the key or index of the next
 
 
-class AmbiguousError(ValueError):
-    """A union was decoded as the wrong member. `member` is the class name of the right one."""
+class Effect(enum.IntEnum):
+    """What encoding and decoding do to a value, from best to worst."""
 
-    def __init__(self, message: str, argument: str, member: str) -> None:
-        super().__init__(message)
-        self.argument, self.member = argument, member
+    NONE = 0
+    EQUAL = 1
+    """It arrives equal, but with another class, as an OrderedDict arrives as a dict."""
+    CHANGED = 2
+    """It arrives in another form with the same information, as a UUID arrives as a string."""
+    LOST = 3
+    """Some of its information does not arrive."""
+
+
+@dataclasses.dataclass
+class Difference:
+    """The worst effect on any part of a value."""
+
+    effect: Effect = Effect.NONE
+    message: str = ""
+    """It has types and locations but no values, which may be confidential."""
+    cls: type | None = None
+    """The class of the affected part."""
+    member: str = ""
+    """The class name of the right member of the first union that was decoded as a wrong one."""
 
 
 def fill_placeholders(text: str) -> str:
@@ -44,59 +61,41 @@ def fill_placeholders(text: str) -> str:
     return text
 
 
-def verify(name: str, sent: Any, received: Any, hint: Any) -> None:
-    """Raise ValueError if the values differ. The message has types and locations but no values, which may be confidential."""
-    _Comparison(name, hint).compare(sent, received, ())
+def difference(name: str, sent: Any, received: Any, hint: Any) -> Difference:
+    """Compare two values. `name` stands for them in the message."""
+    comparison = _Comparison(name, hint)
+    comparison.compare(sent, received, ())
+    return comparison.found
 
 
 class _Comparison:
     def __init__(self, name: str, hint: Any) -> None:
+        self.found = Difference()
         self._name, self._hint = name, hint
         self._declared_cache: dict[Any, list[Any]] = {}
 
     def compare(self, sent: Any, received: Any, path: _Path) -> None:
+        before = self.found.effect
+        self._compare(sent, received, path)
+        if before < self.found.effect is Effect.LOST and _equal(sent, received, exactly=False):
+            self.found.effect = Effect.CHANGED  # the value's own equality ignores the part that differs
+
+    def _compare(self, sent: Any, received: Any, path: _Path) -> None:
         if type(sent) is not type(received):
-            self._check_conversion(sent, received, path)
-            if not (_both(sent, received, Mapping) or _both(sent, received, _COLLECTIONS)):
-                return
-        if hints.is_model(type(sent)):
-            theirs = _state(received)
-            for name, value in _state(sent).items():
-                if name not in theirs:
-                    self._fail((*path, (received, name)), "would be lost")
-                self._children([(name, value, theirs[name])], received, path)
-        elif isinstance(sent, (Mapping, *_COLLECTIONS)):
+            self._compare_classes(sent, received, path)
+        elif hints.is_model(type(sent)):
+            self._compare_fields(sent, received, path)
+        elif _are_containers(sent, received):
             if not _identical(sent, received):
                 self._compare_items(sent, received, path)
-        elif not _equal(sent, received):
-            self._fail(path, f"would be lost. {SECRET}" if is_secret(sent) else "would arrive with a different value")
+        elif is_secret(sent) and sent != received:
+            self._report(Effect.LOST, sent, path, f"would be lost. {SECRET}")
+        elif not (equal := _equal(sent, received)):
+            effect, verb = (Effect.CHANGED, "may") if equal is None else (Effect.LOST, "would")
+            self._report(effect, sent, path, f"{verb} arrive with a different value")
 
-    def _compare_items(self, sent: Any, received: Any, path: _Path) -> None:
-        if len(sent) != len(received):
-            self._fail(path, "would arrive with a different number of items")
-        if _both(sent, received, defaultdict) and sent.default_factory is not received.default_factory:
-            self._fail(path, "would lose its default_factory")
-        if _both(sent, received, deque) and sent.maxlen != received.maxlen:
-            self._fail(path, "would lose its maxlen")
-        if isinstance(sent, Mapping):
-            self._children(((_KEY, a, b) for a, b in zip(sent, received, strict=True)), received, path)
-            self._children(zip(received, sent.values(), received.values(), strict=True), received, path)
-        elif isinstance(received, (set, frozenset)):
-            twins = {item: item for item in received}
-            for item in sent:
-                # An item without an equal twin was converted, and any received item shows to what.
-                twin = twins.get(item, _KEY) if isinstance(item, typing.Hashable) else _KEY
-                self.compare(item, next(iter(received)) if twin is _KEY else twin, (*path, (received, 0)))
-        else:
-            self._children(zip(range(len(sent)), sent, received, strict=True), received, path)
-
-    def _children(self, children: Any, parent: Any, path: _Path) -> None:
-        for key, a, b in children:
-            if not (type(a) is type(b) and type(a) in hints.SCALARS and a == b):
-                self.compare(a, b, (*path, (parent, key)))
-
-    def _check_conversion(self, sent: Any, received: Any, path: _Path) -> None:
-        """Fail unless the annotation asks for the change of class and no information is lost."""
+    def _compare_classes(self, sent: Any, received: Any, path: _Path) -> None:
+        """Compare values of different classes."""
         ours, theirs = type(sent), type(received)
         declared = self._declared(path)
         member, chosen = (next((base for base in cls.__mro__ if base in declared), None) for cls in (ours, theirs))
@@ -107,12 +106,78 @@ class _Comparison:
             advice = f"add {ours.__name__} to the annotation"
         elif ambiguous:
             advice = "JSON cannot tell these types apart; use classes with a Literal field, or separate parameters"
-        elif chosen is not None and _is_lossless(sent, received):
-            return
         else:
-            advice = "convert it, or change the annotation"
-        message = f"{self._locate(path)} is of type {ours.__name__} but would arrive as {theirs.__name__}: {advice}"
-        raise AmbiguousError(message, self._name, member.__name__) if member and ambiguous else ValueError(message)
+            advice = "" if chosen is not None and _is_conversion(sent, received) else "convert it, or change the annotation"
+        if member is not None and ambiguous:
+            self.found.member = self.found.member or member.__name__
+        if _are_containers(sent, received):
+            self._compare_items(sent, received, path)
+        if not advice or self.found.effect is Effect.LOST:
+            return
+        effect = self._effect(sent, received, path)
+        if effect is Effect.LOST and _is_masked(sent):
+            advice = SECRET
+        self._report(effect, sent, path, f"is of type {ours.__name__} but would arrive as {theirs.__name__}: {advice}")
+
+    def _effect(self, sent: Any, received: Any, path: _Path) -> Effect:
+        """Return the effect of a change of class. The items of containers are compared separately."""
+        if _equal(sent, received):
+            return Effect.EQUAL
+        if _are_containers(sent, received):
+            return Effect.CHANGED
+        if _is_masked(sent):
+            return Effect.LOST
+        if (text := _json(sent)) is not None and text == _json(received):
+            return Effect.CHANGED
+        if not hints.is_model(type(received)):
+            return Effect.LOST if _is_narrowed(sent, received) else Effect.CHANGED
+        fields = _Comparison(self._name, self._hint)
+        fields._compare_fields(sent, received, path)
+        return max(Effect.CHANGED, fields.found.effect)
+
+    def _compare_fields(self, sent: Any, received: Any, path: _Path) -> None:
+        theirs = _state(received)
+        ours = _state(sent) if hints.is_model(type(sent)) else sent if isinstance(sent, Mapping) else {}
+        for name, value in ours.items():
+            if name in theirs:
+                self._children([(name, value, theirs[name])], received, path)
+            elif name not in _aliases(received):
+                self._report(Effect.LOST, value, (*path, (received, name)), "would be lost")
+
+    def _compare_items(self, sent: Any, received: Any, path: _Path) -> None:
+        is_set = isinstance(received, (set, frozenset))
+        if len(sent) != len(received):  # a set drops only duplicates
+            self._report(Effect.CHANGED if is_set else Effect.LOST, sent, path, "would arrive with a different number of items")
+        if is_set:
+            self._compare_members(sent, received, path)
+        elif isinstance(sent, Mapping):
+            self._children(((_KEY, a, b) for a, b in zip(sent, received, strict=False)), received, path)
+            self._children(zip(received, sent.values(), received.values(), strict=False), received, path)
+        else:
+            self._children(zip(range(len(sent)), sent, received, strict=False), received, path)
+
+    def _compare_members(self, sent: Any, received: Any, path: _Path) -> None:
+        """Compare each item with the member of a set that is equal or has the same JSON."""
+        members = {item: item for item in received}
+        converted = []
+        for item in sent:
+            try:
+                self._children([(0, item, members[item])], received, path)
+            except (KeyError, TypeError):
+                converted.append(item)
+        by_json = {_json(item): item for item in received} if converted else {}
+        for item in converted:
+            # Without such a member, any other shows what the item was converted to, but not whether it lost data.
+            twin = by_json.get(_json(item), _KEY)
+            if twin is _KEY and _are_containers(item, next(iter(received))):
+                self._report(Effect.CHANGED, item, (*path, (received, 0)), "may arrive with a different value")
+            else:
+                self.compare(item, next(iter(received)) if twin is _KEY else twin, (*path, (received, 0)))
+
+    def _children(self, children: Iterable[tuple[Any, Any, Any]], parent: Any, path: _Path) -> None:
+        for key, a, b in children:
+            if not (type(a) is type(b) and type(a) in hints.SCALARS and a == b):
+                self.compare(a, b, (*path, (parent, key)))
 
     def _declared(self, path: _Path) -> list[Any]:
         """Return the classes that the annotation allows at a location."""
@@ -129,8 +194,9 @@ class _Comparison:
             self._declared_cache[shape] = [dict if hints.is_typeddict(cls) else cls for cls in classes] + literals
         return self._declared_cache[shape]
 
-    def _fail(self, path: _Path, problem: str) -> typing.NoReturn:
-        raise ValueError(f"{self._locate(path)} {problem}")
+    def _report(self, effect: Effect, sent: Any, path: _Path, problem: str) -> None:
+        if effect > self.found.effect:
+            self.found = Difference(effect, f"{self._locate(path)} {problem}", type(sent), self.found.member)
 
     def _locate(self, path: _Path) -> str:
         steps = [" (a key)" if key is _KEY else f".{key}" if hints.is_model(type(p)) else f"[{key!r}]" for p, key in path]
@@ -166,16 +232,47 @@ def _both(a: Any, b: Any, cls: Any) -> bool:
     return isinstance(a, cls) and isinstance(b, cls)
 
 
-def _is_lossless(sent: Any, received: Any) -> bool:
-    if _both(sent, received, Mapping) or _both(sent, received, _COLLECTIONS):
-        return True  # the items are compared next
+def _are_containers(a: Any, b: Any) -> bool:
+    return _both(a, b, Mapping) or _both(a, b, _COLLECTIONS)
+
+
+def _json(value: Any) -> bytes | None:
+    try:
+        return dumps(value)
+    except (TypeError, ValueError):  # only the model that contains the value can encode it
+        return None
+
+
+def _is_narrowed(sent: Any, received: Any) -> bool:
+    """Report whether a value lost information when it was read as another type with different JSON."""
+    if _both(sent, received, (int, float, Decimal)):
+        return bool(received not in (sent, Decimal(str(float(sent)))) if isinstance(sent, float) else received != sent)
+    return received is None or isinstance(received, (bytes, bytearray)) or isinstance(sent, type(received))
+
+
+def _is_masked(value: Any) -> bool:
+    """Report whether a value contains a secret that Pydantic masks in JSON."""
+
+    def has_secret(part: Any) -> bool:
+        if hints.is_model(type(part)):
+            part = _state(part)
+        parts = part.values() if isinstance(part, Mapping) else part if isinstance(part, _COLLECTIONS) else ()
+        return is_secret(part) or any(map(has_secret, parts))
+
+    return has_secret(value) and b'"**********"' in (_json(value) or b'"**********"')
+
+
+def _is_conversion(sent: Any, received: Any) -> bool:
+    """Report whether an annotation may ask for a change of class."""
+    if _are_containers(sent, received):
+        return True
     if _both(sent, received, (int, float)) or _both(sent, received, (bytes, bytearray)):
         return bool(sent == received)
-    if type(sent) is dict and dataclasses.is_dataclass(received):
+    if isinstance(sent, Mapping) and dataclasses.is_dataclass(received):
         return sent.keys() <= _state(received).keys()
-    if type(sent) in _JSON or type(received) in _JSON:  # the caller passed the JSON form, or the handler asks for it
+    if isinstance(sent, (*_JSON, Mapping)) or type(received) in _JSON:  # one side is the JSON form of the other
         return not any(isinstance(value, (bytes, bytearray)) for value in (sent, received))
-    return not hints.is_model(type(sent)) and _equal(sent, received)
+    return not hints.is_model(type(sent)) and bool(_equal(sent, received))
 
 
 def _state(model: Any) -> dict[str, Any]:
@@ -191,16 +288,27 @@ def _state(model: Any) -> dict[str, Any]:
     return {name: getattr(model, name) for name in names}
 
 
+def _aliases(model: Any) -> set[str]:
+    cls: Any = type(model)
+    if hints.is_pydantic(cls):
+        return {field.alias for field in cls.model_fields.values()}
+    return set(cls.__struct_encode_fields__) if hints.is_msgspec(cls) else set()
+
+
 def _is_opaque(value: Any) -> bool:
     comparable = any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])
     return not (comparable or value is None or isinstance(value, enum.Enum))
 
 
-def _equal(a: Any, b: Any) -> bool:
-    if _both(a, b, (datetime, time)):  # the offset is sent, the name of the zone is not
+def _equal(a: Any, b: Any, *, exactly: bool = True) -> bool | None:
+    """Report whether two values are equal, or return None if they cannot be compared. `exactly` includes offsets and digits."""
+    if exactly and _both(a, b, (datetime, time)):  # the offset is sent, the name of the zone is not
         return bool(a.replace(tzinfo=None) == b.replace(tzinfo=None) and a.utcoffset() == b.utcoffset())
-    if _both(a, b, Decimal):
+    if exactly and _both(a, b, Decimal):
         return bool(a.as_tuple() == b.as_tuple())
-    if type(a) is str:
-        return bool(a == b or fill_placeholders(a) == b)
-    return bool(a == b)
+    if isinstance(a, str) and isinstance(b, str) and fill_placeholders(a) == b:
+        return True
+    try:
+        return bool(a == b or (a != a and b != b)) or (None if _is_opaque(a) else False)  # NaN is unequal to itself
+    except (TypeError, ValueError, ArithmeticError):  # a NumPy array has no truth value
+        return None

@@ -29,9 +29,9 @@ _WELL_KNOWN = {c.__name__: c for c in (abc.Iterable, abc.Sequence, abc.MutableSe
 if sys.version_info >= (3, 14):
     import annotationlib
 
-    def signature_of(fn: Any) -> inspect.Signature:
+    def signature_of(fn: Any, *, follow_wrapped: bool = True) -> inspect.Signature:
         """Return a signature without failing on names that are not defined yet."""
-        return inspect.signature(fn, annotation_format=annotationlib.Format.FORWARDREF)
+        return inspect.signature(fn, follow_wrapped=follow_wrapped, annotation_format=annotationlib.Format.FORWARDREF)
 
     def _annotations_of(cls: type) -> dict[str, Any]:
         return annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)

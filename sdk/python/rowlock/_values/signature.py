@@ -2,32 +2,54 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import json
-import logging
 import sys
 import typing
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from rowlock._values import compare, hints
+from rowlock._values import compare, fallback, hints
+from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import ENCODERS, dumps
+from rowlock._values.policy import Policy
 from rowlock.errors import InvalidError, Permanent
-
-log = logging.getLogger("rowlock")
 
 MEMBERS = "$types"
 """A payload key that is present only if a union would otherwise be misread. It maps argument names to the class names to prefer."""
 
+Differences = dict[str, Difference]
+"""The difference for each argument, by name."""
 
-def reader(hint: Any) -> Callable[[Any], Any]:
-    """Return a function that converts parsed JSON to the type, or raises ValueError."""
+
+def read(value: Any, hint: Any) -> Any:
+    """Convert parsed JSON to a type, or raise ValueError."""
+    try:
+        return _type(hint).read(value)
+    except Exception:  # including those of the program's own validators
+        with contextlib.suppress(Exception):
+            return fallback.convert(value, hint)
+        raise
+
+
+def encode_value(name: str, value: Any, hint: Any) -> tuple[bytes, Difference]:
+    """Return the JSON from which `read` best restores a value, and the remaining difference."""
+
+    def attempt(data: bytes) -> Iterator[tuple[bytes, Differences]]:
+        yield data, {name: compare.difference(name, value, read(json.loads(data), hint), hint)}
+
+    data, differences = _best_encoding(value, attempt)
+    return data, differences[name]
+
+
+def _type(hint: Any) -> _Type:
     try:
         hash(hint)
     except TypeError:
-        return _Type(hint).read
-    return _cached_type(hint, repr(hint)).read  # unions that differ only in order are equal, but do not decode alike
+        return _Type(hint)
+    return _cached_type(hint, repr(hint))  # unions that differ only in order are equal, but do not decode alike
 
 
 @functools.lru_cache(maxsize=512)
@@ -82,6 +104,9 @@ class _Resolved:
             if len(signature.parameters) == 1 and _is_record(hint) and not is_union:
                 self.whole = name
         self.result = _Type(hints.resolve(signature.return_annotation, self.namespace, self.missing, local))
+        self.receipt_hint = self.result.hint
+        if not (self.result.is_any or self.result.hint is bytes or fallback.annotations_of(fn)):
+            self.receipt_hint = typing.Annotated[self.result.hint, fallback.UNCHECKED]
 
 
 class Signature:
@@ -91,7 +116,7 @@ class Signature:
         self._fn, self._kind = fn, kind
         self._signature = hints.signature_of(fn)
         self._resolved: _Resolved | None = None
-        self._warned = False
+        self._policy = Policy()
         parameters = self._signature.parameters.values()
         for p in parameters:
             if p.kind is p.VAR_POSITIONAL:
@@ -114,8 +139,13 @@ class Signature:
         """The return annotation."""
         return self._resolve().result.hint
 
+    @property
+    def receipt_hint(self) -> Any:
+        """The type with which a receipt reads the result."""
+        return self._resolve().receipt_hint
+
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
-        """Return the payload of a call and its JSON. Raise InvalidError unless a worker would decode the same arguments."""
+        """Return the payload of a call and its JSON. Raise InvalidError if a worker would reject it, or if `Policy` does."""
         resolved = self._resolve()
         arguments = self._signature.bind(*args, **kwargs).arguments
         if self._extra:
@@ -126,41 +156,50 @@ class Signature:
         payload = arguments[resolved.whole] if resolved.whole and arguments else arguments
         types = {name: resolved.types.get(name) or resolved.extra or _Type(Any) for name in arguments}
 
-        def verify(data: bytes) -> None:
+        def differences_in(data: bytes) -> Differences:
             text = data.decode()
-            received = self._read(json.loads(compare.fill_placeholders(text) if "{{" in text else text), resolved)
-            for name, value in arguments.items():
-                if name not in received:
-                    raise ValueError(f"{name} would be lost")
-                compare.verify(name, value, received[name], types[name].hint)
+            filled = compare.fill_placeholders(text) if "{{" in text else text
+            try:
+                received = self._read(json.loads(filled), resolved)
+            except ValueError as e:
+                if filled == text:
+                    raise
+                return {"": Difference(Effect.CHANGED, f"with sample values for its placeholders, {e}")}
+            return {
+                name: compare.difference(name, value, received[name], types[name].hint)
+                if name in received
+                else Difference(Effect.LOST, f"{name} would be lost")
+                for name, value in arguments.items()
+            }
 
+        note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
         try:
             if resolved.whole and not self._required and dumps(payload) == b"{}":
                 payload = arguments  # an empty payload would select the default
+            elif payload is None and hints.NoneType not in hints.members(types[resolved.whole].hint):
+                payload = {}  # the handler receives an object with default values
             if all(type(value) in types[name].unchanged for name, value in arguments.items()):
                 return payload, dumps(payload)
-            return payload, _first_verified(payload, lambda data: _disambiguated(data, verify))
+            data, differences = _best_encoding(payload, lambda data: _with_members(data, differences_in))
+            for difference in differences.values():
+                self._policy.check(difference)
         except (TypeError, ValueError, RuntimeError) as e:
-            note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
             raise InvalidError(f"cannot enqueue {self._kind}: {e}{note}") from None
+        for name, difference in differences.items():
+            self._policy.warn(name if name in self._names else self._extra, f"task {self._kind}{note}", difference)
+        return payload, data
 
     def encode_result(self, value: Any) -> bytes:
         """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
         result = self._resolve().result
-        if result.is_any or self._warned or type(value) in result.unchanged:
+        if result.is_any or type(value) in result.unchanged:
             return dumps(value)
-
-        def verified(data: bytes) -> bytes:
-            compare.verify("result", value, result.read(json.loads(data)), result.hint)
-            return data
-
         try:
-            return _first_verified(value, verified)
+            data, difference = encode_value("result", value, result.hint)
         except Exception as e:  # including those of the program's own validators
-            data = dumps(value)
-            self._warned = True
-            log.warning("the result of %s does not match its annotation: %s", self._kind, e)
-            return data
+            data, difference = dumps(value), Difference(Effect.LOST, str(e))
+        self._policy.warn("return", f"the result of {self._kind} does not match its annotation", difference)
+        return data
 
     def decode(self, payload: bytes) -> inspect.BoundArguments:
         """Return the arguments in a payload. Raise Permanent if it is invalid, and TypeError if it has an unknown argument."""
@@ -178,6 +217,14 @@ class Signature:
         return inspect.BoundArguments(self._signature, arguments)  # type: ignore[arg-type]
 
     def _read(self, value: Any, resolved: _Resolved) -> dict[str, Any]:
+        try:
+            return self._read_layout(value, resolved)
+        except Exception:  # including those of the program's own validators
+            with contextlib.suppress(Exception):
+                return fallback.arguments(self._fn, self._signature.parameters, value)
+            raise
+
+    def _read_layout(self, value: Any, resolved: _Resolved) -> dict[str, Any]:
         """Accept both payload layouts, because adding or removing an optional parameter switches between them."""
         name = self._primary
         if not isinstance(value, dict):
@@ -231,31 +278,36 @@ def _is_members(value: Any) -> bool:
     return isinstance(value, dict) and all(isinstance(names, list) for names in value.values())
 
 
-def _disambiguated(data: bytes, verify: Callable[[bytes], None]) -> bytes:
-    """Return a verified payload, adding to it the names of the union members that a worker would misread."""
+def _with_members(data: bytes, differences_in: Callable[[bytes], Differences]) -> Iterator[tuple[bytes, Differences]]:
+    """Yield a payload, and then versions of it that name more and more of the union members that a worker would misread."""
     members: dict[str, list[str]] = {}
     marked = data
     while True:
-        try:
-            verify(marked)
-        except compare.AmbiguousError as e:
-            names = members.setdefault(e.argument, [])
-            if e.member in names or not data.startswith(b'{"'):
-                raise
-            names.append(e.member)
-            marked = data[:-1] + b"," + dumps({MEMBERS: members})[1:]
-        else:
-            return marked
+        differences = differences_in(marked)
+        yield marked, differences
+        new = {name: d.member for name, d in differences.items() if d.member and d.member not in members.get(name, ())}
+        if not new or not data.startswith(b'{"'):
+            return
+        for name, member in new.items():
+            members.setdefault(name, []).append(member)
+        marked = data[:-1] + b"," + dumps({MEMBERS: members})[1:]
 
 
-def _first_verified(value: Any, verified: Callable[[bytes], bytes]) -> bytes:
-    """Return the first encoding of the value that passes verification, or raise the error of the standard encoding."""
-    errors: dict[bytes, Exception] = {}
+def _best_encoding(value: Any, attempts: Callable[[bytes], Iterator[tuple[bytes, Differences]]]) -> tuple[bytes, Differences]:
+    """Return the first encoding with the smallest differences. If none can be read, raise the error of the standard encoding."""
+    tried: set[bytes] = set()
+    candidates, errors = [], []
     for encoder in ENCODERS:
-        data = encoder.dumps(value)
-        if data not in errors:
-            try:
-                return verified(data)
-            except (TypeError, ValueError) as e:
-                errors[data] = e
-    raise next(iter(errors.values()))
+        try:
+            if (data := encoder.dumps(value)) in tried:
+                continue
+            tried.add(data)
+            for candidate in attempts(data):
+                if not any(difference.effect for difference in candidate[1].values()):
+                    return candidate
+                candidates.append(candidate)
+        except (TypeError, ValueError) as e:
+            errors.append(e)
+    if not candidates:
+        raise errors[0]
+    return min(candidates, key=lambda candidate: sorted((d.effect for d in candidate[1].values()), reverse=True))

@@ -10,11 +10,14 @@ import typing
 from collections import abc
 from typing import Any
 
-from rowlock._values import compare, hints
-from rowlock._values.signature import _first_verified, reader
+from rowlock._values import hints
+from rowlock._values.policy import Policy
+from rowlock._values.signature import encode_value, read
 
 MAX_VALUE = 1 << 20
 """The size limit of a payload, a result or a step's value."""
+
+_policy = Policy()
 
 
 def return_type(fn: Any) -> Any:
@@ -39,18 +42,19 @@ def type_like(example: Any) -> Any:
     return Any if type(example) in (*hints.SCALARS, list, dict) else type(example)
 
 
-def encode(value: Any, hint: Any) -> bytes:
-    """Encode a value. Raise TypeError or ValueError unless `decode` would return the same value."""
+def encode(value: Any, hint: Any, task: str = "", entry: str = "") -> bytes:
+    """Encode the value of a journal entry. Raise TypeError or ValueError if `decode` would reject it, or if `Policy` does."""
     if hint is bytes:
         if not isinstance(value, (bytes, bytearray)):
             raise TypeError(f"expected bytes, not {type(value).__name__}")
         return bytes(value)
-
-    def verified(data: bytes) -> bytes:
-        compare.verify("value", value, reader(hint)(json.loads(data)), hint)
-        return data
-
-    return b"" if value is None else _first_verified(value, verified)
+    if value is None:
+        return b""
+    data, difference = encode_value("value", value, hint)
+    _policy.check(difference)
+    # The key omits the entry's name, because a task can generate any number of names.
+    _policy.warn((task, getattr(difference.cls, "__name__", "")), f"{entry} of task {task}", difference)
+    return data
 
 
 def decode(data: bytes, hint: Any, raw_bytes: bool = False) -> Any:
@@ -72,4 +76,4 @@ def decode(data: bytes, hint: Any, raw_bytes: bool = False) -> Any:
         if hint is Any or bytes in options:
             return data
         raise
-    return reader(hint)(parsed)
+    return read(parsed, hint)

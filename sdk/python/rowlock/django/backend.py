@@ -25,9 +25,8 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 import rowlock
-from rowlock import outcome, records
-from rowlock._values.hints import signature_of
-from rowlock.django import autodiscover
+from rowlock import _trace, outcome, records
+from rowlock.django import _json, autodiscover
 from rowlock.options import check
 
 if TYPE_CHECKING:
@@ -80,15 +79,17 @@ class RowlockBackend(BaseTaskBackend):
         """Enqueue a task. It is durable when this returns."""
         self.validate_task(task)
         args, kwargs = normalize_json(args), normalize_json(kwargs)
-        signature_of(task.func).bind(*[None] * task.takes_context, *args, **kwargs)
+        _json.check(task, args, kwargs)
         # Django's own backends run a task once, so retries are opt-in.
         options = {"max_attempts": 1, **self.options, "queue": task.queue_name, "priority": _priority(task.priority)}
         using = {"backend": self.alias, "priority": task.priority, "queue_name": task.queue_name}
         if task.run_after is not None:
             aware = task.run_after if timezone.is_aware(task.run_after) else timezone.make_aware(task.run_after)
             options["run_at"], using["run_after"] = aware, task.run_after.isoformat()
-        handler = _registered[task.module_path][1]
-        receipt = handler.options(**cast("rowlock.TaskOptions", options)).enqueue(args, kwargs, using)
+        if context := _trace.context():
+            options.setdefault("trace_context", context)
+        payload = _json.dumps({"args": args, "kwargs": kwargs, "using": using})
+        receipt = rowlock.default_client().enqueue(task.module_path, payload, **cast("rowlock.TaskOptions", options))
         result = _result(task, receipt.id, args, kwargs, enqueued_at=timezone.now())
         signals.task_enqueued.send(type(self), task_result=result)
         return result
@@ -218,7 +219,7 @@ def _handler(task: Task) -> rowlock.Task[..., Any, Any]:
         finally:
             if attempt.result.is_finished:
                 signals.task_finished.send_robust(**attempt.signal)
-        return attempt.result.return_value
+        return _json.result(attempt.result.return_value)
 
     async def run_async(args: list[Any], kwargs: dict[str, Any], using: dict[str, Any] | None = None) -> Any:
         attempt = _Attempt(task, args, kwargs, using)
@@ -232,6 +233,6 @@ def _handler(task: Task) -> rowlock.Task[..., Any, Any]:
             if attempt.result.is_finished:
                 # Django's log receiver reads sys.exc_info(), which `asend_robust` would lose.
                 await sync_to_async(signals.task_finished.send_robust)(**attempt.signal)
-        return attempt.result.return_value
+        return _json.result(attempt.result.return_value)
 
     return rowlock.task(kind=task.module_path, queue=task.queue_name)(run_async if inspect.iscoroutinefunction(task.func) else run)

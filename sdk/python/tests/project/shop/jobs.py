@@ -21,6 +21,11 @@ def add(*numbers, start=0):
 
 
 @task
+def echo(value):
+    return value
+
+
+@task
 async def customer_of(order):
     return (await Order.objects.aget(pk=order)).customer
 

@@ -8,6 +8,7 @@ DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 BACKEND = "rowlock.django.backend.RowlockBackend"
 TASKS = {
     "default": {"BACKEND": BACKEND, "QUEUES": ["default", "reports"]},
+    "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
     "retrying": {"BACKEND": BACKEND, "OPTIONS": {"max_attempts": 3, "backoff": [0.01]}},
 }
 ROWLOCK_IMPORTS = ["shop.jobs"] if django.VERSION >= (6, 0) else []

@@ -1,0 +1,83 @@
+"""Runs a corpus of calls through the released SDKs and through this one, and compares the outcomes."""
+
+import json
+import logging
+import os
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+from rowlock import InvalidError
+from rowlock._values import loads
+from tests import corpus, released
+
+
+class Differential(unittest.TestCase):
+    maxDiff = None
+
+    def outcomes(self):
+        """Return the outcomes of the corpus for each version."""
+        outcomes = {}
+        for version in released.COMMITS:
+            output = subprocess.check_output(
+                [sys.executable, "-W", "ignore", corpus.__file__],
+                input=json.dumps(list(outcomes.values())).encode(),
+                env=os.environ | {"PYTHONPATH": str(released.checkout(self, version))},
+                cwd=Path.home().anchor,
+            )
+            outcomes[version] = json.loads(output)
+        return outcomes
+
+    def test_calls_that_ran_still_run(self):
+        logging.disable()
+        self.addCleanup(logging.disable, logging.NOTSET)
+        outcomes, problems = self.outcomes(), []
+        for (name, task, value), *row in zip(corpus.calls(), *outcomes.values(), strict=True):
+            ran = {version: outcome for version, outcome in zip(outcomes, row, strict=True) if "payload" in outcome}
+            problems += [f"{name}: {problem}" for problem in [*check_worker(task, ran, row), *check_enqueue(task, value, ran, row)]]
+            for result in {outcome["result"] for outcome in row if "result" in outcome}:
+                try:
+                    loads(result.encode(), task._signature.receipt_hint)
+                except ValueError as e:
+                    problems.append(f"{name}: a receipt rejects the result: {e}")
+        self.assertEqual(problems, [])
+        for version, rows in outcomes.items():
+            self.assertGreater(sum("payload" in outcome for outcome in rows), 900, version)
+
+
+def check_worker(task, ran, row):
+    """Yield the problems with payloads that released SDKs wrote and ran."""
+    for version, outcome in ran.items():
+        try:
+            received = corpus.receive(task, outcome["payload"])
+        except Exception as e:
+            yield f"the worker rejects the payload of {version}: {e}"
+            continue
+        # If two versions read one payload differently, the later one applies an annotation that the earlier one ignored.
+        want = [other["received"][outcome["payload"]] for other in row if outcome["payload"] in other["received"]][-1]
+        if corpus.describe(received) != want:
+            yield f"the payload of {version} arrives as {received!r}, want {want}"
+
+
+def check_enqueue(task, value, ran, row):
+    """Yield the problems with enqueueing a call that ran on a released SDK."""
+    if not ran:
+        return
+    try:
+        payload = task.new(value=value).data().decode()
+    except InvalidError as e:
+        if list(ran) != [released.FIRST] or not loses_data(task, value, ran[released.FIRST]["equal"], row):
+            yield f"refused: {e}"
+        return
+    version, outcome = list(ran.items())[-1]
+    if corpus.describe(corpus.receive(task, payload)) == outcome["received"][outcome["payload"]]:
+        return
+    if payload != outcome["payload"] and (version != released.FIRST or "$types" not in payload):
+        yield f"the payload is {payload}, but {version} wrote {outcome['payload']}"
+
+
+def loses_data(task, value, arrived_equal, row):
+    if task.returns in (bytes, bytearray) and not isinstance(value, (bytes, bytearray)):
+        return True  # the text is read as base64
+    return not arrived_equal and (any(outcome["drops_fields"] for outcome in row) or any(value is v for v in corpus.LOSSY))
