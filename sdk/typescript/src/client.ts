@@ -4,7 +4,7 @@ import { Batches } from "./batches.js";
 import { type Codec, entrySubject, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
 import { type Duration, milliseconds, sleep } from "./duration.js";
-import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask, snapshot } from "./encode.js";
+import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
 import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
@@ -18,6 +18,7 @@ import type { Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import { checkCallOptions, optionCheck } from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
+import { snapshot, valuePolicy } from "./values/policy.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
 import { checkSize } from "./values/size.js";
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
@@ -39,7 +40,10 @@ export interface ClientConfig extends ConnectionConfig {
   logger?: Logger | null | undefined;
   /** Functions that see, and may replace, every task that this client enqueues. */
   middleware?: readonly EnqueueMiddleware[] | undefined;
-  /** If false, payloads are converted as by `JSON.stringify` instead of being preserved or refused: a Date arrives as a string. */
+  /**
+   * By default, a value that would arrive in another form, such as a URL as a string, is logged once, and one that would lose data,
+   * such as a Map, is refused. If true, both are refused. If false, all values are converted as by `JSON.stringify`, without checks.
+   */
   strictValues?: boolean | undefined;
 }
 
@@ -183,8 +187,8 @@ export class Client {
     const keys = link ? undefined : process.env.ROWLOCK_PAYLOAD_KEYS?.trim();
     this.codec = config.codec ?? (keys ? openKeyring(keys) : emptyKeyring());
     this.encoding = {
+      ...valuePolicy(config.strictValues, loggerOf(config)),
       codec: this.codec,
-      strictValues: config.strictValues ?? true,
       middleware: config.middleware ?? [],
     };
     this.link = link ?? new Link(connectionOf(config), patienceOf(config), loggerOf(config));
@@ -395,7 +399,7 @@ export class Client {
     const byKey = typeof to === "object" && to !== null && "unique" in to;
     const target = byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
     const what = `the payload of signal ${JSON.stringify(name)}`;
-    let { bytes } = snapshot(this.encoding, payload, what);
+    let { bytes } = snapshot(this.encoding, payload, what, "signal");
     if (bytes.length > 0) bytes = await this.codec.encode(entrySubject("signal", name), bytes);
     checkSize(bytes, what);
     const body = { ...target, name, payload: Buffer.from(bytes).toString("base64") };
@@ -456,7 +460,7 @@ export class Client {
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
       let encoded: string | undefined;
       if (payload !== undefined) {
-        const next = snapshot(this.encoding, payload, `the payload of task ${id}`);
+        const next = snapshot(this.encoding, payload, `the payload of task ${id}`, "correction");
         const path = `/tasks/${part(idOf(id))}${query({ omit_payload: true })}`;
         const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, { signal: options.signal });
         encoded = await encodeReplacement(this.encoding, task.kind, splitLabels(task.labels).hints, next);

@@ -6,22 +6,24 @@ import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
 import { type Hints, hintLabels } from "./values/hints.js";
 import { bytesOf } from "./values/json.js";
-import { decodePayload, type Encoded, encodePayload } from "./values/payload.js";
+import { decodePayload, type Encoded } from "./values/payload.js";
+import { acceptChange, snapshot, type ValuePolicy } from "./values/policy.js";
 import { validate, validateDecoded } from "./values/schema.js";
 
 /** Sees every task before it is encoded, including those of workflows, batches and schedules. It returns the task to use, or throws. */
 export type EnqueueMiddleware = (task: NewTask) => NewTask;
 
 /** The settings that decide how tasks are encoded. */
-export interface Encoding {
+export interface Encoding extends ValuePolicy {
   readonly codec: Codec;
-  readonly strictValues: boolean;
   readonly middleware: readonly EnqueueMiddleware[];
   /** The task is a schedule's template, in whose payload the server replaces placeholders. */
   readonly template?: boolean;
 }
 
 const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
+const DEBOUNCED = ", whose types debouncing loses: give the task a payload schema, or convert them to strings";
+const TOO_MANY_HINTS = " under too many different keys to keep their types: use an array, or fewer labels";
 
 /** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
 export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Record<string, unknown>> {
@@ -37,36 +39,23 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const task = apiOptions({ ...t.type.options, ...withoutUndefined(t.options) });
   task.kind = kind;
   task.trace_context ??= currentTrace();
-  const encoded = snapshot(encoding, t.payload, what);
-  if (encoded.hints && task.unique_mode !== "debounce") {
-    const labels = hintLabels(encoded.hints);
-    if (!labels) {
-      throw new RowlockError(
-        "invalid",
-        `${what} has dates, bigints or bytes under too many different keys: use an array`,
-      );
+  let { bytes, hints, change } = snapshot(encoding, t.payload, what);
+  let isExact = encoding.strictValues !== false && !change;
+  if (hints) {
+    // Debouncing replaces a task's payload but not its labels, so only a schema can restore its types.
+    const isDebounced = task.unique_mode === "debounce";
+    const labels = isDebounced ? undefined : hintLabels(hints, task.labels as object | undefined);
+    if (labels) task.labels = { ...(task.labels as object), ...labels };
+    else [hints, isExact] = [undefined, false];
+    if (!labels && !(isDebounced && schema)) {
+      acceptChange(encoding, what, `${what} has dates, bigints or bytes${isDebounced ? DEBOUNCED : TOO_MANY_HINTS}`);
+      bytes = bytesOf(t.payload, what);
     }
-    task.labels = { ...(task.labels as object), ...labels };
-    await validate(schema, decodePayload(encoded), what);
-  } else if (schema) {
-    // What the worker will decode is validated, rather than what the caller passed.
-    const check = encoded.hints || !encoding.strictValues ? validateDecoded : validate;
-    await check(schema, decodePayload({ bytes: encoded.bytes }), what, encoded.bytes);
-  } else if (encoded.hints) {
-    // Debouncing replaces a task's payload but not its labels.
-    const advice = "give the task a payload schema, or convert them to strings";
-    throw new RowlockError(
-      "invalid",
-      `${what} has dates, bigints or bytes, whose types debouncing would lose: ${advice}`,
-    );
   }
-  if (encoded.bytes.length > 0) task.payload = await seal(encoding, kind, encoded.bytes);
+  // What the worker will decode is validated, rather than what the caller passed.
+  if (schema) await (isExact ? validate : validateDecoded)(schema, decodePayload({ bytes, hints }), what, bytes);
+  if (bytes.length > 0) task.payload = await seal(encoding, kind, bytes);
   return task;
-}
-
-/** Copies a payload. */
-export function snapshot({ strictValues }: Encoding, payload: unknown, what: string): Encoded {
-  return strictValues ? encodePayload(payload, what) : { bytes: bytesOf(payload, what) };
 }
 
 /** Encodes the new payload of an existing task, which keeps the type hints of its old one. */
@@ -76,13 +65,14 @@ export function encodeReplacement(
   hints: Hints | undefined,
   next: Encoded,
 ): Promise<string> {
-  if (encoding.strictValues && !isDeepStrictEqual(decodePayload(next), decodePayload({ bytes: next.bytes, hints }))) {
-    throw new RowlockError(
-      "invalid",
-      "a corrected payload must have dates, bigints and bytes in the same places as the original",
-    );
+  const value = decodePayload(next);
+  if (encoding.strictValues === false || isDeepStrictEqual(value, decodePayload({ bytes: next.bytes, hints }))) {
+    return seal(encoding, kind, next.bytes);
   }
-  return seal(encoding, kind, next.bytes);
+  const what = `a corrected payload of kind ${JSON.stringify(kind)}`;
+  const rule = "keeps its dates, bigints and bytes only in the same places as the original";
+  acceptChange(encoding, what, `${what} ${rule}`);
+  return seal(encoding, kind, hints ? next.bytes : bytesOf(value, what));
 }
 
 /** Applies the codec and returns base64. */

@@ -3,6 +3,7 @@ import { RowlockError } from "./errors.js";
 import { emptyKeyring } from "./keyring.js";
 import type { NewTask } from "./task.js";
 import { optionCheck } from "./unknown-options.js";
+import { type ValuePolicy, valuePolicy } from "./values/policy.js";
 
 /** A database transaction. The clients of `pg`, PGlite and TypeORM have this method; for other libraries, see `Outbox.statement`. */
 export interface Transaction {
@@ -27,9 +28,11 @@ const checkOptions = optionCheck<OutboxConfig>(
 /** Enqueues tasks in a PostgreSQL transaction. It inserts them into a table, from which `rowlock outbox` moves them to their queues. */
 export class Outbox {
   readonly #table: string;
+  readonly #policy: ValuePolicy;
 
   constructor(private readonly config: OutboxConfig = {}) {
     checkOptions(config, console);
+    this.#policy = valuePolicy(config.strictValues, console);
     const parts = (config.table ?? "rowlock_outbox").split(".");
     if (parts.includes("")) throw new RowlockError("invalid", `${JSON.stringify(config.table)} is not a table name`);
     this.#table = parts.map((part) => `"${part.replaceAll('"', '""')}"`).join(".");
@@ -56,11 +59,7 @@ export class Outbox {
 
   /** Returns the statement that inserts tasks, and its only parameter. */
   async statement(tasks: NewTask | readonly NewTask[]): Promise<{ text: string; values: [string] }> {
-    const encoding = {
-      codec: emptyKeyring(),
-      middleware: this.config.middleware ?? [],
-      strictValues: this.config.strictValues ?? true,
-    };
+    const encoding = { ...this.#policy, codec: emptyKeyring(), middleware: this.config.middleware ?? [] };
     const encoded = await Promise.all([tasks].flat().map((t) => encodeTask(encoding, t)));
     // In base64, because jsonb reorders keys, rewrites numbers and rejects \u0000.
     const rows = encoded.map(({ payload, ...task }) => ({ ...task, payload_base64: payload }));

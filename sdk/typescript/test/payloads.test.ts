@@ -1,8 +1,8 @@
-// Values arrive as they were when they were enqueued, or they are refused.
+// Values arrive as they were when they were enqueued, or they are logged or refused.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { runInNewContext } from "node:vm";
-import { type Client, keyringOf, RowlockError, task } from "@rowlock/sdk";
+import { type Client, keyringOf, Outbox, RowlockError, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import fc from "fast-check";
 import * as v from "valibot";
@@ -64,9 +64,8 @@ const examples = [
 ];
 const invalid = (pattern: RegExp) => (e: unknown) => RowlockError.is(e, "invalid") && pattern.test(e.message);
 
-async function delivered(payload: unknown): Promise<unknown> {
+async function delivered(payload: unknown, client = new TestClient({ strictValues: true })): Promise<unknown> {
   let received: unknown;
-  const client = new TestClient();
   const receive = task("receive", (p: unknown) => {
     received = p;
   });
@@ -92,7 +91,7 @@ describe("a payload", () => {
     assert.deepEqual(await delivered(runInNewContext("({ at: [new Date(5)] })")), { at: [new Date(5)] });
   });
 
-  it("is refused if it would change", async () => {
+  it("is refused in strict mode if it would change", async () => {
     class Money {
       add(): void {}
     }
@@ -125,6 +124,39 @@ describe("a payload", () => {
     }
     const dates = Object.fromEntries(Array.from({ length: 500 }, (_, i) => [`key${i}`, new Date()]));
     await assert.rejects(delivered(dates), invalid(/too many different keys/));
+  });
+
+  it("is logged once for each kind if it changes form, and keeps the types of its other fields", async () => {
+    const warnings: string[] = [];
+    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+    const payload = { at: new Date(5), url: new URL("file:///a"), list: [undefined] };
+    for (const _ of [1, 2]) {
+      assert.deepEqual(await delivered(payload, client), { at: new Date(5), url: "file:///a", list: [null] });
+      await client.enqueue("other", [undefined]);
+    }
+    assert.equal(warnings.length, 2);
+    assert.match(warnings[0] ?? "", /url in the payload of kind "receive" is an instance of URL/);
+  });
+
+  it("may change form in a step, a signal and the outbox", async (t) => {
+    const warn = t.mock.method(console, "warn", () => {});
+    const client = new TestClient({ logger: console });
+    const url = new URL("file:///a");
+    const type = task("t", async () => [
+      await steps.step("a", () => url),
+      await steps.step("b", () => url),
+      await steps.wait("go"),
+    ]);
+    const receipt = await client.enqueue(type);
+    await client.signal(receipt, "go", url);
+    assert.deepEqual((await client.run(type))[0]?.result, Array(3).fill(url.href));
+    await new Outbox().statement(task<URL>("t").of(url));
+    assert.deepEqual(
+      warn.mock.calls.map(
+        (call) => /(signal|step|payload of kind) "\w+" is an instance of URL/.exec(call.arguments[0])?.[1],
+      ),
+      ["signal", "step", "payload of kind"],
+    );
   });
 
   it("is converted like JSON without strictValues", async () => {
@@ -175,7 +207,7 @@ describe("through a server", { timeout: 120_000 }, () => {
   let client: Client;
   before(async () => {
     server = await Server.start();
-    client = server.client();
+    client = server.client({ strictValues: true });
   });
   after(async () => {
     client?.close();
@@ -256,6 +288,16 @@ describe("through a server", { timeout: 120_000 }, () => {
     await assert.rejects(client.correct([{ id, payload: { other: new Date(2) } }]), invalid(/same places/));
     await client.correct([{ id, payload: { at: new Date(2) } }]);
     assert.deepEqual((await client.get(id)).payload, { at: new Date(2) });
+  });
+
+  it("by default, a correction with dates in new places is logged", async () => {
+    const warnings: string[] = [];
+    const own = server.client({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+    const { id } = await own.enqueue("x", {}, { queue: "corrected", delay: "1h" });
+    await own.correct([{ id, payload: { at: new Date(2) } }]);
+    assert.deepEqual((await own.get(id)).payload, { at: new Date(2).toISOString() });
+    assert.match(warnings.join(), /same places/);
+    own.close();
   });
 
   it("placeholders are refused in an encrypted schedule", async () => {

@@ -130,7 +130,7 @@ export class Journal {
   /** Encodes the value of a step or checkpoint. Errors are permanent, because a retry would repeat the work in vain. */
   encode(kind: StepKind, name: string, value: unknown): Uint8Array {
     try {
-      return encodeRecorded(value, `the value of ${kind} "${name}"`, this.store.strictValues);
+      return encodeRecorded(value, `the value of ${kind} "${name}"`, this.store);
     } catch (e) {
       this.abort(new Permanent(e));
     }

@@ -38,8 +38,13 @@ export class LeaseStore implements JournalStore {
     return this.lease.given.journal;
   }
 
-  get strictValues(): boolean {
+  get strictValues(): boolean | undefined {
     return this.access.encoding.strictValues;
+  }
+
+  warn(key: string, message: string): void {
+    const { kind } = this.lease.given;
+    this.access.encoding.warn(`${kind} ${key}`, `in a task of kind ${JSON.stringify(kind)}, ${message}`);
   }
 
   get stopped(): StopCause | undefined {

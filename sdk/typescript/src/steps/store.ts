@@ -1,5 +1,6 @@
 // The interface between an attempt's steps and the place where its journal is kept. Its messages are in the API's form.
 import type { NewTask } from "../task.js";
+import type { ValuePolicy } from "../values/policy.js";
 import type { StopCause } from "../worker/outcome.js";
 
 export type StepKind = "step" | "checkpoint" | "sleep" | "signal" | "child";
@@ -54,10 +55,9 @@ export interface Suspension {
 }
 
 /** The journal of one lease. Its methods reject with a `RowlockError`, whose code is `stale_lease` if the lease is lost. */
-export interface JournalStore {
+export interface JournalStore extends ValuePolicy {
   /** The page that came with the lease. */
   readonly page: Page | null | undefined;
-  readonly strictValues: boolean;
   /** Why the handler was told to stop, if it was. */
   readonly stopped: StopCause | undefined;
   /** Returns the page after an entry number. */

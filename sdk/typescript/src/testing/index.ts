@@ -5,7 +5,6 @@ import { isDeepStrictEqual } from "node:util";
 import { Client, type ClientConfig, loggerOf } from "../client.js";
 import { PLAIN } from "../codec.js";
 import { type Duration, milliseconds } from "../duration.js";
-import { snapshot } from "../encode.js";
 import { RowlockError } from "../errors.js";
 import { type TaskInfo, taskInfo } from "../info.js";
 import type { StepInfo } from "../steps/info.js";
@@ -13,6 +12,7 @@ import type { AnyHandledTask, AnyTaskType, HandledTask, TaskType } from "../task
 import { hintLabels } from "../values/hints.js";
 import { stringify } from "../values/json.js";
 import { decodePayload, encodePayload } from "../values/payload.js";
+import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";

@@ -498,7 +498,7 @@ export class Memory implements Caller {
   /** Starts an attempt of a task, and returns its journal. */
   start(t: Stored, encoding: Encoding, stopped?: StopCause): JournalStore {
     Object.assign(t, { state: "running", attempt: t.attempt + 1 });
-    const given = { id: t.id, token: "1", journal: this.#journals.lease(t.id) } as LeasedTask;
+    const given = { id: t.id, kind: t.kind, token: "1", journal: this.#journals.lease(t.id) } as LeasedTask;
     const access = { link: this, writer: new JournalWriter(this), encoding, refusePlain: false };
     return new LeaseStore(access, { given, stopped, isHeld: false, revoke: async () => {} });
   }

@@ -13,17 +13,19 @@ const LABEL = "rowlock.types";
 /** The server's limit for the value of one label. Longer hints continue in `rowlock.types.1`, and so on. */
 const LABEL_BYTES = 256;
 const MAX_LABELS = 8;
+/** The server's limit for the number of labels of one task. */
+const TASK_LABELS = 32;
 const TIMESTAMP = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 
 function labelName(index: number): string {
   return index === 0 ? LABEL : `${LABEL}.${index}`;
 }
 
-/** Returns the labels that carry hints, or undefined if the hints are too long. */
-export function hintLabels(hints: Hints): Record<string, string> | undefined {
+/** Returns the labels that carry hints, or undefined if the hints do not fit beside the task's own labels. */
+export function hintLabels(hints: Hints, own: object = {}): Record<string, string> | undefined {
   // Escaped to ASCII, the text can be split anywhere.
   const text = JSON.stringify(hints).replace(/[^ -~]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
-  if (text.length > MAX_LABELS * LABEL_BYTES) return undefined;
+  if (text.length > Math.min(MAX_LABELS, TASK_LABELS - Object.keys(own).length) * LABEL_BYTES) return undefined;
   const labels: Record<string, string> = {};
   for (let i = 0; i * LABEL_BYTES < text.length; i++)
     labels[labelName(i)] = text.slice(i * LABEL_BYTES, (i + 1) * LABEL_BYTES);

@@ -16,9 +16,20 @@ const EXACT_FORM: lossless.NumberStringifier = {
   stringify: (value) => (value === 0 ? "-0" : (value as number).toExponential()),
 };
 
+/** Reports whether JSON.stringify would call a value's toJSON method. */
+export function hasToJSON(value: unknown): value is { toJSON(key: string): unknown } {
+  return typeof value === "object" && typeof (value as { toJSON?: unknown } | null)?.toJSON === "function";
+}
+
+/** Calls toJSON once and with the key, as JSON.stringify does. The library would omit the key, and call the result's toJSON too. */
+export function callToJSON(key: string, value: unknown): unknown {
+  const json = hasToJSON(value) ? value.toJSON(key) : value;
+  return hasToJSON(json) && !(json instanceof Date) ? { ...json, toJSON: undefined } : json;
+}
+
 /** Like JSON.stringify, but writes a bigint as an integer and keeps every `number` distinguishable from one. */
 export function stringify(value: unknown): string | undefined {
-  return lossless.stringify(value, undefined, undefined, [EXACT_FORM]);
+  return lossless.stringify(value, callToJSON, undefined, [EXACT_FORM]);
 }
 
 /** Like JSON.parse, but returns a bigint for an integer that a `number` cannot hold exactly. */

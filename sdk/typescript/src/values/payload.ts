@@ -1,18 +1,20 @@
 import { types } from "node:util";
-import { RowlockError } from "../errors.js";
+import { messageOf, RowlockError } from "../errors.js";
 import { applyHints, compact, type Hints, type HintType } from "./hints.js";
-import { contentOf, needsExactForm, stringify } from "./json.js";
+import { callToJSON, contentOf, hasToJSON, needsExactForm, stringify } from "./json.js";
 
 /** An encoded payload, with the hints that are needed to decode it to an equal value. */
 export interface Encoded {
   bytes: Uint8Array;
   hints?: Hints | undefined;
+  /** The first part of the value that is decoded in another form, though without loss of data. */
+  change?: { found: string; message: string } | undefined;
 }
 
-/** Deeper values are almost certainly circular, and would overflow the stack of some parsers. */
+/** Deeper parts are left to JSON.stringify, which needs less stack than `Copier`. */
 const MAX_DEPTH = 1000;
 
-/** Encodes a copy of a value, or throws `invalid` if `decodePayload` could not restore it. */
+/** Encodes a copy of a value, or throws `invalid` if that would lose data. */
 export function encodePayload(value: unknown, what: string): Encoded {
   if (value === undefined) return { bytes: new Uint8Array() };
   if (types.isUint8Array(value)) {
@@ -22,8 +24,10 @@ export function encodePayload(value: unknown, what: string): Encoded {
   }
   const copier = new Copier(what);
   const json = copier.copy(value);
+  if (json === undefined)
+    throw new RowlockError("invalid", `${what} is a ${typeof value}, which JSON cannot represent`);
   const bytes = Buffer.from(copier.exactNumbers ? (stringify(json) as string) : JSON.stringify(json));
-  return { bytes, hints: copier.hints && compact(json, copier.hints) };
+  return { bytes, hints: copier.hints && compact(json, copier.hints), change: copier.change };
 }
 
 /** Decodes a payload. Without hints, as from other languages and earlier versions, see `contentOf`. */
@@ -34,16 +38,23 @@ export function decodePayload({ bytes, hints }: Encoded): unknown {
   return applyHints(contentOf(bytes), hints);
 }
 
-/** Copies a value into JSON's types, and records a hint for each conversion. */
+/**
+ * Copies a value into JSON's types, and records a hint for each conversion. A part that hints cannot restore is converted, with all
+ * that it contains, by the rules of JSON.stringify.
+ */
 class Copier {
   hints: Hints | undefined;
+  change: Encoded["change"];
   /** Whether the copy has numbers that JSON.stringify cannot write. */
   exactNumbers = false;
   readonly #path: (string | number)[] = [];
   readonly #ancestors: object[] = [];
+  /** Whether the current part is converted by the rules of JSON.stringify. */
+  #plain = false;
 
   constructor(private readonly what: string) {}
 
+  /** Returns the copy, which is undefined for a value that JSON omits. */
   copy(value: unknown): unknown {
     switch (typeof value) {
       case "string":
@@ -60,7 +71,9 @@ class Copier {
       case "object":
         return value === null ? null : this.#object(value);
       case "undefined":
-        return this.#refuse("undefined", "use null");
+        return this.#change("undefined", "use null");
+      case "function":
+        return this.#change("a function", "pass data only");
       default:
         return this.#refuse(`a ${typeof value}`, "pass data only");
     }
@@ -69,30 +82,59 @@ class Copier {
   #object(value: object): unknown {
     if (types.isDate(value)) {
       if (Number.isNaN(value.getTime())) this.#refuse("an invalid Date", "use null");
-      return this.#hint("date", new Date(value.getTime()).toISOString());
+      if (!this.#plain) return this.#hint("date", new Date(value.getTime()).toISOString());
     }
-    if (types.isUint8Array(value)) {
+    if (types.isUint8Array(value) && !this.#plain) {
       return this.#hint(Buffer.isBuffer(value) ? "buffer" : "bytes", Buffer.from(value).toString("base64"));
     }
     if (this.#ancestors.includes(value)) this.#refuse("a circular reference", "remove it");
-    if (this.#ancestors.push(value) > MAX_DEPTH) {
-      throw new RowlockError("invalid", `${this.what} is nested more than ${MAX_DEPTH} levels deep`);
-    }
-    const copy = Array.isArray(value) ? Array.from(value, (v, i) => this.#child(i, v)) : this.#record(value);
+    if (this.#ancestors.length === MAX_DEPTH) return this.#deep(value);
+    this.#ancestors.push(value);
+    const isData = Array.isArray(value) || !(hasMethods(value) || hasToJSON(value));
+    const copy = isData ? this.#fields(value) : this.#instance(value);
     this.#ancestors.pop();
     return copy;
   }
 
-  #record(value: object): object {
-    if (hasMethods(value)) {
-      this.#refuse(
-        `an instance of ${value.constructor?.name || "a class"}`,
-        "convert it to a plain object, array or string",
-      );
-    }
+  #fields(value: object): object {
+    if (Array.isArray(value)) return Array.from(value, (v, i) => this.#child(i, v) ?? null);
     const copy: Record<string, unknown> = Object.create(null); // so that "__proto__" is an ordinary key
-    for (const [key, v] of Object.entries(value)) if (v !== undefined) copy[key] = this.#child(key, v);
+    for (const [key, v] of Object.entries(value)) {
+      const field = v === undefined ? v : this.#child(key, v);
+      if (field !== undefined) copy[key] = field;
+    }
     return copy;
+  }
+
+  #instance(value: object): unknown {
+    const found = `an instance of ${value.constructor?.name || "a class"}`;
+    const advice = "convert it to a plain object, array or string";
+    if (!hasToJSON(value) && hidesData(value)) this.#refuse(found, advice);
+    this.#change(found, advice);
+    const outer = this.#plain;
+    this.#plain = true;
+    const json = hasToJSON(value) ? this.#toJSON(value) : types.isBoxedPrimitive(value) ? value.valueOf() : value;
+    const copy = json === value ? this.#fields(value) : this.copy(json);
+    this.#plain = outer;
+    return copy;
+  }
+
+  #toJSON(value: object): unknown {
+    try {
+      return callToJSON(String(this.#path.at(-1) ?? ""), value);
+    } catch (e) {
+      return this.#refuse("an object whose toJSON method fails", messageOf(e));
+    }
+  }
+
+  #deep(value: object): unknown {
+    const found = `nested more than ${MAX_DEPTH} levels deep`;
+    this.change ??= { found, message: `${this.what} is ${found}` };
+    try {
+      return JSON.parse(JSON.stringify(value));
+    } catch (cause) {
+      throw new RowlockError("invalid", `${this.what} is ${found}: ${messageOf(cause)}`, { cause });
+    }
   }
 
   #child(step: string | number, value: unknown): unknown {
@@ -103,16 +145,37 @@ class Copier {
   }
 
   #hint(type: HintType, json: unknown): unknown {
+    if (this.#plain) return json;
     this.hints ??= {};
     this.hints[type] ??= [];
     this.hints[type].push([...this.#path]);
     return json;
   }
 
-  #refuse(found: string, advice: string): never {
-    const where = this.#path.length > 0 ? `${this.#path.join(".")} in ${this.what}` : this.what;
-    throw new RowlockError("invalid", `${where} is ${found}, which can't be written as JSON: ${advice}`);
+  #change(found: string, advice: string): undefined {
+    this.change ??= { found, message: `${this.#where()} is ${found}, which JSON does not preserve: ${advice}` };
   }
+
+  #refuse(found: string, advice: string): never {
+    throw new RowlockError("invalid", `${this.#where()} is ${found}, which can't be written as JSON: ${advice}`);
+  }
+
+  #where(): string {
+    return this.#path.length > 0 ? `${this.#path.join(".")} in ${this.what}` : this.what;
+  }
+}
+
+/** Reports whether an instance keeps its data elsewhere than in enumerable fields, as a Map, an Error or a Promise does. */
+function hidesData(value: object): boolean {
+  if (types.isBoxedPrimitive(value) || types.isTypedArray(value)) return false;
+  if (types.isMap(value) || types.isSet(value) || types.isNativeError(value) || types.isRegExp(value)) return true;
+  if (Object.keys(value).length > 0) return false;
+  // Built-in classes have a tag, and private fields are visible only in the source of their class.
+  if (Object.prototype.toString.call(value) !== "[object Object]") return true;
+  for (let p = Object.getPrototypeOf(value); p !== null; p = Object.getPrototypeOf(p)) {
+    if (/this\.#/.test(String(p.constructor))) return true;
+  }
+  return false;
 }
 
 /** Reports whether an object inherits anything that a copy of its fields would lack. It also works for objects of other realms. */

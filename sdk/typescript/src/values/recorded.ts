@@ -6,20 +6,20 @@
 //   bytes                0xfe for a Uint8Array or 0xff for a Buffer, and then the bytes; UTF-8 contains neither marker
 import { types } from "node:util";
 import { applyHints, type Hints } from "./hints.js";
-import { bytesOf, contentOf } from "./json.js";
-import { encodePayload } from "./payload.js";
+import { contentOf } from "./json.js";
+import { snapshot, type ValuePolicy } from "./policy.js";
 
 const HINTS = "rowlock.types";
 const ENVELOPE = Buffer.from(`{"${HINTS}":`);
 const UINT8_ARRAY = 0xfe;
 const BUFFER = 0xff;
 
-/** Encodes a copy of a value. If `strict`, it throws `invalid` for a value that `decodeRecorded` could not restore. */
-export function encodeRecorded(value: unknown, what: string, strict: boolean): Uint8Array {
+/** Encodes a copy of a value. It throws `invalid` for a value that the policy refuses. */
+export function encodeRecorded(value: unknown, what: string, policy: ValuePolicy): Uint8Array {
   if (types.isUint8Array(value)) {
     return Buffer.concat([Buffer.of(Buffer.isBuffer(value) ? BUFFER : UINT8_ARRAY), value]);
   }
-  const { bytes, hints } = strict ? encodePayload(value, what) : { bytes: bytesOf(value, what), hints: undefined };
+  const { bytes, hints } = snapshot(policy, value, what, "step");
   if (!hints && !hasEnvelope(bytes)) return bytes;
   return Buffer.concat([ENVELOPE, Buffer.from(`${JSON.stringify(hints ?? {})},"value":`), bytes, Buffer.from("}")]);
 }

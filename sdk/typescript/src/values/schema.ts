@@ -75,7 +75,8 @@ export async function validateDecoded(
 export async function decodeResult(schema: StandardSchema | undefined, raw: Uint8Array): Promise<unknown> {
   try {
     const typed = schema && (await validateDecoded(schema, contentOf(raw), "the result", raw));
-    if (encodePayload(typed, "the result").hints) return typed;
+    const { hints, change } = encodePayload(typed, "the result");
+    if (hints && !change) return typed;
   } catch {}
   return contentOf(raw);
 }

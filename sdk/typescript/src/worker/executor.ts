@@ -85,9 +85,12 @@ export class Executor {
     if (this.#lossy.has(type)) return;
     let problem: string;
     try {
-      if (!encodePayload(result, "the result").hints || this.#withSchema.has(type.kind)) return;
+      const { hints, change } = encodePayload(result, "the result");
+      if (!change && (!hints || this.#withSchema.has(type.kind))) return;
       if (result instanceof Uint8Array && contentOf(result) === result) return;
-      problem = "the result has dates, bigints or bytes, which lose their types unless the task has a result schema";
+      problem =
+        change?.message ??
+        "the result has dates, bigints or bytes, which lose their types unless the task has a result schema";
     } catch (e) {
       problem = messageOf(e);
     }

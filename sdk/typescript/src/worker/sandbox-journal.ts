@@ -1,12 +1,13 @@
 // A sandboxed handler's journal. The steps run in the sandbox, and the worker, which has the keys and the connections, stores them.
 
 import { PLAIN } from "../codec.js";
-import { encodeTask, snapshot } from "../encode.js";
+import { encodeTask } from "../encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
 import type { Entry, JournalStore, Page, Write } from "../steps/store.js";
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
+import { snapshot } from "../values/policy.js";
 import type { StopCause } from "./outcome.js";
 import { stoppedBy } from "./running.js";
 
@@ -14,6 +15,7 @@ type Call =
   | { read: number }
   | { write: Write }
   | { open: Entry }
+  | { warn: string; message: string }
   | { child: { kind: string; payload: Encoded; options: TaskOptions } };
 
 export interface JournalRequest {
@@ -35,7 +37,7 @@ let lastId = 0;
 /** The sandbox's side. */
 export class SandboxStore implements JournalStore {
   readonly page: Page | null | undefined;
-  readonly strictValues: boolean;
+  readonly strictValues: boolean | undefined;
   readonly #calls = new Map<number, (response: JournalResponse) => void>();
 
   constructor(
@@ -51,6 +53,10 @@ export class SandboxStore implements JournalStore {
     return stoppedBy(this.signal);
   }
 
+  warn(key: string, message: string): void {
+    this.send({ id: ++lastId, call: { warn: key, message } });
+  }
+
   read(after: number): Promise<Page> {
     return this.#call({ read: after });
   }
@@ -64,7 +70,7 @@ export class SandboxStore implements JournalStore {
   }
 
   async encodeChild(child: NewTask): Promise<object> {
-    const encoding = { codec: PLAIN, strictValues: this.strictValues, middleware: [] };
+    const encoding = { codec: PLAIN, strictValues: this.strictValues, warn: this.warn.bind(this), middleware: [] };
     const { kind } = child.type;
     const payload = snapshot(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
     const given = Object.entries(child.options).filter(([, value]) => value !== undefined);
@@ -95,6 +101,7 @@ export async function serveJournal(store: JournalStore, { id, call }: JournalReq
     if ("read" in call) return { id, value: await store.read(call.read) };
     if ("write" in call) return { id, value: await store.write(call.write) };
     if ("open" in call) return { id, value: await store.open(call.open) };
+    if ("warn" in call) return { id, value: store.warn(call.warn, call.message) };
     const { kind, payload, options } = call.child;
     return { id, value: await store.encodeChild(task<unknown>(kind).of(decodePayload(payload), options)) };
   } catch (e) {

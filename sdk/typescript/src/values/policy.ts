@@ -1,0 +1,46 @@
+// Decides whether a value that would arrive in another form is accepted, logged or refused.
+import { RowlockError } from "../errors.js";
+import type { Logger } from "../link.js";
+import { bytesOf } from "./json.js";
+import { type Encoded, encodePayload } from "./payload.js";
+
+/** Bounds the memory for warnings that were already given. */
+const MAX_WARNINGS = 1000;
+
+export interface ValuePolicy {
+  /** As in `ClientConfig`. */
+  readonly strictValues: boolean | undefined;
+  /** Logs a message, unless one with the same key has been logged. */
+  warn(key: string, message: string): void;
+}
+
+/** Returns a policy that logs to a logger. */
+export function valuePolicy(strictValues: boolean | undefined, logger: Pick<Logger, "warn">): ValuePolicy {
+  const logged = new Set<string>();
+  return {
+    strictValues,
+    warn(key, message) {
+      if (logged.has(key) || logged.size >= MAX_WARNINGS) return;
+      logged.add(key);
+      logger.warn(`rowlock: ${message}`);
+    },
+  };
+}
+
+/** Logs a change of form, or throws `invalid` in strict mode. */
+export function acceptChange(policy: ValuePolicy, key: string, message: string): void {
+  if (policy.strictValues) throw new RowlockError("invalid", message);
+  policy.warn(key, message);
+}
+
+/**
+ * Encodes a copy of a value under a policy. A change is logged once for each `what`. If `what` contains a name that a program may
+ * generate, pass a `group`: a change is then logged once for each group and type.
+ */
+export function snapshot(policy: ValuePolicy, value: unknown, what: string, group?: string): Encoded {
+  if (policy.strictValues === false) return { bytes: bytesOf(value, what) };
+  const encoded = encodePayload(value, what);
+  const { change } = encoded;
+  if (change) acceptChange(policy, group ? `${group} ${change.found}` : what, change.message);
+  return encoded;
+}
