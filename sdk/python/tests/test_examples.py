@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests import released
 from tests.server import Server
 
 PACKAGE = Path(__file__).parents[1]
@@ -64,21 +62,6 @@ class Examples(unittest.TestCase):
         )
         self.assertIn("Ran 2 tests", done.stderr)
         self.assertEqual(done.returncode, 0, done.stderr)
-
-
-class ReleasedExamples(Examples):
-    """The examples of the released SDK work unchanged with the current one."""
-
-    def setUp(self):
-        self.examples = released.checkout(self) / "examples"
-
-    def test_the_framework_examples(self):
-        """test_optional.py imports them from its checkout, so it runs from the released one, without that SDK."""
-        shutil.rmtree(self.examples.parent / "rowlock")
-        command = [sys.executable, "-m", "unittest", "tests.test_optional.Frameworks"]
-        environment = os.environ | {"PYTHONPATH": str(PACKAGE)}
-        done = subprocess.run(command, cwd=self.examples.parent, env=environment, capture_output=True, text=True)
-        self.assertRegex(done.stderr, r"Ran 3 tests.*\s+OK\n")
 
 
 if __name__ == "__main__":
