@@ -18,7 +18,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from unittest import mock
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pydantic
@@ -116,6 +116,14 @@ class Configured(pydantic.BaseModel, use_enum_values=True):
     _count: int = 0
 
 
+class Rounded(pydantic.BaseModel):
+    at: typing.Annotated[datetime, pydantic.PlainSerializer(lambda at: at.isoformat(timespec="seconds"))]
+
+
+class Traced(pydantic.BaseModel):
+    _id: UUID = pydantic.PrivateAttr(default_factory=uuid4)
+
+
 strict = mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1")
 
 
@@ -186,12 +194,14 @@ class Values(unittest.TestCase):
             (str, b"abc", "YWJj", "would arrive as str"),
             (datetime, date(2030, 1, 31), datetime(2030, 1, 31), "would arrive as datetime"),
             (set[int], [1, 1], {1}, "different number of items"),
+            (Rounded, Rounded(at=NOON), Rounded(at=NOON.replace(microsecond=0)), "value.at would arrive with a different value"),
+            (Traced, Traced(), mock.ANY, "value._id would arrive with a different value"),
         ]:
             handler = task_of(hint)
             with self.subTest(message, hint=hint):
                 with self.assertLogs("rowlock", "WARNING") as logs:
                     payloads = [handler.new(value).data(), handler.options(delay=1).new(value).data()]
-                self.assertEqual([handler.arguments(payload).args[0] for payload in payloads], [want, want])
+                self.assertEqual([want, want], [handler.arguments(payload).args[0] for payload in payloads])
                 self.assertEqual([message in line for line in logs.output], [True])
                 with strict, self.assertRaises(InvalidError) as caught:
                     handler.new(value)

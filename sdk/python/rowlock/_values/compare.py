@@ -12,7 +12,7 @@ import marshal
 import typing
 from collections import deque
 from collections.abc import Iterable, Mapping
-from datetime import datetime, time
+from datetime import datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 
@@ -140,7 +140,10 @@ class _Comparison:
         ours = _state(sent) if hints.is_model(type(sent)) else sent if isinstance(sent, Mapping) else {}
         for name, value in ours.items():
             if name in theirs:
+                before = self.found.effect
                 self._children([(name, value, theirs[name])], received, path)
+                if before < self.found.effect is Effect.LOST and _is_by_design(sent, received, name):
+                    self.found.effect = Effect.CHANGED
             elif name not in _aliases(received):
                 self._report(Effect.LOST, value, (*path, (received, name)), "would be lost")
 
@@ -286,6 +289,17 @@ def _state(model: Any) -> dict[str, Any]:
         return fields | (model.__pydantic_extra__ or {}) | private
     names = cls.__struct_fields__ if hints.is_msgspec(cls) else [field.name for field in dataclasses.fields(cls)]
     return {name: getattr(model, name) for name in names}
+
+
+def _is_by_design(sent: Any, received: Any, name: str) -> bool:
+    """Report whether a Pydantic model asks for an attribute to differ: a serializer rounds it, or each instance creates its own."""
+    cls: Any = type(sent)
+    if not hints.is_pydantic(cls) or type(received) is not cls:
+        return False
+    if name not in cls.model_fields:
+        return getattr(cls.__private_attributes__.get(name), "default_factory", None) is not None
+    is_scalar = isinstance(getattr(sent, name), (float, Decimal, datetime, time, timedelta))
+    return is_scalar and not cls.model_fields[name].exclude and _json(sent) == _json(received)
 
 
 def _aliases(model: Any) -> set[str]:
