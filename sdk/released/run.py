@@ -56,9 +56,11 @@ def assemble(commit: str, tree: Path) -> None:
     released = ["sdk/conformance", *(f"sdk/{sdk}/{name}" for sdk, tests in TESTS.items() for name in (tests, "examples"))]
     tree.mkdir()
     subprocess.run(["tar", "-x", "-C", tree], input=git("archive", commit, *released), check=True)
-    # Python does not follow a link when it packages or lists modules.
-    shutil.copytree(ROOT / "sdk/python/rowlock", tree / "sdk/python/rowlock")
-    for directory in ("", "sdk/python", "sdk/typescript"):
+    # The tests of the Python package need files, not links.
+    shutil.copytree(
+        ROOT / "sdk/python", tree / "sdk/python", ignore=shutil.ignore_patterns("tests", "examples"), dirs_exist_ok=True
+    )
+    for directory in ("", "sdk/typescript"):
         for entry in (ROOT / directory).iterdir():
             if entry.name != "build" and not (link := tree / directory / entry.name).exists():
                 link.symlink_to(entry)
