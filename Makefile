@@ -42,6 +42,11 @@ REPORT        := go run ./test/report -allowed .ci/allowed-skips $(if $(ROWLOCK_
 
 NESTED_MODULES := bench/peers test/k8s test/rules test/web
 
+# Debian packages that tests need.
+WEB_PACKAGES     := chromium nginx libnginx-mod-stream haproxy
+PEER_PACKAGES    := postgresql redis-server rabbitmq-server beanstalkd strace
+CLUSTER_PACKAGES := iproute2 jq
+
 # The race detector needs a C compiler.
 CC_FOUND := $(shell command -v gcc || command -v clang || command -v cc)
 RACE     := $(if $(CC_FOUND),-race,-race=false)
@@ -131,6 +136,10 @@ test-full: race-note ## Run all tests at full length, then all mutants
 	@.ci/test $(RACE) -timeout 60m
 	@$(MAKE) --no-print-directory mutation
 
+.PHONY: test-packages
+test-packages: ## Install the Debian packages that the slower tests need (as root)
+	@.ci/packages $(WEB_PACKAGES) $(PEER_PACKAGES) $(CLUSTER_PACKAGES)
+
 .PHONY: race-note
 race-note:
 	@$(if $(CC_FOUND),true,echo 'no C compiler found: testing without the race detector (Debian: apt-get install gcc)' >&2)
@@ -173,18 +182,13 @@ oidc-test: test/oidc/node_modules ## Test single sign-on against npm's oidc-prov
 
 .PHONY: web-test
 web-test: web/node_modules ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
-	@command -v chromium >/dev/null || [ "$$(id -u)" != 0 ] || { apt-get update -qq && apt-get install -qq -y --no-install-recommends chromium >/dev/null; }
-	@ls /usr/sbin/{nginx,haproxy} /usr/lib/nginx/modules/ngx_stream_module.so >/dev/null 2>&1 || [ "$$(id -u)" != 0 ] || \
-	  { apt-get update -qq && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
-	    nginx libnginx-mod-stream haproxy >/dev/null; }
+	@.ci/packages $(WEB_PACKAGES)
 	cd web && npm run --silent types && npm run --silent lint && npm test --silent
 	cd test/web && go test -count=1 ./...
 
 .PHONY: moving-test
 moving-test: peers ## Test migration from asynq and River, the outbox and the peer benchmarks (as root on Debian, installs the peers if missing)
-	@[ "$$(id -u)" != 0 ] || ls /usr/bin/{redis-server,beanstalkd,strace} /usr/sbin/rabbitmq-server /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || \
-	  { apt-get update -qq && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
-	    postgresql redis-server rabbitmq-server beanstalkd strace >/dev/null; }
+	@.ci/packages $(PEER_PACKAGES)
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
 	cd bench/peers && go test -count=1 ./...
 	go run ./bench/steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
@@ -194,7 +198,12 @@ peers: build
 	cd bench/peers && go build -o ../../bin/peers/ . github.com/nats-io/nats-server/v2
 
 .PHONY: sdk-test
-sdk-test: typescript python transport-test ## Check and test the SDKs in other languages
+sdk-test: build ## Check and test the Python and TypeScript SDKs, also with the released SDKs' own tests
+	@.ci/sdk-test $(TOOLS)
+
+.PHONY: released-sdk-test
+released-sdk-test: build ## Run the released SDKs' test suites against the current SDKs
+	@.ci/sdk-released $(TOOLS)
 
 .PHONY: examples-test steps-test
 steps-test: examples-test
@@ -285,10 +294,12 @@ k8s-test: ## Test deploy/k8s and deploy/helm with the API server's validation an
 
 .PHONY: cluster-test
 cluster-test: build ## Run the docs' helm and kubectl commands against a real control plane (Linux, as root; needs micromamba)
+	@.ci/packages $(CLUSTER_PACKAGES)
 	@.ci/kubernetes $(TOOLS) -short
 
 .PHONY: rollout-test
 rollout-test: build ## Test the chart under load: rollout, scaling, a lost node (Linux, as root; needs micromamba)
+	@.ci/packages $(CLUSTER_PACKAGES)
 	@.ci/kubernetes $(TOOLS) -skip TestDocs
 
 .PHONY: manifests
