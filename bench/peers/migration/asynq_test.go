@@ -1,4 +1,4 @@
-package moving
+package migration
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// freeAddress is one that nobody listens at, and that nobody else gets until the test ends.
+// freeAddress returns an unused loopback address that stays reserved until the test ends.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	port, err := process.Reserve(1)
@@ -29,7 +29,7 @@ func freeAddress(t *testing.T) string {
 	return port.Addrs[0]
 }
 
-// startRedis starts a Redis server of the test's own, and returns its address.
+// startRedis starts a Redis server for the test and returns its address.
 func startRedis(t *testing.T, settings ...string) string {
 	t.Helper()
 	addr := freeAddress(t)
@@ -43,7 +43,7 @@ func startRedis(t *testing.T, settings ...string) string {
 		_ = server.Process.Kill()
 		_ = server.Wait()
 	})
-	eventually(t, "Redis answers", func() bool {
+	eventually(t, "Redis accepts connections", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		if err == nil {
 			_ = conn.Close()
@@ -53,7 +53,7 @@ func startRedis(t *testing.T, settings ...string) string {
 	return addr
 }
 
-// fill has an asynq client write n pending tasks, and returns the client.
+// fill enqueues n pending tasks with an asynq client, and returns the client.
 func fill(t *testing.T, addr string, n int) *asynq.Client {
 	t.Helper()
 	c := asynq.NewClient(asynq.RedisClientOpt{Addr: addr})
@@ -86,8 +86,8 @@ func handle(t *testing.T, addr string, handler func(context.Context, *asynq.Task
 	return stop
 }
 
-// TestAsynq copies tasks in each state of asynq's, twice.
-func TestAsynq(t *testing.T) {
+// TestImportAsynqCopiesEveryState copies tasks in each asynq state, and checks that a second import adds nothing.
+func TestImportAsynqCopiesEveryState(t *testing.T) {
 	addr := startRedis(t)
 	c := fill(t, addr, 0)
 	for _, kind := range []string{"flaky", "dead"} {
@@ -115,13 +115,13 @@ func TestAsynq(t *testing.T) {
 	put(t, c, asynq.NewTask("big", make([]byte, 1<<20+1)), asynq.Queue("mail"), asynq.TaskID("big"))
 	put(t, c, asynq.NewTask("urgent", nil), asynq.Queue("mail:urgent"), asynq.TaskID("urgent"))
 
-	s, here := serve(t)
+	s, target := serve(t)
 	redis := []string{"import", "asynq", "--redis", "redis://" + addr, "-o", "json"}
 	expect := func(code int, stdout, stderr string, args ...string) {
 		t.Helper()
-		gotCode, out, problem := run(t, s, append(redis, args...)...)
-		if gotCode != code || !strings.Contains(out, stdout) || !strings.Contains(problem, stderr) {
-			t.Errorf("%q: exit code %d, %s, %s; want %d, %s, %s", args, gotCode, out, problem, code, stdout, stderr)
+		gotCode, out, errOut := run(t, s, append(redis, args...)...)
+		if gotCode != code || !strings.Contains(out, stdout) || !strings.Contains(errOut, stderr) {
+			t.Errorf("%q: exit code %d, %s, %s; want %d, %s, %s", args, gotCode, out, errOut, code, stdout, stderr)
 		}
 	}
 	const tooLarge = "task big of queue mail: a payload of 1048577 bytes exceeds the limit"
@@ -132,7 +132,7 @@ func TestAsynq(t *testing.T) {
 	expect(0, `"enqueued":1,"dead_letters":0`, "", "--from", "mail:urgent", "--queue", "urgent")
 	expect(4, `"enqueued":0,"dead_letters":0,"existing":4,"refused":1`, tooLarge, "--from", "mail")
 
-	all := tasks(t, here)
+	all := tasks(t, target)
 	plain, later, flaky, dead, urgent := all["asynq/mail/plain"], all["asynq/mail/later"], all["asynq/mail/flaky"], all["asynq/mail/dead"], all["asynq/mail:urgent/urgent"]
 	if len(all) != 5 || plain == nil || later == nil || flaky == nil || dead == nil || urgent == nil {
 		t.Fatalf("the tasks are %v", all)
@@ -155,9 +155,9 @@ func TestAsynq(t *testing.T) {
 	}
 }
 
-// TestAsynqGoesOn takes tasks out of asynq while its workers run and its clients write, and is killed meanwhile: each task runs there or is
-// here, and none is both or neither.
-func TestAsynqGoesOn(t *testing.T) {
+// TestImportAsynqWhileWorkersRun moves tasks while asynq's workers run, and kills the import several times. Each task must either run in
+// asynq or arrive in Rowlock, but not both.
+func TestImportAsynqWhileWorkersRun(t *testing.T) {
 	const n = 4000
 	addr := startRedis(t)
 	c := fill(t, addr, n)
@@ -169,7 +169,7 @@ func TestAsynqGoesOn(t *testing.T) {
 		}
 		return nil
 	})
-	s, here := serve(t)
+	s, target := serve(t)
 	move := []string{"import", "asynq", "--redis", "redis://" + addr, "--take", "-o", "json"}
 	for _, seen := range []uint64{1, 600, 1200} {
 		cmd := command(t, s, move...)
@@ -184,7 +184,7 @@ func TestAsynqGoesOn(t *testing.T) {
 				return true
 			default:
 			}
-			q, err := here.Queues().Get(t.Context(), "mail")
+			q, err := target.Queues().Get(t.Context(), "mail")
 			return err == nil && q.Pending >= seen
 		})
 		_ = cmd.Process.Kill()
@@ -200,14 +200,14 @@ func TestAsynqGoesOn(t *testing.T) {
 		return err == nil && q.Size == 0
 	})
 	stop()
-	moved := tasks(t, here)
+	moved := tasks(t, target)
 	both, neither := 0, 0
 	for i := range n {
-		_, there := ran.Load(fmt.Sprint(i))
+		_, ranInAsynq := ran.Load(fmt.Sprint(i))
 		switch arrived := moved[fmt.Sprintf("asynq/mail/p%d", i)] != nil; {
-		case there && arrived:
+		case ranInAsynq && arrived:
 			both++
-		case !there && !arrived:
+		case !ranInAsynq && !arrived:
 			neither++
 		}
 	}
@@ -220,26 +220,26 @@ func TestAsynqGoesOn(t *testing.T) {
 	}
 }
 
-// TestAsynqIDComesAgain gives a task the ID of one that has been moved, as asynq allows: it is another task, and comes over too. One that
-// was copied before it is taken is still the same.
-func TestAsynqIDComesAgain(t *testing.T) {
+// TestImportAsynqReusedID reuses the ID of a moved task, as asynq allows. The new task must be imported too, whereas a task that is first
+// copied and then moved must be imported only once.
+func TestImportAsynqReusedID(t *testing.T) {
 	addr := startRedis(t)
 	c := fill(t, addr, 0)
-	s, here := serve(t)
+	s, target := serve(t)
 	for day, copied := range []bool{true, false, false} {
 		put(t, c, asynq.NewTask("report", []byte(fmt.Sprint(day))), asynq.Queue("mail"), asynq.TaskID("daily"))
 		move := []string{"import", "asynq", "--redis", "redis://" + addr, "-o", "json"}
 		if copied {
-			if code, out, problem := run(t, s, move...); code != 0 || !strings.Contains(out, `"enqueued":1`) {
-				t.Fatalf("exit code %d, %s, %s", code, out, problem)
+			if code, out, errOut := run(t, s, move...); code != 0 || !strings.Contains(out, `"enqueued":1`) {
+				t.Fatalf("exit code %d, %s, %s", code, out, errOut)
 			}
 		}
-		code, out, problem := run(t, s, append(move, "--take")...)
+		code, out, errOut := run(t, s, append(move, "--take")...)
 		if code != 0 || !strings.Contains(out, fmt.Sprintf(`"existing":%d`, map[bool]int{true: 1}[copied])) {
-			t.Fatalf("exit code %d, %s, %s", code, out, problem)
+			t.Fatalf("exit code %d, %s, %s", code, out, errOut)
 		}
 	}
-	moved := tasks(t, here)
+	moved := tasks(t, target)
 	days := ""
 	for _, key := range []string{"asynq/mail/daily", "asynq#1/mail/daily", "asynq#2/mail/daily"} {
 		if task := moved[key]; task != nil {
@@ -247,31 +247,32 @@ func TestAsynqIDComesAgain(t *testing.T) {
 		}
 	}
 	if len(moved) != 3 || days != "012" {
-		t.Errorf("of the three days' tasks %q came over, %d in all", days, len(moved))
+		t.Errorf("got payloads %q in %d tasks, want \"012\" in 3", days, len(moved))
 	}
 }
 
-// TestAsynqRefused moves tasks of which the servers take some no more than they are: those stay in asynq, or at least hold up no other.
-func TestAsynqRefused(t *testing.T) {
+// TestImportAsynqContinuesAfterRejectedTasks checks that rejected tasks do not block the others, and that a task with an invalid label
+// stays in asynq.
+func TestImportAsynqContinuesAfterRejectedTasks(t *testing.T) {
 	addr := startRedis(t)
 	c := fill(t, addr, 20)
 	put(t, c, asynq.NewTaskWithHeaders("long", nil, map[string]string{"baggage": strings.Repeat("x", 300)}), asynq.Queue("mail"), asynq.TaskID("long"))
-	put(t, c, asynq.NewTask("full", make([]byte, 1<<20)), asynq.Queue("mail"), asynq.TaskID("full")) // encrypted it is larger
-	s, here := serve(t)
+	put(t, c, asynq.NewTask("full", make([]byte, 1<<20)), asynq.Queue("mail"), asynq.TaskID("full")) // exceeds the limit once encrypted
+	s, target := serve(t)
 	keys := filepath.Join(t.TempDir(), "payload.keys")
-	if code, _, problem := run(t, s, "key", "create", keys); code != 0 {
-		t.Fatal(problem)
+	if code, _, errOut := run(t, s, "key", "create", keys); code != 0 {
+		t.Fatal(errOut)
 	}
-	code, out, problem := run(t, s, "import", "asynq", "--redis", "redis://"+addr, "--take", "--payload-keys", keys, "-o", "json")
-	if code != 4 || !strings.Contains(out, `"tasks":22,"enqueued":20,"dead_letters":0,"existing":0,"refused":2`) || !strings.Contains(problem, "task long of queue mail") {
-		t.Errorf("exit code %d, %s, %s", code, out, problem)
+	code, out, errOut := run(t, s, "import", "asynq", "--redis", "redis://"+addr, "--take", "--payload-keys", keys, "-o", "json")
+	if code != 4 || !strings.Contains(out, `"tasks":22,"enqueued":20,"dead_letters":0,"existing":0,"refused":2`) || !strings.Contains(errOut, "task long of queue mail") {
+		t.Errorf("exit code %d, %s, %s", code, out, errOut)
 	}
-	if moved := tasks(t, here); len(moved) != 20 {
-		t.Errorf("%d tasks came over", len(moved))
+	if moved := tasks(t, target); len(moved) != 20 {
+		t.Errorf("got %d imported tasks, want 20", len(moved))
 	}
 	inspector := asynq.NewInspector(asynq.RedisClientOpt{Addr: addr})
 	defer inspector.Close()
 	if left, err := inspector.ListPendingTasks("mail"); err != nil || len(left) != 1 || left[0].ID != "long" {
-		t.Errorf("asynq has %v, %v", left, err)
+		t.Errorf("asynq has %v, %v; want only the task long", left, err)
 	}
 }

@@ -1,4 +1,4 @@
-package moving
+package migration
 
 import (
 	"fmt"
@@ -12,8 +12,8 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// ask is redis-cli against one server.
-func ask(t *testing.T, addr string, args ...string) string {
+// redisCLI runs redis-cli against one server and returns its output.
+func redisCLI(t *testing.T, addr string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command("redis-cli", append([]string{"-u", "redis://" + addr}, args...)...).CombinedOutput()
 	if err != nil {
@@ -22,26 +22,26 @@ func ask(t *testing.T, addr string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// startCluster starts a Redis Cluster of three, each with a third of the slots, and returns their addresses.
+// startCluster starts a Redis Cluster of three nodes, each with a third of the slots, and returns their addresses.
 func startCluster(t *testing.T) (nodes [3]string) {
 	t.Helper()
 	const slots = 16384
 	for i := range nodes {
 		host, bus, _ := net.SplitHostPort(freeAddress(t))
 		nodes[i] = startRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
-		ask(t, nodes[i], "CLUSTER", "ADDSLOTSRANGE", fmt.Sprint(i*slots/len(nodes)), fmt.Sprint((i+1)*slots/len(nodes)-1))
-		ask(t, nodes[i], "CLUSTER", "SET-CONFIG-EPOCH", fmt.Sprint(i+1))
+		redisCLI(t, nodes[i], "CLUSTER", "ADDSLOTSRANGE", fmt.Sprint(i*slots/len(nodes)), fmt.Sprint((i+1)*slots/len(nodes)-1))
+		redisCLI(t, nodes[i], "CLUSTER", "SET-CONFIG-EPOCH", fmt.Sprint(i+1))
 		_, port, _ := net.SplitHostPort(nodes[i])
-		ask(t, nodes[0], "CLUSTER", "MEET", host, port, bus)
+		redisCLI(t, nodes[0], "CLUSTER", "MEET", host, port, bus)
 	}
 	for _, addr := range nodes {
-		eventually(t, "the cluster is whole", func() bool { return strings.Contains(ask(t, addr, "CLUSTER", "INFO"), "cluster_state:ok") })
+		eventually(t, "the cluster is ready", func() bool { return strings.Contains(redisCLI(t, addr, "CLUSTER", "INFO"), "cluster_state:ok") })
 	}
 	return nodes
 }
 
-// TestAsynqCluster moves queues of all nodes of a Redis Cluster, whichever is named.
-func TestAsynqCluster(t *testing.T) {
+// TestImportAsynqCluster checks that the queues of all nodes are imported, whichever node's address is given.
+func TestImportAsynqCluster(t *testing.T) {
 	nodes := startCluster(t)
 	c := asynq.NewClient(asynq.RedisClusterClientOpt{Addrs: nodes[:1]})
 	defer c.Close()
@@ -51,11 +51,11 @@ func TestAsynqCluster(t *testing.T) {
 		}
 	}
 	for _, addr := range nodes {
-		if ask(t, addr, "DBSIZE") == "0" {
+		if redisCLI(t, addr, "DBSIZE") == "0" {
 			t.Fatalf("%s has no queue", addr)
 		}
 	}
-	s, here := serve(t)
+	s, target := serve(t)
 	for _, move := range []struct {
 		args   []string
 		code   int
@@ -74,22 +74,23 @@ func TestAsynqCluster(t *testing.T) {
 				t.Errorf("%s, %q: exit code %d, %s, %s", addr, move.args, code, stdout, stderr)
 			}
 			if move.stdout != "" && strings.Contains(move.stdout, "enqueued") {
-				break // the others would find nothing
+				break // the tasks are gone, so the other nodes would report none
 			}
 		}
 	}
-	if moved := tasks(t, here); len(moved) != 9 {
-		t.Errorf("%d tasks are here", len(moved))
+	if moved := tasks(t, target); len(moved) != 9 {
+		t.Errorf("got %d imported tasks, want 9", len(moved))
 	}
 }
 
-// TestAsynqWrongServer: a Sentinel has no tasks, and from a replica none can be taken; both know who has.
-func TestAsynqWrongServer(t *testing.T) {
+// TestImportAsynqNamesTheMaster checks that the error for a Sentinel, which has no tasks, and for a replica, which cannot delete them,
+// includes the master's address.
+func TestImportAsynqNamesTheMaster(t *testing.T) {
 	master := startRedis(t)
 	fill(t, master, 3)
 	host, port, _ := net.SplitHostPort(master)
 	replica := startRedis(t, "--replicaof", host+" "+port)
-	eventually(t, "the replica has the tasks", func() bool { return ask(t, replica, "LLEN", "asynq:{mail}:pending") == "3" })
+	eventually(t, "the replica has the tasks", func() bool { return redisCLI(t, replica, "LLEN", "asynq:{mail}:pending") == "3" })
 	conf := filepath.Join(t.TempDir(), "sentinel.conf")
 	if err := os.WriteFile(conf, []byte("sentinel monitor main "+host+" "+port+" 1\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -104,7 +105,7 @@ func TestAsynqWrongServer(t *testing.T) {
 		_ = watcher.Process.Kill()
 		_ = watcher.Wait()
 	}()
-	eventually(t, "the Sentinel answers", func() bool {
+	eventually(t, "the Sentinel accepts connections", func() bool {
 		conn, err := net.Dial("tcp", sentinel)
 		if err == nil {
 			_ = conn.Close()

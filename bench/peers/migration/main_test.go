@@ -1,24 +1,25 @@
-package moving
+package migration
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
-// binary is the program.
+// binary is the path of the rowlock executable.
 var binary string
 
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "rowlock-moving-")
+	dir, err := os.MkdirTemp("", "rowlock-migration-")
 	if err == nil {
 		if binary = os.Getenv(clienttest.BinaryVariable); binary == "" {
 			binary, err = clienttest.Build(dir)
@@ -33,7 +34,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// serve starts a server of the test's own.
+// serve starts a Rowlock server for the test.
 func serve(t *testing.T) (*clienttest.Server, *client.Client) {
 	t.Helper()
 	s, err := clienttest.Start(binary)
@@ -53,7 +54,7 @@ func serve(t *testing.T) (*clienttest.Server, *client.Client) {
 	return s, c
 }
 
-// command is the program's command line against a server.
+// command returns a rowlock command that connects to s.
 func command(t *testing.T, s *clienttest.Server, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, args...)
@@ -61,20 +62,20 @@ func command(t *testing.T, s *clienttest.Server, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run returns the exit code, and what the program prints without white space.
+// run runs a rowlock command and returns its exit code and output. White space is removed from stdout.
 func run(t *testing.T, s *clienttest.Server, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	var out, problem bytes.Buffer
+	var out, errOut bytes.Buffer
 	cmd := command(t, s, args...)
-	cmd.Stdout, cmd.Stderr = &out, &problem
+	cmd.Stdout, cmd.Stderr = &out, &errOut
 	var exit *exec.ExitError
 	if err := cmd.Run(); err != nil && !errors.As(err, &exit) {
 		t.Fatal(err)
 	}
-	return cmd.ProcessState.ExitCode(), strings.Join(strings.Fields(out.String()), ""), problem.String()
+	return cmd.ProcessState.ExitCode(), strings.Join(strings.Fields(out.String()), ""), errOut.String()
 }
 
-// tasks are all live tasks, by their unique keys.
+// tasks returns all live tasks by unique key.
 func tasks(t *testing.T, c *client.Client) map[string]*client.TaskInfo {
 	t.Helper()
 	all := map[string]*client.TaskInfo{}
@@ -85,7 +86,7 @@ func tasks(t *testing.T, c *client.Client) map[string]*client.TaskInfo {
 		}
 		for _, task := range page {
 			if all[task.UniqueKey] != nil {
-				t.Errorf("there are two tasks %s", task.UniqueKey)
+				t.Errorf("two tasks have the unique key %s", task.UniqueKey)
 			}
 			all[task.UniqueKey] = task
 		}
@@ -96,17 +97,8 @@ func tasks(t *testing.T, c *client.Client) map[string]*client.TaskInfo {
 	}
 }
 
-// eventually waits until something holds.
+// eventually fails the test unless holds returns true within a minute.
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	deadline := time.After(time.Minute)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-deadline:
-			t.Fatalf("not within a minute: %s", what)
-		case <-tick.C:
-		}
-	}
+	cluster.Eventually(t, what, func(context.Context) (bool, error) { return holds(), nil })
 }

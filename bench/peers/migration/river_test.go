@@ -1,4 +1,4 @@
-package moving
+package migration
 
 import (
 	"context"
@@ -37,8 +37,8 @@ func (mailer) Work(_ context.Context, job *river.Job[sendMail]) error {
 
 func (mailer) NextRetry(*river.Job[sendMail]) time.Time { return time.Now().Add(time.Hour) }
 
-// TestRiver moves jobs that River has written with the guide's query.
-func TestRiver(t *testing.T) {
+// TestImportRiverWithTheGuidesQuery imports jobs that River has written, using the query from the migration guide.
+func TestImportRiverWithTheGuidesQuery(t *testing.T) {
 	guide, err := os.ReadFile("../../../docs/guides/moving.md")
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestRiver(t *testing.T) {
 	put("plain", false, river.InsertOpts{Tags: []string{"new-user", "trial"}})
 	put("later", false, river.InsertOpts{ScheduledAt: due, Priority: 4})
 
-	s, here := serve(t)
+	s, target := serve(t)
 	move := []string{"import", "postgres", "--dsn", server.DSN(), "--query", query, "-o", "json"}
 	for _, want := range []string{`"enqueued":3,"existing":0`, `"enqueued":0,"existing":3`} {
 		if code, out, stderr := run(t, s, move...); code != 0 || !strings.Contains(out, want) {
@@ -101,7 +101,7 @@ func TestRiver(t *testing.T) {
 		}
 	}
 	all := map[string]*client.TaskInfo{}
-	for _, task := range tasks(t, here) {
+	for _, task := range tasks(t, target) {
 		for _, to := range []string{"plain", "later", "retried"} {
 			if strings.Contains(string(task.Payload), `"`+to+`"`) {
 				all[to] = task
