@@ -60,7 +60,7 @@ DEMO_MAX ?= 500
 FLIPS ?= 10000
 # Flags of `rowlock bench` under `make bench`.
 BENCH_FLAGS ?= all
-# Flags of bench/failover under `make bench-failover`.
+# Flags of `bench/run failover` under `make bench-failover`.
 FAILOVER_FLAGS ?= -trials 50
 # Flags of test/chaos under `make chaos`.
 CHAOS_FLAGS ?= -for 5m
@@ -68,9 +68,9 @@ CHAOS_FLAGS ?= -for 5m
 PROVE_FLAGS ?= -for 1h
 # Flags of bench/peers under `make bench-peers`.
 PEERS_FLAGS ?=
-# Flags of bench/steady under `make bench-steady`.
+# Flags of `bench/run steady` under `make bench-steady`.
 STEADY_FLAGS ?=
-# Flags of bench/recovery under `make bench-recovery`.
+# Flags of `bench/run recovery` under `make bench-recovery`.
 RECOVERY_FLAGS ?= -tasks 1000000
 
 .PHONY: help
@@ -191,7 +191,7 @@ moving-test: peers ## Test migration from asynq and River, the outbox and the pe
 	@.ci/packages $(PEER_PACKAGES)
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
 	cd bench/peers && go test -count=1 ./...
-	go run ./bench/steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
+	go run ./bench/run steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
 
 .PHONY: peers
 peers: build
@@ -240,16 +240,16 @@ bench: build ## Measure this machine (BENCH_FLAGS='enqueue --batch 100')
 
 .PHONY: bench-recovery
 bench-recovery: build ## Measure the cost of backups and the duration of restores (RECOVERY_FLAGS='-tasks 100000')
-	go run ./bench/recovery -rowlock bin/rowlock $(RECOVERY_FLAGS)
+	go run ./bench/run recovery -rowlock bin/rowlock $(RECOVERY_FLAGS)
 
 .PHONY: bench-steady
 bench-steady: build ## Run a constant load with backups for 30 minutes and update bench/README.md (STEADY_FLAGS='-for 12m -raw samples.jsonl')
-	go build -o bin/ ./bench/steady
-	bin/steady -rowlock bin/rowlock -page bench/README.md $(STEADY_FLAGS)
+	go build -o bin/bench ./bench/run
+	bin/bench steady -rowlock bin/rowlock -page bench/README.md $(STEADY_FLAGS)
 
 .PHONY: bench-failover
 bench-failover: build ## Measure the downtime after a leader fails (FAILOVER_FLAGS='-signal stop')
-	go run ./bench/failover -rowlock bin/rowlock $(FAILOVER_FLAGS)
+	go run ./bench/run failover -rowlock bin/rowlock $(FAILOVER_FLAGS)
 
 .PHONY: bench-peers
 bench-peers: peers ## Compare Rowlock with other systems and update bench/README.md (PEERS_FLAGS='-only nats,rowlock')
@@ -265,8 +265,7 @@ bench-steps: build ## Compare only durable steps, with Restate and DBOS, and upd
 
 .PHONY: figures
 figures: bench-peers ## Regenerate all performance tables of bench/README.md; needs an idle machine
-	go build -o bin/ ./bench/failover ./bench/recovery
-	go run ./bench/figures -commit $(COMMIT)
+	go run ./bench/run figures -version $(VERSION)
 
 .PHONY: chaos
 chaos: build ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')

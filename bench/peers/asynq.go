@@ -8,10 +8,10 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// asynqCheck is how often workers look into an empty queue; by default it is a second.
+// asynqCheck is how often workers poll an empty queue. The default is one second.
 const asynqCheck = 5 * time.Millisecond
 
-// asynqRedis is asynq with a Redis of its own.
+// asynqRedis is asynq with a dedicated Redis server.
 type asynqRedis struct {
 	release     string
 	addr        string
@@ -22,7 +22,7 @@ type asynqRedis struct {
 func asynqPeer() peer {
 	return peer{
 		name: "asynq + Redis", members: 1, tls: true,
-		settings: "`appendonly yes`, `appendfsync always`, no snapshots; workers look into an empty queue every 5 ms (`TaskCheckInterval`)",
+		settings: "`appendonly yes`, `appendfsync always`, no snapshots; workers poll an empty queue every 5 ms (`TaskCheckInterval`)",
 		start:    startAsynq,
 	}
 }

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	beanstalkdRun  = time.Minute            // how long a worker may take for a task
-	beanstalkdWait = 500 * time.Millisecond // how long a worker waits for one before it sees whether to end
+	beanstalkdRun  = time.Minute            // the time-to-run of a task
+	beanstalkdWait = 500 * time.Millisecond // how long a worker waits for a task before it checks for cancellation
 )
 
-// beanstalkd is one server. Each caller and each worker has a connection, as a connection does one thing at a time.
+// beanstalkd is one server. Each caller and each worker has its own connection, because a connection handles one request at a time.
 type beanstalkd struct {
 	addr, release string
 }
@@ -73,7 +73,7 @@ func (s *beanstalkd) work(ctx context.Context, queue string, handle func(string)
 			if err != nil {
 				return err
 			}
-			defer func() { _ = c.Close() }() // the server goes too
+			defer func() { _ = c.Close() }() // the server is discarded anyway
 			tubes := beanstalk.NewTubeSet(c, queue)
 			for ctx.Err() == nil {
 				id, body, err := tubes.Reserve(beanstalkdWait)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// theme has the colours of a chart.
+// theme holds the colors of a chart.
 type theme struct{ text, faint, ours, others string }
 
 var (
@@ -15,7 +15,7 @@ var (
 	dark  = theme{text: "#f0f6fc", faint: "#9198a1", ours: "#4493f8", others: "#4d5560"}
 )
 
-// Measures of a chart, in pixels: panels of bars, two beside each other.
+// The dimensions of a chart, in pixels. Its panels are arranged in two columns.
 const (
 	panelWidth, panelGap   = 420, 20
 	labelWidth, valueWidth = 150, 62
@@ -40,7 +40,7 @@ func (r *results) chart(t theme) string {
 	for _, line := range lines {
 		bars := 0
 		for i, c := range line {
-			rows := measured(slices.Concat(r.of(1), r.of(3)), c)
+			rows := measured(slices.Concat(r.withMembers(1), r.withMembers(3)), c)
 			if len(rows) == 0 {
 				continue
 			}
@@ -77,12 +77,12 @@ func panel(b *strings.Builder, rows []row, c column, t theme) {
 		y := headHeight + i*barPitch
 		fmt.Fprintf(b, `<text x="0" y="%d">%s</text>`, y+11, html.EscapeString(r.peer.name))
 		v, _ := r.median(c)
-		colour := t.others
+		color := t.others
 		if strings.HasPrefix(r.peer.name, "Rowlock") {
-			colour = t.ours
+			color = t.ours
 		}
 		width := max(1, v/most*(panelWidth-labelWidth-valueWidth))
-		fmt.Fprintf(b, `<rect x="%d" y="%d" width="%.1f" height="%d" rx="2" fill="%s"/>`, labelWidth, y, width, barHeight, colour)
+		fmt.Fprintf(b, `<rect x="%d" y="%d" width="%.1f" height="%d" rx="2" fill="%s"/>`, labelWidth, y, width, barHeight, color)
 		fmt.Fprintf(b, `<text x="%.1f" y="%d" fill="%s">%s</text>`+"\n", labelWidth+width+6, y+11, t.faint, c.format(v))
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// column is a figure of the tables.
+// column describes one measurement in the tables.
 type column struct {
 	name  string
-	short string // in charts and sentences
-	lower bool   // less is better: it is a time in milliseconds, and else tasks per second
-	// context marks a figure that helps to read the others and is not compared.
+	short string // the name in charts and errors
+	lower bool   // if true, the value is in milliseconds and lower is better; otherwise it is a rate
+	// context marks a value that helps to interpret the others, and is not compared.
 	context bool
 	trips   bool          // the unit is round trips
-	rtt     time.Duration // between the members
+	rtt     time.Duration // the round-trip time between members
 }
 
 var (
@@ -54,5 +54,5 @@ func delayedColumns(rtt time.Duration) (columns []column) {
 	return columns
 }
 
-// figures are those of one job in one round. What it can't do is left out.
+// figures holds the results of one job in one round. Measurements that the peer does not support are absent.
 type figures map[column]float64

@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/internal/loadgen"
 )
 
-// chunksInFlight is how many reads a direction of a connection can hold back. It is far more than a server writes in one round trip.
+// chunksInFlight is the number of reads that one direction of a connection can buffer. It is far more than a server writes in one round
+// trip.
 const chunksInFlight = 4096
 
 // delayProxy forwards TCP connections and delays each direction by half of a round trip. Like a long cable, it delays every byte by the
@@ -27,7 +28,7 @@ type delayProxy struct {
 	forwarded atomic.Int64 // bytes, in both directions
 }
 
-// startDelayProxy listens at addr. Its connections end with those of its clients and its target.
+// startDelayProxy listens at addr. A proxied connection stays open until the client and the target close it.
 func startDelayProxy(addr, target string, rtt time.Duration) (*delayProxy, error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -66,7 +67,7 @@ type chunk struct {
 	due  time.Time
 }
 
-// forward copies one direction until it ends, and then passes the end on.
+// forward copies one direction until EOF, and then closes that direction of the destination.
 func (p *delayProxy) forward(to, from net.Conn) {
 	chunks := make(chan chunk, chunksInFlight)
 	go func() {
@@ -81,7 +82,7 @@ func (p *delayProxy) forward(to, from net.Conn) {
 	}()
 	if err := p.deliver(to, chunks); err != nil {
 		_, _ = to.Close(), from.Close()
-		for range chunks { // until the reader has ended
+		for range chunks { // wait for the reader to exit
 		}
 		return
 	}

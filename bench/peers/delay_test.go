@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The fastest of many round trips shows the proxy's own error, also on a busy machine. With Go's timers it would be 2 ms.
+// The fastest of many round trips shows the proxy's own error, even on a busy machine. With Go's timers it would take 2 ms.
 func TestDelayIsPrecise(t *testing.T) {
 	const rtt = 600 * time.Microsecond
 	times, err := ping(rtt, 200)
@@ -22,7 +22,7 @@ func TestDelayIsPrecise(t *testing.T) {
 	}
 }
 
-// A proxy that held back one read at a time would need at least 128 round trips for this stream.
+// A proxy that delayed one read at a time would need at least 128 round trips for this stream.
 func TestDelayDoesNotLimitThroughput(t *testing.T) {
 	const rtt, size = 300 * time.Millisecond, 64 << 20
 	conn, stop, err := dialEcho(rtt)
@@ -36,7 +36,7 @@ func TestDelayDoesNotLimitThroughput(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() {
-		_, _ = conn.Write(sent) // a failure shows in what is received
+		_, _ = conn.Write(sent) // a write error shows up as missing data
 		_ = conn.(*net.TCPConn).CloseWrite()
 	}()
 	received, err := io.ReadAll(conn)

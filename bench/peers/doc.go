@@ -8,7 +8,7 @@
 // sdk.go compares the Python and TypeScript SDKs with Celery and BullMQ, using the scripts in the sdks directory. steps.go compares
 // durable steps with Restate and DBOS, using those in the steps directory.
 //
-// `make bench-peers` writes [the results] to bench/README.md.
+// `make bench-peers` writes [the results] to bench/README.md, and the versions and settings to bench/METHOD.md.
 //
 // [the results]: https://github.com/rowlock/rowlock/blob/main/bench/README.md#rowlock-and-others
 package main

@@ -1,4 +1,4 @@
-// The comparison has a module of its own, so that nothing of the peers reaches users of Rowlock.
+// The comparison is a separate module, so that Rowlock's users do not depend on the other systems' clients.
 module github.com/rowlock/rowlock/bench/peers
 
 go 1.26.8

@@ -14,31 +14,34 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 const (
-	// readyTime is how long servers may take to serve, readyPause lies between two questions whether they do.
+	// readyTime is how long servers may take to become ready, and readyPause is the interval between checks.
 	readyTime  = 3 * time.Minute
 	readyPause = 50 * time.Millisecond
-	// stopTime is how long a server may take to end before it is killed.
+	// stopTime is how long a server may take to exit before it is killed.
 	stopTime = 10 * time.Second
-	// lastPort is below those that Linux gives to outgoing connections.
+	// lastPort is below the range that Linux assigns to outgoing connections.
 	lastPort = 32_000
 )
 
-// host runs the servers of one peer, in a directory of their own, and ends them.
+// host starts and stops the servers of one peer, and owns their data directory.
 type host struct {
 	dir      string
-	programs []string // directories of programs, looked at before PATH
-	port     int      // the next that may be free
+	programs []string // directories that are searched before PATH
+	port     int      // the next port to try
 	servers  []*server
+	cluster  *cluster.Cluster // Rowlock's members; nil for other peers
 
 	credentials *credentials  // if not nil, the servers require TLS and the secret
-	rtt         time.Duration // between members; see memberAddress
+	rtt         time.Duration // the round-trip time between members; see memberAddress
 	proxies     []*delayProxy
 }
 
-// server is a process.
+// server is a running server process.
 type server struct {
 	name   string
 	cmd    *exec.Cmd
@@ -47,12 +50,13 @@ type server struct {
 	log    string
 }
 
-// missingError says that a program isn't installed.
+// missingError reports that a program is not installed.
 type missingError struct{ program, install string }
 
-func (e *missingError) Error() string { return e.program + " isn't installed: " + e.install }
+func (e *missingError) Error() string { return e.program + " is not installed: " + e.install }
 
-// program finds an installed one, also in directories that are given as patterns.
+// program returns the path of a program. It searches h.programs, then the directories that match patterns, and then PATH. install tells the
+// user how to get a missing program.
 func (h *host) program(name, install string, patterns ...string) (string, error) {
 	for _, dir := range h.programs {
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
@@ -75,7 +79,7 @@ func (h *host) program(name, install string, patterns ...string) (string, error)
 	return path, nil
 }
 
-// ports finds n free ones on loopback.
+// ports returns n free loopback ports.
 func (h *host) ports(n int) ([]int, error) {
 	var free []int
 	for ; len(free) < n; h.port++ {
@@ -84,9 +88,9 @@ func (h *host) ports(n int) ([]int, error) {
 		}
 		listener, err := net.Listen("tcp", address(h.port))
 		if err != nil {
-			continue // somebody has it
+			continue // the port is in use
 		}
-		_ = listener.Close() // nobody has connected
+		_ = listener.Close() // there are no connections to lose
 		free = append(free, h.port)
 	}
 	return free, nil
@@ -96,8 +100,8 @@ const loopback, behindProxy = "127.0.0.1", "127.0.0.2"
 
 func address(port int) string { return net.JoinHostPort(loopback, strconv.Itoa(port)) }
 
-// memberAddress returns where a member must listen so that the others reach it at address(port). With a delay between members, a proxy
-// listens there instead, and the member gets the same port on another loopback address.
+// memberAddress returns the address at which a member must listen so that the others reach it at address(port). With a delay between
+// members, a proxy listens at address(port), and the member gets the same port on another loopback address.
 func (h *host) memberAddress(port int) (string, error) {
 	if h.rtt == 0 {
 		return address(port), nil
@@ -111,7 +115,7 @@ func (h *host) memberAddress(port int) (string, error) {
 	return target, nil
 }
 
-// run starts a server, which a signal ends. It doesn't outlive this program, however that ends.
+// run starts a server, which close stops with the given signal. The kernel kills the server if this program exits first.
 func (h *host) run(cmd *exec.Cmd, stop syscall.Signal) error {
 	s := &server{name: filepath.Base(cmd.Path), cmd: cmd, stop: stop, exited: make(chan struct{})}
 	s.log = filepath.Join(h.dir, fmt.Sprintf("%s-%d.log", s.name, len(h.servers)+1))
@@ -119,12 +123,12 @@ func (h *host) run(cmd *exec.Cmd, stop syscall.Signal) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr = log, log
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	// A group of its own keeps Ctrl-C for this program, which ends the server and what it has started.
+	// A separate process group keeps Ctrl-C from reaching the server, so that this program can stop it and its children.
 	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("starting %s: %w", s.name, err)
@@ -132,12 +136,13 @@ func (h *host) run(cmd *exec.Cmd, stop syscall.Signal) error {
 	h.servers = append(h.servers, s)
 	go func() {
 		defer close(s.exited)
-		_ = cmd.Wait() // a signal is how it is meant to end
+		_ = cmd.Wait() // the server is expected to exit from a signal
 	}()
 	return nil
 }
 
-// unprivileged has a command run as nobody where this program is root, which some servers refuse, and gives it dir.
+// unprivileged makes cmd run as the user nobody, who becomes the owner of dir, because some servers refuse to run as root. It does nothing
+// unless this program runs as root.
 func unprivileged(cmd *exec.Cmd, dir string) error {
 	if os.Getuid() != 0 {
 		return nil
@@ -158,7 +163,7 @@ func unprivileged(cmd *exec.Cmd, dir string) error {
 	return os.Chown(dir, int(uid), int(gid))
 }
 
-// processes are the servers and those that they have started.
+// processes returns the process IDs of the running servers and their descendants.
 func (h *host) processes() ([]int, error) {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -168,9 +173,9 @@ func (h *host) processes() ([]int, error) {
 	for _, file := range stats {
 		text, err := os.ReadFile(file)
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
-		// The name, in parentheses, may have spaces. After it come the state and the parent.
+		// The process name is in parentheses and may contain spaces. The state and the parent's ID follow it.
 		_, rest, _ := strings.Cut(string(text), ") ")
 		var state string
 		var parent, process int
@@ -190,13 +195,20 @@ func (h *host) processes() ([]int, error) {
 			found = append(found, s.cmd.Process.Pid)
 		}
 	}
+	if h.cluster != nil {
+		for i := range h.cluster.Members {
+			if node := h.cluster.Node(i); node.Process != nil {
+				found = append(found, node.PID())
+			}
+		}
+	}
 	for i := 0; i < len(found); i++ {
 		found = append(found, children[found[i]]...)
 	}
 	return found, nil
 }
 
-// await asks until the servers serve.
+// await polls until serves returns nil. It fails if a server exits or readyTime passes.
 func (h *host) await(ctx context.Context, serves func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
@@ -208,7 +220,7 @@ func (h *host) await(ctx context.Context, serves func(ctx context.Context) error
 		for _, s := range h.servers {
 			select {
 			case <-s.exited:
-				return fmt.Errorf("%s ended before it served: %s", s.name, s.tail())
+				return fmt.Errorf("%s exited before it was ready: %s", s.name, s.tail())
 			default:
 			}
 		}
@@ -217,34 +229,40 @@ func (h *host) await(ctx context.Context, serves func(ctx context.Context) error
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return context.Cause(ctx)
 			}
-			return fmt.Errorf("it doesn't serve after %s: %w", readyTime, err)
+			return fmt.Errorf("not ready after %s: %w", readyTime, err)
 		case <-time.After(readyPause):
 		}
 	}
 }
 
-// tail is the end of the log.
+// tail returns the end of the server's log.
 func (s *server) tail() string {
-	const most = 1000
+	const maxBytes = 1000
 	text, err := os.ReadFile(s.log)
 	if err != nil {
 		return err.Error()
 	}
 	text = bytes.TrimSpace(text)
-	return string(text[max(0, len(text)-most):])
+	return string(text[max(0, len(text)-maxBytes):])
 }
 
-// close ends the servers and removes their data.
+// close stops the servers and removes their data.
 func (h *host) close() error {
 	for _, p := range h.proxies {
 		p.close()
 	}
-	all, err := h.processes() // some servers start others that leave their group
+	if h.cluster != nil {
+		if err := h.cluster.Close(); err != nil {
+			return err
+		}
+		h.cluster = nil
+	}
+	all, err := h.processes() // some servers start children in another process group
 	if err != nil {
 		return err
 	}
 	for _, s := range h.servers {
-		_ = s.cmd.Process.Signal(s.stop) // it may have ended
+		_ = s.cmd.Process.Signal(s.stop) // it may have exited already
 	}
 	for _, s := range h.servers {
 		select {
@@ -254,7 +272,7 @@ func (h *host) close() error {
 	}
 	for _, process := range all {
 		if err := syscall.Kill(process, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("ending process %d: %w", process, err)
+			return fmt.Errorf("killing process %d: %w", process, err)
 		}
 	}
 	for _, s := range h.servers {
@@ -263,7 +281,7 @@ func (h *host) close() error {
 	return os.RemoveAll(h.dir)
 }
 
-// output runs a program to its end and returns what it printed.
+// output runs a program that prints its version, and returns the output.
 func output(ctx context.Context, program string, args ...string) string {
 	text, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	if err != nil {

@@ -13,7 +13,7 @@ const (
 	payloadBytes = 200
 	largeBytes   = 4096
 	numberBytes  = 16
-	// maxTasks of one measurement.
+	// maxTasks is the maximum number of tasks in one measurement.
 	maxTasks = 1 << 26
 )
 
@@ -22,45 +22,45 @@ var (
 	errCorrupted = errors.New("tasks are duplicated or changed")
 )
 
-// ledger numbers the tasks of one queue, and notes which have run.
+// ledger numbers the tasks of one queue and records which have run.
 type ledger struct {
-	filling string // follows the number in a payload
-	next    atomic.Uint64
-	acked   atomic.Uint64 // acknowledged as durable
-	ran     atomic.Uint64 // each counts once
-	twice   atomic.Uint64 // ran again
-	alien   atomic.Uint64 // not ours, or not whole
-	seen    []atomic.Uint32
-	began   func(number uint64) // nil, or told about each that runs for the first time
+	padding    string // the text that follows the number in each payload
+	next       atomic.Uint64
+	acked      atomic.Uint64 // acknowledged as durable
+	ran        atomic.Uint64 // distinct tasks that ran
+	twice      atomic.Uint64 // repeated runs
+	unexpected atomic.Uint64 // tasks with an unknown or altered payload
+	seen       []atomic.Uint32
+	began      func(number uint64) // if not nil, called when a task first runs
 }
 
 func newLedger() *ledger {
-	filling := strings.Repeat("The quick brown fox. ", payloadBytes)[:payloadBytes-numberBytes]
-	return &ledger{filling: filling, seen: make([]atomic.Uint32, maxTasks/32)}
+	padding := strings.Repeat("The quick brown fox. ", payloadBytes)[:payloadBytes-numberBytes]
+	return &ledger{padding: padding, seen: make([]atomic.Uint32, maxTasks/32)}
 }
 
-// newLargeLedger has payloads of random text, because PostgreSQL compresses large values.
+// newLargeLedger returns a ledger for large payloads. They are random text, because PostgreSQL compresses large values.
 func newLargeLedger() *ledger {
 	l := newLedger()
 	var text strings.Builder
 	for text.Len() < largeBytes {
 		text.WriteString(rand.Text())
 	}
-	l.filling = text.String()[:largeBytes-numberBytes]
+	l.padding = text.String()[:largeBytes-numberBytes]
 	return l
 }
 
-// payload makes the next task's.
+// payload returns the payload and the number of the next task.
 func (l *ledger) payload() (text string, number uint64) {
 	number = l.next.Add(1) - 1
-	return fmt.Sprintf("%0*d", numberBytes, number) + l.filling, number
+	return fmt.Sprintf("%0*d", numberBytes, number) + l.padding, number
 }
 
-// handle is what the workers do.
+// handle records that a task ran. It is the handler of every worker.
 func (l *ledger) handle(payload string) {
 	number, err := strconv.ParseUint(payload[:min(len(payload), numberBytes)], 10, 64)
-	if err != nil || payload[min(len(payload), numberBytes):] != l.filling || number >= maxTasks {
-		l.alien.Add(1)
+	if err != nil || payload[min(len(payload), numberBytes):] != l.padding || number >= maxTasks {
+		l.unexpected.Add(1)
 		return
 	}
 	bit := uint32(1) << (number % 32)
@@ -74,10 +74,10 @@ func (l *ledger) handle(payload string) {
 	}
 }
 
-// check finds what shouldn't have happened so far.
+// check returns an error if a task ran twice or had an unexpected payload.
 func (l *ledger) check() error {
-	if twice, alien := l.twice.Load(), l.alien.Load(); twice > 0 || alien > 0 {
-		return fmt.Errorf("%w: %d tasks ran twice, and %d had another payload than was enqueued", errCorrupted, twice, alien)
+	if twice, unexpected := l.twice.Load(), l.unexpected.Load(); twice > 0 || unexpected > 0 {
+		return fmt.Errorf("%w: %d tasks ran twice, and %d had an unexpected payload", errCorrupted, twice, unexpected)
 	}
 	return nil
 }

@@ -10,12 +10,11 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 )
 
-// config is what the command line says.
+// config holds the command-line flags.
 type config struct {
 	only     string
 	rounds   int
@@ -29,9 +28,9 @@ type config struct {
 }
 
 const (
-	// defaultTime is the length of a measurement of the SDKs and of steps, which need time for their JIT compilers.
+	// defaultTime is the duration of an SDK or steps measurement. It allows time for JIT compilation.
 	defaultTime = 2 * time.Second
-	// defaultServerTime is that of the many measurements with Go clients.
+	// defaultServerTime is the duration of a measurement with a Go client. It is shorter because there are many.
 	defaultServerTime = time.Second
 )
 
@@ -39,17 +38,17 @@ func main() {
 	var c config
 	flag.StringVar(&c.only, "only", "", "measure only these, separated by commas: words in the names of systems, and the parts "+
 		"base, connections, payloads, http, tls and rtt; or, alone, sdks or steps")
-	flag.IntVar(&c.rounds, "rounds", 3, "how often to measure each, in turn")
-	flag.DurationVar(&c.each, "time", 0, "how long each measurement takes (default 1s, and 2s for sdks and steps)")
-	flag.StringVar(&c.dir, "dir", "", "put the servers' data below this directory, which must be on a disk (default: the system's for temporary files)")
-	flag.StringVar(&c.programs, "programs", "", "directories of the servers' programs, separated by colons, that are looked at before PATH")
-	flag.IntVar(&c.port, "port", 27000, "the first port to use on loopback; those that are taken are passed over")
-	flag.StringVar(&c.out, "out", "", "write the results into the README.md of this directory and the charts into its images, too, unless -only leaves some out")
+	flag.IntVar(&c.rounds, "rounds", 3, "number of interleaved rounds")
+	flag.DurationVar(&c.each, "time", 0, "duration of each measurement (default 1s, and 2s for sdks and steps)")
+	flag.StringVar(&c.dir, "dir", "", "parent directory for server data, on a disk (default: the temporary directory)")
+	flag.StringVar(&c.programs, "programs", "", "colon-separated directories to search for programs before PATH")
+	flag.IntVar(&c.port, "port", 27000, "first loopback port to try for the other systems' servers")
+	flag.StringVar(&c.out, "out", "", "update README.md, METHOD.md and the charts in this directory, unless -only selects part of a comparison")
 	flag.StringVar(&c.scripts, "scripts", "bench/peers/sdks", "directory of the scripts of the SDK comparison")
 	flag.StringVar(&c.python, "python", ".bin/peers-python/bin/python", "Python interpreter that has Celery and the SDK's dependencies")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second Ctrl-C doesn't wait for the servers
+	context.AfterFunc(ctx, stop) // a second Ctrl-C exits without waiting for the servers
 	err := run(ctx, c)
 	stop()
 	if err != nil {
@@ -58,10 +57,10 @@ func main() {
 	}
 }
 
-// run measures, and prints the results.
+// run runs the selected comparisons and prints the results.
 func run(ctx context.Context, c config) error {
 	if flag.NArg() > 0 || c.rounds < 1 || c.each < 0 || c.port < 1024 {
-		return errors.New("-rounds and -time must be positive, -port at least 1024, and there are no arguments besides flags")
+		return errors.New("-rounds and -time must be positive, -port must be at least 1024, and only flags are accepted")
 	}
 	if err := onDisk(c.dir); err != nil {
 		return err
@@ -102,7 +101,7 @@ func compareServers(ctx context.Context, c config) error {
 	if err != nil {
 		return err
 	}
-	r := &results{rounds: c.rounds, each: c.each, load: loadAverage(), date: time.Now()}
+	r := &results{}
 	for round := range c.rounds {
 		for _, j := range jobs {
 			if r.missing(j.peer) {
@@ -110,17 +109,17 @@ func compareServers(ctx context.Context, c config) error {
 			}
 			start := time.Now()
 			if err := retryOnce(ctx, j, func() error { return r.add(ctx, c, j, round) }); err != nil {
-				fmt.Print(r.markdown()) // so far
+				fmt.Print(r.markdown(), r.setup()) // the results so far
 				return fmt.Errorf("%s: %w", j, err)
 			}
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s took %.1fs\n", round+1, c.rounds, j, time.Since(start).Seconds())
 		}
 	}
-	fmt.Print(r.markdown())
-	if c.out == "" || c.only != "" { // a part of them would take the place of all
+	fmt.Print(r.markdown(), r.setup())
+	if c.out == "" || c.only != "" { // partial results must not replace complete ones
 		return nil
 	}
-	return r.write(c.out)
+	return r.write(c)
 }
 
 // retryOnce repeats a job that failed, for example because of an election, so that it does not discard the whole run. A job that lost
@@ -141,7 +140,7 @@ func (r *results) add(ctx context.Context, c config, j job, round int) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, h.close()) }()
-	syscall.Sync() // what the previous job left unwritten must not delay this one's fsyncs
+	syscall.Sync() // unwritten data from the previous job must not delay this job's fsyncs
 	s, err := j.start(ctx, h)
 	if missing, ok := errors.AsType[*missingError](err); ok {
 		fmt.Fprintf(os.Stderr, "skipped: %s\n", missing)
@@ -170,13 +169,13 @@ func (r *results) add(ctx context.Context, c config, j job, round int) (err erro
 	return nil
 }
 
-// newHost makes a directory for the servers of one peer.
+// newHost creates a temporary directory for the servers of one peer.
 func newHost(c config) (*host, error) {
 	dir, err := os.MkdirTemp(c.dir, "rowlock-peers-")
 	if err != nil {
 		return nil, err
 	}
-	// A server that may not be root has a directory of its own in it.
+	// Servers that run as another user must be able to reach their subdirectories.
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return nil, err
 	}
@@ -186,7 +185,7 @@ func newHost(c config) (*host, error) {
 	return &host{dir: dir, programs: slices.DeleteFunc(filepath.SplitList(c.programs), func(dir string) bool { return dir == "" }), port: c.port}, nil
 }
 
-// onDisk refuses a directory in memory, where an fsync costs nothing.
+// onDisk returns an error if dir is on a memory file system, where fsync costs nothing.
 func onDisk(dir string) error {
 	const tmpfs, ramfs = 0x01021994, 0x858458f6
 	if dir == "" {
@@ -197,17 +196,7 @@ func onDisk(dir string) error {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	if stat.Type == tmpfs || stat.Type == ramfs {
-		return fmt.Errorf("%s is in memory, where writes don't reach a disk: name a directory on one with -dir", dir)
+		return fmt.Errorf("%s is on a memory file system: use -dir to choose a directory on a disk", dir)
 	}
 	return nil
-}
-
-// loadAverage is what else the machine does at the start.
-func loadAverage() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "unknown"
-	}
-	first, _, _ := strings.Cut(string(text), " ")
-	return first
 }

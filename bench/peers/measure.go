@@ -18,19 +18,19 @@ const (
 	lifecycleCallers = 32
 	batchCallers     = 4
 	batchSize        = 1000
-	workers          = 64 // handlers at once, where a worker's makers don't advise another number
+	workers          = 64 // concurrent handlers, unless a system's documentation recommends another number
 
 	pickupRate   = 100 // tasks per second
-	pickupWarmUp = 50  // the first tasks, which meet connections that are being made
+	pickupWarmUp = 50  // initial tasks that are not measured, because they wait for connections
 
-	// arrival is how long tasks may take to run after the last was enqueued.
-	arrival = 30 * time.Second
-	// samplePause lies between two looks at a count, of which the first fifth is a warm-up.
+	// arrivalTimeout is how long tasks may take to run after the last was enqueued.
+	arrivalTimeout = 30 * time.Second
+	// samplePause is the interval between samples of a counter, and warmUp is the initial fraction of samples that is ignored.
 	samplePause = 10 * time.Millisecond
 	warmUp      = 0.2
 )
 
-// measureBase fills baseColumns, with a queue of its own for each measurement. Pick-ups come first, while the servers rest.
+// measureBase measures baseColumns, each on a separate queue. Pick-up latency comes first, while the servers are still idle.
 func measureBase(ctx context.Context, s system, each time.Duration, f figures) error {
 	times, err := pickup(ctx, s, 3*each)
 	works := !errors.Is(err, errNoWorkers)
@@ -65,8 +65,8 @@ func measureBase(ctx context.Context, s system, each time.Duration, f figures) e
 	return nil
 }
 
-// enqueue has callers enqueue for a time, and returns their rate. It counts until the last call has returned: some servers
-// acknowledge many tasks at once.
+// enqueue runs concurrent callers for the given time and returns the tasks per second. The time includes the last calls, because some
+// servers acknowledge many tasks at once.
 func enqueue(ctx context.Context, s system, open opener, queue string, l *ledger, callers, batch int, each time.Duration) (float64, error) {
 	if err := s.declare(ctx, queue); err != nil {
 		return 0, err
@@ -117,7 +117,7 @@ func closeProducers(producers []producer) {
 	closing.Wait()
 }
 
-// produce has each producer make one call after the other, at least one, until stop is closed.
+// produce makes consecutive calls on each producer until stop is closed. Each producer makes at least one call.
 func produce(ctx context.Context, producers []producer, l *ledger, batch int, stop <-chan struct{}) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, p := range producers {
@@ -139,7 +139,7 @@ func produce(ctx context.Context, producers []producer, l *ledger, batch int, st
 	return group.Wait()
 }
 
-// send makes one call.
+// send enqueues batch tasks in one call.
 func send(ctx context.Context, p producer, l *ledger, batch int) error {
 	if batch == 1 {
 		payload, _ := l.payload()
@@ -160,18 +160,18 @@ func send(ctx context.Context, p producer, l *ledger, batch int) error {
 	return nil
 }
 
-// drain works a backlog off, for as long as is measured, and returns the rate.
+// drain processes a backlog until it is empty or the time is up, and returns the tasks per second.
 func drain(ctx context.Context, s system, queue string, l *ledger, each time.Duration) (float64, error) {
 	var perSecond float64
-	err := during(ctx, s, queue, l, func(ctx context.Context) (err error) {
+	err := withWorkers(ctx, s, queue, l, func(ctx context.Context) (err error) {
 		perSecond, err = rate(ctx, each, &l.ran, func() bool { return l.ran.Load() >= l.acked.Load() })
 		return err
 	})
 	return perSecond, errors.Join(err, l.check())
 }
 
-// during has workers run while do does.
-func during(ctx context.Context, s system, queue string, l *ledger, do func(ctx context.Context) error) error {
+// withWorkers runs workers until do returns.
+func withWorkers(ctx context.Context, s system, queue string, l *ledger, do func(ctx context.Context) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	working, stop := context.WithCancel(ctx)
 	group.Go(func() error { return s.work(working, queue, l.handle) })
@@ -182,7 +182,7 @@ func during(ctx context.Context, s system, queue string, l *ledger, do func(ctx 
 	return group.Wait()
 }
 
-// produceAndConsume has callers enqueue while workers run, and returns how many tasks ran per second.
+// produceAndConsume enqueues while workers run, and returns the number of tasks that ran per second.
 func produceAndConsume(ctx context.Context, s system, each time.Duration) (float64, error) {
 	const queue = "lifecycle"
 	if err := s.declare(ctx, queue); err != nil {
@@ -190,7 +190,7 @@ func produceAndConsume(ctx context.Context, s system, each time.Duration) (float
 	}
 	l := newLedger()
 	var perSecond float64
-	err := during(ctx, s, queue, l, func(ctx context.Context) error {
+	err := withWorkers(ctx, s, queue, l, func(ctx context.Context) error {
 		producers, err := openProducers(ctx, s.produce, queue, l, lifecycleCallers)
 		if err != nil {
 			return err
@@ -207,14 +207,14 @@ func produceAndConsume(ctx context.Context, s system, each time.Duration) (float
 		if err := group.Wait(); err != nil {
 			return err
 		}
-		return arrived(ctx, l)
+		return awaitArrival(ctx, l)
 	})
 	return perSecond, errors.Join(err, l.check())
 }
 
-// arrived waits until all tasks that were acknowledged have run.
-func arrived(ctx context.Context, l *ledger) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, arrival, errLost)
+// awaitArrival waits until all acknowledged tasks have run.
+func awaitArrival(ctx context.Context, l *ledger) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, errLost)
 	defer cancel()
 	ticker := time.NewTicker(samplePause)
 	defer ticker.Stop()
@@ -228,8 +228,8 @@ func arrived(ctx context.Context, l *ledger) error {
 	return nil
 }
 
-// pickup measures the time from just before a call that enqueues to the first line of the handler. Each task is sent at its
-// time, whether or not those before it have been acknowledged: a slow moment delays nothing but what it hits.
+// pickup measures the time from just before an enqueue call to the start of the handler. Each task is sent on schedule, whether or not
+// earlier tasks have been acknowledged, so a stall does not postpone later sends.
 func pickup(ctx context.Context, s system, each time.Duration) (*loadgen.Percentiles, error) {
 	const queue = "pickup"
 	if err := s.declare(ctx, queue); err != nil {
@@ -240,9 +240,9 @@ func pickup(ctx context.Context, s system, each time.Duration) (*loadgen.Percent
 	sent, took := make([]atomic.Int64, tasks), make([]time.Duration, tasks)
 	begin := time.Now()
 	l.began = func(number uint64) { took[number] = time.Since(begin) - time.Duration(sent[number].Load()) }
-	err := during(ctx, s, queue, l, func(ctx context.Context) error {
+	err := withWorkers(ctx, s, queue, l, func(ctx context.Context) error {
 		calls, sending := errgroup.WithContext(ctx)
-		idle := make(chan producer, tasks) // a call has one to itself
+		idle := make(chan producer, tasks) // each call needs exclusive use of a producer
 		defer func() {
 			for range len(idle) {
 				(<-idle).close()
@@ -277,7 +277,7 @@ func pickup(ctx context.Context, s system, each time.Duration) (*loadgen.Percent
 		if err := calls.Wait(); err != nil {
 			return err
 		}
-		return arrived(ctx, l)
+		return awaitArrival(ctx, l)
 	})
 	if err := errors.Join(err, l.check()); err != nil {
 		return nil, err
@@ -285,11 +285,12 @@ func pickup(ctx context.Context, s system, each time.Duration) (*loadgen.Percent
 	return loadgen.PercentilesOf(took[pickupWarmUp:]), nil
 }
 
-var errTooShort = errors.New("too little happened to measure it: take more time (-time)")
+var errTooShort = errors.New("too few tasks to measure a rate: increase -time")
 
-// rate watches a count for a time, or until it is finished, and returns how much it grows per second after the warm-up.
+// rate samples a counter for the given time, or until finished returns true, and returns its increase per second after the warm-up.
+// finished may be nil.
 func rate(ctx context.Context, each time.Duration, count *atomic.Uint64, finished func() bool) (float64, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, each+arrival, errTooShort)
+	ctx, cancel := context.WithTimeoutCause(ctx, each+arrivalTimeout, errTooShort)
 	defer cancel()
 	type sample struct {
 		at    time.Duration
@@ -302,9 +303,9 @@ func rate(ctx context.Context, each time.Duration, count *atomic.Uint64, finishe
 		samples = append(samples, sample{time.Since(begin), count.Load()})
 		last := samples[len(samples)-1]
 		if last.count == 0 {
-			begin, samples = time.Now(), nil // the clock runs from the first task on
+			begin, samples = time.Now(), nil // timing starts with the first task
 		}
-		// A worker that polls can stall for the whole time. The measurement then lasts until it continues.
+		// A polling worker can stall for the whole period. In that case, keep sampling until it makes progress.
 		if last.at >= each && last.count > samples[int(float64(len(samples))*warmUp)].count || finished != nil && finished() {
 			break
 		}

@@ -16,24 +16,24 @@ import (
 )
 
 const (
-	// natsPending is how many messages may be on their way at once, more than the batches of all callers.
-	natsPending = 2 * batchCallers * batchSize
-	natsTimeout = 30 * time.Second
-	natsAsk     = time.Second // when a group is asked again whether it is ready
+	// natsPending limits the unacknowledged messages. It exceeds the batches of all callers together.
+	natsPending      = 2 * batchCallers * batchSize
+	natsTimeout      = 30 * time.Second
+	natsReadyTimeout = time.Second // the timeout of one readiness check
 )
 
-// natsStream is JetStream with a stream for each queue, from which a task goes when it is done.
+// natsStream is JetStream with one work-queue stream per queue, which deletes a task when it is acknowledged.
 type natsStream struct {
 	replicas    int
 	conn        *nats.Conn
 	stream      jetstream.JetStream
-	url         string // of the server that all clients use
+	url         string // the server that all clients use
 	credentials *credentials
 }
 
 func natsPeer(members int) peer {
 	return peer{
-		name: "NATS" + ofMembers(members), members: members, tls: members == 1,
+		name: "NATS" + membersSuffix(members), members: members, tls: members == 1,
 		settings: "`sync_interval: always`, a JetStream work queue in files; batches by `PublishAsync`",
 		start:    func(ctx context.Context, h *host) (system, error) { return startNATS(ctx, h, members) },
 	}
@@ -82,9 +82,9 @@ func startNATS(ctx context.Context, h *host, members int) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A group answers nothing before it has a leader, and takes streams once it knows of its members.
+	// A cluster does not respond until it has a leader, and creates streams only once it knows all its members.
 	err = h.await(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, natsAsk)
+		ctx, cancel := context.WithTimeout(ctx, natsReadyTimeout)
 		defer cancel()
 		return s.declare(ctx, "ready")
 	})
@@ -145,7 +145,7 @@ func (s *natsStream) declare(ctx context.Context, queue string) error {
 }
 
 // moveLeader makes the clients' server the leader of a stream or consumer. Rowlock's clients connect to the leader, and NATS would
-// otherwise pay for forwarding between members. Requests can go unanswered during the election, so it retries until ctx ends.
+// otherwise pay for forwarding between members. Requests can time out during the election, so it retries until ctx is done.
 func (s *natsStream) moveLeader(ctx context.Context, stepDown string, cluster func(context.Context) *jetstream.ClusterInfo) error {
 	const requestTime = 250 * time.Millisecond
 	here := s.conn.ConnectedServerName()
@@ -183,7 +183,7 @@ func (s *natsStream) work(ctx context.Context, queue string, handle func(string)
 		if err := m.Ack(); err != nil {
 			select {
 			case refused <- err:
-			default: // the first is enough
+			default: // only the first error is reported
 			}
 		}
 	})

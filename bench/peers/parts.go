@@ -27,7 +27,7 @@ func (s setup) String() string {
 // roundTrips are the delays between members that are measured.
 var roundTrips = []time.Duration{2 * time.Millisecond, 10 * time.Millisecond}
 
-// part is a group of columns that -only can select. Consecutive parts with the same set-up share their servers.
+// part is a group of columns that -only can select. Consecutive parts with the same setup share their servers.
 type part struct {
 	name    string
 	setup   setup
@@ -79,8 +79,8 @@ func (j job) measure(ctx context.Context, s system, each time.Duration) (figures
 	return f, nil
 }
 
-// plan returns the jobs of a round. A word of only is the name of a part or occurs in the names of peers. If it has no word of one of
-// these kinds, all of that kind are chosen.
+// plan returns the jobs of a round. Each word of only names a part or matches the names of peers. If no word names a part, all parts are
+// selected, and likewise for peers.
 func plan(only string) ([]job, error) {
 	var partNames, peerWords []string
 	for word := range strings.SplitSeq(strings.ToLower(only), ",") {
@@ -116,7 +116,7 @@ func plan(only string) ([]job, error) {
 	return jobs, nil
 }
 
-// enqueueRate is a measurement of single enqueues into a queue of its own.
+// enqueueRate describes a measurement of single enqueues into a separate queue.
 type enqueueRate struct {
 	column  column
 	queue   string

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestSetups starts the peers with TLS and with a delay between members, and runs their measurements briefly. TestPeers covers the rest.
-func TestSetups(t *testing.T) {
+// TestPeersWorkWithTLSAndDelay starts the peers with TLS and with a delay between members, and runs their measurements briefly.
+func TestPeersWorkWithTLSAndDelay(t *testing.T) {
 	t.Parallel()
 	jobs, err := plan("tls,rtt")
 	if err != nil {
@@ -40,9 +40,9 @@ func TestSetups(t *testing.T) {
 			defer s.close()
 			measureBriefly(t, j, s)
 			if j.setup.secure {
-				requiresSecret(t, h, s)
+				checkRequiresSecret(t, h, s)
 			} else {
-				replicatesThroughProxies(t, h, s)
+				checkReplicatesThroughProxies(t, h, s)
 			}
 		})
 	}
@@ -56,12 +56,12 @@ func measureBriefly(t *testing.T, j job, s system) {
 	}
 	for c, v := range f {
 		if !(v > 0) {
-			t.Errorf("%s: %v", c.short, v)
+			t.Errorf("%s: got %v, want a positive value", c.short, v)
 		}
 	}
 }
 
-func requiresSecret(t *testing.T, h *host, s system) {
+func checkRequiresSecret(t *testing.T, h *host, s system) {
 	t.Helper()
 	h.credentials.secret += "x"
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -72,7 +72,7 @@ func requiresSecret(t *testing.T, h *host, s system) {
 	}
 }
 
-func replicatesThroughProxies(t *testing.T, h *host, s system) {
+func checkReplicatesThroughProxies(t *testing.T, h *host, s system) {
 	t.Helper()
 	forwarded := func() (total int64) {
 		for _, p := range h.proxies {
@@ -89,7 +89,7 @@ func replicatesThroughProxies(t *testing.T, h *host, s system) {
 	}
 }
 
-func TestPlan(t *testing.T) {
+func TestPlanSelectsPeersAndParts(t *testing.T) {
 	for only, want := range map[string]string{
 		"http":             "[Rowlock (plain): http]",
 		"Redis":            "[asynq + Redis (plain): base connections payloads asynq + Redis (TLS): tls]",
@@ -111,7 +111,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-func TestRetryOnce(t *testing.T) {
+func TestRetryOnceSkipsLostAndCorruptedTasks(t *testing.T) {
 	for failure, want := range map[error]int{nil: 1, errLost: 1, errCorrupted: 1, errors.New("no leader"): 2} {
 		runs := 0
 		if err := retryOnce(t.Context(), job{}, func() error { runs++; return failure }); !errors.Is(err, failure) || runs != want {
@@ -123,40 +123,40 @@ func TestRetryOnce(t *testing.T) {
 func TestRateOutlastsAStall(t *testing.T) {
 	var count atomic.Uint64
 	count.Store(1)
-	looks := 0
+	samples := 0
 	perSecond, err := rate(t.Context(), samplePause, &count, func() bool {
-		if looks++; looks == 5 {
+		if samples++; samples == 5 {
 			count.Add(1)
 		}
 		return false
 	})
 	if err != nil || perSecond <= 0 {
-		t.Errorf("got %g, %v", perSecond, err)
+		t.Errorf("got %g, %v; want a positive rate", perSecond, err)
 	}
 }
 
 // A system that responds faster than the delay allows must fail the run.
-func TestBypassedDelay(t *testing.T) {
-	s := direct{careless{tasks: make(chan string, 1000)}}
+func TestBypassedDelayFailsTheRun(t *testing.T) {
+	s := instant{faulty{tasks: make(chan string, 1000)}}
 	err := measureDelayed(10*time.Millisecond)(t.Context(), s, 50*time.Millisecond, figures{})
 	if err == nil || !strings.Contains(err.Error(), "does not pass through the delay") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about the bypassed delay", err)
 	}
 }
 
-// direct acknowledges at once, and delivers the tasks of the pick-up measurement.
-type direct struct{ careless }
+// instant is a system that acknowledges immediately, and delivers only the tasks of the pick-up measurement.
+type instant struct{ faulty }
 
-func (s direct) produce(_ context.Context, queue string) (producer, error) {
-	return directProducer{carelessProducer(s.careless), queue == "pickup"}, nil
+func (s instant) produce(_ context.Context, queue string) (producer, error) {
+	return instantProducer{faultyProducer(s.faulty), queue == "pickup"}, nil
 }
 
-type directProducer struct {
-	carelessProducer
+type instantProducer struct {
+	faultyProducer
 	delivers bool
 }
 
-func (p directProducer) one(_ context.Context, payload string) error {
+func (p instantProducer) one(_ context.Context, payload string) error {
 	if p.delivers {
 		p.tasks <- payload
 	}

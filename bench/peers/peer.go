@@ -6,21 +6,21 @@ import (
 	"strings"
 )
 
-// peer is a system that can be started.
+// peer describes a system under comparison, and how to start it.
 type peer struct {
 	name    string
-	members int // servers that hold each task; 0: a floor, which runs no tasks
-	// settings are what a reader should know of how it is set up.
+	members int // the number of servers that store each task; 0 for a baseline, which runs no tasks
+	// settings describes the configuration for the published table.
 	settings string
 	tls      bool // start supports a host with credentials
 	http     bool // the system is an httpConnector
 	start    func(ctx context.Context, h *host) (system, error)
 }
 
-// matches reports whether the name contains a word in lower case.
+// matches reports whether the peer's name contains word, which must be in lower case.
 func (p peer) matches(word string) bool { return strings.Contains(strings.ToLower(p.name), word) }
 
-// peers are all that are measured, Rowlock first.
+// peers returns all systems under comparison, Rowlock first.
 func peers() []peer {
 	return []peer{
 		rowlockPeer(1), natsPeer(1), rabbitPeer(), asynqPeer(), riverPeer(), beanstalkdPeer(),
@@ -29,16 +29,16 @@ func peers() []peer {
 	}
 }
 
-// system is a peer whose servers run. The host ends them.
+// system is a running peer. The host stops its servers.
 type system interface {
-	// version of the servers.
+	// version returns the version of the servers.
 	version() string
-	// declare makes a queue.
+	// declare creates a queue.
 	declare(ctx context.Context, queue string) error
-	// produce returns a producer for one caller, which shares the client of its process.
+	// produce returns a producer for one caller. All such producers share one client.
 	produce(ctx context.Context, queue string) (producer, error)
-	// work gives each task of a queue to handle, many at once, until ctx ends, which is no error. A task is done when
-	// handle has returned.
+	// work passes the tasks of a queue to handle, possibly concurrently, and completes each when handle returns. It returns nil when ctx is
+	// done.
 	work(ctx context.Context, queue string, handle func(payload string)) error
 	// close closes the clients.
 	close()
@@ -58,16 +58,16 @@ type httpConnector interface {
 // opener is one of a system's ways to open a producer.
 type opener func(ctx context.Context, queue string) (producer, error)
 
-// producer is one caller's.
+// producer enqueues tasks for one caller.
 type producer interface {
 	// one enqueues a task and returns when it is durable.
 	one(ctx context.Context, payload string) error
-	// many enqueues tasks in the way that is made for many, and returns when all are durable.
+	// many enqueues tasks with the system's batch API and returns when all are durable.
 	many(ctx context.Context, payloads []string) error
 	close()
 }
 
 var (
-	errNoBatches = errors.New("it has no call for many tasks")
-	errNoWorkers = errors.New("it runs no tasks")
+	errNoBatches = errors.New("the system has no batch API")
+	errNoWorkers = errors.New("the system runs no tasks")
 )

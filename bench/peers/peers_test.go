@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// programs are as the flag of the command.
+// programs corresponds to the command's -programs flag.
 var programs = flag.String("programs", "../../bin:../../bin/peers", "directories of the servers' programs, separated by colons")
 
-// TestPeers starts each peer, and holds it to what it is compared for: what it acknowledged was written to the disk, and runs
-// once. It needs the peers' programs.
-func TestPeers(t *testing.T) {
+// TestPeersSyncAndRunTasksOnce starts each peer, and checks that acknowledged tasks are synced to disk and run exactly once. It needs the
+// peers' programs.
+func TestPeersSyncAndRunTasksOnce(t *testing.T) {
 	t.Parallel()
 	for _, p := range peers() {
 		t.Run(p.name, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestPeers(t *testing.T) {
 					awaitExit(t, process)
 				}
 				if _, err := os.Stat(h.dir); !os.IsNotExist(err) {
-					t.Errorf("its data is still there: %v", err)
+					t.Errorf("the data directory was not removed: %v", err)
 				}
 			}()
 			s, err := p.start(t.Context(), h)
@@ -47,20 +47,19 @@ func TestPeers(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.close()
-			t.Log("it serves")
 			syncs, err := countSyncs(t.Context(), h, s)
 			skipIfMissing(t, err)
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("%s: %.1f disk writes for each acknowledged task", s.version(), syncs)
+			t.Logf("%s: %.1f sync calls per acknowledged task", s.version(), syncs)
 			if p.members == 0 {
 				return
 			}
-			whole(t, s, "whole", newLedger(), s.produce, 100)
-			whole(t, s, "own", newLargeLedger(), s.(connector).connect, 5)
+			checkRunsOnce(t, s, "whole", newLedger(), s.produce, 100)
+			checkRunsOnce(t, s, "own", newLargeLedger(), s.(connector).connect, 5)
 			if p.http {
-				whole(t, s, "http", newLedger(), s.(httpConnector).connectHTTP, 5)
+				checkRunsOnce(t, s, "http", newLedger(), s.(httpConnector).connectHTTP, 5)
 			}
 			if p.members == 1 {
 				jobs, err := plan("connections,payloads,http," + strings.Fields(p.name)[0])
@@ -86,7 +85,7 @@ func awaitExit(t *testing.T, process int) {
 		select {
 		case <-poll:
 		case <-deadline:
-			t.Errorf("this process is still there: %s", text)
+			t.Errorf("a process is still running: %s", text)
 			return
 		}
 	}
@@ -100,13 +99,13 @@ func skipIfMissing(t *testing.T, err error) {
 	}
 }
 
-// whole enqueues in all ways while workers run, and wants each task to run once.
-func whole(t *testing.T, s system, queue string, l *ledger, open opener, each int) {
+// checkRunsOnce enqueues single tasks and batches while workers run, and checks that each task runs exactly once.
+func checkRunsOnce(t *testing.T, s system, queue string, l *ledger, open opener, each int) {
 	t.Helper()
 	if err := s.declare(t.Context(), queue); err != nil {
 		t.Fatal(err)
 	}
-	err := during(t.Context(), s, queue, l, func(ctx context.Context) error {
+	err := withWorkers(t.Context(), s, queue, l, func(ctx context.Context) error {
 		group, calls := errgroup.WithContext(ctx)
 		for range 4 {
 			group.Go(func() error {
@@ -129,7 +128,7 @@ func whole(t *testing.T, s system, queue string, l *ledger, open opener, each in
 		if err := group.Wait(); err != nil {
 			return err
 		}
-		return arrived(ctx, l)
+		return awaitArrival(ctx, l)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -142,17 +141,17 @@ func whole(t *testing.T, s system, queue string, l *ledger, open opener, each in
 	}
 }
 
-// careless is a system that forgets one task and runs another twice.
-type careless struct {
-	floor
+// faulty is a system that loses task 7 and runs task 8 twice.
+type faulty struct {
+	baseline
 	tasks chan string
 }
 
-func (s careless) version() string                                   { return "" }
-func (s careless) close()                                            {}
-func (s careless) produce(context.Context, string) (producer, error) { return carelessProducer(s), nil }
+func (s faulty) version() string                                   { return "" }
+func (s faulty) close()                                            {}
+func (s faulty) produce(context.Context, string) (producer, error) { return faultyProducer(s), nil }
 
-func (s careless) work(ctx context.Context, _ string, handle func(string)) error {
+func (s faulty) work(ctx context.Context, _ string, handle func(string)) error {
 	for {
 		select {
 		case task := <-s.tasks:
@@ -163,9 +162,9 @@ func (s careless) work(ctx context.Context, _ string, handle func(string)) error
 	}
 }
 
-type carelessProducer careless
+type faultyProducer faulty
 
-func (p carelessProducer) one(_ context.Context, payload string) error {
+func (p faultyProducer) one(_ context.Context, payload string) error {
 	switch strings.TrimLeft(payload[:numberBytes], "0") {
 	case "7":
 	case "8":
@@ -177,33 +176,31 @@ func (p carelessProducer) one(_ context.Context, payload string) error {
 	return nil
 }
 
-func (carelessProducer) many(context.Context, []string) error { return errNoBatches }
-func (carelessProducer) close()                               {}
+func (faultyProducer) many(context.Context, []string) error { return errNoBatches }
+func (faultyProducer) close()                               {}
 
-// TestLostAndDoubled shows that a comparison fails if tasks are lost or run twice.
-func TestLostAndDoubled(t *testing.T) {
-	s := careless{tasks: make(chan string, 100)}
+func TestLostAndDuplicatedTasksFailTheRun(t *testing.T) {
+	s := faulty{tasks: make(chan string, 100)}
 	l := newLedger()
-	err := during(t.Context(), s, "", l, func(ctx context.Context) error {
+	err := withWorkers(t.Context(), s, "", l, func(ctx context.Context) error {
 		for range 20 {
-			if err := send(ctx, carelessProducer(s), l, 1); err != nil {
+			if err := send(ctx, faultyProducer(s), l, 1); err != nil {
 				return err
 			}
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		return arrived(ctx, l)
+		return awaitArrival(ctx, l)
 	})
 	if err == nil || !strings.Contains(err.Error(), "20 were acknowledged, and 19 ran") {
-		t.Errorf("a lost task: %v", err)
+		t.Errorf("got %v, want an error about a lost task", err)
 	}
 	if err := l.check(); err == nil || !strings.Contains(err.Error(), "1 tasks ran twice") {
-		t.Errorf("a task that ran twice: %v", err)
+		t.Errorf("got %v, want an error about a duplicated task", err)
 	}
 }
 
-// TestResults reads what a comparison says of figures that are known.
-func TestResults(t *testing.T) {
+func TestResultsFormatTablesAndChart(t *testing.T) {
 	ours := row{peer: peer{name: "Rowlock", members: 1}, rounds: []figures{
 		{enqueueOne: 1000, drained: 300_000, pickupP50: 2}, {enqueueOne: 1200, drained: 100_000, pickupP50: 1}, {enqueueOne: 1100, drained: 200_000, pickupP50: 3},
 	}}
@@ -214,21 +211,20 @@ func TestResults(t *testing.T) {
 		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 13.1, pickupTrips.at(rtt): 1.3},
 	}}
 	gone := row{peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}
-	r := &results{rounds: 3, rows: []row{ours, other, far, gone}}
-	text := r.markdown()
+	r := &results{rows: []row{ours, other, far, gone}}
+	text := r.markdown() + r.setup()
 	for _, want := range []string{
 		"| one server | enqueue, 1 caller | drain | pick-up at 100/s, p50 |",
 		"| Rowlock | 1.1k/s | **200k/s** | **2.00 ms** |",
 		"| Other | **2.2k/s** | – | 4.00 ms |",
-		"| Rowlock : best of the others | 0.5 | – | 0.5 |",
-		"**Another system leads** in: enqueue, 1 caller.",
+		"| ratio | 0.5 | – | 0.5 |",
 		"| one server, enqueue only | TLS, 64 connections |\n|---|---:|\n| Rowlock | **30k/s** |\n| Other | 15k/s |",
 		"| 10 ms between members | measured round trip | pick-up at 100/s, p50 | in round trips |",
 		"| Rowlock, 3 members | 10.1 ms | **13.1 ms** | 1.30 |",
-		"| Gone | not measured | | gone isn't installed: install it |",
+		"| Gone | not measured | | gone is not installed: install it |",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("%q isn't in\n%s", want, text)
+			t.Errorf("the results lack %q:\n%s", want, text)
 		}
 	}
 	if chart := r.chart(light); !strings.Contains(chart, "200k/s") || !strings.Contains(chart, "13.1 ms") ||

@@ -52,7 +52,7 @@ func servePostgres(ctx context.Context, h *host) (addr, version string, err erro
 	if err := unprivileged(cmd, data); err != nil {
 		return "", "", err
 	}
-	if err := h.run(cmd, syscall.SIGQUIT); err != nil { // it lets go of shared memory
+	if err := h.run(cmd, syscall.SIGQUIT); err != nil { // SIGQUIT lets it release its shared memory
 		return "", "", err
 	}
 	addr = address(ports[0])
@@ -61,7 +61,7 @@ func servePostgres(ctx context.Context, h *host) (addr, version string, err erro
 		if err != nil {
 			return err
 		}
-		defer func() { _ = conn.Close(ctx) }() // it has written nothing
+		defer func() { _ = conn.Close(ctx) }() // the connection wrote nothing
 		return conn.QueryRow(ctx, "SHOW server_version").Scan(&version)
 	})
 	return addr, "PostgreSQL " + version, err
@@ -89,7 +89,7 @@ func postgresCredentials(h *host) (dir string, err error) {
 	return dir, nil
 }
 
-// postgresURL returns a connection string that ends with a query.
+// postgresURL returns a connection URL that has a query string, so that callers can append parameters with "&".
 func postgresURL(addr string, c *credentials) string {
 	if c == nil {
 		return "postgres://bench@" + addr + "/postgres?sslmode=disable"

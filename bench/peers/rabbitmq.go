@@ -14,14 +14,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// rabbitPrefetch is how many tasks the workers hold; the makers advise 100 to 300.
+// rabbitPrefetch limits a consumer's unacknowledged tasks. RabbitMQ's documentation recommends 100 to 300.
 const rabbitPrefetch = 300
 
 // rabbit is one RabbitMQ server with quorum queues.
 type rabbit struct {
-	release, addr  string
-	credentials    *credentials
-	sends, fetches *amqp.Connection // the makers advise two, as a full server slows producers down
+	release, addr         string
+	credentials           *credentials
+	publishing, consuming *amqp.Connection // separate, as recommended, because flow control blocks a publishing connection
 }
 
 func rabbitPeer() peer {
@@ -37,7 +37,7 @@ func startRabbit(ctx context.Context, h *host) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	names, err := h.program("epmd", install, filepath.Join(filepath.Dir(program), "..", "lib", "erlang", "erts-*", "bin"), "/usr/lib/erlang/erts-*/bin")
+	epmd, err := h.program("epmd", install, filepath.Join(filepath.Dir(program), "..", "lib", "erlang", "erts-*", "bin"), "/usr/lib/erlang/erts-*/bin")
 	if err != nil {
 		return nil, err
 	}
@@ -58,12 +58,12 @@ func startRabbit(ctx context.Context, h *host) (system, error) {
 	if err := os.WriteFile(config, []byte(strings.Join(settings, "\n")+"\n"), 0o600); err != nil {
 		return nil, err
 	}
-	// The server would start Erlang's register of names by itself, and leave it behind.
+	// Start Erlang's port mapper (epmd) explicitly. Otherwise the server would start it as a daemon that outlives the benchmark.
 	env := append(os.Environ(), "ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprint("ERL_EPMD_PORT=", ports[1]), "HOME="+h.dir,
 		"PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"))
-	register := exec.Command(names)
-	register.Env = env
-	if err := h.run(register, syscall.SIGKILL); err != nil {
+	portMapper := exec.Command(epmd)
+	portMapper.Env = env
+	if err := h.run(portMapper, syscall.SIGKILL); err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(program)
@@ -76,14 +76,14 @@ func startRabbit(ctx context.Context, h *host) (system, error) {
 		return nil, err
 	}
 	err = h.await(ctx, func(context.Context) error {
-		s.sends, err = s.dial()
+		s.publishing, err = s.dial()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.release = fmt.Sprint(s.sends.Properties["version"])
-	if s.fetches, err = s.dial(); err != nil {
+	s.release = fmt.Sprint(s.publishing.Properties["version"])
+	if s.consuming, err = s.dial(); err != nil {
 		s.close()
 		return nil, err
 	}
@@ -100,25 +100,25 @@ func (s *rabbit) dial() (*amqp.Connection, error) {
 func (s *rabbit) version() string { return s.release }
 
 func (s *rabbit) close() {
-	for _, c := range []*amqp.Connection{s.sends, s.fetches} {
+	for _, c := range []*amqp.Connection{s.publishing, s.consuming} {
 		if c != nil {
-			_ = c.Close() // the server goes too
+			_ = c.Close() // the server is discarded anyway
 		}
 	}
 }
 
 func (s *rabbit) declare(_ context.Context, queue string) error {
-	channel, err := s.sends.Channel()
+	channel, err := s.publishing.Channel()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = channel.Close() }() // the server goes too
+	defer func() { _ = channel.Close() }() // the server is discarded anyway
 	_, err = channel.QueueDeclare(queue, true, false, false, false, amqp.Table{amqp.QueueTypeArg: amqp.QueueTypeQuorum})
 	return err
 }
 
 func (s *rabbit) produce(_ context.Context, queue string) (producer, error) {
-	channel, err := s.sends.Channel()
+	channel, err := s.publishing.Channel()
 	if err != nil {
 		return nil, err
 	}
@@ -141,11 +141,11 @@ func (s *rabbit) connect(_ context.Context, queue string) (producer, error) {
 }
 
 func (s *rabbit) work(ctx context.Context, queue string, handle func(string)) error {
-	channel, err := s.fetches.Channel()
+	channel, err := s.consuming.Channel()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = channel.Close() }() // the server goes too
+	defer func() { _ = channel.Close() }() // the server is discarded anyway
 	if err := channel.Qos(rabbitPrefetch, 0, false); err != nil {
 		return err
 	}

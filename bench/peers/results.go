@@ -9,35 +9,28 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
-// results are what was measured so far.
-type results struct {
-	rounds int
-	each   time.Duration
-	date   time.Time
-	load   string // of the machine, at the start
-	rows   []row
-}
+// results holds the measurements so far.
+type results struct{ rows []row }
 
-// row is one peer.
+// row holds the results of one peer.
 type row struct {
 	peer    peer
 	version string
-	syncs   float64 // calls that write to the disk for each acknowledged task; negative: not counted
+	syncs   float64 // sync system calls per acknowledged task; negative if they were not counted
 	rounds  []figures
-	absent  *missingError // it wasn't measured
+	absent  *missingError // not nil if the peer is not installed
 }
 
-// missing is true for a peer whose programs aren't installed.
+// missing reports whether a program that the peer needs is not installed.
 func (r *results) missing(p peer) bool {
 	return slices.ContainsFunc(r.rows, func(row row) bool { return row.peer.name == p.name && row.absent != nil })
 }
 
-// median of a column over the rounds; false where it wasn't measured.
+// median returns the median of a column over the rounds, or false if the column was not measured.
 func (r row) median(c column) (float64, bool) {
 	var values []float64
 	for _, f := range r.rounds {
@@ -60,12 +53,12 @@ func median(values []float64) (float64, bool) {
 	return values[middle], true
 }
 
-// of returns those that were measured with so many members, Rowlock first.
-func (r *results) of(members int) []row {
+// withMembers returns the measured peers with the given number of members, Rowlock first.
+func (r *results) withMembers(members int) []row {
 	return slices.DeleteFunc(slices.Clone(r.rows), func(row row) bool { return row.peer.members != members || row.absent != nil })
 }
 
-// better is true if a is the better figure of a column.
+// better reports whether a is a better value than b in this column.
 func (c column) better(a, b float64) bool {
 	if c.lower {
 		return a < b
@@ -85,20 +78,16 @@ func toBest(rows []row, c column) (float64, bool) {
 	return ours / best, ok && best > 0
 }
 
-// markdown is the whole of the results, without the charts.
+// markdown returns the tables that compare Rowlock with the other systems.
 func (r *results) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d interleaved rounds, %s per measurement.\n",
-		r.date.Format(time.DateOnly), runtime.Version(), runtime.NumCPU(), processor(), r.load, r.rounds, r.each)
-	b.WriteString(table("one server", r.of(1), baseColumns))
-	b.WriteString(table("one server, enqueue only", r.of(1), clientColumns))
-	b.WriteString(table("three members", r.of(3), baseColumns))
-	b.WriteString(table("three members, enqueue only", r.of(3), clientColumns))
+	b.WriteString(table("one server", r.withMembers(1), baseColumns))
+	b.WriteString(table("one server, enqueue only", r.withMembers(1), clientColumns))
+	b.WriteString(table("three members", r.withMembers(3), baseColumns))
+	b.WriteString(table("three members, enqueue only", r.withMembers(3), clientColumns))
 	for _, rtt := range roundTrips {
-		b.WriteString(table(setup{rtt: rtt}.String(), r.of(3), delayedColumns(rtt)))
+		b.WriteString(table(setup{rtt: rtt}.String(), r.withMembers(3), delayedColumns(rtt)))
 	}
-	b.WriteString(table("components alone", r.of(0), baseColumns))
-	b.WriteString(r.setup())
 	return b.String()
 }
 
@@ -107,7 +96,7 @@ func measured(rows []row, c column) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { _, ok := r.median(c); return !ok })
 }
 
-// table has a row for each, and compares Rowlock with the best of the others. It is empty if none of the columns was measured.
+// table formats one row per peer, and compares Rowlock with the best of the others. It returns "" if none of the columns was measured.
 func table(title string, rows []row, columns []column) string {
 	shown := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return len(measured(rows, c)) == 0 })
 	if len(shown) == 0 {
@@ -142,36 +131,21 @@ func table(title string, rows []row, columns []column) string {
 	if members == 0 || len(rows) < 2 || !strings.HasPrefix(rows[0].peer.name, "Rowlock") {
 		return b.String()
 	}
-	b.WriteString("| Rowlock : best of the others |")
-	var behind []string
-	compared := false
+	b.WriteString("| ratio |")
 	for _, c := range shown {
-		ratio, ok := toBest(rows, c)
-		if !ok || c.context {
+		if ratio, ok := toBest(rows, c); ok && !c.context {
+			fmt.Fprintf(&b, " %.2g |", ratio)
+		} else {
 			b.WriteString(" – |")
-			continue
-		}
-		compared = true
-		fmt.Fprintf(&b, " %.2g |", ratio)
-		if !c.better(ratio, 1) {
-			behind = append(behind, strings.ToLower(c.short[:1])+c.short[1:])
 		}
 	}
-	switch {
-	case !compared:
-		b.WriteString("\n")
-	case len(behind) == 0:
-		b.WriteString("\n\nRowlock is ahead in every comparison.\n")
-	default:
-		fmt.Fprintf(&b, "\n\n**Another system leads** in: %s.\n", strings.Join(behind, "; "))
-	}
-	return b.String()
+	return b.String() + "\n"
 }
 
-// setup says what was measured, and how it was set up.
+// setup returns a table of each peer's version and settings, and a table of the baselines.
 func (r *results) setup() string {
 	var b strings.Builder
-	b.WriteString("\n| set-up | version | fsyncs per acknowledged task | settings |\n|---|---|---:|---|\n")
+	b.WriteString("\n| system | version | fsyncs per acknowledged task | settings |\n|---|---|---:|---|\n")
 	for _, row := range r.rows {
 		if row.absent != nil {
 			fmt.Fprintf(&b, "| %s | not measured | | %s |\n", row.peer.name, row.absent)
@@ -183,10 +157,10 @@ func (r *results) setup() string {
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.peer.name, row.version, syncs, row.peer.settings)
 	}
-	return b.String()
+	return b.String() + table("components alone", r.withMembers(0), baseColumns)
 }
 
-// format writes a figure with two or three digits.
+// format formats a value with two or three significant digits.
 func (c column) format(v float64) string {
 	switch {
 	case c.trips:
@@ -206,29 +180,31 @@ func (c column) format(v float64) string {
 	}
 }
 
-// Marks of the part of the README that is written here.
-const (
-	firstMark = "<!-- make bench-peers writes from here -->\n"
-	lastMark  = "<!-- to here -->\n"
-)
-
-// write puts the results into the README of a directory, and the charts beside it.
-func (r *results) write(dir string) error {
-	images := filepath.Join(dir, "images")
+// write updates the charts, README.md and METHOD.md.
+func (r *results) write(c config) error {
+	images := filepath.Join(c.out, "images")
 	errs := []error{os.MkdirAll(images, 0o755)}
-	for name, colours := range map[string]theme{"light": light, "dark": dark} {
-		errs = append(errs, os.WriteFile(filepath.Join(images, "peers-"+name+".svg"), []byte(r.chart(colours)), 0o644))
+	for name, colors := range map[string]theme{"light": light, "dark": dark} {
+		errs = append(errs, os.WriteFile(filepath.Join(images, "peers-"+name+".svg"), []byte(r.chart(colors)), 0o644))
 	}
 	const picture = `<picture>
   <source media="(prefers-color-scheme: dark)" srcset="images/peers-dark.svg">
-  <img src="images/peers-light.svg" alt="Bars of the main figures below">
+  <img src="images/peers-light.svg" alt="Bar charts of the results">
 </picture>
-
 `
-	return errors.Join(append(errs, page.Replace(filepath.Join(dir, "README.md"), firstMark, lastMark, picture+r.markdown()))...)
+	return errors.Join(append(errs, publish(c, "peers", picture+r.markdown(), r.setup()))...)
 }
 
-// moduleVersion is that of a module in this program.
+// publish replaces the named section of README.md with a comparison's results, and that of METHOD.md with its setup.
+func publish(c config, section, results, setup string) error {
+	heading := fmt.Sprintf("Medians of %d interleaved rounds of %s per measurement, on Linux with %d cores (%s).\n",
+		c.rounds, c.each, runtime.NumCPU(), processor())
+	return errors.Join(
+		page.Replace(filepath.Join(c.out, "README.md"), section, results),
+		page.Replace(filepath.Join(c.out, "METHOD.md"), section, heading+setup))
+}
+
+// moduleVersion returns the version of a module that is linked into this program.
 func moduleVersion(path string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
@@ -240,7 +216,7 @@ func moduleVersion(path string) string {
 	return "of unknown version"
 }
 
-// processor is the model of the machine's.
+// processor returns the CPU model.
 func processor() string {
 	text, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// riverWorkers and riverCooldown are those of River's own benchmark.
+	// riverWorkers and riverCooldown are the values in River's own benchmark.
 	riverWorkers  = 2000
 	riverCooldown = 2 * time.Millisecond
 	riverStop     = 10 * time.Second
 )
 
-// riverPostgres is River with a PostgreSQL of its own.
+// riverPostgres is River with a dedicated PostgreSQL server.
 type riverPostgres struct {
 	release, addr string
 	credentials   *credentials
@@ -29,7 +29,7 @@ type riverPostgres struct {
 	client        *river.Client[pgx.Tx]
 }
 
-// riverTask is a task's arguments, which River keeps as JSON.
+// riverTask holds a task's arguments, which River stores as JSON.
 type riverTask struct {
 	Payload string `json:"payload"`
 }
@@ -69,7 +69,7 @@ func startRiver(ctx context.Context, h *host) (_ system, err error) {
 	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
 		return nil, err
 	}
-	s.client, err = river.NewClient(driver, &river.Config{Logger: silent()}) // it only inserts
+	s.client, err = river.NewClient(driver, &river.Config{Logger: silent()}) // an insert-only client
 	return s, err
 }
 
@@ -111,7 +111,7 @@ func (s *riverPostgres) work(ctx context.Context, queue string, handle func(stri
 	if err != nil {
 		return err
 	}
-	// It would end in a hurry with its context.
+	// Canceling the context of Start would abort running jobs, so stop the client gracefully below.
 	if err := c.Start(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}

@@ -5,23 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
+	"net/netip"
 	"strings"
-	"syscall"
 
 	grpccredentials "google.golang.org/grpc/credentials"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 
-// rowlock is one member, or a group.
+// rowlock is a Rowlock cluster of one or more members.
 type rowlock struct {
 	release     string
-	httpAddr    string // of the first member
+	httpAddr    string // the HTTP address of the first member
 	client      *client.Client
 	addrs       []string
 	credentials *credentials
@@ -29,13 +26,13 @@ type rowlock struct {
 
 func rowlockPeer(members int) peer {
 	return peer{
-		name: "Rowlock" + ofMembers(members), members: members, settings: "defaults", tls: members == 1, http: members == 1,
+		name: "Rowlock" + membersSuffix(members), members: members, settings: "defaults", tls: members == 1, http: members == 1,
 		start: func(ctx context.Context, h *host) (system, error) { return startRowlock(ctx, h, members) },
 	}
 }
 
-// ofMembers is added to the name of what is measured with one and with several.
-func ofMembers(n int) string {
+// membersSuffix returns the suffix that distinguishes the name of a cluster from that of a single server.
+func membersSuffix(n int) string {
 	if n == 1 {
 		return ""
 	}
@@ -47,33 +44,23 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	ports, err := h.ports(3 * members)
-	if err != nil {
+	if h.cluster, err = cluster.New(program, h.dir, members, "--advertise-host", loopback); err != nil {
 		return nil, err
 	}
-	var addrs []string
-	for _, port := range ports[:members] {
-		addrs = append(addrs, address(port))
+	h.cluster.Timeout = readyTime
+	if c := h.credentials; c != nil {
+		h.cluster.Flags = append(h.cluster.Flags,
+			"--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile, "--bootstrap-token-file", c.secretFile)
 	}
-	for i, addr := range addrs {
-		id := fmt.Sprintf("n%d", i+1)
-		raftAddr, err := h.memberAddress(ports[members+i])
-		if err != nil {
-			return nil, err
-		}
-		cmd := exec.Command(program, "server", "--node-id", id, "--data-dir", filepath.Join(h.dir, id),
-			"--advertise-host", loopback, "--api-addr", addr, "--raft-addr", raftAddr, "--http-addr", address(ports[2*members+i]),
-			"--join", strings.Join(addrs, ","), "--bootstrap-expect", fmt.Sprint(members))
-		if c := h.credentials; c != nil {
-			cmd.Args = append(cmd.Args, "--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile,
-				"--bootstrap-token-file", c.secretFile)
-		}
-		cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ROWLOCK_") })
-		if err := h.run(cmd, syscall.SIGKILL); err != nil {
+	for _, m := range h.cluster.Members {
+		if m.Raft, err = h.memberAddress(int(netip.MustParseAddrPort(m.Raft).Port())); err != nil {
 			return nil, err
 		}
 	}
-	s := &rowlock{addrs: addrs, httpAddr: address(ports[2*members]), credentials: h.credentials}
+	if err := h.cluster.Start(ctx); err != nil {
+		return nil, err
+	}
+	s := &rowlock{addrs: h.cluster.Addrs(), httpAddr: h.cluster.Members[0].HTTP, credentials: h.credentials}
 	c, err := s.newClient()
 	if err != nil {
 		return nil, err

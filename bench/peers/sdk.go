@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 // sdkComparison is the value of -only that selects the comparison of the Python and TypeScript SDKs.
@@ -22,7 +19,7 @@ const sdkComparison = "sdks"
 type workload struct {
 	name        string
 	backlog     [2]int // tasks to drain, for Rowlock and the peer; zero measures enqueueing instead
-	concurrency int    // of a Node.js worker
+	concurrency int    // the concurrency of a Node.js worker
 	cpu         time.Duration
 }
 
@@ -48,7 +45,7 @@ func languages(c config) []language {
 	python := func(name, script string, serve func(context.Context, *host) (string, string, error), command string) contender {
 		return contender{name, script, serve, func(workload) []string { return strings.Fields(command) }}
 	}
-	// A backlog lasts for about the default -time. Filling a larger one would take most of the run.
+	// Each backlog takes about the default -time to drain. Filling a larger one would take most of the run.
 	return []language{{
 		name: "TypeScript", interpreter: "node", needs: []string{"node_modules/bullmq", "../../../sdk/typescript/dist"},
 		contenders: [2]contender{node("Rowlock", "bench_rowlock.mjs", serveRowlock), node("BullMQ", "bench_bullmq.mjs", startRedis)},
@@ -89,15 +86,8 @@ type sdkResults struct {
 	absent   *missingError
 }
 
-// comparisonHeading describes the machine and the rounds. Call it before measuring, because it includes the current load.
-func comparisonHeading(c config) string {
-	return fmt.Sprintf("%s, Linux on %d cores (%s) with a load of %s at the start. Medians of %d alternating rounds, up to %s each.\n",
-		time.Now().Format(time.DateOnly), runtime.NumCPU(), processor(), loadAverage(), c.rounds, c.each)
-}
-
-// compareSDKs measures every language, prints the table and, if -out is set, writes it to the README.
+// compareSDKs measures every language and prints the table. If -out is set, it also updates the published pages.
 func compareSDKs(ctx context.Context, c config) error {
-	heading := comparisonHeading(c)
 	var all []sdkResults
 	for _, l := range languages(c) {
 		r := sdkResults{language: l, rates: make([][2][]float64, len(l.workloads))}
@@ -106,28 +96,29 @@ func compareSDKs(ctx context.Context, c config) error {
 		}
 		all = append(all, r)
 	}
-	text := heading + sdkTable(all)
-	fmt.Print(text)
+	table, versions := sdkTable(all)
+	fmt.Print(table, versions)
 	if c.out == "" || slices.ContainsFunc(all, func(r sdkResults) bool { return r.absent != nil }) {
 		return nil
 	}
-	return page.Replace(filepath.Join(c.out, "README.md"), firstSDKMark, lastSDKMark, text)
+	return publish(c, sdkComparison, table, versions)
 }
 
 func (r *sdkResults) measure(ctx context.Context, c config) error {
 	for round := range c.rounds {
 		for turn := range r.contenders {
-			who := (round + turn) % len(r.contenders)
-			fmt.Fprintf(os.Stderr, "round %d of %d: %s, %s\n", round+1, c.rounds, r.name, r.contenders[who].name)
-			if err := r.add(ctx, c, who); err != nil {
-				return fmt.Errorf("%s: %w", r.contenders[who].name, err)
+			index := (round + turn) % len(r.contenders)
+			fmt.Fprintf(os.Stderr, "round %d of %d: %s, %s\n", round+1, c.rounds, r.name, r.contenders[index].name)
+			if err := r.add(ctx, c, index); err != nil {
+				return fmt.Errorf("%s: %w", r.contenders[index].name, err)
 			}
 		}
 	}
 	return nil
 }
 
-func sdkTable(all []sdkResults) string {
+// sdkTable returns the results and a list of the versions that were compared.
+func sdkTable(all []sdkResults) (results, versions string) {
 	var table, notes strings.Builder
 	table.WriteString("\n| tasks per second | Rowlock | peer | ratio |\n|---|---:|---:|---:|\n")
 	for _, r := range all {
@@ -142,10 +133,5 @@ func sdkTable(all []sdkResults) string {
 		}
 		fmt.Fprintf(&notes, "- %s against %s.\n", r.versions[0], r.versions[1])
 	}
-	return table.String() + "\n" + notes.String()
+	return table.String(), "\n" + notes.String()
 }
-
-const (
-	firstSDKMark = "<!-- begin SDK comparison -->\n"
-	lastSDKMark  = "<!-- end SDK comparison -->\n"
-)

@@ -34,7 +34,7 @@ type trial struct {
 }
 
 // add starts a contender's server and measures every workload once.
-func (r *sdkResults) add(ctx context.Context, c config, who int) (err error) {
+func (r *sdkResults) add(ctx context.Context, c config, index int) (err error) {
 	h, err := newHost(c)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (r *sdkResults) add(ctx context.Context, c config, who int) (err error) {
 	if err != nil {
 		return err
 	}
-	contender := r.contenders[who]
+	contender := r.contenders[index]
 	addr, server, err := contender.serve(ctx, h)
 	if err != nil {
 		return err
@@ -57,18 +57,18 @@ func (r *sdkResults) add(ctx context.Context, c config, who int) (err error) {
 		if err := os.WriteFile(t.log, nil, 0o600); err != nil {
 			return err
 		}
-		if r.versions[who] == "" {
+		if r.versions[index] == "" {
 			library, err := t.output(ctx, contender.script, "version")
 			if err != nil {
 				return err
 			}
-			r.versions[who] = library + " and " + server
+			r.versions[index] = library + " and " + server
 		}
-		rate, err := t.measure(ctx, c, contender, w, w.backlog[who])
+		rate, err := t.measure(ctx, c, contender, w, w.backlog[index])
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
-		r.rates[i][who] = append(r.rates[i][who], rate)
+		r.rates[i][index] = append(r.rates[i][index], rate)
 	}
 	return nil
 }
@@ -108,16 +108,16 @@ func (t *trial) output(ctx context.Context, args ...string) (string, error) {
 }
 
 // measure returns tasks per second.
-func (t *trial) measure(ctx context.Context, c config, who contender, w workload, backlog int) (rate float64, err error) {
+func (t *trial) measure(ctx context.Context, c config, library contender, w workload, backlog int) (rate float64, err error) {
 	if backlog == 0 {
-		out, err := t.output(ctx, who.script, "enqueue", fmt.Sprint(c.each.Seconds()))
+		out, err := t.output(ctx, library.script, "enqueue", fmt.Sprint(c.each.Seconds()))
 		if err != nil {
 			return 0, err
 		}
 		return strconv.ParseFloat(out, 64)
 	}
 	backlog = max(int(float64(backlog)*c.each.Seconds()/defaultTime.Seconds()), 10)
-	if _, err := t.output(ctx, who.script, "fill", strconv.Itoa(backlog)); err != nil {
+	if _, err := t.output(ctx, library.script, "fill", strconv.Itoa(backlog)); err != nil {
 		return 0, err
 	}
 	worker, err := newHost(c)
@@ -125,7 +125,7 @@ func (t *trial) measure(ctx context.Context, c config, who contender, w workload
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, worker.close()) }()
-	if err := worker.run(t.command(ctx, who.worker(w)...), syscall.SIGKILL); err != nil {
+	if err := worker.run(t.command(ctx, library.worker(w)...), syscall.SIGKILL); err != nil {
 		return 0, err
 	}
 	if rate, err = t.drainRate(ctx, worker.servers[0], backlog, c.each); err != nil {

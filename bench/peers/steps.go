@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 const (
@@ -20,12 +18,9 @@ const (
 	stepScripts     = "bench/peers/steps"
 	stepsInstall    = stepScripts + "/install"
 	stepsCallers    = 64
-
-	firstStepsMark = "<!-- begin steps comparison -->\n"
-	lastStepsMark  = "<!-- end steps comparison -->\n"
 )
 
-// stepCounts are the lengths of the runs.
+// stepCounts are the numbers of steps per run that are measured.
 var stepCounts = []int{3, 10}
 
 // stepSystem is a system with durable steps. Its script takes the arguments SECONDS CALLERS STEPS..., finds its server in $BENCH_ADDR,
@@ -48,7 +43,7 @@ type stepFigures struct {
 	Latency float64 `json:"latency"` // the median of a single caller, in milliseconds
 }
 
-// compareSteps measures every system, prints the table and, if -out is set, writes it to the README.
+// compareSteps measures every system and prints the table. If -out is set, it also updates the published pages.
 func compareSteps(ctx context.Context, c config) error {
 	restate := func(ctx context.Context, h *host) (string, string, error) { return serveRestate(ctx, h, stepScripts) }
 	systems := []*stepSystem{
@@ -56,7 +51,6 @@ func compareSteps(ctx context.Context, c config) error {
 		{name: "Restate", script: "restate.mjs", serve: restate},
 		{name: "DBOS", script: "dbos.mjs", serve: servePostgres},
 	}
-	heading := comparisonHeading(c)
 	for round := range c.rounds {
 		for turn := range systems {
 			s := systems[(round+turn)%len(systems)]
@@ -66,12 +60,15 @@ func compareSteps(ctx context.Context, c config) error {
 			}
 		}
 	}
-	text := heading + stepsTable(systems)
-	fmt.Print(text)
+	table, versions := stepsTable(systems), "\n"
+	for _, s := range systems {
+		versions += fmt.Sprintf("- %s: %s.\n", s.name, s.version)
+	}
+	fmt.Print(table, versions)
 	if c.out == "" {
 		return nil
 	}
-	return page.Replace(filepath.Join(c.out, "README.md"), firstStepsMark, lastStepsMark, text)
+	return publish(c, stepsComparison, table, versions)
 }
 
 // measure starts the system's server and adds a round.
@@ -128,7 +125,7 @@ func stepsTable(systems []*stepSystem) string {
 	for _, s := range systems {
 		fmt.Fprintf(&b, " %s |", s.name)
 	}
-	fmt.Fprintf(&b, " %s : better peer |\n|---|%s\n", systems[0].name, strings.Repeat("---:|", len(systems)+1))
+	fmt.Fprintf(&b, " ratio |\n|---|%s\n", strings.Repeat("---:|", len(systems)+1))
 	rows := []struct {
 		title, format string
 		value         func(stepFigures) float64
@@ -151,10 +148,6 @@ func stepsTable(systems []*stepSystem) string {
 			}
 			fmt.Fprintf(&b, " %.2f |\n", medians[0]/row.best(medians[1:]))
 		}
-	}
-	b.WriteString("\n")
-	for _, s := range systems {
-		fmt.Fprintf(&b, "- %s: %s.\n", s.name, s.version)
 	}
 	return b.String()
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStepsTable(t *testing.T) {
+func TestStepsTableComparesWithTheBetterPeer(t *testing.T) {
 	got := stepsTable([]*stepSystem{
 		{name: "A", rounds: [][]stepFigures{{{900, 9}, {300, 6}}, {{100, 1}, {300, 6}}, {{800, 2}, {300, 6}}}},
 		{name: "B", rounds: [][]stepFigures{{{400, 8}, {50, 12}}}},

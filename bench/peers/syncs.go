@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,14 +13,14 @@ import (
 	"syscall"
 )
 
-// syncedTasks are enqueued one by one to see what each costs in calls of the kernel.
+// syncedTasks is the number of tasks over which sync system calls are counted.
 const syncedTasks = 50
 
-// countSyncs enqueues tasks, one after the other, and counts how often the servers have the kernel write to the disk
-// meanwhile: what was acknowledged without it is a fault of the set-up. A negative count says that strace isn't there.
+// countSyncs enqueues tasks one at a time and returns the servers' sync system calls per task. Fewer than one is an error, because the peer
+// then acknowledges tasks that are not durable. It returns -1 if strace is missing or the peer has no server process.
 func countSyncs(ctx context.Context, h *host, s system) (each float64, err error) {
 	strace, err := exec.LookPath("strace")
-	if err != nil || len(h.servers) == 0 {
+	if err != nil || len(h.servers) == 0 && h.cluster == nil {
 		return -1, nil
 	}
 	const queue = "syncs"
@@ -32,7 +33,7 @@ func countSyncs(ctx context.Context, h *host, s system) (each float64, err error
 	}
 	defer p.close()
 	l := newLedger()
-	if err := send(ctx, p, l, 1); err != nil { // it may make the queue
+	if err := send(ctx, p, l, 1); err != nil { // the first task may create the queue
 		return 0, err
 	}
 	processes, err := h.processes()
@@ -41,14 +42,14 @@ func countSyncs(ctx context.Context, h *host, s system) (each float64, err error
 	}
 	calls := filepath.Join(h.dir, "syncs")
 	trace := exec.CommandContext(ctx, strace, "-f", "-e", "trace=fsync,fdatasync,sync_file_range,msync,syncfs,sync", "-o", calls, "-p", strings.Trim(strings.ReplaceAll(fmt.Sprint(processes), " ", ","), "[]"))
-	said, err := trace.StderrPipe()
+	messages, err := trace.StderrPipe()
 	if err != nil {
 		return 0, err
 	}
 	if err := trace.Start(); err != nil {
 		return 0, err
 	}
-	attached, problem := awaitAttached(said, len(processes))
+	attached, problem := awaitAttached(messages, len(processes))
 	if attached {
 		for range syncedTasks {
 			if err := send(ctx, p, l, 1); err != nil {
@@ -56,10 +57,10 @@ func countSyncs(ctx context.Context, h *host, s system) (each float64, err error
 			}
 		}
 	}
-	_ = trace.Process.Signal(syscall.SIGINT) // it lets go of the servers
-	_ = trace.Wait()                         // by that signal
+	_ = trace.Process.Signal(syscall.SIGINT) // strace detaches from the servers
+	_ = trace.Wait()                         // it exits from that signal
 	if !attached {
-		return 0, fmt.Errorf("strace can't look at the servers: %s", problem)
+		return 0, fmt.Errorf("strace cannot attach to the servers: %s", problem)
 	}
 	text, err := os.ReadFile(calls)
 	if err != nil {
@@ -67,16 +68,16 @@ func countSyncs(ctx context.Context, h *host, s system) (each float64, err error
 	}
 	count := bytes.Count(text, []byte("sync")) - bytes.Count(text, []byte("resumed>"))
 	if count < syncedTasks {
-		return 0, fmt.Errorf("it acknowledged %d tasks with %d writes to the disk", syncedTasks, count)
+		return 0, fmt.Errorf("%d tasks were acknowledged with only %d sync calls", syncedTasks, count)
 	}
 	return float64(count) / syncedTasks, nil
 }
 
-// awaitAttached reads what strace says until it looks at n processes.
-func awaitAttached(said interface{ Read([]byte) (int, error) }, n int) (bool, string) {
+// awaitAttached reads strace's messages until it has attached to n processes. If strace exits first, it returns false and the messages.
+func awaitAttached(messages io.Reader, n int) (bool, string) {
 	var text []byte
 	for part := make([]byte, 4096); ; {
-		read, err := said.Read(part)
+		read, err := messages.Read(part)
 		text = append(text, part[:read]...)
 		if bytes.Count(text, []byte(" attached")) >= n {
 			return true, ""

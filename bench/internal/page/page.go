@@ -1,4 +1,5 @@
-// Package page updates the generated sections of a Markdown file.
+// Package page updates the generated sections of a Markdown file. A section lies between the lines "<!-- begin NAME -->" and
+// "<!-- end NAME -->".
 package page
 
 import (
@@ -7,30 +8,32 @@ import (
 	"strings"
 )
 
-// Check reports an error unless the file has both markers, so that a benchmark can fail before it measures.
-func Check(file, begin, end string) error {
-	_, _, err := split(file, begin, end)
+// Check returns an error unless the file has the named section, so that a benchmark can fail before it measures.
+func Check(file, name string) error {
+	_, _, err := split(file, name)
 	return err
 }
 
-// Replace replaces the text between two markers.
-func Replace(file, begin, end, section string) error {
-	before, after, err := split(file, begin, end)
+// Replace replaces the text of the named section.
+func Replace(file, name, text string) error {
+	before, after, err := split(file, name)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(file, []byte(before+begin+section+end+after), 0o644)
+	return os.WriteFile(file, []byte(before+text+after), 0o644)
 }
 
-func split(file, begin, end string) (before, after string, err error) {
+// split returns the text before and after the named section, including its markers.
+func split(file, name string) (before, after string, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", "", err
 	}
+	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->\n"
 	before, rest, _ := strings.Cut(string(text), begin)
 	_, after, found := strings.Cut(rest, end)
 	if !found {
 		return "", "", fmt.Errorf("%s lacks the markers %q and %q", file, strings.TrimSpace(begin), strings.TrimSpace(end))
 	}
-	return before, after, nil
+	return before + begin, end + after, nil
 }

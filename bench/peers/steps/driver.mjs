@@ -31,7 +31,7 @@ export function versionOf(name) {
 }
 
 /**
- * Has each caller submit one run after another. Returns runs per second and the median latency in milliseconds.
+ * Runs concurrent callers that each submit one run at a time. Returns runs per second and the median latency in milliseconds.
  * @param {(input: Input) => Promise<number>} run
  * @param {number} steps
  * @param {number} count the number of callers

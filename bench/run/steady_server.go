@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,46 +12,23 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/process"
 )
 
-// server is a Rowlock process with a client. All its files are in dir.
-type server struct {
-	dir    string
-	node   *process.Node
-	client *client.Client
-}
-
-func startServer(ctx context.Context, c config, name string, args ...string) (s *server, err error) {
-	s = &server{dir: filepath.Join(c.dir, name)}
-	args = append([]string{
-		"server", "--node-id", "bench", "--bootstrap-expect", "1", "--log-format", "json", "--data-dir", filepath.Join(s.dir, "data"),
-	}, args...)
-	if s.node, err = process.StartNode(ctx, c.binary, nil, args...); err != nil {
-		return nil, err
-	}
-	s.client, err = client.New(client.Config{Addrs: []string{s.node.API}, Name: "steady", Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		return nil, errors.Join(err, s.node.Kill())
-	}
-	return s, nil
-}
-
-// backupRate scales --backup-rate with the load, in MiB/s, so that a backup and its verification fit into the short interval.
-func (c config) backupRate() int { return max(4, int(4*c.rate*payloadBytes)>>20) }
+// backupRate returns --backup-rate in MiB/s. It scales with the load, so that a backup and its verification fit into the short interval.
+func backupRate(tasksPerSecond float64) int { return max(4, int(4*tasksPerSecond*payloadBytes)>>20) }
 
 // startMaintained starts a server with retention, backups, pruning and archiving.
-func startMaintained(ctx context.Context, c config) (*server, error) {
+func (c *steady) startMaintained(ctx context.Context, tasksPerSecond float64) (*server, error) {
 	const name = "steady"
 	archive, temp := filepath.Join(c.dir, name, "archive"), filepath.Join(c.dir, name, "temp")
 	if err := errors.Join(os.MkdirAll(archive, 0o700), os.MkdirAll(temp, 0o700)); err != nil {
 		return nil, err
 	}
-	s, err := startServer(ctx, c, name,
+	s, err := c.startServer(ctx, name,
 		"--archive-to", archive, "--archive-keep", c.backupEvery.String(),
 		"--backup-to", archive, "--backup-every", c.backupEvery.String(), "--backup-temp-dir", temp,
 		"--backup-keep-last", "2", "--backup-keep-daily", "0", "--backup-keep-weekly", "0",
-		"--backup-rate", fmt.Sprint(c.backupRate(), "MiB"))
+		"--backup-rate", fmt.Sprint(backupRate(tasksPerSecond), "MiB"))
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +36,6 @@ func startMaintained(ctx context.Context, c config) (*server, error) {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
-}
-
-func (s *server) close() error {
-	return errors.Join(s.client.Close(), s.node.Kill(), os.RemoveAll(s.dir))
 }
 
 // usage is the server's use of resources, in bytes, and the number of acknowledged tasks that have not run.

@@ -17,36 +17,34 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Floors run no tasks. They show what the parts that a server is made of can do.
+// baseline is embedded in systems that only store tasks and run none. They show the limits of the components from which a server is built.
+type baseline struct{}
 
-// floor is what floors have in common.
-type floor struct{}
+func (baseline) declare(context.Context, string) error            { return nil }
+func (baseline) work(context.Context, string, func(string)) error { return errNoWorkers }
 
-func (floor) declare(context.Context, string) error            { return nil }
-func (floor) work(context.Context, string, func(string)) error { return errNoWorkers }
-
-// disk is a file that grows. What comes while it is being written travels together.
+// disk appends to a file with group commit: appends that arrive during a write are combined into the next write.
 type disk struct {
-	floor
+	baseline
 	file    *os.File
-	writing sync.Mutex // held by who appends
+	writing sync.Mutex // held during a write and its sync
 	mu      sync.Mutex // guards next and its text
-	next    *appended
+	next    *writeGroup
 }
 
-// appended is one append, of what several callers bring.
-type appended struct {
+// writeGroup is the data of several callers that is written together.
+type writeGroup struct {
 	text []byte
-	done bool // guarded by the disk's writing, as is err
+	done bool // done and err are guarded by disk.writing
 	err  error
 }
 
 func diskPeer() peer {
 	return peer{
-		name: "fdatasync alone", settings: "one file; an append and an fdatasync for all that has come meanwhile",
+		name: "fdatasync alone", settings: "one file, with one append and fdatasync for all waiting callers",
 		start: func(_ context.Context, h *host) (system, error) {
 			file, err := os.Create(filepath.Join(h.dir, "file"))
-			return &disk{file: file, next: &appended{}}, err
+			return &disk{file: file, next: &writeGroup{}}, err
 		},
 	}
 }
@@ -58,22 +56,22 @@ func (s *disk) produce(context.Context, string) (producer, error) { return diskP
 // append adds text to the file, and returns when it is durable.
 func (s *disk) append(text string) error {
 	s.mu.Lock()
-	ours := s.next
-	ours.text = append(ours.text, text...)
+	group := s.next
+	group.text = append(group.text, text...)
 	s.mu.Unlock()
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	if ours.done { // by another caller
-		return ours.err
+	if group.done { // another caller wrote this group
+		return group.err
 	}
 	s.mu.Lock()
-	s.next = &appended{}
+	s.next = &writeGroup{}
 	s.mu.Unlock()
-	ours.done = true
-	if _, ours.err = s.file.Write(ours.text); ours.err == nil {
-		ours.err = syscall.Fdatasync(int(s.file.Fd()))
+	group.done = true
+	if _, group.err = s.file.Write(group.text); group.err == nil {
+		group.err = syscall.Fdatasync(int(s.file.Fd()))
 	}
-	return ours.err
+	return group.err
 }
 
 type diskProducer struct{ disk *disk }
@@ -84,9 +82,9 @@ func (p diskProducer) many(_ context.Context, payloads []string) error {
 }
 func (diskProducer) close() {}
 
-// raftGroup is hashicorp/raft with raft-boltdb in this process, whose state machine does nothing.
-type raftGroup struct {
-	floor
+// raftCluster is an in-process cluster of hashicorp/raft with raft-boltdb and a state machine that does nothing.
+type raftCluster struct {
+	baseline
 	nodes  []*raft.Raft
 	stores []*raftboltdb.BoltStore
 	leader *raft.Raft
@@ -94,7 +92,7 @@ type raftGroup struct {
 
 func raftPeer(members int) peer {
 	return peer{
-		name: "hashicorp/raft alone" + ofMembers(members), settings: "with raft-boltdb, in the process of the callers; a batch is one entry of the log",
+		name: "hashicorp/raft alone" + membersSuffix(members), settings: "with raft-boltdb, in the callers' process; a batch is one log entry",
 		start: func(ctx context.Context, h *host) (system, error) { return startRaft(ctx, h, members) },
 	}
 }
@@ -108,7 +106,7 @@ func startRaft(ctx context.Context, h *host, members int) (_ system, err error) 
 	for _, port := range ports {
 		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(address(port)), Address: raft.ServerAddress(address(port))})
 	}
-	s := &raftGroup{}
+	s := &raftCluster{}
 	defer func() {
 		if err != nil {
 			s.close()
@@ -126,12 +124,12 @@ func startRaft(ctx context.Context, h *host, members int) (_ system, err error) 
 				return node.Barrier(time.Second).Error()
 			}
 		}
-		return errors.New("no member leads")
+		return errors.New("no leader yet")
 	})
 }
 
 // add starts a member.
-func (s *raftGroup) add(h *host, server raft.Server, all raft.Configuration) error {
+func (s *raftCluster) add(h *host, server raft.Server, all raft.Configuration) error {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path:        filepath.Join(h.dir, strings.ReplaceAll(string(server.ID), ":", "-")),
 		BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
@@ -146,7 +144,7 @@ func (s *raftGroup) add(h *host, server raft.Server, all raft.Configuration) err
 	}
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger, config.BatchApplyCh = server.ID, hclog.NewNullLogger(), true
-	node, err := raft.NewRaft(config, nothing{}, store, store, raft.NewDiscardSnapshotStore(), transport)
+	node, err := raft.NewRaft(config, noopFSM{}, store, store, raft.NewDiscardSnapshotStore(), transport)
 	if err != nil {
 		return errors.Join(err, transport.Close())
 	}
@@ -154,18 +152,18 @@ func (s *raftGroup) add(h *host, server raft.Server, all raft.Configuration) err
 	return node.BootstrapCluster(all).Error()
 }
 
-func (s *raftGroup) version() string { return moduleVersion("github.com/hashicorp/raft") }
+func (s *raftCluster) version() string { return moduleVersion("github.com/hashicorp/raft") }
 
-func (s *raftGroup) close() {
+func (s *raftCluster) close() {
 	for _, node := range s.nodes {
-		_ = node.Shutdown().Error() // its data goes too
+		_ = node.Shutdown().Error() // the data is discarded anyway
 	}
 	for _, store := range s.stores {
 		_ = store.Close()
 	}
 }
 
-func (s *raftGroup) produce(context.Context, string) (producer, error) {
+func (s *raftCluster) produce(context.Context, string) (producer, error) {
 	return raftProducer{s.leader}, nil
 }
 
@@ -181,20 +179,20 @@ func (p raftProducer) many(ctx context.Context, payloads []string) error {
 
 func (raftProducer) close() {}
 
-// nothing is a state machine without a state.
-type nothing struct{}
+// noopFSM is a state machine without state.
+type noopFSM struct{}
 
 // Apply implements raft.FSM.
-func (nothing) Apply(*raft.Log) any { return nil }
+func (noopFSM) Apply(*raft.Log) any { return nil }
 
 // Snapshot implements raft.FSM.
-func (nothing) Snapshot() (raft.FSMSnapshot, error) { return nothing{}, nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return noopFSM{}, nil }
 
 // Restore implements raft.FSM.
-func (nothing) Restore(from io.ReadCloser) error { return from.Close() }
+func (noopFSM) Restore(from io.ReadCloser) error { return from.Close() }
 
 // Persist implements raft.FSMSnapshot.
-func (nothing) Persist(sink raft.SnapshotSink) error { return sink.Close() }
+func (noopFSM) Persist(sink raft.SnapshotSink) error { return sink.Close() }
 
 // Release implements raft.FSMSnapshot.
-func (nothing) Release() {}
+func (noopFSM) Release() {}

@@ -29,9 +29,9 @@ type sample struct {
 	latencies *histogram
 }
 
-// measure runs the steady load and appends to r.samples.
-func (r *report) measure(ctx context.Context, raw io.Writer) (err error) {
-	s, err := startMaintained(ctx, r.config)
+// collect runs the steady load and appends to r.samples.
+func (r *steadyReport) collect(ctx context.Context, raw io.Writer) (err error) {
+	s, err := r.startMaintained(ctx, r.rate)
 	if err != nil {
 		return err
 	}
@@ -41,29 +41,24 @@ func (r *report) measure(ctx context.Context, raw io.Writer) (err error) {
 		}
 		err = errors.Join(err, s.close())
 	}()
-	status, err := s.client.Status(ctx)
-	if err != nil {
-		return err
-	}
-	r.version = status.Version
 	tasks := int64(r.rate * r.length.Seconds())
-	t := newTraffic(s.client, tasks)
+	t := newSteadyTraffic(s.client, tasks)
 	err = t.withWorker(ctx, func(ctx context.Context) error {
 		group, ctx := errgroup.WithContext(ctx)
 		start, offered := time.Now(), make(chan struct{})
 		group.Go(func() error {
 			defer close(offered)
-			return t.offer(ctx, start, tasks, r.rate)
+			return t.offer(ctx, start, r.rate, func(number int64) bool { return number < tasks }, t.latencies.record)
 		})
 		group.Go(func() error { return r.watch(ctx, s, t, start, offered, raw) })
 		return group.Wait()
 	})
-	r.complete, r.tasks, r.again = err == nil, t.acked.Load(), t.again.Load()
+	r.complete, r.tasks, r.reruns = err == nil, t.acked.Load(), t.reruns.Load()
 	return err
 }
 
 // watch takes the samples. The last one waits until offered is closed, so that it includes every outstanding response.
-func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Time, offered <-chan struct{}, raw io.Writer) (err error) {
+func (r *steadyReport) watch(ctx context.Context, s *server, t *steadyTraffic, start time.Time, offered <-chan struct{}, raw io.Writer) (err error) {
 	before, err := readCPU(s.node.PID())
 	if err != nil {
 		return err
@@ -85,7 +80,7 @@ func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Ti
 		if err != nil {
 			return err
 		}
-		h := t.takeLatencies()
+		h := t.latencies.take()
 		next := sample{
 			Seconds: end.Seconds(), Tasks: h.count(), P50: h.quantile(0.5), P99: h.quantile(0.99), Probe: disk.takeLongest().Seconds() * 1000,
 			usage: peaks, cycles: s.cycles(), cpuTimes: cpu.add(before, -1), latencies: h,
@@ -100,12 +95,10 @@ func (r *report) watch(ctx context.Context, s *server, t *traffic, start time.Ti
 }
 
 // poll returns the peak use of resources from now until end.
-func (r *report) poll(ctx context.Context, s *server, t *traffic, end time.Time) (peaks usage, err error) {
+func (r *steadyReport) poll(ctx context.Context, s *server, t *steadyTraffic, end time.Time) (peaks usage, err error) {
 	for more := true; more; more = time.Now().Before(end) {
-		select {
-		case <-ctx.Done():
-			return peaks, ctx.Err()
-		case <-time.After(min(r.interval/pollsPerSample, time.Until(end))):
+		if err := sleep(ctx, min(r.interval/pollsPerSample, time.Until(end))); err != nil {
+			return peaks, err
 		}
 		u, err := s.usage()
 		if err != nil {

@@ -5,52 +5,58 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"time"
 )
 
 const (
-	// rows is the number of periods in the table: five minutes each by default.
-	rows = 6
+	// periods is the number of periods into which a run is divided. Each lasts five minutes by default.
+	periods = 6
 	// maxGrowth bounds the mean of a size in the last third of the run, relative to the middle third. Linear growth from zero gives 1.67.
 	maxGrowth = 1.1
-	// maxSlowdown bounds the p99 of the last period, relative to the first.
-	maxSlowdown = 1.2
+	// maxP99Spread bounds the highest p99 of any period, relative to the lowest. Comparing only the last period with the first would pass
+	// a run that starts slowly, or that is slow in the middle.
+	maxP99Spread = 1.2
 	// minCycles is how often backups, log verification and pruning must each have finished for the run to count.
 	minCycles = 3
 )
 
-type report struct {
-	config
-	date    time.Time
-	version string
+type steadyReport struct {
+	*steady
 	peak    peak // zero if the rate was given
 	samples []sample
 
-	complete     bool // the run ended, and every acknowledged task completed
-	tasks, again int64
+	complete      bool // the run ended, and every acknowledged task completed
+	tasks, reruns int64
 }
 
-func (r *report) markdown() string {
+// summary returns the text for the results page.
+func (r *steadyReport) summary() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, Rowlock %s, Linux on %d cores. %.1fk tasks per second",
-		r.date.Format(time.DateOnly), r.version, runtime.NumCPU(), r.rate/1000)
+	fmt.Fprintf(&b, "One server ran %.1fk tasks per second for %g minutes", r.rate/1000, r.length.Minutes())
 	if r.peak.sustained > 0 {
-		fmt.Fprintf(&b, ", half of the maximum of %.1fk (%.1fk in bursts without maintenance)",
-			r.peak.sustained/1000, r.peak.burst/1000)
+		fmt.Fprintf(&b, ": half of its maximum of %.1fk (%.1fk in bursts without maintenance)", r.peak.sustained/1000, r.peak.burst/1000)
 	}
-	fmt.Fprintf(&b, ".\nRetention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n",
-		r.retention, r.backupEvery, r.backupRate())
+	_, u := merge(r.samples)
+	fmt.Fprintf(&b, ".\nIt peaked at %d MiB of memory, %d MiB of state, %d MiB of log and %d waiting tasks.\n\n",
+		u.Memory>>20, u.State>>20, u.Log>>20, u.Backlog)
+	return b.String() + r.verdict()
+}
+
+// periodTable returns a table with one row per period.
+func (r *steadyReport) periodTable() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Retention %s, a backup every %s at `--backup-rate %dMiB`. Sizes are peaks, in MiB.\n\n",
+		r.retention, r.backupEvery, backupRate(r.rate))
 	b.WriteString("| minutes | enqueue p50 | p99 | anonymous memory | state | log | spool | archive | backlog |")
-	b.WriteString(" server CPU per task | load generator's | steal | longest probe |\n")
+	b.WriteString(" server CPU per task | generator CPU per task | steal | longest probe |\n")
 	b.WriteString("|---|" + strings.Repeat("---:|", 12) + "\n")
 	for period := range slices.Chunk(r.samples, r.period()) {
 		b.WriteString(r.row(period))
 	}
-	return b.String() + "\n" + r.verdict()
+	return b.String()
 }
 
-// period is the number of samples in a row of the table.
-func (r *report) period() int { return max(1, int(r.length/r.interval)/rows) }
+// period returns the number of samples in a period.
+func (r *steadyReport) period() int { return max(1, int(r.length/r.interval)/periods) }
 
 func merge(samples []sample) (h *histogram, peaks usage) {
 	h = &histogram{}
@@ -61,7 +67,7 @@ func merge(samples []sample) (h *histogram, peaks usage) {
 	return h, peaks
 }
 
-func (r *report) row(samples []sample) string {
+func (r *steadyReport) row(samples []sample) string {
 	h, u := merge(samples)
 	var cpu cpuTimes
 	var probe float64
@@ -76,7 +82,7 @@ func (r *report) row(samples []sample) string {
 }
 
 // growth divides the mean of a size in the last third of the samples by its mean in the third before.
-func (r *report) growth(size func(usage) uint64) float64 {
+func (r *steadyReport) growth(size func(usage) uint64) float64 {
 	n, third := len(r.samples), len(r.samples)/3
 	var middle, last float64
 	for i := n - third; i < n; i++ {
@@ -86,16 +92,16 @@ func (r *report) growth(size func(usage) uint64) float64 {
 	return max(last, 1) / max(middle, 1)
 }
 
-func (r *report) verdict() string {
+func (r *steadyReport) verdict() string {
 	n := len(r.samples)
 	if n < 3 {
 		return "**No verdict:** the run ended early.\n"
 	}
 	var b strings.Builder
 	b.WriteString("| target | result | met |\n|---|---|---|\n")
-	steady := true
+	allMet := true
 	check := func(met bool, target, result string, args ...any) {
-		steady = steady && met
+		allMet = allMet && met
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", target, fmt.Sprintf(result, args...), map[bool]string{true: "yes", false: "**no**"}[met])
 	}
 	for _, size := range []struct {
@@ -103,27 +109,29 @@ func (r *report) verdict() string {
 		of   func(usage) uint64
 	}{
 		{"Memory", func(u usage) uint64 { return u.Memory }},
-		{"The data directory", usage.data},
-		{"The archive", func(u usage) uint64 { return u.Archive }},
+		{"Data directory", usage.data},
+		{"Archive", func(u usage) uint64 { return u.Archive }},
 	} {
 		growth := r.growth(size.of)
-		check(growth <= maxGrowth, fmt.Sprintf("%s levels off (at most %gx)", size.name, maxGrowth),
-			"%.2fx from the middle to the last third", growth)
+		check(growth <= maxGrowth, fmt.Sprintf("%s grows at most %gx", size.name, maxGrowth), "%.2fx", growth)
 	}
-	first, _ := merge(r.samples[:min(r.period(), n)])
-	last, _ := merge(r.samples[max(n-r.period(), 0):])
-	slowdown := last.quantile(0.99) / first.quantile(0.99)
-	check(slowdown > 0 && slowdown <= maxSlowdown, fmt.Sprintf("p99 stays within %gx", maxSlowdown),
-		"%.2fx from the first to the last row", slowdown)
+	var p99s []float64
+	for period := range slices.Chunk(r.samples, r.period()) {
+		h, _ := merge(period)
+		p99s = append(p99s, h.quantile(0.99))
+	}
+	lowest, highest := slices.Min(p99s), slices.Max(p99s)
+	check(lowest > 0 && highest <= maxP99Spread*lowest, fmt.Sprintf("Enqueue p99 varies at most %gx", maxP99Spread),
+		"%.1f to %.1f ms", lowest, highest)
 	c := r.samples[n-1].cycles
-	check(min(c.Backups, c.Replays, c.Prunes) >= minCycles && c.Errors == 0, "Maintenance keeps cycling",
-		"%d backups, %d log replays, %d prunes, %d errors logged", c.Backups, c.Replays, c.Prunes, c.Errors)
+	check(min(c.Backups, c.Replays, c.Prunes) >= minCycles && c.Errors == 0, "Maintenance keeps running",
+		"%d backups, %d log replays, %d prunes, %d errors", c.Backups, c.Replays, c.Prunes, c.Errors)
 	if r.complete {
-		check(true, "No task is lost", "%d acknowledged and completed, %d ran again", r.tasks, r.again)
+		check(true, "No task is lost", "%d completed, %d ran again", r.tasks, r.reruns)
 	} else {
 		check(false, "No task is lost", "not confirmed: the run failed or was interrupted")
 	}
-	if steady {
+	if allMet {
 		return b.String() + "\n**Verdict: steady.**\n"
 	}
 	return b.String() + "\n**Verdict: not steady.**\n"

@@ -2,6 +2,7 @@ package main
 
 import (
 	"math"
+	"sync"
 	"time"
 )
 
@@ -29,7 +30,7 @@ func (h *histogram) count() (total uint64) {
 	return total
 }
 
-// quantile returns milliseconds, or 0 if the histogram is empty.
+// quantile returns the q-quantile in milliseconds, or 0 if the histogram is empty.
 func (h *histogram) quantile(q float64) float64 {
 	rank := uint64(math.Ceil(q * float64(h.count())))
 	var seen uint64
@@ -39,4 +40,25 @@ func (h *histogram) quantile(q float64) float64 {
 		}
 	}
 	return 0
+}
+
+// recorder is a histogram that is safe for concurrent use.
+type recorder struct {
+	mu        sync.Mutex // guards latencies
+	latencies histogram
+}
+
+func (r *recorder) record(latency time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.latencies.add(latency)
+}
+
+// take returns the latencies recorded since the previous call.
+func (r *recorder) take() *histogram {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	taken := r.latencies
+	r.latencies = histogram{}
+	return &taken
 }

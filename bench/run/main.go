@@ -1,0 +1,107 @@
+// Run measures Rowlock alone, with real server processes on loopback. It requires Linux.
+//
+//	go run ./bench/run COMMAND [flags]
+//
+// Without arguments it lists the commands, and COMMAND -h lists the flags of one. bench/METHOD.md explains what each command measures.
+// For plain throughput and latency, use `rowlock bench`.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/rowlock/rowlock/internal/loadgen"
+)
+
+// benchmark is a subcommand. Its fields hold the values of its flags.
+type benchmark interface {
+	defineFlags(flags *flag.FlagSet)
+	run(ctx context.Context) error
+}
+
+type command struct {
+	name, summary string
+	benchmark
+}
+
+func main() {
+	commands := []command{
+		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
+		{"failover", "downtime after the leader is killed or frozen", &failover{}},
+		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
+		{"recovery", "cost of backups and duration of restores", &recovery{}},
+		{"sleeping", "memory used by sleeping tasks", &sleeping{}},
+		{"steady", "size and latency of a server under constant load", &steady{}},
+	}
+	i := slices.IndexFunc(commands, func(c command) bool { return len(os.Args) > 1 && c.name == os.Args[1] })
+	if i < 0 {
+		fmt.Fprintln(os.Stderr, "usage: go run ./bench/run COMMAND [flags]")
+		for _, c := range commands {
+			fmt.Fprintf(os.Stderr, "  %-12s%s\n", c.name, c.summary)
+		}
+		os.Exit(2)
+	}
+	if err := commands[i].execute(os.Args[2:]); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", commands[i].name, err)
+		os.Exit(1)
+	}
+}
+
+func (c command) execute(args []string) error {
+	flags := flag.NewFlagSet(c.name, flag.ExitOnError)
+	c.defineFlags(flags)
+	_ = flags.Parse(args) // exits on error
+	if flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	return c.run(ctx)
+}
+
+// workspace holds the flags of the benchmarks that start their own servers.
+type workspace struct{ binary, dir string }
+
+func (w *workspace) defineFlags(flags *flag.FlagSet) {
+	flags.StringVar(&w.binary, "rowlock", "bin/rowlock", "server binary")
+	flags.StringVar(&w.dir, "dir", "", "parent directory for server data (default: the temporary directory)")
+}
+
+// inTempDir replaces w.dir with a new subdirectory, calls measure, and removes the subdirectory.
+func (w *workspace) inTempDir(ctx context.Context, measure func(context.Context) error) (err error) {
+	if w.dir, err = os.MkdirTemp(w.dir, "rowlock-bench-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(w.dir)) }()
+	return measure(ctx)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// median sorts values and returns the middle one, or the higher of the two in the middle.
+func median(values []float64) float64 {
+	slices.Sort(values)
+	return values[len(values)/2]
+}
+
+func percentiles(p *loadgen.Percentiles) string {
+	return fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, max %.1f ms", p.P50, p.P99, p.Max)
+}
+
+func describe(m loadgen.Machine) string {
+	return fmt.Sprintf("%d CPUs, %s, %s/%s", m.CPUs, m.Go, m.OS, m.Arch)
+}

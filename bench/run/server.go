@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// server is a single Rowlock process with a client. All its files are under dir, and its data directory is dir/data.
+type server struct {
+	dir    string
+	node   *process.Node
+	client *client.Client
+}
+
+// startServer starts a cluster of one member in the subdirectory name.
+func (w *workspace) startServer(ctx context.Context, name string, flags ...string) (*server, error) {
+	return w.start(ctx, name, append([]string{"server", "--node-id", "bench", "--bootstrap-expect", "1"}, flags...)...)
+}
+
+// start runs `rowlock server` or `rowlock dev` in the subdirectory name, and waits until it is ready.
+func (w *workspace) start(ctx context.Context, name string, args ...string) (s *server, err error) {
+	s = &server{dir: filepath.Join(w.dir, name)}
+	args = append(args, "--log-format", "json", "--data-dir", filepath.Join(s.dir, "data"))
+	if s.node, err = process.StartNode(ctx, w.binary, nil, args...); err != nil {
+		return nil, err
+	}
+	s.client, err = client.New(client.Config{Addrs: []string{s.node.API}, Name: "bench", Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil, errors.Join(err, s.node.Kill())
+	}
+	return s, nil
+}
+
+// close kills the server and removes its files.
+func (s *server) close() error {
+	return errors.Join(s.client.Close(), s.node.Kill(), os.RemoveAll(s.dir))
+}
+
+// awaitFeatureLevel waits until a new cluster has raised its feature level, which takes about a second. Early elections and durable
+// steps are unavailable until then.
+func awaitFeatureLevel(ctx context.Context, c *client.Client) error {
+	return cluster.Until(ctx, cluster.DefaultTimeout, func(ctx context.Context) (bool, error) {
+		s, err := c.Status(ctx)
+		if err != nil {
+			return false, err
+		}
+		return s.FeatureLevel >= s.SupportedLevel, fmt.Errorf("the feature level is %d, want %d", s.FeatureLevel, s.SupportedLevel)
+	})
+}
