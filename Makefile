@@ -35,7 +35,7 @@ export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SH
 # `make test` runs the short tests of these packages (slowest first), except the API sweeps and the longest model tests, and one
 # end-to-end test.
 CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test/archtest
-CORE_OMITTED  := Test(RequestCostOf.*|DirectRoutesMatchTheGateway|BoundaryValues|Graphs|BatchResultsModel|Churn)
+CORE_OMITTED  := Test(RequestCostOf.*|BoundaryValues|Graphs|BatchResultsModel|Churn)
 CORE_E2E      := TestTasksSurviveAKilledLeader
 CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8
 REPORT        := go run ./test/report -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)

@@ -111,21 +111,13 @@ func (p *producer) deliverWhole(b *batch, name string, tasks []encoded) ([]*rowl
 	if name == "" && p.config.OneShot {
 		name = rand.Text()
 	}
-	d := p.newDelivery(b, name, tasks)
-	return d.complete(d.attempt())
-}
-
-func (p *producer) newDelivery(b *batch, name string, tasks []encoded) delivery {
-	return delivery{
+	d := delivery{
 		producer: p, batch: b, tasks: tasks, retry: retrier{bound: p.config.RetryFor}, outcome: outcomeTracker{named: true},
 		request: &rowlockv1.EnqueueRequest{RequestId: name},
 	}
-}
-
-// complete takes the outcome of the first attempt, and retries if necessary.
-func (d *delivery) complete(resp *rowlockv1.EnqueueResponse, e *Error) ([]*rowlockv1.EnqueueResult, error) {
 	defer d.end()
-	for ; ; resp, e = d.attempt() {
+	for {
+		resp, e := d.attempt()
 		if e == nil {
 			if got, want := len(resp.GetResults()), len(d.sent); got != want {
 				return nil, unknown(fmt.Errorf("%d results for %d tasks", got, want))
@@ -177,16 +169,9 @@ func (d *delivery) attempt() (*rowlockv1.EnqueueResponse, *Error) {
 	var resp *rowlockv1.EnqueueResponse
 	e = errConnEnded
 	if c := p.conns.take(ep, d.size); c != nil {
-		c.send(d.request, begin.Add(limit))
-		resp, e = p.conns.receive(c)
+		resp, e = c.roundTrip(d.request, begin.Add(limit))
+		p.conns.put(c, e)
 	}
-	return d.conclude(ep, begin, limit, resp, e)
-}
-
-// conclude ends an attempt, given its outcome on the enqueue connection. Without a response there, it sends the request with gRPC.
-func (d *delivery) conclude(
-	ep *endpoint, begin time.Time, limit time.Duration, resp *rowlockv1.EnqueueResponse, e *Error,
-) (*rowlockv1.EnqueueResponse, *Error) {
 	maybeSent := e != errConnEnded
 	if e == errConnEnded || e == errConnBroken { // the request is idempotent, and gRPC shows whether more than that connection is at fault
 		d.outcome.record(ep, maybeSent, e)

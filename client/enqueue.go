@@ -71,7 +71,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if givenID(ctx) != "" {
 		err = c.producer.addNamed(ctx, []encoded{t}, func(p place) { at = p })
 	} else {
-		at, err = c.producer.one(ctx, t)
+		at, err = c.producer.one(t)
 	}
 	if err != nil {
 		return Receipt{Err: err}, err
@@ -120,11 +120,8 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, e
 	return receipts, partial.orNil()
 }
 
-// one sends a single task inline, or adds it to the open batch.
-func (p *producer) one(ctx context.Context, t encoded) (place, error) {
-	if b := p.sendInline(ctx, t); b != nil {
-		return place{b, 0}, nil
-	}
+// one adds a single task to the open batch.
+func (p *producer) one(t encoded) (place, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"sync"
 	"time"
 
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
@@ -47,12 +46,6 @@ type enqueueConn struct {
 	in            *bufio.Reader
 	out           []byte
 	refusal       *Error // the last status from the server, after which the connection remains usable
-
-	// The current attempt.
-	deadline     time.Time
-	timeout      time.Time // the connection's I/O deadline; never later than deadline
-	sendErr      error
-	interrupting sync.WaitGroup // see await
 }
 
 // open connects and authenticates. The caller must call close, also after an error.
@@ -96,57 +89,32 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 
 func (c *enqueueConn) close() { c.wait.end() }
 
-// send starts an attempt of a request. The caller must call receive, which also reports the errors of sending.
+// roundTrip makes one attempt of a request, and chooses the endpoint for the next.
 //
 // Health checks use the gRPC connection, so they do not notice if only this one is dead. It therefore counts as broken when a response
 // takes longer than frozenAfter.
-func (c *enqueueConn) send(req *rowlockv1.EnqueueRequest, deadline time.Time) {
+func (c *enqueueConn) roundTrip(req *rowlockv1.EnqueueRequest, deadline time.Time) (*rowlockv1.EnqueueResponse, *Error) {
 	c.wait.begin()
-	c.deadline, c.timeout = deadline, time.Now().Add(frozenAfter)
-	if deadline.Before(c.timeout) {
-		c.timeout = deadline
+	timeout := time.Now().Add(frozenAfter)
+	if deadline.Before(timeout) {
+		timeout = deadline
 	}
-	if c.out, c.sendErr = enqueuewire.AppendMessage(c.out[:0], enqueuewire.Request, req); c.sendErr != nil || len(c.out) > enqueuewire.MaxRequest {
-		c.sendErr = errConnEnded // gRPC produces the error
-		return
-	}
-	_ = c.network.SetDeadline(c.timeout)
-	_, c.sendErr = c.network.Write(c.out)
-}
-
-// await waits until receive would not block, and returns false if ctx is done first. The attempt continues in either case.
-func (c *enqueueConn) await(ctx context.Context) bool {
-	if c.sendErr != nil || ctx.Done() == nil {
-		return true
-	}
-	c.interrupting.Add(1)
-	stop := context.AfterFunc(ctx, func() {
-		defer c.interrupting.Done()
-		_ = c.network.SetReadDeadline(time.Unix(1, 0))
-	})
-	_, err := c.in.Peek(1) // any error but the interruption recurs in receive
-	if stop() {
-		c.interrupting.Done()
-		return true
-	}
-	c.interrupting.Wait()
-	_ = c.network.SetReadDeadline(c.timeout)
-	return err == nil
-}
-
-// receive ends the attempt, and chooses the endpoint for the next.
-func (c *enqueueConn) receive() (*rowlockv1.EnqueueResponse, *Error) {
-	resp, err := c.readResponse()
+	_ = c.network.SetDeadline(timeout)
+	resp, err := c.exchange(req)
 	c.wait.pause()
 	if err != nil {
-		return nil, c.failed(err)
+		return nil, c.failed(err, deadline)
 	}
 	return resp, nil
 }
 
-func (c *enqueueConn) readResponse() (*rowlockv1.EnqueueResponse, error) {
-	if c.sendErr != nil {
-		return nil, c.sendErr
+// exchange writes the request and reads frames until its response.
+func (c *enqueueConn) exchange(req *rowlockv1.EnqueueRequest) (_ *rowlockv1.EnqueueResponse, err error) {
+	if c.out, err = enqueuewire.AppendMessage(c.out[:0], enqueuewire.Request, req); err != nil || len(c.out) > enqueuewire.MaxRequest {
+		return nil, errConnEnded // gRPC produces the error
+	}
+	if _, err := c.network.Write(c.out); err != nil {
+		return nil, err
 	}
 	for {
 		kind, body, err := enqueuewire.ReadFrame(c.in, maxResponseBytes)
@@ -175,7 +143,7 @@ func (c *enqueueConn) readResponse() (*rowlockv1.EnqueueResponse, error) {
 }
 
 // failed converts the error of an attempt, and fails over if the endpoint is at fault.
-func (c *enqueueConn) failed(err error) *Error {
+func (c *enqueueConn) failed(err error, deadline time.Time) *Error {
 	e, responded := errors.AsType[*Error](err)
 	switch cause := context.Cause(c.wait.ctx); {
 	case e == errConnEnded:
@@ -185,7 +153,7 @@ func (c *enqueueConn) failed(err error) *Error {
 		e = silent(c.endpoint)
 	case cause != nil: // the client is closed
 		return fromError(cause)
-	case !time.Now().Before(c.deadline):
+	case !time.Now().Before(deadline):
 		c.pool.failed(c.endpoint, silent(c.endpoint))
 		return fromError(context.DeadlineExceeded)
 	default:

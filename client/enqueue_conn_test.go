@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,13 +18,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// enqueueWays send one task of the kind "k": on the calling goroutine, and through a sender.
+// enqueueWays send one task of the kind "k", with each of the two methods.
 var enqueueWays = map[string]func(context.Context, *client.Client) error{
-	"inline": func(ctx context.Context, c *client.Client) error {
+	"Enqueue": func(ctx context.Context, c *client.Client) error {
 		_, err := c.Enqueue(ctx, client.Raw("k", nil))
 		return err
 	},
-	"queued": func(ctx context.Context, c *client.Client) error {
+	"EnqueueMany": func(ctx context.Context, c *client.Client) error {
 		_, err := c.EnqueueMany(ctx, []client.NewTask{{Args: client.Raw("k", nil)}})
 		return err
 	},
@@ -149,17 +147,13 @@ func TestCancelledEnqueueKeepsConnections(t *testing.T) {
 	}
 }
 
-// A lone caller waits on the connection itself. Callers that arrive meanwhile share the next request.
-func TestLoneCallerSendsInline(t *testing.T) {
+// Callers that arrive while the connection is busy are served after its response.
+func TestCallersQueueBehindABusyConnection(t *testing.T) {
 	f := startConnFake(t, nil)
 	c := f.connectTo(t, client.Config{InFlight: 1})
 	f.warm(t, c)
 	var others sync.WaitGroup
 	f.fault.Store(new(connFault(func(conn net.Conn, req *rowlockv1.EnqueueRequest) bool {
-		stacks := make([]byte, 8<<20)
-		if !strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), ".sendInline(") {
-			t.Error("the request was handed to a sender")
-		}
 		for range 8 {
 			others.Go(func() { c.Enqueue(t.Context(), client.Raw("other", nil)) })
 		}

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
-	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // A producer that enqueues often sends its small requests on an enqueue connection, which costs both sides much less than gRPC. The
@@ -117,13 +116,6 @@ func (s *enqueueConns) take(ep *endpoint, size int) *enqueueConn {
 		return nil
 	}
 	return c
-}
-
-// receive waits for the response on a connection, and takes the connection back.
-func (s *enqueueConns) receive(c *enqueueConn) (*rowlockv1.EnqueueResponse, *Error) {
-	resp, e := c.receive()
-	s.put(c, e)
-	return resp, e
 }
 
 // put takes a connection back after a request that ended with e.

@@ -31,7 +31,6 @@ type producer struct {
 	work    sync.Cond  // signals a ready batch, or closed
 	idle    int        // waiting senders
 	sending int        // senders with a request in flight
-	alone   bool       // the last request had one task, and nothing else was waiting when it ended
 	slow    int        // consecutive requests that took slowRequest or longer
 	outage  *Error     // the current retryable error, or nil
 	since   time.Time  // when the first request of the current outage was sent
@@ -221,16 +220,15 @@ func (p *producer) send() {
 		start := time.Now()
 		p.deliver(b, b.name, b.tasks, b.receipts)
 		p.mu.Lock()
-		p.finished(b, time.Since(start))
+		p.finished(time.Since(start))
 		p.mu.Unlock()
 		close(b.done)
 	}
 }
 
 // finished records that a batch is no longer in flight. The caller holds mu.
-func (p *producer) finished(b *batch, took time.Duration) {
+func (p *producer) finished(took time.Duration) {
 	p.sending--
-	p.alone = len(b.tasks) == 1 && p.sending == 0 && len(p.queue) == 0
 	if p.slow++; took < slowRequest {
 		p.slow = 0
 	}
@@ -244,7 +242,7 @@ func (p *producer) take() *batch {
 		switch {
 		case p.closed:
 			return nil
-		case !p.ready() || p.sending >= p.config.InFlight: // callers that send inline count too
+		case !p.ready():
 			p.idle++
 			p.work.Wait()
 			p.idle--

@@ -18,12 +18,8 @@ import (
 // but skip HTTP/2 framing and its goroutine handoffs.
 type directMethods map[string]directMethod
 
-type directMethod struct {
-	// encoded decodes a request with the given function and handles it.
-	encoded func(ctx context.Context, decode func(any) error) (any, error)
-	// decoded handles a request that has no filter.
-	decoded func(ctx context.Context, request any) (any, error)
-}
+// directMethod decodes a request with the given function and handles it.
+type directMethod func(ctx context.Context, decode func(any) error) (any, error)
 
 var gatewayPeer = &peer.Peer{Addr: innerAddr{}}
 
@@ -31,7 +27,7 @@ var gatewayPeer = &peer.Peer{Addr: innerAddr{}}
 func (d directMethods) intercept(
 	ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	handler := d[method].encoded
+	handler := d[method]
 	in, isRequest := req.(proto.Message)
 	out, isReply := reply.(proto.Message)
 	if handler == nil || !isRequest || !isReply || members.IsLong(method, req) {
@@ -56,20 +52,11 @@ func (d directMethods) intercept(
 	return nil
 }
 
-// call implements httpapi.Config.Call.
-func (d directMethods) call(ctx context.Context, method string, request any) (any, error) {
-	return d[method].decoded(fromHTTP(ctx, method), request)
-}
-
 // incoming turns a client's context into a server's. It has no outgoing metadata, so that requests which a handler sends to other members
 // do not carry the caller's credentials by accident.
 func incoming(ctx context.Context, method string) context.Context {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	return fromHTTP(metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md), method)
-}
-
-// fromHTTP adds what gRPC adds to the context of a request.
-func fromHTTP(ctx context.Context, method string) context.Context {
+	ctx = metadata.NewIncomingContext(metadata.NewOutgoingContext(ctx, nil), md)
 	return grpc.NewContextWithServerTransportStream(peer.NewContext(ctx, gatewayPeer), directStream(method))
 }
 

@@ -41,16 +41,8 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 		name := "/" + desc.ServiceName + "/" + m.MethodName
 		handler := r.interceptor.receive(name, m.Handler)
 		wrapped.Methods[k].Handler = handler
-		r.direct[name] = directMethod{
-			encoded: func(ctx context.Context, decode func(any) error) (any, error) {
-				return handler(service, ctx, decode, r.interceptor.unary)
-			},
-			decoded: func(ctx context.Context, request any) (any, error) {
-				replace := func(ctx context.Context, _ any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-					return r.interceptor.unary(ctx, request, info, next)
-				}
-				return m.Handler(service, ctx, func(any) error { return nil }, replace)
-			},
+		r.direct[name] = func(ctx context.Context, decode func(any) error) (any, error) {
+			return handler(service, ctx, decode, r.interceptor.unary)
 		}
 	}
 	r.Server.RegisterService(&wrapped, service)

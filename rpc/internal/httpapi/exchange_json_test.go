@@ -32,15 +32,6 @@ func TestExchangeJSON(t *testing.T) {
 	}
 }
 
-func TestEnqueueJSON(t *testing.T) {
-	random := rand.New(rand.NewPCG(2, 0))
-	for range 500 {
-		response := &pb.EnqueueResponse{}
-		fill(random, response.ProtoReflect(), 3)
-		checkEncoding(t, response)
-	}
-}
-
 func checkEncoding(t *testing.T, response proto.Message) {
 	t.Helper()
 	got, err := newMarshaler().Marshal(response)

@@ -44,9 +44,8 @@ func (s *Server) newGateway() (http.Handler, error) {
 	}
 	s.gateway = conn
 	installQueryParser()
-	marshaler := newMarshaler()
 	mux := runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler),
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
 		runtime.WithForwardResponseOption(releaseBody),
 		runtime.WithWriteContentLength(),
 		runtime.WithErrorHandler(gatewayError),
@@ -73,7 +72,7 @@ func (s *Server) newGateway() (http.Handler, error) {
 	); err != nil {
 		return nil, fmt.Errorf("api: gateway: %w", err)
 	}
-	return s.withDirectRoutes(mux, marshaler), nil
+	return mux, nil
 }
 
 // reportInvalidUTF8 is a client interceptor. If a request cannot be encoded because a path or query parameter is not valid UTF-8, it

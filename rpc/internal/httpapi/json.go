@@ -54,11 +54,8 @@ type marshaler struct {
 
 // Marshal encodes a response. It may modify the response.
 func (m *marshaler) Marshal(response any) ([]byte, error) {
-	switch r := response.(type) {
-	case *pb.ExchangeResponse:
+	if r, ok := response.(*pb.ExchangeResponse); ok {
 		return m.marshalExchange(r)
-	case *pb.EnqueueResponse:
-		return m.marshalEnqueue(r)
 	}
 	v := verbatim{mark: m.mark}
 	v.fill(response)

@@ -47,8 +47,6 @@ type Config struct {
 	Dial func(context.Context) (net.Conn, error)
 	// Direct serves short requests without the connection.
 	Direct grpc.UnaryClientInterceptor
-	// Call passes a decoded request to the interceptors of a short unary method. The context has the request's incoming metadata.
-	Call func(ctx context.Context, method string, request any) (any, error)
 	// LongRequests limits streams and waiting requests. LongPerConn of them share one connection from Dial.
 	LongRequests, LongPerConn int
 	// Retired reports whether the member is about to stop.

@@ -67,15 +67,15 @@ func (f *frameReader) next() error {
 		return err
 	}
 	size := int64(binary.BigEndian.Uint32(f.header[1:]))
-	if err := CheckSize(size); err != nil {
+	if err := checkSize(size); err != nil {
 		return err
 	}
 	f.left = int(size)
 	return nil
 }
 
-// CheckSize refuses a message that is too large for the protocol, with the same status as grpc-go.
-func CheckSize(size int64) error {
+// checkSize refuses a message that is too large for the protocol, with the same status as grpc-go.
+func checkSize(size int64) error {
 	if size > message.MaxMessage {
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, message.MaxMessage)
 	}
