@@ -8,9 +8,9 @@ import (
 	"sync"
 )
 
-// tally counts what was done, and calls that failed.
+// tally counts the actions of a run and the calls that failed.
 type tally struct {
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	done     map[string]int
 	failures map[string]int
 }
@@ -23,14 +23,14 @@ func (t *tally) add(what string) {
 	t.done[what]++
 }
 
-// counts are how often each thing was done.
+// counts returns how often each action was performed.
 func (t *tally) counts() map[string]int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.done)
 }
 
-// failed counts a call of the load whose outcome isn't known or that was refused.
+// failed counts a load call that was refused or has an unknown outcome.
 func (t *tally) failed(what string, err error) {
 	text := err.Error()
 	if len(text) > 80 {

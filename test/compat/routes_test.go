@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestReleasedRoutes: each HTTP route of the released version is there. A release writes the list anew: ROWLOCK_TEST_RELEASE=1.
+// TestReleasedRoutes checks that every released HTTP route and parameter still exists. ROWLOCK_TEST_RELEASE=1 rewrites the list.
 func TestReleasedRoutes(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "rpc", "gateway", "rowlock.swagger.json"))
 	if err != nil {

@@ -21,8 +21,8 @@ func TestEveryReleaseHasStoredData(t *testing.T) {
 	}
 }
 
-// sameSecurity checks the tokens, alerts, audit records and the encrypted payload that the release stored.
-func (s *stored) sameSecurity() {
+// checkSecurity checks the tokens, alerts, audit records and the encrypted payload that the release stored.
+func (s *stored) checkSecurity() {
 	s.t.Helper()
 	index := func(text []byte, key string) map[string]any {
 		var list []map[string]any
@@ -36,7 +36,7 @@ func (s *stored) sameSecurity() {
 	for _, l := range []struct{ command, file, key string }{
 		{"token", "tokens.json", "name"}, {"alert", "alerts.json", "name"}, {"audit", "audit.json", "sequence"},
 	} {
-		s.within(l.command, index(readFile(s.t, s.path(l.file)), l.key), index(s.command(l.command, "list", "-o", "json"), l.key))
+		s.checkSubset(l.command, index(readFile(s.t, s.path(l.file)), l.key), index(s.command(l.command, "list", "-o", "json"), l.key))
 	}
 	s.command("audit", "verify")
 	for _, c := range []struct {
@@ -54,8 +54,8 @@ func (s *stored) sameSecurity() {
 	}
 }
 
-// sameOutput checks the task output, which is in data directories but not in backups.
-func (s *stored) sameOutput() {
+// checkOutput checks the task output, which is in data directories but not in backups.
+func (s *stored) checkOutput() {
 	s.t.Helper()
 	args := []string{"task", "logs", s.firstTask("mail", "completed"), "-o", "json"}
 	if out := s.command(args...); !bytes.Contains(out, []byte("working on it")) {

@@ -14,11 +14,12 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// patience is how long anything may take that should happen soon.
-const patience = 90 * time.Second
+// waitTimeout limits each wait.
+const waitTimeout = 90 * time.Second
 
 // release describes an archive in testdata.
 type release struct {
@@ -36,7 +37,7 @@ var releases = []release{
 	{version: "0.3.0", commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true, suspended: true},
 }
 
-// binary can begin at another time.
+// binary is built with the faultinject tag, which lets a test set its clock.
 var binary string
 
 func TestMain(m *testing.M) {
@@ -56,7 +57,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// stored is what a released version left, unpacked.
+// stored is an unpacked archive of the files that a released version wrote.
 type stored struct {
 	release
 	t   *testing.T
@@ -88,7 +89,7 @@ func (s *stored) path(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *stored) command(args ...string) []byte {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 	defer cancel()
 	code, stdout, stderr, err := process.Run(ctx, binary, process.Options{Args: args, Env: s.env})
 	if err != nil || code != 0 {
@@ -104,10 +105,10 @@ func (s *stored) decode(text []byte, into any) {
 	}
 }
 
-// serve starts the member that stored it on a data directory. Commands go to it from then on.
+// serve starts a server on a stored data directory, and directs later commands to it.
 func (s *stored) serve(data string, flags ...string) *process.Node {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitTimeout)
 	defer cancel()
 	args := append([]string{"server", "--node-id", "keep", "--data-dir", s.path(data), "--bootstrap-expect", "1"}, flags...)
 	if s.secured {
@@ -122,7 +123,7 @@ func (s *stored) serve(data string, flags ...string) *process.Node {
 			s.t.Error(err)
 		}
 		if s.t.Failed() {
-			s.t.Logf("the server said:\n%s", n.Stderr)
+			s.t.Logf("server log:\n%s", n.Stderr)
 		}
 	})
 	s.env = append(s.env[:1:1], "ROWLOCK_ADDR="+n.API)
@@ -132,8 +133,8 @@ func (s *stored) serve(data string, flags ...string) *process.Node {
 	return n
 }
 
-// same holds all that the member says against what the released version said.
-func (s *stored) same() {
+// checkListings compares the server's listings with those that the released version recorded.
+func (s *stored) checkListings() {
 	s.t.Helper()
 	lines := func(text []byte) map[string]any {
 		tasks := map[string]any{}
@@ -148,7 +149,7 @@ func (s *stored) same() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.within("task", lines(was), lines(s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")))
+	s.checkSubset("task", lines(was), lines(s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")))
 	for _, kind := range []string{"queue", "schedule", "workflow", "batch"} {
 		was, err := os.ReadFile(s.path(strings.TrimSuffix(kind+"s", "hs") + map[bool]string{true: "hes"}[kind == "batch"] + ".json"))
 		if err != nil {
@@ -157,21 +158,21 @@ func (s *stored) same() {
 		var before, after any
 		s.decode(was, &before)
 		s.decode(s.command(kind, "list", "-o", "json"), &after)
-		s.within(kind, before, after)
+		s.checkSubset(kind, before, after)
 	}
 	if s.secured {
-		s.sameSecurity()
+		s.checkSecurity()
 	}
 }
 
-// within reports what isn't as it was. Fields may have come.
-func (s *stored) within(at string, was, is any) {
+// checkSubset reports each value in was that is missing or different in is. New fields are allowed.
+func (s *stored) checkSubset(at string, was, is any) {
 	s.t.Helper()
 	switch was := was.(type) {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, value := range was {
-			s.within(at+" "+key, value, is[key])
+			s.checkSubset(at+" "+key, value, is[key])
 		}
 	case []any:
 		is, _ := is.([]any)
@@ -180,7 +181,7 @@ func (s *stored) within(at string, was, is any) {
 			return
 		}
 		for i := range was {
-			s.within(fmt.Sprint(at, " ", i), was[i], is[i])
+			s.checkSubset(fmt.Sprint(at, " ", i), was[i], is[i])
 		}
 	default:
 		if !reflect.DeepEqual(was, is) {
@@ -192,21 +193,13 @@ func (s *stored) within(at string, was, is any) {
 // await waits until a condition holds.
 func (s *stored) await(what string, holds func() bool) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
-	defer cancel()
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
-	for !holds() {
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			s.t.Fatalf("not within %s: %s", patience, what)
-		}
+	if err := cluster.Until(s.t.Context(), waitTimeout, func(context.Context) (bool, error) { return holds(), nil }); err != nil {
+		s.t.Fatalf("waiting for %q: %v", what, err)
 	}
 }
 
-// TestStoredData: the data directory opens, whole, also after the group's level has risen and after another start; its tasks run; and the
-// archive of its log goes on where it was.
+// TestStoredData checks that a released data directory opens with all its contents, also after the feature level rises and after a restart.
+// Its tasks must run, and its log archive must continue without a gap.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -226,23 +219,23 @@ func testStoredData(t *testing.T, s *stored, data string) {
 	}
 	n := s.serve(data, archive...)
 	if s.secured {
-		s.sameOutput()
+		s.checkOutput()
 	}
-	s.same()
-	s.await("the group's feature level rises", func() bool {
+	s.checkListings()
+	s.await("the cluster's feature level rises", func() bool {
 		var status struct {
 			Level uint32 `json:"feature_level"`
 		}
 		s.decode(s.command("cluster", "status", "-o", "json"), &status)
 		return status.Level == task.SupportedLevel
 	})
-	s.same()
+	s.checkListings()
 	s.command("check")
 	if err := n.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	s.serve(data, archive...)
-	s.same()
+	s.checkListings()
 
 	w, err := process.Start(binary, process.Options{Args: []string{"worker", "--queues", "uniq,reports", "--exec", "cat"}, Env: s.env})
 	if err != nil {
@@ -272,7 +265,7 @@ func testStoredData(t *testing.T, s *stored, data string) {
 	})
 }
 
-// TestStoredBackups: a full backup restores, and so does the end of the log behind one.
+// TestStoredBackups restores each release's full backup and the end of its log archive.
 func TestStoredBackups(t *testing.T) {
 	t.Parallel()
 	for _, r := range releases {
@@ -283,7 +276,7 @@ func TestStoredBackups(t *testing.T) {
 				s.command("backup", "verify", "--log", "--from", s.path(from))
 				s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path("restored"), "--node-id", "keep", "--yes")
 				s.serve("restored")
-				s.same()
+				s.checkListings()
 			})
 		}
 	}

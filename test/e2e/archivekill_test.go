@@ -82,7 +82,7 @@ func TestArchivingLeaderKilled(t *testing.T) {
 	accepted, completed := l.counts()
 	t.Logf("%d acknowledged tasks, %d of them completed, are in the archive up to entry %s", accepted, completed, index)
 	must(t, restored, "cluster", "resume", "--yes")
-	checkNoDoubles(t, connect(t, restored))
+	checkNoDuplicates(t, connect(t, restored))
 }
 
 // TestOfflinePointInTimeRestore restores two earlier points of a log archive into new data directories. Each must contain the tasks as they were

@@ -19,7 +19,7 @@ func TestChaos(t *testing.T) {
 		runs = append(runs, []string{"-single", "-for", "20s"})
 	}
 	for _, flags := range runs {
-		ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // longer than the program's own timeouts
+		ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout) // longer than the program's own timeouts
 		code, stdout, stderr, err := process.Run(ctx, chaos, process.Options{Args: append([]string{"-rowlock", binary, "-dir", t.TempDir(), "-seed", "1"}, flags...)})
 		cancel()
 		if err != nil || code != 0 {

@@ -193,7 +193,7 @@ func TestClusterFailover(t *testing.T) {
 	}
 	l.end()
 	l.checkAll(t, api)
-	checkNoDoubles(t, api)
+	checkNoDuplicates(t, api)
 }
 
 // TestClusterScales grows a cluster to five members under load, wipes one, restarts all, and shrinks the cluster to one member.
@@ -243,7 +243,7 @@ func TestClusterScales(t *testing.T) {
 	l.end()
 	one := connect(t, c.Node(0))
 	l.checkAll(t, one)
-	checkNoDoubles(t, one)
+	checkNoDuplicates(t, one)
 }
 
 // TestServerWithWorker runs a worker in the process of a server.

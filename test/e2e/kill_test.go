@@ -45,7 +45,7 @@ func TestKilledServerLosesNothing(t *testing.T) {
 	}
 	l.end()
 	l.checkAll(t, c)
-	checkNoDoubles(t, c)
+	checkNoDuplicates(t, c)
 	accepted, completed := l.counts()
 	if accepted < 10*rounds || completed < 10*rounds {
 		t.Errorf("only %d enqueues and %d completions were acknowledged, too few for a meaningful test", accepted, completed)

@@ -127,8 +127,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// checkNoDoubles checks that no enqueue call created two tasks, even if it was retried. Call it after the load has stopped.
-func checkNoDoubles(t *testing.T, c *client.Client) {
+// checkNoDuplicates checks that no enqueue call created two tasks, even if it was retried. Call it after the load has stopped.
+func checkNoDuplicates(t *testing.T, c *client.Client) {
 	t.Helper()
 	first := map[numbered]string{}
 	for _, query := range []client.Query{

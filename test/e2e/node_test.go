@@ -11,13 +11,13 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// patience limits the wait for something that should happen soon.
-const patience = cluster.DefaultTimeout
+// waitTimeout limits the wait for something that should happen soon.
+const waitTimeout = cluster.DefaultTimeout
 
-// limited returns the test's context with a timeout of patience.
+// limited returns the test's context with a timeout of waitTimeout.
 func limited(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

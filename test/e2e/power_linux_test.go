@@ -35,7 +35,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 	l.end()
 	l.checkAll(t, c)
-	checkNoDoubles(t, c)
+	checkNoDuplicates(t, c)
 	accepted, completed := l.counts()
 	t.Logf("%d enqueues and %d completions were acknowledged in %d rounds", accepted, completed, rounds)
 	if accepted < 10*rounds || completed < 10*rounds {

@@ -12,15 +12,15 @@ import (
 )
 
 var (
-	// quickStart is the block of the README that a newcomer types.
+	// quickStart matches the README's quick start commands.
 	quickStart = regexp.MustCompile("(?s)```sh\n(rowlock dev\n.*?)```")
-	// quickProgram is the program that a newcomer copies.
+	// quickProgram matches the README's Go program.
 	quickProgram = regexp.MustCompile("(?s)```go\n(package main\n.*?)```")
-	// goVersion is the release that the README and go.mod ask for.
+	// goVersion matches the Go version in go.mod.
 	goVersion = regexp.MustCompile(`(?m)^go (\S+)$`)
 )
 
-// TestQuickStart does what the README says.
+// TestQuickStart runs the README's quick start and its Go program.
 func TestQuickStart(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {
@@ -66,7 +66,7 @@ func TestQuickStart(t *testing.T) {
 	stop(t, n.Process)
 }
 
-// compile builds a program as if it were a package of this module, so that it is compiled against the tree as it is.
+// compile builds a program as a package of this module, so that it uses the working tree's source.
 func compile(t *testing.T, root, source string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -81,7 +81,7 @@ func compile(t *testing.T, root, source string) string {
 		}
 	}
 	code, stdout, stderr, err := process.Run(t.Context(), "go", process.Options{
-		Env:  []string{"CGO_ENABLED=0"}, // as the program under test is built, so that the compiler's cache has most of it
+		Env:  []string{"CGO_ENABLED=0"}, // shares the build cache with the binary under test
 		Args: []string{"build", "-trimpath", "-overlay", overlay, "-o", program, "github.com/rowlock/rowlock/test/e2e/readme"},
 	})
 	if err != nil || code != 0 {
@@ -90,7 +90,7 @@ func compile(t *testing.T, root, source string) string {
 	return program
 }
 
-// TestGoVersion: the README names the Go release that go.mod asks for.
+// TestGoVersion checks that the README names the Go version that go.mod requires.
 func TestGoVersion(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join("..", "..", "README.md"))
 	if err != nil {

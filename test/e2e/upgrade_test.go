@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// levels are the group's feature level as a server has it, and the one that the server supports.
-func (c *testCluster) levels(i int) (group, supported uint32) {
+// levels returns the cluster's feature level as member i sees it, and the highest level that the member supports.
+func (c *testCluster) levels(i int) (level, supported uint32) {
 	c.t.Helper()
 	var status struct {
 		FeatureLevel   uint32 `json:"feature_level"`
@@ -25,8 +25,8 @@ func (c *testCluster) levels(i int) (group, supported uint32) {
 	return status.FeatureLevel, status.SupportedLevel
 }
 
-// refuses starts a server that has to end, and say why.
-func (c *testCluster) refuses(i int, words ...string) {
+// checkStartFails checks that member i fails to start, and that its last log line contains all the words.
+func (c *testCluster) checkStartFails(i int, words ...string) {
 	c.t.Helper()
 	args := append(c.Command(i).Args, "--api-addr", c.Members[i].API, "--raft-addr", c.Members[i].Raft, "--http-addr", c.Members[i].HTTP)
 	code, _, stderr, err := process.Run(limited(c.t), c.binary, process.Options{Args: args})
@@ -42,12 +42,12 @@ func (c *testCluster) refuses(i int, words ...string) {
 	}
 }
 
-// reaches waits until a member knows that the group is at a feature level.
-func (c *testCluster) reaches(i int, level uint32) {
+// awaitLevel waits until member i reports the given feature level.
+func (c *testCluster) awaitLevel(i int, level uint32) {
 	c.t.Helper()
 	cluster.Eventually(c.t, "the level rises", func(context.Context) (bool, error) {
-		group, _ := c.levels(i)
-		return group == level, fmt.Errorf("level %d", group)
+		got, _ := c.levels(i)
+		return got == level, fmt.Errorf("got level %d, want %d", got, level)
 	})
 }
 
@@ -80,7 +80,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.voters(0, 3)
 	api := c.connect()
 	for i := range 3 {
-		c.reaches(i, was)
+		c.awaitLevel(i, was)
 	}
 	l := startLoad(t, api, newLedger(), 2, 2)
 	var orders *durableOrders
@@ -90,8 +90,8 @@ func upgradeFrom(t *testing.T, commit string) {
 	c.binary = binary
 	for i := range 3 {
 		for through := range 3 {
-			if group, _ := c.levels(through); group != was {
-				t.Fatalf("with %d members of the new version, the group is at level %d", i, group)
+			if level, _ := c.levels(through); level != was {
+				t.Fatalf("with %d members of the new version, the cluster is at level %d", i, level)
 			}
 		}
 		stop(t, c.Node(i).Process)
@@ -110,14 +110,14 @@ func upgradeFrom(t *testing.T, commit string) {
 		}
 	}
 	for i := range 3 {
-		c.reaches(i, is)
+		c.awaitLevel(i, is)
 	}
 
 	stop(t, c.Node(0).Process)
 	if was < is {
 		c.binary = released
-		c.refuses(3, "too old", fmt.Sprintf("feature level %d", is))
-		c.refuses(0, "newer version", fmt.Sprintf("feature level %d", is))
+		c.checkStartFails(3, "too old", fmt.Sprintf("feature level %d", is))
+		c.checkStartFails(0, "newer version", fmt.Sprintf("feature level %d", is))
 		c.binary = binary
 	} else {
 		c.binary = released // a rollback, on the files that the new version wrote
@@ -132,5 +132,5 @@ func upgradeFrom(t *testing.T, commit string) {
 	}
 	l.end()
 	l.checkAll(t, api)
-	checkNoDoubles(t, api)
+	checkNoDuplicates(t, api)
 }

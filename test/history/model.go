@@ -108,7 +108,7 @@ func (l taskState) refuses(o *Operation) bool {
 	switch o.Action {
 	case Complete:
 		return !l.gone() && !l.held(o.Token) && !l.repeats(o)
-	case Fail, Release: // a repeat may be refused, depending on what has happened since
+	case Fail, Release: // the cluster may no longer recognize a retry, and then refuses it
 		return !l.gone() && !l.held(o.Token)
 	case Cancel:
 		return l.state == Completed

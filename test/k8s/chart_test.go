@@ -23,9 +23,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-var update = flag.Bool("update", false, "write the manifests of deploy/k8s anew")
+var update = flag.Bool("update", false, "regenerate the manifests in deploy/k8s")
 
-// rendered are the manifests of deploy/k8s and the chart's templates that they come from.
+// rendered maps each manifest in deploy/k8s to the chart template that generates it.
 var rendered = map[string]string{
 	"members.yaml": "members.yaml", "services.yaml": "services.yaml", "disruption.yaml": "disruption.yaml", "network.yaml": "network.yaml",
 	"worker.yaml": "worker.yaml", "account.yaml": "account.yaml", "cert-manager/certificate.yaml": "certificate.yaml", "monitoring/monitoring.yaml": "monitoring.yaml",
@@ -41,7 +41,7 @@ func loadChart(t *testing.T) *chart.Chart {
 	return c
 }
 
-// render returns what helm makes of each template, with values in YAML.
+// render renders the chart with the given YAML values, and returns the output of each template.
 func render(t *testing.T, values string) (map[string]string, error) {
 	t.Helper()
 	given, err := chartutil.ReadValues([]byte(values))
@@ -52,7 +52,7 @@ func render(t *testing.T, values string) (map[string]string, error) {
 	capabilities := chartutil.DefaultCapabilities.Copy()
 	all, err := chartutil.ToRenderValues(c, given, chartutil.ReleaseOptions{Name: "rowlock", Namespace: "rowlock", IsInstall: true}, capabilities)
 	if err != nil {
-		return nil, err // the schema refuses them
+		return nil, err // the schema rejects the values
 	}
 	texts, err := engine.Render(c, all)
 	files := map[string]string{}
@@ -64,7 +64,7 @@ func render(t *testing.T, values string) (map[string]string, error) {
 	return files, err
 }
 
-// TestRendered: the plain manifests are the chart's.
+// TestRendered checks that the plain manifests equal the chart's output.
 func TestRendered(t *testing.T) {
 	values, err := os.ReadFile("testdata/manifests.yaml")
 	if err != nil {
@@ -75,7 +75,7 @@ func TestRendered(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		copied := filepath.Join(deploy, "helm/files", filepath.Base(file)) // a chart can't reach files beside it
+		copied := filepath.Join(deploy, "helm/files", filepath.Base(file)) // a chart cannot read files outside its directory
 		if *update {
 			if err := os.WriteFile(copied, original, 0o644); err != nil {
 				t.Fatal(err)
@@ -110,7 +110,7 @@ func TestLint(t *testing.T) {
 	}
 }
 
-// chartValues are values that people give; each result is held against all that holds for the manifests.
+// chartValues holds realistic sets of values. The output for each must pass the same checks as the plain manifests.
 var chartValues = map[string]string{
 	"default":          "",
 	"insecure":         "insecure: true",
@@ -140,7 +140,7 @@ func TestChartValues(t *testing.T) {
 			for manifest := range plain {
 				if template := rendered[manifest]; template != "" {
 					set[manifest] = files[template]
-					if files[template] == "" { // the values switch it off
+					if files[template] == "" { // the values disable this template
 						delete(set, manifest)
 						set["kustomization.yaml"] = strings.Replace(set["kustomization.yaml"], "  - "+manifest+"\n", "", 1)
 					}
@@ -159,7 +159,7 @@ func TestChartValues(t *testing.T) {
 	}
 }
 
-// TestChartScalesWithoutKEDA: Kubernetes scales a pool by metrics of its queues, or by CPU.
+// TestChartScalesWithoutKEDA checks the autoscalers that scale a pool by queue metrics or by CPU.
 func TestChartScalesWithoutKEDA(t *testing.T) {
 	for by, want := range map[string]autoscalingv2.MetricSourceType{"metrics": autoscalingv2.ExternalMetricSourceType, "cpu": autoscalingv2.ResourceMetricSourceType} {
 		files, err := render(t, "workers: [{name: mail, queues: [mail, bulk=2], concurrency: 8, http: 'http://mail/', autoscale: {by: "+by+", maxReplicas: 20}}]")
@@ -190,7 +190,7 @@ func TestChartScalesWithoutKEDA(t *testing.T) {
 	}
 }
 
-// TestChartDashboards: Grafana's sidecar finds both dashboards, as they are in deploy/grafana.
+// TestChartDashboards checks that both dashboards of deploy/grafana are rendered with the label that Grafana's sidecar selects.
 func TestChartDashboards(t *testing.T) {
 	files, err := render(t, "dashboards: {enabled: true, annotations: {grafana_folder: Rowlock}}")
 	if err != nil {
@@ -214,7 +214,7 @@ func TestChartDashboards(t *testing.T) {
 	}
 }
 
-// TestChartTest: the pod of 'helm test' is valid, and its command is the program's.
+// TestChartTest checks that the pod of `helm test` is valid, and that rowlock accepts its arguments.
 func TestChartTest(t *testing.T) {
 	files, err := render(t, "")
 	if err != nil {
@@ -233,7 +233,7 @@ func TestChartTest(t *testing.T) {
 	}
 }
 
-// TestChartClientCertificates: where members ask for a certificate, whoever the chart connects to them has one.
+// TestChartClientCertificates checks that every client in the chart has a certificate when the members require one.
 func TestChartClientCertificates(t *testing.T) {
 	const pool = "{serviceMonitor: {enabled: true}, workers: [{name: mail, queues: [mail], http: 'http://mail/', autoscale: {maxReplicas: 2}}], tls: {requireClientCert: "
 	for values, secret := range map[string]string{pool + "false}}": "", pool + "true}}": "rowlock-client-tls", pool + "true, clientSecret: mine}}": "mine"} {
@@ -250,7 +250,8 @@ func TestChartClientCertificates(t *testing.T) {
 	}
 }
 
-// TestAdapterRule: the rule for prometheus-adapter finds the queues' series by a label that they have too where no operator adds it.
+// TestAdapterRule checks that the documented prometheus-adapter rule uses a label that the series also have without the Prometheus
+// Operator.
 func TestAdapterRule(t *testing.T) {
 	readme, err := os.ReadFile(deploy + "/helm/README.md")
 	if err != nil {
@@ -279,7 +280,7 @@ func TestAdapterRule(t *testing.T) {
 	}
 }
 
-// TestSchema: the schema knows each value, and takes no others.
+// TestSchema checks that the schema lists every top-level value.
 func TestSchema(t *testing.T) {
 	var schema struct{ Properties map[string]any }
 	if err := json.Unmarshal(loadChart(t).Schema, &schema); err != nil {

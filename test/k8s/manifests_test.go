@@ -48,7 +48,7 @@ func TestManifests(t *testing.T) {
 	}
 }
 
-// TestImage: the manifests' user and ports are the image's.
+// TestImage checks that the manifests use the image's user and ports.
 func TestImage(t *testing.T) {
 	text, err := os.ReadFile(deploy + "/Containerfile")
 	if err != nil {
@@ -70,7 +70,7 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// TestCommandLines has the program parse the containers' arguments: --help comes last, so that all before it are parsed.
+// TestCommandLines checks that rowlock accepts the containers' arguments. It appends --help, so that they are parsed but nothing runs.
 func TestCommandLines(t *testing.T) {
 	m, wrong := check(readManifests(t))
 	if len(wrong) > 0 {
@@ -99,7 +99,7 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
-// programPath is that of the main module's program, built once and as the other tests build it, which leaves little to do.
+// programPath is where rowlock is built, at most once.
 var programPath string
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -124,7 +124,7 @@ var built = sync.OnceValue(func() error {
 	return nil
 })
 
-// buildProgram returns the program's path.
+// buildProgram builds rowlock if necessary and returns its path.
 func buildProgram(t *testing.T) string {
 	t.Helper()
 	if err := built(); err != nil {
@@ -135,7 +135,7 @@ func buildProgram(t *testing.T) string {
 
 var variables = strings.NewReplacer("$(POD_NAME)", "rowlock-0", "$(POD_NAMESPACE)", "rowlock")
 
-// parses reports whether the program's command line takes the arguments.
+// parses returns an error unless rowlock accepts the arguments.
 func parses(t *testing.T, program string, args []string) error {
 	t.Helper()
 	var line []string
@@ -156,7 +156,7 @@ func parses(t *testing.T, program string, args []string) error {
 	return nil
 }
 
-// TestMutations makes one thing wrong at a time: each must be found, and named.
+// TestMutations introduces one mistake at a time into the manifests. The checks must report each.
 func TestMutations(t *testing.T) {
 	good := readManifests(t)
 	for _, c := range mutations {
@@ -174,7 +174,7 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-// TestStoppedMember: the pod for a stopped member's files is valid, and like the members' pods in what its command finds.
+// TestStoppedMember checks that the pod for working on a stopped member's files is valid, and matches the members' pods.
 func TestStoppedMember(t *testing.T) {
 	text, err := os.ReadFile(deploy + "/k8s/stopped-member/pod.yaml")
 	if err != nil {

@@ -13,7 +13,7 @@ spec:
 ---
 `
 
-// mutations are replacements of a manifest's first such text, and what the problem must say.
+// mutations lists the mistakes. Each replaces the first occurrence of old in a file, and must cause a problem that contains want.
 var mutations = []struct{ file, old, new, want string }{
 	// Kustomize and strict decoding.
 	{"kustomization.yaml", "members.yaml", "member.yaml", "kustomize"},
@@ -52,7 +52,7 @@ var mutations = []struct{ file, old, new, want string }{
 	{"worker.yaml", "drop:", "add:", "unrestricted capabilities"},
 	{"worker.yaml", "type: RuntimeDefault", "type: Unconfined", "seccompProfile"},
 	{"namespace.yaml", "enforce: restricted", "enforce: baseline", "namespace enforces"},
-	// How the objects fit one another and the program.
+	// Consistency between the objects, and with the program.
 	{"members.yaml", "podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady", "podManagementPolicy"},
 	{"members.yaml", "serviceName: rowlock-members", "serviceName: rowlock", "serviceName"},
 	{"members.yaml", "$(POD_NAMESPACE)/rowlock", "$(POD_NAMESPACE)/other", "--statefulset"},

@@ -12,17 +12,17 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// open names others by the values that let them in.
+// open holds chart values that admit clients and scrapers from other namespaces.
 const open = `
 networkPolicy:
   clients: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: apps}}}]
   scrapers: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
 `
 
-// caller is a pod that wants to reach a member.
+// caller is a pod that connects to a member.
 type caller struct {
 	who       string
-	namespace string // the members' is rowlock
+	namespace string // the members are in the namespace rowlock
 	labels    labels.Set
 }
 
@@ -63,7 +63,7 @@ func (c *caller) reaches(t *testing.T, policy *networkingv1.NetworkPolicy, port 
 	return false
 }
 
-// reachTable says who may reach which port of a member, by the policy that the chart makes.
+// reachTable returns a table of the callers that the chart's network policy admits to each port.
 func reachTable(t *testing.T) string {
 	t.Helper()
 	files, err := render(t, open)
@@ -115,7 +115,7 @@ func reachTable(t *testing.T) string {
 	return table.String()
 }
 
-// TestReach: the table of who may reach which port is what the chart's policy says.
+// TestReach checks the README's table of ports against the chart's network policy.
 func TestReach(t *testing.T) {
 	const mark = "<!-- From network.yaml, by 'make manifests'. -->\n"
 	path := deploy + "/k8s/README.md"

@@ -21,10 +21,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// The user of deploy/Containerfile; TestImage compares.
+// imageUser is the user in deploy/Containerfile, as TestImage checks.
 const imageUser = 65532
 
-// manifests are the objects by kind.
+// manifests holds the objects by kind.
 type manifests struct {
 	namespaces []*corev1.Namespace
 	members    []*appsv1.StatefulSet
@@ -37,7 +37,7 @@ type manifests struct {
 	others     []runtime.Object
 }
 
-// rules check how the objects fit one another and the program: what Kubernetes itself takes without a word.
+// rules checks that the objects are consistent with each other and with the program, which Kubernetes does not validate.
 func (m *manifests) rules() (wrong problems) {
 	if len(m.members) != 1 || len(m.workers) != 1 || len(m.namespaces) != 1 || len(m.budgets) != 1 || len(m.services) != 2 {
 		wrong.add("%d sets of members, %d of workers, %d namespaces, %d disruption budgets, %d services",
@@ -93,7 +93,7 @@ func (m *manifests) servicesByUse(wrong *problems) (headless, client *corev1.Ser
 	return headless, client
 }
 
-// portNumber is the number of a container's port; 0: it has none of that name.
+// portNumber returns the number of a container's port, or 0 if it has no such port.
 func portNumber(c corev1.Container, target intstr.IntOrString) int32 {
 	for _, p := range c.Ports {
 		if p.Name == target.StrVal || p.ContainerPort == target.IntVal {
@@ -161,7 +161,7 @@ func (m *manifests) memberRules(headless *corev1.Service, wrong *problems) {
 	}
 }
 
-// credentialRules: a container finds its credentials, and no others.
+// credentialRules checks that a container mounts exactly the credential files in want.
 func credentialRules(owner string, pod *corev1.PodSpec, want []string, wrong *problems) {
 	c := pod.Containers[0]
 	i := slices.IndexFunc(c.Env, func(v corev1.EnvVar) bool { return v.Name == "ROWLOCK_CREDENTIALS_DIR" })
@@ -188,7 +188,7 @@ func credentialRules(owner string, pod *corev1.PodSpec, want []string, wrong *pr
 	}
 }
 
-// mounted is the name of the volume at a path; empty: none is.
+// mounted returns the name of the volume at path, or "" if there is none.
 func mounted(c corev1.Container, path string) string {
 	for _, v := range c.VolumeMounts {
 		if v.MountPath == path {
@@ -238,7 +238,7 @@ func (m *manifests) workerRules(client *corev1.Service, wrong *problems) {
 	}
 }
 
-// accountRules: the members may read their own StatefulSet, which --statefulset names, and nobody else may do anything.
+// accountRules checks that the only permission granted is for the members to read the StatefulSet that --statefulset names.
 func (m *manifests) accountRules(wrong *problems) {
 	set := m.members[0]
 	account := set.Spec.Template.Spec.ServiceAccountName
@@ -270,7 +270,7 @@ func hasPort(s *corev1.Service, number int32) bool {
 	return slices.ContainsFunc(s.Spec.Ports, func(p corev1.ServicePort) bool { return p.Port == number })
 }
 
-// podRules hold for every pod.
+// podRules checks the rules that apply to every pod.
 func podRules(owner string, template *corev1.PodTemplateSpec, wrong *problems) {
 	pod := &template.Spec
 	if pod.EnableServiceLinks == nil || *pod.EnableServiceLinks {
@@ -311,7 +311,7 @@ func podRules(owner string, template *corev1.PodTemplateSpec, wrong *problems) {
 
 var reference = regexp.MustCompile(`\$\(([A-Z_]+)\)`)
 
-// undefined are the variables that the arguments name and the container doesn't have.
+// undefined returns the variables that the container's arguments use but its environment does not define.
 func undefined(c corev1.Container) (names []string) {
 	for _, arg := range c.Args {
 		for _, match := range reference.FindAllStringSubmatch(arg, -1) {
@@ -323,7 +323,7 @@ func undefined(c corev1.Container) (names []string) {
 	return names
 }
 
-// flagsOf are the flags of a container that runs the program: each is one argument, --flag=value.
+// flagsOf returns a container's arguments of the form --flag=value, by flag.
 func flagsOf(c corev1.Container) map[string]string {
 	flags := map[string]string{}
 	for _, arg := range c.Args {

@@ -37,12 +37,12 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 )
 
-// problems are what is wrong with the manifests, a line each.
+// problems lists the errors found in the manifests, one per line.
 type problems []string
 
 func (p *problems) add(format string, args ...any) { *p = append(*p, fmt.Sprintf(format, args...)) }
 
-// build returns the objects that kustomize makes of the files, with the API server's defaults.
+// build runs kustomize on the files and returns the objects, with the API server's defaults applied.
 func build(files map[string]string) (objects []runtime.Object, wrong problems) {
 	disk := filesys.MakeFsInMemory()
 	for name, text := range files {
@@ -74,7 +74,7 @@ func build(files map[string]string) (objects []runtime.Object, wrong problems) {
 	return objects, wrong
 }
 
-// validate is what the API server checks when an object is created.
+// validate runs the API server's validation for a new object.
 func validate(object runtime.Object) (wrong problems) {
 	internal, err := legacyscheme.Scheme.ConvertToVersion(object.DeepCopyObject(), runtime.InternalGroupVersioner)
 	if err != nil {
@@ -94,7 +94,7 @@ func validate(object runtime.Object) (wrong problems) {
 	case *rbac.RoleBinding:
 		errs = rbacvalidation.ValidateRoleBinding(o)
 	case *core.Service:
-		if o.Spec.ClusterIP != "" { // as the server does before it validates
+		if o.Spec.ClusterIP != "" { // the API server does this before it validates
 			o.Spec.ClusterIPs = []string{o.Spec.ClusterIP}
 		}
 		errs = corevalidation.ValidateServiceCreate(o)
@@ -117,7 +117,7 @@ func validate(object runtime.Object) (wrong problems) {
 	return wrong
 }
 
-// restricted judges a pod by the strictest Pod Security Standard.
+// restricted checks a pod against the strictest Pod Security Standard.
 func restricted(owner string, template *corev1.PodTemplateSpec) (wrong problems) {
 	evaluator, err := podsecuritypolicy.NewEvaluator(podsecuritypolicy.DefaultChecks())
 	if err != nil {
@@ -132,7 +132,7 @@ func restricted(owner string, template *corev1.PodTemplateSpec) (wrong problems)
 	return wrong
 }
 
-// check returns all that is wrong with the manifests, given as files of one directory.
+// check returns all problems in the manifests, which are given as the files of one directory.
 func check(files map[string]string) (*manifests, problems) {
 	objects, wrong := build(files)
 	m := &manifests{}
@@ -161,7 +161,7 @@ func check(files map[string]string) (*manifests, problems) {
 			m.others = append(m.others, o)
 		}
 	}
-	if len(wrong) == 0 { // else the rules would stumble over what isn't there
+	if len(wrong) == 0 { // the rules assume that all objects exist
 		wrong = m.rules()
 	}
 	return m, wrong

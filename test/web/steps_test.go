@@ -29,7 +29,8 @@ func refund(ctx context.Context, _ *worker.RawTask) error {
 	return steps.Sleep(ctx, "settle", time.Hour)
 }
 
-// fanOut waits for children in a queue without a worker. Their long names make the journal exceed the page that a task includes.
+// fanOut waits for children in a queue without a worker. Their long names make the journal too large for the single page that is returned
+// with a task.
 func fanOut(ctx context.Context, _ *worker.RawTask) error {
 	children := make([]steps.Child, 1100)
 	for i := range children {

@@ -27,9 +27,9 @@ import (
 )
 
 const (
-	// patience bounds each wait. Nothing is measured by it.
-	patience  = 5 * time.Minute
-	pollEvery = 200 * time.Millisecond
+	// waitTimeout limits each wait.
+	waitTimeout = 5 * time.Minute
+	pollEvery   = 200 * time.Millisecond
 
 	controllers = "statefulset,deployment,replicaset,job,cronjob,garbagecollector,serviceaccount,namespace,pvc-protection,disruption," +
 		"root-ca-cert-publisher,horizontalpodautoscaling"
@@ -51,8 +51,8 @@ type plane struct {
 	dir      string
 	network  *network
 	api      *corev1client.CoreV1Client
-	identity tls.Certificate // of the API server, the kubelet and the metrics adapter
-	env      []string        // of the tools
+	identity tls.Certificate // shared by the API server, the kubelet and the metrics adapter
+	env      []string        // the environment of the tools
 	services cache.Store
 	handled  sync.Map // the payloads that handlers have received
 	running  sync.WaitGroup
@@ -63,7 +63,7 @@ type plane struct {
 	retried map[string]bool
 }
 
-// clusters counts them, for their addresses.
+// clusters counts the clusters, so that each gets its own address range.
 var clusters atomic.Int32
 
 func newCluster(t *testing.T, quick bool) *cluster {
@@ -213,11 +213,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 func (c *cluster) eventually(what string, holds func() bool) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.ctx, patience)
+	ctx, cancel := context.WithTimeout(c.ctx, waitTimeout)
 	defer cancel()
 	for !holds() {
 		if !sleep(ctx, pollEvery) {
-			c.t.Fatalf("it took too long until %s", what)
+			c.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }

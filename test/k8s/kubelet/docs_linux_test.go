@@ -27,7 +27,7 @@ func TestDocs(t *testing.T) {
 		name := fmt.Sprintf("%s-helm%d", s.name, s.helm)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if s.name == "manifests" { // they set their namespace
+			if s.name == "manifests" { // the manifests set their own namespace
 				name = "rowlock"
 			}
 			script, _ := expand(t, s.name)
@@ -40,7 +40,7 @@ func TestDocs(t *testing.T) {
 	})
 }
 
-// TestEveryBlockRuns: every code block with a helm or kubectl command is part of a scenario.
+// TestEveryBlockRuns checks that every code block with a helm or kubectl command is part of a scenario.
 func TestEveryBlockRuns(t *testing.T) {
 	used := map[string]bool{}
 	for _, s := range scenarios {
@@ -63,7 +63,7 @@ func TestEveryBlockRuns(t *testing.T) {
 	}
 }
 
-// blocks returns a page's code blocks by "PAGE#HEADING N". Of a transcript, it returns only the commands.
+// blocks returns a page's code blocks by "PAGE#HEADING N". For a transcript, it returns only the commands.
 func blocks(t *testing.T, page string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repository, page))
@@ -131,7 +131,7 @@ func (c *cluster) sh(script string) string {
 	log, err := os.Create(c.path(c.namespace + "/script.out"))
 	c.must(err)
 	defer log.Close()
-	ctx, cancel := context.WithTimeout(c.ctx, 3*patience)
+	ctx, cancel := context.WithTimeout(c.ctx, 3*waitTimeout)
 	defer cancel()
 	command := exec.CommandContext(ctx, "bash", "-c", namespaceUse.ReplaceAllString(string(lib)+script, "${1}"+c.namespace))
 	path := []string{filepath.Dir(binary), fmt.Sprintf("%s/helm%d/bin", tools, c.helm), tools + "/cluster/bin", os.Getenv("PATH")}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// load is what clients do meanwhile: plain HTTP calls to the Service, none of which is repeated.
+// load makes plain HTTP calls to the Service during a test, and never retries them.
 type load struct {
 	cluster *cluster
 	token   string
@@ -23,10 +23,10 @@ type load struct {
 	mu       sync.Mutex // guards the rest
 	accepted map[string]bool
 	failed   []string
-	forgiven time.Time // calls that began before may fail
+	forgiven time.Time // calls that began before this time may fail
 }
 
-// startLoad starts callers, some of which make a connection for each call and others keep theirs.
+// startLoad starts four callers. Two open a connection for each call, and two reuse theirs.
 func (c *cluster) startLoad() *load {
 	c.t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
@@ -39,10 +39,10 @@ func (c *cluster) startLoad() *load {
 	return l
 }
 
-// callPause lies between two calls of a caller: what counts is that somebody calls at any moment, not how often.
+// callPause is the interval between a caller's calls. The load must be continuous, but need not be heavy.
 const callPause = 20 * time.Millisecond
 
-// call enqueues tasks until ctx ends. A call that has begun is not broken off.
+// call enqueues tasks until ctx is done. It finishes a call that is in progress.
 func (l *load) call(ctx context.Context, caller int) {
 	transport := &http.Transport{DialContext: l.cluster.dial, TLSClientConfig: l.trust, DisableKeepAlives: caller%2 == 0}
 	defer transport.CloseIdleConnections()
@@ -69,7 +69,7 @@ func (l *load) call(ctx context.Context, caller int) {
 	}
 }
 
-// enqueue makes one call, of which the answer must be that the task is accepted.
+// enqueue makes one call, and returns an error unless the task is accepted.
 func (l *load) enqueue(transport http.RoundTripper, payload string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -100,7 +100,7 @@ func (l *load) end() {
 	l.callers.Wait()
 }
 
-// failures are the calls that have failed since it was last asked.
+// failures returns and clears the list of failed calls.
 func (l *load) failures() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,15 +109,15 @@ func (l *load) failures() []string {
 	return failed
 }
 
-// forgive forgets calls that have failed, or will, because nobody could answer until now.
+// forgive ignores the failures of all calls that have begun so far, after an expected outage.
 func (l *load) forgive() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.failed, l.forgiven = nil, time.Now()
 }
 
-// goesOn waits until calls are answered: as many more as there are callers, at least.
-func (l *load) goesOn() {
+// awaitProgress waits until several more calls have succeeded.
+func (l *load) awaitProgress() {
 	l.cluster.t.Helper()
 	count := func() int {
 		l.mu.Lock()
@@ -128,17 +128,17 @@ func (l *load) goesOn() {
 	l.cluster.eventually("calls are answered", func() bool { return count() > before+8 })
 }
 
-// unharmed fails the test if a call has failed since it was last asked.
-func (l *load) unharmed(during string) {
+// checkNoFailures fails the test if any call has failed since the last check.
+func (l *load) checkNoFailures(during string) {
 	l.cluster.t.Helper()
-	l.goesOn()
+	l.awaitProgress()
 	if failed := l.failures(); len(failed) > 0 {
 		l.cluster.t.Errorf("%s: %d calls failed:\n%s", during, len(failed), strings.Join(failed[:min(len(failed), 10)], "\n"))
 	}
 }
 
-// allRan ends the load, and waits until each task that was accepted has run.
-func (l *load) allRan() {
+// awaitAllHandled stops the load, and waits until every accepted task has run.
+func (l *load) awaitAllHandled() {
 	l.cluster.t.Helper()
 	l.end()
 	l.cluster.eventually("every accepted task has run", func() bool {

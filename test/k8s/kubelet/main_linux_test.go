@@ -27,7 +27,8 @@ var tools, scratch = os.Getenv(toolsVariable), os.Getenv(scratchVariable)
 var binary = filepath.Join(scratch, "bin", "rowlock")
 
 func TestMain(m *testing.M) {
-	// A thread of the pods' namespaces mustn't be the first one: others know this process's namespace by it.
+	// The ip commands identify the node's network namespace by this process's ID, which refers to the main thread. Lock that thread so that
+	// it never enters a pod's namespace.
 	runtime.LockOSThread()
 	code, err := run(m)
 	if err != nil {

@@ -31,7 +31,7 @@ func (c *cluster) scale(n int) {
 	c.sh(fmt.Sprintf("kubectl scale statefulset/rowlock -n rowlock --replicas=%d", n))
 }
 
-// members are the running pods of the StatefulSet, by name.
+// members returns the running pods of the StatefulSet, by name.
 func (c *cluster) members() map[string]*pod {
 	members := map[string]*pod{}
 	for _, p := range c.list() {
@@ -42,37 +42,39 @@ func (c *cluster) members() map[string]*pod {
 	return members
 }
 
-// testStart: pods that start at the same time form one cluster. All lost at once, they come back with other addresses, and with all tasks.
+// testStart checks that pods that start together form one cluster. If all are deleted at once, they must return at new addresses with all
+// tasks.
 func testStart(c *cluster) {
 	c.install(3)
 	l := c.startLoad()
-	l.goesOn()
+	l.awaitProgress()
 	c.sh("kubectl delete pod -n rowlock -l app.kubernetes.io/component=member --force --grace-period=0")
 	c.awaitVoters(3)
 	l.forgive()
-	l.unharmed("when they are back")
-	l.allRan()
+	l.checkNoFailures("when they are back")
+	l.awaitAllHandled()
 }
 
-// TestRollout: members are replaced one by one, and no call fails.
+// TestRollout checks that no call fails while the members are replaced one by one.
 func TestRollout(t *testing.T) {
 	long(t)
 	c := installed(t, 3)
 	l := c.startLoad()
-	l.unharmed("at rest")
+	l.checkNoFailures("at rest")
 	before := c.members()
 	c.sh("kubectl rollout restart statefulset/rowlock -n rowlock")
 	c.awaitVoters(3)
-	l.unharmed("during the rollout")
+	l.checkNoFailures("during the rollout")
 	for name, p := range c.members() {
 		if before[name] == p {
 			t.Errorf("%s wasn't replaced", name)
 		}
 	}
-	l.allRan()
+	l.awaitAllHandled()
 }
 
-// TestStuckRollout: a member that doesn't become ready stops the rollout, and the others serve on; the way back is another rollout.
+// TestStuckRollout checks that a member that never becomes ready stops the rollout while the others keep serving, and that a rollback
+// recovers.
 func TestStuckRollout(t *testing.T) {
 	long(t)
 	c := installed(t, 3)
@@ -85,19 +87,19 @@ func TestStuckRollout(t *testing.T) {
 			t.Errorf("%s was touched", name)
 		}
 	}
-	l.unharmed("while the rollout is stuck")
+	l.checkNoFailures("while the rollout is stuck")
 	c.sh("helm rollback rowlock -n rowlock")
 	c.awaitVoters(3)
-	l.unharmed("on the way back")
-	l.allRan()
+	l.checkNoFailures("on the way back")
+	l.awaitAllHandled()
 }
 
-// TestNodeLoss: the leader's node is cut off, and another member leads. When the node is given up, the pod starts elsewhere with its volume.
+// TestNodeLoss disconnects the leader's node. Another member must take over, and once the pod is deleted it must restart with its volume.
 func TestNodeLoss(t *testing.T) {
 	long(t)
 	c := installed(t, 3)
 	l := c.startLoad()
-	l.goesOn()
+	l.awaitProgress()
 	lost := c.members()[strings.TrimSpace(c.sh("member cluster status -o json | jq -r .leader_id"))]
 	if err := lost.lose(); err != nil {
 		t.Fatal(err)
@@ -105,20 +107,20 @@ func TestNodeLoss(t *testing.T) {
 	c.sh(fmt.Sprintf(`moved() { kubectl exec -n rowlock "$1" -- rowlock cluster status -o json | jq -e '.leader_id // "" | . != "" and . != %q'; }
 		either() { moved rowlock-0 || moved rowlock-1; }
 		await either`, lost.Name))
-	l.goesOn()
-	l.forgive() // also calls on their way to the lost node
-	l.unharmed("without the node")
+	l.awaitProgress()
+	l.forgive() // including calls in flight to the lost node
+	l.checkNoFailures("without the node")
 	c.sh("kubectl delete pod -n rowlock --force --grace-period=0 " + lost.Name)
 	c.awaitVoters(3)
 	if p := c.members()[lost.Name]; p.sandbox.address == lost.sandbox.address {
 		t.Error("the pod has its old address")
 	}
-	l.unharmed("when the pod is back")
-	l.allRan()
+	l.checkNoFailures("when the pod is back")
+	l.awaitAllHandled()
 }
 
-// TestScale: members come and go by the number of replicas alone, also when the leader goes, when several go at once, and with volumes of
-// before; no call fails, and a set of none keeps them all.
+// TestScale checks that the number of replicas alone adds and removes members, including the leader, several at once, and members with old
+// volumes. No call may fail. Scaling to zero must keep the membership.
 func TestScale(t *testing.T) {
 	long(t)
 	c := installed(t, 1)
@@ -127,14 +129,14 @@ func TestScale(t *testing.T) {
 		t.Helper()
 		c.scale(n)
 		c.awaitVoters(n)
-		l.unharmed(fmt.Sprintf("while it was scaled to %d", n))
+		l.checkNoFailures(fmt.Sprintf("while it was scaled to %d", n))
 	}
 	scale(3)
 	scale(5)
 	c.sh("member cluster transfer-leader rowlock-4")
-	l.unharmed("while the leadership moved")
+	l.checkNoFailures("while the leadership moved")
 	scale(3)
-	scale(5) // with the volumes of before
+	scale(5) // reuses the old volumes
 	scale(1)
 	scale(3)
 
@@ -143,11 +145,11 @@ func TestScale(t *testing.T) {
 	c.scale(3)
 	c.awaitVoters(3)
 	l.forgive()
-	l.unharmed("when they are back")
-	l.allRan()
+	l.checkNoFailures("when they are back")
+	l.awaitAllHandled()
 }
 
-// TestScaleUnseen: while the members cannot read the StatefulSet nobody leaves, and the cluster serves on.
+// TestScaleUnseen checks that no member is removed while the members cannot read the StatefulSet, and that the cluster keeps serving.
 func TestScaleUnseen(t *testing.T) {
 	long(t)
 	c := installed(t, 5)
@@ -157,9 +159,9 @@ func TestScaleUnseen(t *testing.T) {
 	c.scale(3)
 	c.eventually("the pods are gone", func() bool { return len(c.members()) == 3 })
 	c.sh("await prints 'length == 5' member cluster members -o json")
-	l.unharmed("without the API server")
+	l.checkNoFailures("without the API server")
 	c.sh("helm upgrade rowlock deploy/helm -n rowlock --reuse-values")
 	c.awaitVoters(3)
-	l.unharmed("when it is back")
-	l.allRan()
+	l.checkNoFailures("when it is back")
+	l.awaitAllHandled()
 }

@@ -15,18 +15,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// network is a node's: a bridge with an address for what the cluster itself serves, and one after the other for pods.
+// network is a node's bridge. It has one address for the control plane, and assigns consecutive addresses to pods.
 type network struct {
 	number int          // 10.number.0.0/16
-	next   atomic.Int32 // of the next pod's address
+	next   atomic.Int32 // numbers the pods' addresses
 }
 
-// node is the address of the control plane, the kubelet and DNS.
+// node returns the address of the control plane, the kubelet and DNS.
 func (n *network) node() string { return fmt.Sprintf("10.%d.0.1", n.number) }
 
 func (n *network) bridge() string { return fmt.Sprintf("node%d", n.number) }
 
-// ip runs commands of iproute2, a line each, in the network namespace of the calling thread.
+// ip runs iproute2 commands in the network namespace of the calling thread.
 func ip(lines ...string) error {
 	command := exec.Command("ip", "-batch", "-")
 	command.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
@@ -51,14 +51,14 @@ func newNetwork(t *testing.T, number int) *network {
 	return n
 }
 
-// sandbox is a pod's network namespace, which ends when it is closed and its processes have ended.
+// sandbox is a pod's network namespace. It exists until it is closed and its processes have exited.
 type sandbox struct {
 	namespace *os.File
-	link      string // the bridge's end of its cable
+	link      string // the bridge's end of the veth pair
 	address   string
 }
 
-// connect makes a namespace with the next address.
+// connect creates a namespace with the next address.
 func (n *network) connect() (*sandbox, error) {
 	next := n.next.Add(1)
 	s := &sandbox{link: fmt.Sprintf("p%d-%d", n.number, next), address: fmt.Sprintf("10.%d.%d.%d", n.number, 10+next/200, 1+next%200)}
@@ -78,7 +78,7 @@ func (n *network) connect() (*sandbox, error) {
 	return s, ip("link set "+s.link+" master "+n.bridge(), "link set "+s.link+" up")
 }
 
-// do runs fn on a thread in the namespace: what it starts and listens on is there.
+// do runs fn on a thread in the namespace, so that its processes and listeners belong to the namespace.
 func (s *sandbox) do(fn func() error) error {
 	return onThread(func() error {
 		if err := unix.Setns(int(s.namespace.Fd()), unix.CLONE_NEWNET); err != nil {
@@ -97,18 +97,18 @@ func (s *sandbox) dial(ctx context.Context, network, address string) (conn net.C
 	return conn, err
 }
 
-// unplug cuts the pod off.
+// unplug disconnects the pod from the bridge.
 func (s *sandbox) unplug() error { return ip("link set " + s.link + " down") }
 
-// remove takes the cable away, and with it whoever is connected still.
+// remove deletes the link, which breaks any remaining connections.
 func (s *sandbox) remove() error {
 	err := ip("link delete " + s.link)
 	s.namespace.Close()
 	return err
 }
 
-// onThread runs fn on a thread of its own, which is back in this process's network namespace afterwards. A thread that can't go back isn't
-// given to others: it ends.
+// onThread runs fn on a locked thread, and then returns the thread to the process's network namespace. If that fails, the thread stays
+// locked, so the runtime ends it instead of reusing it.
 func onThread(fn func() error) error {
 	done := make(chan error)
 	go func() {

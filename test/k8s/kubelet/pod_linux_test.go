@@ -30,13 +30,13 @@ type pod struct {
 	dir         string
 	claims      map[string]string // directories by volume name
 	mounts      []string
-	token       string // of its service account
+	token       string // the service account's token
 	env         []string
 	sandbox     *sandbox
 	connected   atomic.Bool
 	log         output
 
-	alive, wanted context.Context // end when it is killed, and when it begins to terminate
+	alive, wanted context.Context // canceled when the pod is killed, and when it begins to terminate
 	kill, stop    context.CancelFunc
 
 	publishing sync.Mutex // orders status updates
@@ -196,7 +196,7 @@ func (p *pod) once() (int32, error) {
 		p.probe(probing)
 		p.shutDown(running, command.Process)
 	})
-	_ = command.Wait() // the exit code tells
+	_ = command.Wait() // the exit code is read below
 	exited()
 	watchers.Wait()
 	return int32(command.ProcessState.ExitCode()), nil

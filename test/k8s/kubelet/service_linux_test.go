@@ -19,7 +19,7 @@ import (
 
 const (
 	domain = "cluster.local"
-	// serviceDelay is how late the nodes hear that a pod isn't ready any more, or ends.
+	// serviceDelay is how long Services take to notice that a pod is no longer ready.
 	serviceDelay = time.Second
 )
 
@@ -32,7 +32,7 @@ func (c *cluster) serveServices() {
 			if s.Spec.Selector == nil || s.Spec.ClusterIP == corev1.ClusterIPNone {
 				return
 			}
-			if cancel := stop[s.Spec.ClusterIP]; cancel != nil { // of a deleted Service
+			if cancel := stop[s.Spec.ClusterIP]; cancel != nil { // a deleted Service had this address
 				cancel()
 			}
 			ctx, cancel := context.WithCancel(c.ctx)
@@ -44,7 +44,7 @@ func (c *cluster) serveServices() {
 	})
 }
 
-// balancer sends each connection to the next pod that is ready, as far as the nodes have heard.
+// balancer sends each connection to the next pod that it considers ready.
 type balancer struct {
 	cluster *cluster
 	service *corev1.Service
@@ -68,7 +68,7 @@ func (b *balancer) listen(ctx context.Context) {
 	})
 }
 
-// serve takes connections until the listener is closed and ctx ends.
+// serve accepts connections until the listener is closed, and waits for them to end.
 func (b *balancer) serve(ctx context.Context, listener net.Listener) {
 	var connections sync.WaitGroup
 	defer connections.Wait()
@@ -81,7 +81,7 @@ func (b *balancer) serve(ctx context.Context, listener net.Listener) {
 	}
 }
 
-// next are the addresses of the pods that connections are sent to.
+// next returns the addresses of the pods that may receive connections.
 func (b *balancer) next() (addresses []string) {
 	for _, p := range b.cluster.selected(b.service) {
 		if p.offered() {
@@ -91,7 +91,7 @@ func (b *balancer) next() (addresses []string) {
 	return addresses
 }
 
-// selected are the running pods of a Service.
+// selected returns the running pods of a Service.
 func (c *cluster) selected(s *corev1.Service) (pods []*pod) {
 	for _, p := range c.list() {
 		if p.Namespace == s.Namespace && labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(p.Labels)) {
@@ -101,7 +101,7 @@ func (c *cluster) selected(s *corev1.Service) (pods []*pod) {
 	return pods
 }
 
-// pass carries one connection.
+// pass forwards one connection.
 func (b *balancer) pass(ctx context.Context, client net.Conn) {
 	defer client.Close()
 	addresses := b.next()
@@ -114,14 +114,14 @@ func (b *balancer) pass(ctx context.Context, client net.Conn) {
 		return
 	}
 	defer server.Close()
-	defer context.AfterFunc(ctx, func() { // a pod that was cut off says nothing any more
+	defer context.AfterFunc(ctx, func() { // a disconnected pod never closes its side
 		client.Close()
 		server.Close()
 	})()
 	var both sync.WaitGroup
 	for _, way := range [][2]*net.TCPConn{{client.(*net.TCPConn), server.(*net.TCPConn)}, {server.(*net.TCPConn), client.(*net.TCPConn)}} {
 		both.Go(func() {
-			if _, err := io.Copy(way[0], way[1]); err != nil { // one that was cut off is cut off for the other side too
+			if _, err := io.Copy(way[0], way[1]); err != nil { // propagate a broken connection as a reset
 				_ = way[0].SetLinger(0)
 				way[0].Close()
 				return
@@ -132,7 +132,7 @@ func (b *balancer) pass(ctx context.Context, client net.Conn) {
 	both.Wait()
 }
 
-// serveNames answers for the Services' names and those of the pods behind the headless one.
+// serveNames serves DNS for the Services and for the pods of the headless Service.
 func (c *cluster) serveNames() {
 	c.t.Helper()
 	socket, err := net.ListenPacket("udp", c.network.node()+":53")
@@ -159,7 +159,7 @@ func (c *cluster) serveNames() {
 	})
 }
 
-// resolve returns the addresses of a name; false: there is no such name.
+// resolve returns the addresses of a name, and whether the name exists.
 func (c *cluster) resolve(name string) (addresses []string, known bool) {
 	for _, object := range c.services.List() {
 		s := object.(*corev1.Service)

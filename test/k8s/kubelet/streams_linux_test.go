@@ -65,11 +65,11 @@ func (c *cluster) serveKubelet() {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		remotecommand.ServeExec(w, r, p, p.Name, p.UID, p.container.Name, r.URL.Query()["command"], options, patience, patience,
+		remotecommand.ServeExec(w, r, p, p.Name, p.UID, p.container.Name, r.URL.Query()["command"], options, waitTimeout, waitTimeout,
 			protocols.SupportedStreamingProtocols)
 	})
 	route("/portForward/{namespace}/{pod}", func(p *pod, w http.ResponseWriter, r *http.Request) {
-		portforward.ServePortForward(w, r, p, p.Name, p.UID, &portforward.V4Options{}, patience, patience, portforward.SupportedProtocols)
+		portforward.ServePortForward(w, r, p, p.Name, p.UID, &portforward.V4Options{}, waitTimeout, waitTimeout, portforward.SupportedProtocols)
 	})
 	c.serveTLS(kubeletPort, mux)
 }
