@@ -38,7 +38,7 @@ CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test
 CORE_OMITTED  := Test(RequestCostOf.*|BoundaryValues|Graphs|BatchResultsModel|Churn)
 CORE_E2E      := TestTasksSurviveAKilledLeader
 CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8
-REPORT        := go run ./test/report -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
+REPORT        := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
 NESTED_MODULES := bench/peers test/k8s test/rules test/web
 
@@ -119,8 +119,8 @@ test: build ## Run the short tests of the core packages, and one test of a three
 	@echo
 	@echo 'Not run: the other Go packages and end-to-end tests, the API sweeps, the longest model tests and the race detector.'
 	@echo '  Run them with: make test-all'
-	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard and Kubernetes.'
-	@echo '  Run everything with: bash .ci/run'
+	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard, Kubernetes, and the skipped tests, which need root.'
+	@echo '  Run everything, as root, with: bash .ci/run'
 
 .PHONY: test-all
 test-all: race-note ## Run the short tests of all Go packages with the race detector, and all end-to-end tests

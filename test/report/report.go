@@ -156,17 +156,21 @@ func skipReason(output []string) string {
 }
 
 // close writes the summary. It returns an error if a test failed, none ran, or, in strict mode, an unlisted test was skipped.
-func (r *report) close(allowed allowedSkips, strict bool) error {
+func (r *report) close(allowed allowedSkips, strict, brief bool) error {
 	unlisted := 0
 	for _, name := range r.skipped {
 		why, ok := allowed.reason(name)
 		if !ok {
 			unlisted++
 			why = "not in the list of allowed skips"
+		} else if brief {
+			continue
 		}
 		fmt.Fprintf(r.out, "--- SKIP: %s %s: %s (%s)\n", name.pkg, name.test, r.why[name], why)
 	}
-	r.showSlowest()
+	if !brief {
+		r.showSlowest()
+	}
 	for _, f := range r.failed { // near the end, where people look first
 		fmt.Fprintf(r.out, "--- FAIL: %s\n", f.name)
 		for _, line := range f.excerpt {

@@ -42,7 +42,7 @@ func TestReport(t *testing.T) {
 	for _, c := range []struct {
 		name, input, allowed string
 		err                  string // a substring of the expected error; empty for success
-		lenient              bool
+		lenient, brief       bool
 		shows, hides         []string
 	}{
 		{name: "a passing package is its closing line", input: passing,
@@ -53,6 +53,9 @@ func TestReport(t *testing.T) {
 		{name: "outside CI a failure still fails", input: passing + failing, lenient: true, err: "failed"},
 		{name: "a listed skip passes, subtests with it", input: passing + skipping, allowed: "m/b TestDisk needs a loop device",
 			shows: []string{"TestDisk/loop", "needs a loop device"}},
+		{name: "a brief report only counts listed skips and omits slow tests", brief: true, allowed: "m/b TestDisk needs a loop device",
+			input: strings.ReplaceAll(passing, "0.01}", "7.25}") + skipping, shows: []string{"1 skipped"}, hides: []string{"SKIP", "SLOW"}},
+		{name: "a brief report names an unlisted skip", brief: true, lenient: true, input: passing + skipping, shows: []string{"TestDisk/loop"}},
 		{name: "another package's entry does not count", input: passing + skipping, allowed: "m/a TestDisk needs a loop device",
 			err: "1 tests were skipped"},
 		{name: "a failure shows its output", input: passing + failing,
@@ -76,7 +79,7 @@ func TestReport(t *testing.T) {
 			if err := r.read(strings.NewReader(c.input)); err != nil {
 				t.Fatal(err)
 			}
-			err = r.close(allowed, !c.lenient)
+			err = r.close(allowed, !c.lenient, c.brief)
 			if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) {
 				t.Errorf("error %v, want %q", err, c.err)
 			}
