@@ -53,7 +53,9 @@ func TestOffline(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/offline", Cmds: scriptCommands, RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
-			env.Vars = append(env.Vars, endAtOnce)
+			// The developer may be running a server on the default ports, so the scripts neither listen on them nor connect to them.
+			env.Vars = append(env.Vars, endAtOnce, "ROWLOCK_ADDR=127.0.0.1:1",
+				"ROWLOCK_API_ADDR=127.0.0.1:0", "ROWLOCK_RAFT_ADDR=127.0.0.1:0", "ROWLOCK_HTTP_ADDR=127.0.0.1:0")
 			return nil
 		},
 	})
