@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"bytes"
+	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -168,5 +170,16 @@ func TestRaftLoggerDeduplicatesWarnings(t *testing.T) {
 	}
 	if warnings := j.matching(slog.LevelDebug, ""); len(warnings) != 3 {
 		t.Errorf("%d lines: %q", len(warnings), warnings)
+	}
+}
+
+// TestRaftLoggerIsQuietAboutItsOwnShutdown checks that a graceful stop does not look like a protocol error.
+func TestRaftLoggerIsQuietAboutItsOwnShutdown(t *testing.T) {
+	for cause, want := range map[error]int{&net.OpError{Op: "read", Err: net.ErrClosed}: 0, raft.ErrTransportShutdown: 0, io.ErrUnexpectedEOF: 1} {
+		var out logBuffer
+		newRaftLogger(slog.New(slog.NewTextHandler(&out, nil))).Error("failed to decode incoming command", "error", cause)
+		if lines := out.matching(slog.LevelDebug, ""); len(lines) != want {
+			t.Errorf("%v: got %q, want %d lines", cause, lines, want)
+		}
 	}
 }

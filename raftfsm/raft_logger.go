@@ -2,10 +2,13 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"log/slog"
+	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,7 +39,8 @@ var slogLevels = map[hclog.Level]slog.Level{
 // Log writes a message. It logs raft's info messages, routine warnings and repeated warnings at debug level.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
-	if level == hclog.Info || isFirstElection(msg, args) || peerFailureMessages[msg] || to >= slog.LevelWarn && l.recent.repeated(msg, args) {
+	routine := level == hclog.Info || isFirstElection(msg, args) || peerFailureMessages[msg] || isLocalClose(args)
+	if routine || to >= slog.LevelWarn && l.recent.repeated(msg, args) {
 		to = slog.LevelDebug
 	}
 	if !l.logger.Enabled(context.Background(), to) {
@@ -98,6 +102,14 @@ func isFirstElection(msg string, args []any) bool {
 		}
 	}
 	return false
+}
+
+// isLocalClose reports whether a message is about a connection or transport that this member closed itself, as it does when it stops.
+func isLocalClose(args []any) bool {
+	return slices.ContainsFunc(args, func(arg any) bool {
+		err, ok := arg.(error)
+		return ok && (errors.Is(err, net.ErrClosed) || errors.Is(err, raft.ErrTransportShutdown))
+	})
 }
 
 // plainArgs resolves hclog's deferred formats, and converts values that would be JSON objects to strings. Log collectors reject a field
