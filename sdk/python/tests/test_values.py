@@ -187,7 +187,7 @@ class Values(unittest.TestCase):
             (bytes, "/w==", b"\xff", "would arrive as bytes"),
             (Any, Decimal(15), "15", "would arrive as str: annotate it as Decimal"),
             (dict, collections.OrderedDict(at=[NOON]), {"at": [NOON.isoformat()]}, "value['at'][0] is of type datetime"),
-            (dict, {1: "a"}, {"1": "a"}, "value (a key) is of type int"),
+            (dict, {1: "a"}, {"1": "a"}, "(a key) is of type int but would arrive as str: name int in the annotation"),
             (Any, (1, 2), [1, 2], "would arrive as list"),
             (Any, Charge(1), {"order": 1}, "would arrive as dict"),
             (typing.Hashable, UUID(int=1), str(UUID(int=1)), "would arrive as str"),

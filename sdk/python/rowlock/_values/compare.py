@@ -101,7 +101,8 @@ class _Comparison:
         member, chosen = (next((base for base in cls.__mro__ if base in declared), None) for cls in (ours, theirs))
         ambiguous = member is not None and member is not chosen
         if Any in declared:
-            advice = f"annotate it as {ours.__name__}, or convert it to a JSON type"
+            annotate = f"name {ours.__name__} in the annotation of its container" if path else f"annotate it as {ours.__name__}"
+            advice = f"{annotate}, or convert it to a JSON type"
         elif hints.is_model(ours) and hints.is_model(theirs) and ours not in declared:
             advice = f"add {ours.__name__} to the annotation"
         elif ambiguous:
