@@ -1,7 +1,7 @@
 #!/bin/sh
 # A refund that waits up to three days for a manager. The signal may come early, or twice. It appends to approval.log.
 #
-#   rowlock worker --queues refunds --exec ./approval.sh
+#   rowlock worker --queues refunds --exec examples/shell/approval.sh
 #   rowlock enqueue refunds --unique-key order-7 --payload 7
 #   rowlock task signal --queue refunds --unique-key order-7 approval --payload true
 set -eu

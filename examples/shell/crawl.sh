@@ -1,7 +1,7 @@
 #!/bin/sh
 # Counts the pages of a site. Each page waits for its children without occupying one of the two handlers. It appends to crawl.log.
 #
-#   rowlock worker --queues crawls --concurrency 2 --exec ./crawl.sh
+#   rowlock worker --queues crawls --concurrency 2 --exec examples/shell/crawl.sh
 #   rowlock enqueue crawls --raw --payload site --wait
 set -eu
 url=$(cat)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # A long job that continues from its checkpoint after a crash or deploy. It appends to export.log.
 #
-#   rowlock worker --queues exports --exec ./export.sh
+#   rowlock worker --queues exports --exec examples/shell/export.sh
 #   rowlock enqueue exports --payload 10000
 set -eu
 rows=$(cat)
