@@ -84,10 +84,10 @@ func (d *dashboards) cpuPercent(ctx context.Context, n int) (_ float64, err erro
 func (d *dashboards) stream(ctx context.Context) error {
 	n, err := d.fetch(ctx, http.MethodPost, "/v1/live", overviewCalls, io.Discard)
 	d.received.Add(n)
-	if n > 0 && ctx.Err() != nil {
-		return nil
+	if n == 0 || ctx.Err() == nil {
+		return errors.Join(errors.New("a dashboard's stream failed"), err)
 	}
-	return errors.Join(errors.New("a dashboard's stream failed"), err)
+	return nil
 }
 
 // cpuSeconds returns the server's total CPU time, according to its metrics.

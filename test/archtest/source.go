@@ -34,10 +34,6 @@ func parse(path string) (source, error) {
 
 func (s *source) at(node ast.Node) string { return s.set.Position(node.Pos()).String() }
 
-func (s *source) imports(path string) bool {
-	return slices.ContainsFunc(s.file.Imports, func(spec *ast.ImportSpec) bool { return spec.Path.Value == strconv.Quote(path) })
-}
-
 // calls returns the file's references to the named functions of the standard package pkg.
 func (s *source) calls(pkg string, names ...string) []*ast.SelectorExpr {
 	local := ""
