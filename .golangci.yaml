@@ -2,6 +2,9 @@
 # the same mistakes sooner, in the editor.
 version: "2"
 
+run:
+  build-tags: [examples, oidc] # tests that have their own make target
+
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
   enable:
