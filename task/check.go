@@ -209,7 +209,7 @@ func (c *checker) names() {
 		shapes[r.shape]++
 		shape := m.tasks.shape(r)
 		if int(shape.kind) >= len(kinds) || int(shape.keys) >= len(keySets) {
-			c.report("tasks", r.id, "its kind or flow isn't known")
+			c.report("tasks", r.id, "its kind or dispatch keys are unknown")
 			return
 		}
 		kinds[shape.kind]++
@@ -228,7 +228,7 @@ func (c *checker) names() {
 		c.expect("shapes", 0, fmt.Sprintf("the number of tasks of shape %d", i+1), int64(m.tasks.shapes.held.at(uint32(i+1)).refs), n)
 	}
 	for i, n := range keySets[1:] {
-		c.expect("flows", 0, fmt.Sprintf("the number of tasks of flow %d", i+1), int64(m.dispatchKeys.at(uint32(i+1)).refs), n)
+		c.expect("flows", 0, fmt.Sprintf("the number of tasks with dispatch keys %d", i+1), int64(m.dispatchKeys.at(uint32(i+1)).refs), n)
 	}
 }
 
@@ -317,7 +317,7 @@ func (c *checker) producers() {
 				parts[a.part] = true
 			}
 		}
-		c.expect("producers", 0, "the bytes of answers of a producer", int64(p.bytes), int64(bytes))
+		c.expect("producers", 0, "the size of a producer's responses", int64(p.bytes), int64(bytes))
 		if p.id != id || id > m.lastProducer {
 			c.report("producers", 0, "producer %d isn't found, or wasn't opened yet", id)
 		}
@@ -351,12 +351,12 @@ func (c *checker) summaryIndex() {
 	counted := make([]cohort, x.cohorts.top())
 	c.each(func(s slot, r *record) {
 		if int(s>>summaryBits) >= len(x.marks) {
-			c.report("census", r.id, "it isn't in it")
+			c.report("census", r.id, "it is missing from the index")
 			return
 		}
 		n, state := x.at(s)>>markStates, State(x.at(s)&(1<<markStates-1))
 		if int(n) >= x.cohorts.top() || x.cohorts.at(uint32(n)).cohortKey != c.m.cohortOf(r) || state != r.state {
-			c.report("census", r.id, "it is counted elsewhere")
+			c.report("census", r.id, "it is counted in the wrong cohort")
 			return
 		}
 		counted[n].live[state]++

@@ -72,7 +72,7 @@ func (p *producer) replay(c *Enqueue) (Result, bool) {
 		if a.part == c.Part {
 			items, err := readItems(a.items)
 			if err != nil {
-				panic("task: a recorded answer in memory doesn't decode")
+				panic("task: cannot decode a recorded response")
 			}
 			return Result{Items: items, Replayed: true}, true
 		}

@@ -117,7 +117,7 @@ func (m *Machine) request(c *Request, want bool) Result {
 func (m *Machine) replayRequest(e *requestEntry, want bool) Result {
 	items, err := readItems(e.items)
 	if err != nil {
-		panic("task: a recorded answer in memory doesn't decode")
+		panic("task: cannot decode a recorded response")
 	}
 	res := Result{Code: e.code, Items: items, Replayed: true}
 	if !want {

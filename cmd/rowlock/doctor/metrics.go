@@ -114,7 +114,7 @@ func (d *Doctor) fetch(ctx context.Context, addr, path string) (metrics, error) 
 		return nil, errMetricsDenied
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", url, resp.Status)
+		return nil, fmt.Errorf("%s responded with %s", url, resp.Status)
 	}
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	return parser.TextToMetricFamilies(io.LimitReader(resp.Body, maxMetrics))
