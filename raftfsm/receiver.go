@@ -145,9 +145,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 	}
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
-		// Flush entries left from this member's leadership. Otherwise raft could acknowledge entries that are only in memory, and the
-		// sender would count them as durable. If this member still leads, it may append more entries after the flush. Those entries need no
-		// flush, because the sender built its request before they existed.
+		// Wait until the entries that this member appended as leader are on disk. Otherwise raft could acknowledge entries that are only in
+		// memory, and the sender would count them as durable. If this member is still the leader, it may append more entries after the
+		// wait. The request was built before those entries existed and cannot refer to them, so they need not be on disk.
 		if err := r.log.tail.waitWritten(r.log.tail.lastUnwritten(), false); err != nil {
 			return nil, err
 		}

@@ -82,7 +82,7 @@ func durationFloor(bucket int) Duration {
 	return Duration(durationSteps+bucket%durationSteps) << (bucket/durationSteps - 1)
 }
 
-// Since returns the counts that were added after before, an earlier copy of d.
+// Since returns the difference between d and an earlier copy of it.
 func (d *Durations) Since(before *Durations) (later Durations) {
 	for i := range d {
 		later[i] = d[i] - before[i]
@@ -158,8 +158,8 @@ func (t *Timing) Add(other *Timing) {
 	t.Sum += other.Sum
 }
 
-// Since returns the counts that were added after before, an earlier copy of t. If t has a lower total than before, t is treated as having
-// restarted at zero.
+// Since returns the difference between t and an earlier copy of it. If t has a lower total than the copy, t is treated as having restarted
+// at zero.
 func (t *Timing) Since(before *Timing) Timing {
 	if t.Count() < before.Count() {
 		return *t
@@ -225,8 +225,8 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 	return to, 0
 }
 
-// Add adds to t the increase of each counter between the readings before and now. A counter that has decreased, as after a restore, is
-// treated as having restarted at zero.
+// Add adds to t the increase of each counter between two readings. A counter that has decreased, as after a restore, is treated as having
+// restarted at zero.
 func (t *QueueTotals) Add(now, before *QueueTotals) {
 	grown := func(now, before uint64) uint64 {
 		if now < before {

@@ -35,7 +35,7 @@ func (m *Machine) replace(c *Replace) Result {
 	return Result{Items: []Item{item}}
 }
 
-// amend gives a waiting task or dead letter the payload, queue, priority and timeout of the new task to, and makes it runnable. The amended
+// amend copies the payload, queue, priority and timeout of a NewTask to a waiting task or dead letter, and makes it runnable. The amended
 // task keeps its ID, so it stays in its workflow and batch.
 func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 	q, code := m.queueFor(to.Queue)

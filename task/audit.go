@@ -133,7 +133,7 @@ func (r *Result) summary(c Command) (Code, uint32) {
 		return r.Items[0].Code, 0
 	}
 	switch c.(type) {
-	case *PurgeQueue, *CancelBatch, *CancelWorkflow: // later Ticks make the changes
+	case *PurgeQueue, *CancelBatch, *CancelWorkflow: // Other is the number of tasks that later Tick commands will remove or cancel
 		return OK, uint32(r.Items[0].Other)
 	}
 	if len(r.Items) == 0 {

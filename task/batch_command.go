@@ -8,7 +8,7 @@ import (
 // CallbackKind says when a callback of a batch is enqueued.
 type CallbackKind uint8
 
-// The kinds. Their numbers are part of the formats. Callbacks that are due together are enqueued in this order.
+// The kinds. Their numbers are part of the on-disk formats. Callbacks that are due together are enqueued in this order.
 const (
 	// CallbackSuccess is enqueued when the batch is closed and all its tasks have completed.
 	CallbackSuccess CallbackKind = iota

@@ -330,7 +330,8 @@ func (c *checker) producers() {
 	}
 }
 
-// firstAlarms returns the earliest alarm of a kind for each record. about identifies an alarm's record.
+// firstAlarms returns the time of each record's earliest alarm of the given kind. The callback returns the key of the record that an alarm
+// belongs to.
 func firstAlarms[K comparable](m *Machine, kind alarmKind, about func(*alarm) K) map[K]Time {
 	first := map[K]Time{}
 	for i := range m.alarms {

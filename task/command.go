@@ -301,7 +301,7 @@ type SetQueue struct {
 // QueueMode determines whether a queue accepts and dispatches tasks.
 type QueueMode uint8
 
-// The modes. Their numbers are part of the formats.
+// The modes. Their numbers are part of the on-disk formats.
 const (
 	// QueueOpen accepts and dispatches tasks.
 	QueueOpen QueueMode = iota

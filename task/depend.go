@@ -220,7 +220,7 @@ const maxParentResults = 256 << 10
 // EdgeWhen is the outcome of a parent that lets its child run.
 type EdgeWhen uint8
 
-// The kinds of edges. Their numbers are part of the formats.
+// The kinds of edges. Their numbers are part of the on-disk formats.
 const (
 	// OnSuccess lets the child run when the parent has completed.
 	OnSuccess EdgeWhen = iota
@@ -258,7 +258,7 @@ type Edge struct {
 // ParentFailure determines what happens to a task whose parent can no longer complete.
 type ParentFailure uint8
 
-// The policies. Their numbers are part of the formats.
+// The policies. Their numbers are part of the on-disk formats.
 const (
 	// ParentFailureDeadLetter makes the task a dead letter.
 	ParentFailureDeadLetter ParentFailure = iota

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// DocumentSpace is a category of documents. Its numbers are part of the formats. Documents in spaces that only a newer version knows are
+// DocumentSpace is a category of documents. Its numbers are part of the on-disk formats. Documents in spaces that only a newer version knows are
 // preserved.
 type DocumentSpace uint8
 

@@ -105,7 +105,7 @@ func TestFootprintTracksHeap(t *testing.T) {
 func TestFootprintAfterRestartAndPurge(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel}, &task.SetQueueMode{Queue: "q"})
-	d.do(&task.Cancel{IDs: []task.ID{d.add(task.NewTask{Queue: "q"})}}) // a queue keeps what its first task sets up
+	d.do(&task.Cancel{IDs: []task.ID{d.add(task.NewTask{Queue: "q"})}}) // a queue's first task allocates structures that the queue keeps
 	d.do(growthSources()["fair weights"](1))
 	empty := d.machine().MemoryFootprint()
 	for name, command := range growthSources() {

@@ -26,10 +26,10 @@ const (
 	// maxBlockTasks and maxBlockBytes limit a block, and thus how far the history can exceed its retention by count and size.
 	maxBlockTasks = 4096
 	maxBlockBytes = 1 << 20
-	// blockParts is the minimum number of blocks into which a retention age or count is divided.
+	// blockParts limits a block to about 1/blockParts of the retention age or count, because history is dropped one block at a time.
 	blockParts = 16
-	// heldBlockParts is the number of blocks beyond which a history that a batch holds is divided into larger blocks. A short retention
-	// makes tiny blocks, which would otherwise accumulate in the queue's record.
+	// heldBlockParts limits the number of small blocks while an unfinished batch keeps a history from being trimmed. Beyond this number,
+	// new blocks are made larger. A short retention makes tiny blocks, which would otherwise accumulate in the queue's record.
 	heldBlockParts = 256
 )
 

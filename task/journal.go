@@ -29,7 +29,7 @@ const (
 	maxInlineJournal = 64 << 10
 )
 
-// EntryKind is the kind of a journal entry. The numbers are part of the formats.
+// EntryKind is the kind of a journal entry. The numbers are part of the on-disk formats.
 type EntryKind uint8
 
 // The kinds of entries.
@@ -44,7 +44,7 @@ const (
 	entryKindCount
 )
 
-// EntryState is the state of a journal entry. The numbers are part of the formats.
+// EntryState is the state of a journal entry. The numbers are part of the on-disk formats.
 type EntryState uint8
 
 // The states of entries.

@@ -144,8 +144,8 @@ func (m *Machine) stepAbandoned() {
 	}
 }
 
-// addsToBatch reports whether the lease by is the current lease of a task in b. Such a task may add tasks after the batch is closed, unless
-// the batch is cancelled.
+// addsToBatch reports whether the given lease is the current lease of a task in b. Such a task may add tasks after the batch is closed,
+// unless the batch is cancelled.
 func (m *Machine) addsToBatch(by LeaseRef, b *batch) bool {
 	s := m.index.get(by.ID)
 	return s != 0 && !b.cancelled && m.heldUnder(m.tasks.at(s), by.Token) && m.isInBatch(m.tasks.at(s), b.id)

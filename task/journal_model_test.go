@@ -200,7 +200,8 @@ func (m *journalModel) write() {
 	j.add(e)
 }
 
-// cancelEntry follows the machine for an entry that was due but not yet expired there: either state is final.
+// cancelEntry cancels a pending entry. The model may already have expired an entry that the machine had not yet expired and has now
+// cancelled. Both results are valid, so the model adopts the machine's.
 func (m *journalModel) cancelEntry(id task.ID, e *task.JournalEntry) {
 	if isPending(e) {
 		e.State = task.EntryCancelled

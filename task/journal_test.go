@@ -291,7 +291,7 @@ func TestCancellationReachesGrandchildren(t *testing.T) {
 	s.write(root, childWrite("child"))
 	s.suspend(root, false)
 	child := s.next()
-	for i := range 8 { // more than one Tick cancels
+	for i := range 8 { // more children than a single Tick can cancel
 		s.write(child, childWrite(fmt.Sprint(i)))
 	}
 	s.apply(&task.Cancel{IDs: []task.ID{root.ID}})

@@ -99,7 +99,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 	return j.at(offset), OK
 }
 
-// reach records that the handler has reached e, by making the journal's highest assigned number the entry's position.
+// reach records that the handler has reached e. It sets the position of e to the highest entry number assigned so far.
 func (j journal) reach(e entry) {
 	e.setPosition(j.get(journalLast))
 	j.set(journalFurthest, e.position())

@@ -44,7 +44,7 @@ const (
 	levelReadyTime = LevelCorrected
 	// levelRetryInUniqueWindow: a finished task can be retried within its own unique window.
 	levelRetryInUniqueWindow = LevelCorrected
-	// LevelScheduleTerms: schedules support the crond dialect and the optional terms of their encoding.
+	// LevelScheduleTerms: schedules support the crond dialect and optional fields in their encoding.
 	LevelScheduleTerms = LevelCorrected
 	// LevelScheduleRevision: resuming a schedule checks the revision that its next tick was computed from.
 	LevelScheduleRevision = LevelCorrected

@@ -87,8 +87,8 @@ type Machine struct {
 // counters are monotonic, so that no value is issued twice.
 type counters struct {
 	now          Time
-	front        int64 // the next ready order at the front, descending from -1
-	back         int64 // the next ready order at the back, ascending from 1
+	front        int64 // next record.order for a task placed ahead of all others; counts down from -1
+	back         int64 // next record.order for a task placed behind all others; counts up from 1
 	nextID       ID
 	lastToken    uint64
 	lastSession  uint64

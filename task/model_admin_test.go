@@ -229,7 +229,7 @@ func (m *model) moveOne(id task.ID, to *modelQueue) task.Item {
 	return task.Item{ID: id, State: t.State}
 }
 
-// correct changes a task's own fields and nothing that refers to the task.
+// correct applies a Correct command. It changes only the task's own fields, and no record that refers to the task.
 func (m *model) correct(c *task.Correct) task.Item {
 	t, live := m.live[c.ID]
 	switch {

@@ -154,7 +154,8 @@ func opens(r task.Rate, busy task.Time) task.Time {
 	return busy - task.Duration(cmp.Or(r.Burst, r.Tasks)-1)*interval(r)
 }
 
-// owed limits a bucket's debt to a full burst under the new rate r.
+// owed returns when a token bucket is full again after its rate changes to r. That is the old time, busy, but no later than an empty bucket
+// would be full at the new rate.
 func owed(r task.Rate, busy, now task.Time) task.Time {
 	if r.Tasks == 0 {
 		return 0

@@ -92,7 +92,7 @@ func (m *model) used(q *modelQueue) (tasks, bytes uint64) {
 	return tasks, bytes
 }
 
-// fits reports whether a new task fits in the quota once instead, which may be nil, is removed.
+// fits reports whether a new task fits in the quota. If the last argument is not nil, that task is treated as removed.
 func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 	tasks, bytes := m.used(q)
 	tasks, bytes = tasks+1, bytes+uint64(payload)

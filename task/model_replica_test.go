@@ -175,7 +175,7 @@ func (r *replica) task(want task.Task) (task.Task, bool, error) {
 // indexOf returns the log index of a test entry, which is stored in its header.
 func indexOf(entry []byte) uint64 {
 	h, err := task.ReadHeader(entry)
-	if err != nil { // a fuzzer's input
+	if err != nil { // fuzz tests pass entries with invalid headers
 		return 0
 	}
 	return h.Seq

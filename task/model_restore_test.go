@@ -26,7 +26,7 @@ func (m *model) resumeCluster() task.Result {
 	return task.Result{Items: []task.Item{{Other: 1}}}
 }
 
-// installImage requests another state. The tests never install it.
+// installImage validates an InstallImage and reports it in the effects. The tests never replace the state with the image.
 func (m *model) installImage(c *task.InstallImage) task.Result {
 	if c.Term != m.term {
 		return task.Result{Code: task.WrongTerm}

@@ -111,7 +111,7 @@ type modelKey struct {
 	key   string
 }
 
-// modelHold is the holder of a unique key. It is in effect until the holder and its window have both ended.
+// modelHold records the holder of a unique key. The key stays taken until both the holder and the unique window have ended.
 type modelHold struct {
 	holder task.ID
 	until  task.Time

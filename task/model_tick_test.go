@@ -204,7 +204,7 @@ const (
 	resultHoldAge = 14 * day
 )
 
-// evictFinished draws one of the two extremes, because the model doesn't estimate memory.
+// evictFinished draws an EvictFinished that keeps either nothing or everything, because the model doesn't estimate memory.
 func (r random) evictFinished() task.Command {
 	return &task.EvictFinished{KeepBytes: some(r, "bytes to keep", uint64(0), 0, 1<<64-1)}
 }

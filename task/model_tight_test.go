@@ -23,7 +23,7 @@ func newTightGroup(replicas int) tightGroup {
 	return g
 }
 
-// syncModel copies the first replica's views into the model, as far as they are needed to draw commands.
+// syncModel copies the state that the random command generator needs from the first replica into the model.
 func (g tightGroup) syncModel() {
 	r, old := g.replicas[0].machine, g.model
 	m := newModel()

@@ -3,7 +3,7 @@ package task
 // OperationAction is the change that a bulk operation applies to matching tasks.
 type OperationAction uint8
 
-// The actions. Their numbers are part of the formats.
+// The actions. Their numbers are part of the on-disk formats.
 const (
 	// OperationCancel cancels live tasks.
 	OperationCancel OperationAction = iota
@@ -41,7 +41,7 @@ func (a OperationAction) Covers() []State {
 // OperationState is the state of a bulk operation.
 type OperationState uint8
 
-// The states. Their numbers are part of the formats.
+// The states. Their numbers are part of the on-disk formats.
 const (
 	// OperationRunning means that the operation is visiting tasks.
 	OperationRunning OperationState = iota

@@ -27,7 +27,7 @@ type parents struct {
 	byID map[ID]*parent
 	sum  uint64 // sum of the hashes of the ended parents
 
-	edges  int // the sum of children
+	edges  int // sum of the parents' child counts
 	cached int // bytes of results in memory
 }
 

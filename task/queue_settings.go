@@ -156,7 +156,7 @@ func (s *QueueSettings) read(r *reader) {
 	s.RetentionAge, s.RetentionBytes, s.RetentionTasks = r.int(), r.uint(), r.uint()
 }
 
-// Tags of a queue's optional fields, which are omitted when zero. They are part of the formats.
+// Tags of a queue's optional fields, which are omitted when zero. They are part of the on-disk formats.
 const (
 	tagMaxRunning = iota + 1
 	tagRate
@@ -302,7 +302,7 @@ func (q *queue) admitsMore(l quotaUsage, payload int) bool {
 	return (s.MaxTasks == 0 || q.quotaTasks()+l.tasks+1 <= s.MaxTasks) && (s.MaxBytes == 0 || q.bytes+l.bytes+uint64(payload) <= s.MaxBytes)
 }
 
-// admitsAfter reports whether a new task fits in the quota once the usage gone is removed.
+// admitsAfter reports whether a new task would fit in the quota if the given usage were freed.
 func (q *queue) admitsAfter(gone quotaUsage, payload int) bool {
 	s := &q.settings
 	return (s.MaxTasks == 0 || q.quotaTasks()-gone.tasks < s.MaxTasks) && (s.MaxBytes == 0 || q.bytes-gone.bytes+uint64(payload) <= s.MaxBytes)

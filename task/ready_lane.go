@@ -169,8 +169,8 @@ func (m *Machine) dropLane(q *queue, lane uint32) {
 	tr.release(class)
 }
 
-// updateNode updates the heap positions and counts of node i and its ancestors, after the node's tasks or eligibility changed. was is the
-// node's contribution before the change.
+// updateNode updates the heap positions and counts of node i and its ancestors, after the node's tasks or eligibility changed. The second
+// argument is the number of tasks that the parent counted for this node before the change.
 func (m *Machine) updateNode(i uint32, was uint32) {
 	tr := &m.tree
 	for {

@@ -63,7 +63,8 @@ func (r *record) holdings() (held byte) {
 	return held
 }
 
-// storedTask is the decoded record of a live task, with values in place of the numbers that are local to a member.
+// storedTask is the decoded record of a live task. It holds the kind name, shape and session ID themselves, because the table indexes that
+// refer to them in memory differ between members.
 type storedTask struct {
 	record
 	extra

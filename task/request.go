@@ -19,7 +19,7 @@ const (
 // requestLog holds the responses to requests with a request ID, in order of arrival.
 type requestLog struct {
 	byID    map[string]uint64    // sequence by request key
-	entries series[requestEntry] // entries[0] has the sequence first
+	entries series[requestEntry] // in order of arrival; the field first is the sequence of entries[0]
 	first   uint64
 	bytes   int      // estimated memory of the entries
 	limit   int      // maxRequests, except in tests

@@ -160,7 +160,7 @@ func Installs(entry []byte) bool {
 	})
 }
 
-// Tags of the meta record's optional fields, which are omitted when zero. They are part of the formats.
+// Tags of the meta record's optional fields, which are omitted when zero. They are part of the on-disk formats.
 const (
 	tagTimeline = iota + 1
 	tagSuspension

@@ -15,7 +15,7 @@ type ScheduleSpec struct {
 // ScheduleDialect selects the syntax of a schedule's expression.
 type ScheduleDialect uint8
 
-// The dialects. Their numbers are part of the formats.
+// The dialects. Their numbers are part of the on-disk formats.
 const (
 	// DialectFirst is the original dialect. If one day field starts with */ and the other is restricted, a day that matches either field
 	// matches.
@@ -33,7 +33,7 @@ const (
 // MisfirePolicy determines what happens to ticks that are later than the grace period, for example after an outage.
 type MisfirePolicy uint8
 
-// The policies. Their numbers are part of the formats.
+// The policies. Their numbers are part of the on-disk formats.
 const (
 	// MisfireFireOnce fires only the last of the late ticks.
 	MisfireFireOnce MisfirePolicy = iota
@@ -48,7 +48,7 @@ const (
 // OverlapPolicy determines what a tick does while a task of an earlier tick has not ended.
 type OverlapPolicy uint8
 
-// The policies. Their numbers are part of the formats.
+// The policies. Their numbers are part of the on-disk formats.
 const (
 	// OverlapSkip skips the tick.
 	OverlapSkip OverlapPolicy = iota

@@ -16,7 +16,7 @@ func (p *SchedulePolicy) append(b []byte) []byte {
 	return appendUint(b, uint64(p.Ledger))
 }
 
-// read decodes the basic fields of the policy, and reports whether optional terms follow.
+// read decodes the basic fields of the policy, and reports whether optional fields follow.
 func (p *SchedulePolicy) read(r *reader) (more bool) {
 	misfire := r.byte()
 	if p.Misfire = MisfirePolicy(misfire &^ moreTerms); p.Misfire >= misfireCount {
@@ -28,11 +28,11 @@ func (p *SchedulePolicy) read(r *reader) (more bool) {
 	return misfire&moreTerms != 0
 }
 
-// moreTerms is set in the encoded misfire policy if optional terms follow. Without them, the encoding is the same as below
+// moreTerms is set in the encoded misfire policy if optional fields follow. Without them, the encoding is the same as below
 // LevelScheduleTerms.
 const moreTerms = 0x80
 
-// Presence bits of a schedule's optional terms, which require LevelScheduleTerms.
+// Presence bits of a schedule's optional fields ("terms"), which require LevelScheduleTerms.
 const (
 	hasDialect = 1 << iota
 	hasEnd

@@ -5,7 +5,7 @@ import "slices"
 // GroupKind specifies whether a tick creates a single task, a workflow or a batch.
 type GroupKind uint8
 
-// The kinds. Their numbers are part of the formats.
+// The kinds. Their numbers are part of the on-disk formats.
 const (
 	// NoGroup means that a tick creates one task.
 	NoGroup GroupKind = iota

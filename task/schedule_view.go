@@ -127,7 +127,7 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 	}
 	heap := m.schedules.due
 	var out []DueSchedule
-	var open []int // sorted heap indexes whose parents are already in out
+	var open []int // heap indexes of the next candidates, sorted by due time; their parents in the heap are already in out
 	enter := func(i int) {
 		if i >= len(heap) || heap[i].due > now {
 			return

@@ -16,7 +16,7 @@ type Sort struct {
 // Chance is the result of evaluating an expression for a whole Sort.
 type Chance uint8
 
-// The chances.
+// The values of Chance.
 const (
 	leftOut    Chance = iota // excluded by the ListFilter, so not evaluated
 	NoChance                 // no task matches
@@ -97,11 +97,11 @@ func (p *Poll) Total() (all, match uint64, known bool) {
 // Search holds the parameters and counters of a search of the live tasks. The search uses the summary index to read only the records that
 // may match, and copies none.
 type Search struct {
-	ListFilter // Limit is ignored; the search ends when look returns false
+	ListFilter // Limit is ignored; the callback of Machine.Search decides when to stop
 
 	Poll  *Poll  // a poll for the same filter, or nil
 	Other Chance // for tasks that Poll does not cover; defaults to SomeChance
-	Tally bool   // count certain matches in Sure instead of passing them to look
+	Tally bool   // count tasks that certainly match in Sure, and skip the callback for them
 
 	Visited uint64 // tasks that the filter selects by queue, kind and state
 	Sure    uint64 // visited tasks that were counted as certain matches

@@ -41,7 +41,7 @@ func (s State) Finished() bool { return s == Completed || s == Cancelled }
 // Reason says why a task is a dead letter, was cancelled or is suspended.
 type Reason uint8
 
-// The reasons. Their numbers are part of the formats.
+// The reasons. Their numbers are part of the on-disk formats.
 const (
 	NoReason Reason = iota
 	// ReasonFailed means that the worker reported a permanent failure.
@@ -90,7 +90,7 @@ func (r Reason) String() string {
 // Cause says how one attempt ended without success.
 type Cause uint8
 
-// The causes. Their numbers are part of the formats.
+// The causes. Their numbers are part of the on-disk formats.
 const (
 	CauseFailed Cause = iota
 	CausePermanent

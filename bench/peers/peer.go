@@ -12,7 +12,7 @@ type peer struct {
 	members int // the number of servers that store each task; 0 for a baseline, which runs no tasks
 	// settings describes the configuration for the published table.
 	settings string
-	tls      bool // start supports a host with credentials
+	tls      bool // the peer can be measured with TLS and authentication
 	http     bool // the system is an httpConnector
 	start    func(ctx context.Context, h *host) (system, error)
 }

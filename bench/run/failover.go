@@ -151,9 +151,9 @@ func (f *failover) saveLog(member int) error {
 type trial struct {
 	Leader         string    `json:"leader"`
 	At             time.Time `json:"at"`
-	WriteGapMs     float64   `json:"write_gap_ms"`     // acknowledgements to any producer
-	ProducerGapMs  float64   `json:"producer_gap_ms"`  // acknowledgements to the slowest producer
-	PickupGapMs    float64   `json:"pickup_gap_ms"`    // handler starts
+	WriteGapMs     float64   `json:"write_gap_ms"`     // between acknowledged enqueues, over all producers
+	ProducerGapMs  float64   `json:"producer_gap_ms"`  // the same per producer; the largest of those gaps
+	PickupGapMs    float64   `json:"pickup_gap_ms"`    // between the starts of task handlers
 	HealthyAfterMs float64   `json:"healthy_after_ms"` // from the member's return until all members are healthy
 }
 

@@ -123,8 +123,10 @@ func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 	return l
 }
 
-// findHeader returns the index of the first record that is not part of a title. A title consists of rows with a single value, or of rows
-// that are narrower than the table and are either comments or followed by an empty row.
+// findHeader returns the index of the header record. It skips any title above the table. Title rows are narrower than the table, and are
+// recognized in two ways:
+//   - Leading rows that have a single value or start with # are part of the title.
+//   - A narrow row that is followed by an empty row is part of the title, as are all rows above it.
 func findHeader(records []record) int {
 	width := usualWidth(records)
 	if width < 2 {
@@ -142,7 +144,8 @@ func findHeader(records []record) int {
 	return start
 }
 
-// usualWidth is the width of the table: the largest extent among the records with the most common number of cells.
+// usualWidth returns the number of columns in the table. It takes the records with the most common number of cells, and returns the width
+// of the widest one, not counting trailing blank cells.
 func usualWidth(records []record) int {
 	count, extent := map[int]int{}, map[int]int{}
 	usual := 0

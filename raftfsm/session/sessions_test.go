@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// errNotLeader is the tests' Member.Refusal error.
+// errNotLeader is the error that Member.Refusal returns in these tests.
 var errNotLeader = errors.New("another member leads")
 
 // tasks returns an enqueue of n tasks.

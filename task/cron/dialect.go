@@ -50,7 +50,7 @@ type dialect struct {
 	sunday, lastWeekday int
 	// either reports whether one matching day field is enough if both are restricted. If it is nil, only one may be restricted.
 	either func(monthDay, weekday string) bool
-	// macros overrides descriptors.
+	// macros maps the shorthands that this dialect defines itself, such as @daily, to their expressions.
 	macros map[string]string
 	// item rewrites an item of a field into the syntax that all dialects share. It may be nil.
 	item func(item string, position int, seed string) (string, error)

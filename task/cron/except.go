@@ -77,7 +77,7 @@ func parseDateRange(item string) (r dateRange, err error) {
 	r.yearly = strings.HasPrefix(from, anyYear)
 	parse := func(text string) (time.Time, error) {
 		if rest, ok := strings.CutPrefix(text, anyYear); ok {
-			text = "2000-" + rest // leapYear
+			text = "2000-" + rest // 2000 is the constant leapYear
 		}
 		return time.Parse("2006-1-2", text)
 	}

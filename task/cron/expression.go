@@ -58,7 +58,7 @@ var descriptors = map[string]string{
 // dashes replaces the typographic dashes that word processors substitute for a hyphen.
 var dashes = strings.NewReplacer("–", "-", "—", "-", "‑", "-", "−", "-")
 
-// bothDays, before the day of the week, requires both day fields to match. It is part of task.DialectCalendar.
+// bothDays is a prefix of the day-of-week field that requires both day fields to match. It is part of task.DialectCalendar.
 const bothDays = "&"
 
 // parseFields parses an expression of five or six fields, or a shorthand. Its errors do not quote the expression; the caller adds it.

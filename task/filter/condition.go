@@ -15,7 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// verdict is the result of evaluating a condition for a task. decidedBy and not depend on the order of the constants.
+// verdict is the result of evaluating a condition for a task. The functions "decidedBy" and "not" depend on the order of the constants.
 type verdict uint8
 
 const (
@@ -198,8 +198,9 @@ func (p *compiler) call(c ast.CallExpr) condition {
 	return nil
 }
 
-// decidedBy implements && (decides is no) and || (decides is yes). The result is decides if any operand has that verdict, even if others
-// are invalid or undecided. Otherwise it is the least certain verdict among the operands.
+// decidedBy combines conditions with && or ||. The first argument is the verdict that short-circuits the operator: no for &&, and yes for
+// ||. If any operand has that verdict, it is the result, even if other operands are invalid or undecided. Otherwise the result is the least
+// certain verdict among the operands.
 func decidedBy(decides verdict, all []condition) condition {
 	return func(s *subject) verdict {
 		most := yes - decides

@@ -98,7 +98,7 @@ func compile(text string, strict bool) (*Filter, error) {
 		}
 	}
 	for _, r := range ast.NativeRep().ReferenceMap() {
-		name := strings.TrimPrefix(r.Name, ".") // .payload is the field where a loop variable shadows it
+		name := strings.TrimPrefix(r.Name, ".") // a leading dot, as in .payload, selects a field that a loop variable shadows
 		f.needs = max(f.needs, fields[name].part)
 		f.readsError = f.readsError || name == errorField
 	}
@@ -234,8 +234,8 @@ type Judge struct {
 	sorted  task.Task // a placeholder task that Chance fills from a task.Sort
 }
 
-// At returns a Judge that evaluates the filter at the time now. Evaluation stops when over, which is typically a context's Err method,
-// returns an error. A nil filter matches all tasks.
+// At returns a Judge that evaluates the filter at the given time. The callback over is typically a context's Err method; evaluation stops
+// when it returns an error. A nil filter matches all tasks.
 func (f *Filter) At(now task.Time, over func() error) *Judge {
 	if f == nil {
 		f = &Filter{}

@@ -164,7 +164,7 @@ func containsWhole(document, part []byte, class func(byte) bool) bool {
 		if (start == 0 || !class(document[start-1])) && (end == len(document) || !class(document[end])) {
 			return true
 		}
-		// No match can start inside the run of bytes that this one starts.
+		// Skip the positions that follow a byte of the class, because no match can start there.
 		for from = start + 1; from < len(document) && class(document[from-1]); {
 			from++
 		}

@@ -46,8 +46,8 @@ func newSieve(search textSearch) (s sieve) {
 // fold returns a folded copy of b.
 func fold(b []byte) []byte { return foldInPlace(bytes.Clone(b)) }
 
-// foldInPlace sets the bit that distinguishes the cases of an ASCII letter in every byte. That also equates some other bytes, which only
-// lets more tasks pass.
+// foldInPlace converts ASCII letters to lower case by setting bit 0x20 in every byte. That also makes some other bytes equal, which is
+// harmless: the sieve merely rejects fewer tasks.
 func foldInPlace(b []byte) []byte {
 	rest := b
 	for ; len(rest) >= 8; rest = rest[8:] {

@@ -172,7 +172,8 @@ func (r *run) auditRestore(ctx context.Context) error {
 			r.ledger.settle(l.id, live, false, restores)
 			return ""
 		case l.restores < restores-1:
-			r.ledger.settle(l.id, open, false, restores) // its response arrived too late for the previous restore's audit
+			// Acknowledged too late for the previous restore's audit, so the task may not exist.
+			r.ledger.settle(l.id, open, false, restores)
 			return ""
 		}
 		f := open

@@ -36,7 +36,7 @@ type testCluster struct {
 	*cluster.Cluster
 	dir     string             // holds the data directories
 	logs    string             // the directory for the members' logs
-	conns   []*grpc.ClientConn // handleLease per member, for calls without retries
+	conns   []*grpc.ClientConn // one per member, for calls without retries
 	network *isolatedNetwork   // nil if the members listen on loopback
 
 	mu          sync.Mutex             // guards the fields below
@@ -187,7 +187,7 @@ func (a commandResult) short() string {
 	return text
 }
 
-// command runs a rowlock command with the addresses of all members, beginning with member through.
+// command runs a rowlock command with the addresses of all members, listing the given member first.
 func (c *testCluster) command(ctx context.Context, through int, args ...string) (commandResult, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("no response after %s", commandTimeout))
 	defer cancel()

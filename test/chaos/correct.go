@@ -23,8 +23,8 @@ func parsePayload(payload []byte) (enqueue string, revision int) {
 	return enqueue, revision
 }
 
-// correct gives a task a new revision of its payload, and reports whether the outcome is known. Only dead letters are also retried: any
-// other task might finish first and be enqueued again.
+// correct gives a task a new revision of its payload, and reports whether the outcome is known. It also retries the task if it is a dead
+// letter. It retries no other task, because that task might finish first, and the retry would then enqueue a new one.
 func (c *caller) correct(t *rowlockv1.Task, revision int) bool {
 	enqueue, _ := parsePayload(t.GetPayload())
 	list := []*rowlockv1.Correction{{Id: t.GetId(), Payload: fmt.Appendf(nil, "%s@%d", enqueue, revision), Priority: new(rand.Uint32N(10))}}
@@ -61,7 +61,8 @@ func (c *caller) correct(t *rowlockv1.Task, revision int) bool {
 	return o.Answer != history.Unknown
 }
 
-// correctsInPlace reports whether the cluster has reached the feature level whose corrections the history's model describes.
+// correctsInPlace reports whether the cluster has reached task.LevelCorrectInPlace. The model in test/history describes only corrections in
+// place.
 func (c *caller) correctsInPlace() (reached bool) {
 	_, err := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		status, err := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{})

@@ -4,7 +4,7 @@
 //	go run ./test/chaos -rowlock bin/rowlock [-for 5m] [-seed N] [-plan kill,restore,…] [-dir DIRECTORY]
 //
 // The load consists of plain tasks, run by an SDK worker and by unary workers that hold some leases too long; workflows and batches with
-// checkCallbacks, whose tasks fail, snooze and are dead-lettered; a queue with a limit; a schedule; and clients that wait for tasks. The steps
+// callbacks, whose tasks fail, snooze and are dead-lettered; a queue with a limit; a schedule; and clients that wait for tasks. The steps
 // are in steps.go: SIGKILL of one or all members, SIGSTOP, network partitions, full disks, wiped disks with and without another member
 // down, rebuilds, leadership transfers, backups, log archives, test restores, restores into a second cluster and into the cluster itself,
 // vacuum, check, purges followed by imports, worker evictions, and operator actions on queues and dead letters. Many steps also kill, pause

@@ -99,7 +99,7 @@ func (r *run) cutOff(random *rand.Rand) error {
 
 // partition drops the packets in each direction {from, to} for the duration gap.
 func (r *run) partition(gap time.Duration, directions ...[2]int) error {
-	r.partitionLock.Lock() // handleLease partition at a time, because healing would also end another
+	r.partitionLock.Lock() // one partition at a time, because healing one would also end the other
 	defer r.partitionLock.Unlock()
 	var errs []error
 	for _, d := range directions {
@@ -131,7 +131,7 @@ func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	late := (i + 1 + random.IntN(size-1)) % size
 	last := size - i - late
 	defer r.lockMembers(0, 1, 2)()
-	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // otherwise the wipe could destroy a second copy
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // if a member already lacks data, the wipe could leave too few copies
 		return err
 	}
 	r.say("freeze %s for %s, then wipe %s while %s is away for %s", name(late), missed.Round(time.Millisecond), name(i), name(last), gap.Round(time.Millisecond))

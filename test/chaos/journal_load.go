@@ -59,7 +59,8 @@ func (c *caller) produceJournals(ctx context.Context) {
 		signal := &rowlockv1.SignalTaskRequest{TaskId: id, Name: "go", Payload: fmt.Append(nil, n)}
 		c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			reply, err := rowlockv1.NewStepServiceClient(conn).SignalTask(ctx, signal)
-			// An earlier lease need not see the signal, so this token defers the check to the end of the run.
+			// Leases that were granted earlier need not contain the signal. Recording it under a very high token exempts all leases, so
+			// only the final check of the journal requires it.
 			if err == nil && !reply.GetDuplicate() {
 				ledger.add(id, math.MaxUint64-1, &rowlockv1.JournalEntry{
 					Kind: rowlockv1.JournalEntry_signal, Name: "go", State: rowlockv1.JournalEntry_done, Value: signal.GetPayload(),

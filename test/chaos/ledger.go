@@ -129,7 +129,8 @@ func (l *ledger) lease(id string, token uint64, began time.Time) error {
 	return nil
 }
 
-// hold keeps a lease for a later stale outcome. It returns false if a lease of that task, or too many leases, are already kept.
+// hold records a lease that a worker deliberately lets expire, so that an outcome can later be reported under its stale token. It returns
+// false if a lease of that task, or too many leases, are already recorded.
 func (l *ledger) hold(id string, token uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +141,7 @@ func (l *ledger) hold(id string, token uint64) bool {
 	return true
 }
 
-// overtaken removes and returns the kept lease of a task if a call that began later obtained a different token.
+// overtaken removes and returns a task's lease from l.held, if a call that began later has leased the task under a different token.
 func (l *ledger) overtaken(id string, token uint64, began time.Time) (lease, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,7 +153,7 @@ func (l *ledger) overtaken(id string, token uint64, began time.Time) (lease, boo
 	return kept, true
 }
 
-// takeHeld removes and returns the leases that were kept before the given time.
+// takeHeld removes and returns the deliberately unfinished leases that were added to l.held before the given time.
 func (l *ledger) takeHeld(until time.Time) (list []lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -75,7 +75,7 @@ func (f *watcher) listen(ctx context.Context) error {
 	}
 }
 
-// see records an event. Its initial state must be the state of the task's previous event; otherwise an event was missed or duplicated.
+// see records an event. Its from-state must equal the to-state of the task's previous event; otherwise an event was missed or duplicated.
 func (f *watcher) see(e *rowlockv1.Event) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

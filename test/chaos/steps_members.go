@@ -122,7 +122,7 @@ type trouble struct {
 	after  time.Duration
 }
 
-// The kinds of trouble. A value of troubles or more means no fault.
+// The kinds of trouble. The last constant counts them, and any kind at or above it means no fault.
 const (
 	killed = iota
 	wiped

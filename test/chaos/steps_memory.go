@@ -36,7 +36,8 @@ func (c *testCluster) memoryFlags(i int) []string {
 	return []string{"--memory-limit", c.memoryLimit}
 }
 
-// shrinkAndFillMemory is fillMemory for long runs, whose own load would eventually fill a member that stayed small.
+// shrinkAndFillMemory is like fillMemory, but limits the member's memory only during this step. Under a permanent limit, the normal load of
+// a long run would eventually fill the member.
 func (r *run) shrinkAndFillMemory(random *rand.Rand) error {
 	restart := func(limit string) error {
 		r.cluster.limitMemory(limit)
@@ -54,7 +55,8 @@ func (r *run) shrinkAndFillMemory(random *rand.Rand) error {
 	return r.withFullMemory(random, func() error { return restart("") })
 }
 
-// fillMemory enqueues ballast until new tasks are refused, and may kill a full member. Tasks must be accepted again after a purge.
+// fillMemory enqueues large filler tasks (ballast) until new tasks are refused, and may kill a member whose memory is full. Tasks must be
+// accepted again after a purge.
 func (r *run) fillMemory(random *rand.Rand) error {
 	return r.withFullMemory(random, func() error { return nil })
 }

@@ -24,7 +24,7 @@ const waitTimeout = 90 * time.Second
 // release describes an archive in testdata.
 type release struct {
 	version     string
-	commit      string   // the name of the archive
+	commit      string   // abbreviated hash; the archive is testdata/<commit>.tar.gz
 	lastIndex   uint64   // the last log entry when the data was stored
 	directories []string // data directories: stopped cleanly, or copied from a running member
 	secured     bool     // it has tokens, alerts, an audit log, task output and an encrypted payload
@@ -214,7 +214,7 @@ func TestStoredData(t *testing.T) {
 
 func testStoredData(t *testing.T, s *stored, data string) {
 	var archive []string
-	if data == "data" { // the archive has entries that the earlier copy lacks
+	if data == "data" { // the directory "killed" was copied earlier and lacks some archived entries
 		archive = []string{"--archive-to", s.path("archive"), "--archive-every", "1s"}
 	}
 	n := s.serve(data, archive...)

@@ -13,7 +13,7 @@ import (
 // kind is the handler for one task kind, with a record of its runs.
 type kind struct {
 	entries []entry
-	free    chan struct{} // closed by let_go
+	free    chan struct{} // closed by the scenario step let_go
 	letGo   sync.Once
 
 	mu      sync.Mutex // guards the fields below

@@ -17,7 +17,7 @@ func TestBench(t *testing.T) {
 	there := serve(t, t.TempDir(), nil)
 	for name, flags := range map[string][]string{"its own": {"--secure"}, "without credentials": nil, "another": {"--addr", there.API}} {
 		var stdout string
-		for duration := time.Second; stdout == ""; duration *= 2 { // on a busy machine, the command asks for a longer duration
+		for duration := time.Second; stdout == ""; duration *= 2 { // on a busy machine, the command may reject the duration as too short
 			code, out, stderr, err := process.Run(limited(t), binary, process.Options{
 				Args: append([]string{"bench", "lifecycle", "--duration", duration.String(), "--clients", "2", "-o", "json"}, flags...),
 			})

@@ -52,7 +52,7 @@ func TestMailExamples(t *testing.T) {
 	cluster.Eventually(t, "both messages are being sent", func(context.Context) (bool, error) {
 		return strings.Count(w.Stdout.String(), "sending") == 2, nil
 	})
-	stop(t, w) // during the second that the handlers take
+	stop(t, w) // the handlers take a second, so they are still running
 	for _, id := range []string{ids[0], digest} {
 		task, err := c.Get(limited(t), id)
 		if err != nil {

@@ -194,7 +194,7 @@ func TestLogArchiveOnFullDisk(t *testing.T) {
 		return strings.Contains(n.Stderr.String(), "no space left"), nil
 	})
 	enqueueMany(t, c, "q", 100)
-	// One attempt may be in progress.
+	// One unfinished file is allowed, because a write to the archive may be in progress.
 	if left, err := filepath.Glob(filepath.Join(dest, "*", "*", ".unfinished-*")); err != nil || len(left) > 1 {
 		t.Errorf("left behind: %q, %v", left, err)
 	}
@@ -239,7 +239,7 @@ func TestDoctorAdviceOnFullDisk(t *testing.T) {
 	if advice == nil || !strings.Contains(out, "not enough disk space for new tasks") {
 		t.Fatalf("the doctor says %s", out)
 	}
-	must(t, n, append(strings.Fields(advice[1]), "1s")...) // the suggested hour would keep these tasks
+	must(t, n, append(strings.Fields(advice[1]), "1s")...) // the advice suggests one hour, which would keep these recent tasks
 	cluster.Eventually(t, "there is free space", func(context.Context) (bool, error) {
 		code, stderr := enqueue()
 		return code == 0, errors.New(stderr)

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
-	if os.Getenv(proxiedAddr) != "" { // a client needs no server binary
+	if os.Getenv(proxiedAddr) != "" { // this is the client subprocess of the proxy test, which needs no server binary
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "rowlock-e2e-")

@@ -25,7 +25,8 @@ type example struct {
 	program     string
 	log         string
 	worker      *process.Process
-	// recorded maps each piece of work that a journal contained after a kill to the length of the log at that time.
+	// recorded holds the IDs of the work that was found in a journal after a kill. Each maps to the length of the worker's log at that
+	// time.
 	recorded map[string]int
 }
 

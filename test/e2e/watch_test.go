@@ -30,8 +30,8 @@ func (w *watched) count(ids []string) (missing int) {
 	return missing
 }
 
-// TestWatchSurvivesFailover runs Watch and Wait while one leader is killed and the next is frozen. The watch must deliver every task exactly
-// enqueueOnce, and Wait must return.
+// TestWatchSurvivesFailover runs Watch and Wait while one leader is killed and the next is frozen. The watch must deliver every task
+// exactly once, and Wait must return.
 func TestWatchSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)

@@ -23,8 +23,8 @@ func script(t *testing.T, body string) string {
 	return "exec " + path
 }
 
-// waitingScript returns a program that appends its task's ID to the file started, waits until the file release exists, and then echoes the
-// shell expression prints.
+// waitingScript returns a program that appends its task's ID to one file (started), waits until another file (release) exists, and then
+// echoes a shell expression (prints).
 func waitingScript(t *testing.T, started, release, prints string) string {
 	return script(t, fmt.Sprintf("echo $ROWLOCK_TASK_ID >>'%s'\nwhile ! [ -e '%s' ]; do sleep 0.02; done\necho %s\n", started, release, prints))
 }

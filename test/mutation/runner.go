@@ -113,8 +113,8 @@ func (r *runner) test(ctx context.Context, m mutant) (verdict, string) {
 			return v, ""
 		}
 	}
-	// The switch can change a test's result, because it affects inlining and a subprocess may not inherit it. A mutant therefore fails only
-	// if it also survives as a real patch.
+	// Selecting a mutant at run time can change a test's result, because it affects inlining and a subprocess may not inherit the
+	// selection. A mutant is therefore reported as missed only if the test also passes with the mutant applied as a patch.
 	r.patching.Lock()
 	defer r.patching.Unlock()
 	if !control.passed {

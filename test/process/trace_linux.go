@@ -34,7 +34,7 @@ type Traced struct {
 // Change is a system call that changes a file or a directory.
 type Change struct {
 	Call string
-	Path string // the file that is written; empty for calls that take a path
+	Path string // the file that is written; set only for calls that take a file descriptor
 }
 
 // KillBefore runs the binary and kills it just before its nth change to the file system, counting from 0. Varying n produces every disk

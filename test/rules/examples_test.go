@@ -208,7 +208,7 @@ var resourceExamples = []example{{
 		rowlock_memory_limit_bytes{job="rowlock", instance="n1"} 1000x84`},
 }}
 
-// aged returns the Unix time that has the given age five minutes after start.
+// aged returns the Unix timestamp whose age, five minutes after the series start, equals the given duration.
 func aged(age time.Duration) int { return start + 300 - int(age.Seconds()) }
 
 var backupExamples = []example{{

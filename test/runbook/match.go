@@ -22,7 +22,7 @@ var placeholders = map[string]string{
 
 var placeholder = regexp.MustCompile(`<([A-Za-z][A-Za-z0-9_]*)>`)
 
-// Match compares a command's output with the lines of a page. It adds the values of new uppercase placeholders to names.
+// Match compares a command's output with the expected lines from a runbook page. It adds the values of new uppercase placeholders to names.
 func Match(want []string, got string, names map[string]string) error {
 	lines := strings.Split(strings.TrimRight(got, "\n"), "\n")
 	if strings.TrimSpace(got) == "" {

@@ -149,7 +149,7 @@ func TestScopedViewer(t *testing.T) {
 	b.see(t, "You signed out in another tab")
 	b.fill(t, "Token", token+kb.Enter)
 
-	b.visit(t, "#/cluster") // backup times come from /metrics, which requires all queues
+	b.visit(t, "#/cluster") // backup times come from /metrics, which requires access to all queues
 	b.see(t, "Backup times are unavailable")
 	b.gone(t, "--backup-to")
 }
@@ -289,7 +289,7 @@ func TestLostConnection(t *testing.T) {
 	g.refuse(func(*http.Request) bool { return true })
 	b.see(t, "Cannot reach the server")
 	b.see(t, "No tasks yet")
-	g.refuse(func(r *http.Request) bool { return !isStream(r) }) // the stream alone is enough
+	g.refuse(func(r *http.Request) bool { return !isStream(r) }) // the page must recover with only its stream connected
 	b.gone(t, "Cannot reach the server")
 	g.refuse(nil)
 	b.quiet(t, "ERR_EMPTY_RESPONSE", "ERR_CONNECTION", "ERR_INCOMPLETE", "status of 502")
@@ -314,7 +314,7 @@ func TestLiveUpdates(t *testing.T) {
 	b.quiet(t)
 
 	asks := func(r *http.Request) bool { return !isStream(r) }
-	g.refused.Store(&asks) // keeps the open stream
+	g.refused.Store(&asks) // unlike refuse, this does not close the open stream
 	enqueue("third")
 	b.see(t, "third")
 	g.refuse(isStream)

@@ -122,7 +122,8 @@ func TestActivity(t *testing.T) {
 		}
 		s.until(t, "a failed task", linkToAny(failed))
 
-		// The tasks stay in the peak when they fail again. The slow tasks ended in a later step, so these failures do too.
+		// The tasks must still be listed for the chart's peak after they fail again. The new failures fall in a later 10-second step than
+		// the peak, because the slow tasks have already ended in a later step.
 		place := ask[string](t, s.browser, "location.hash")
 		s.cli(t, "dlq", "retry", "--queue", "invoices", "--yes")
 		for _, id := range failed {
@@ -138,7 +139,7 @@ func TestActivity(t *testing.T) {
 		s.visit(t, "#/")
 		const plot = `[...document.querySelectorAll(".chart")].find((c) => c.innerText.startsWith("Failures"))?.querySelector(".u-over")`
 		s.until(t, "the plot of failures", `!!`+plot)
-		// Clicks beside a peak do nothing, so the first one that leaves the page has hit it.
+		// Click along the plot from right to left. A click that misses a peak does nothing, so the first click that navigates has hit one.
 		at := ask[[]float64](t, s.browser, `(async () => {
 			const plot = `+plot+`;
 			plot.scrollIntoView({block: "center", behavior: "instant"});

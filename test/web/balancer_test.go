@@ -63,7 +63,7 @@ func TestLoadBalancers(t *testing.T) {
 	for _, role := range []string{"follower", "leader"} {
 		t.Run("frozen "+role, func(t *testing.T) {
 			i := c.find(t, role)
-			haproxy := c.haproxy(t) // all members are up in a new process, so each gets a producer
+			haproxy := c.haproxy(t) // a new HAProxy considers all members up, so each member gets a producer
 			load := c.produce(t, haproxy)
 			must(t, c.Node(i).Signal(syscall.SIGSTOP))
 			defer func() { must(t, c.Node(i).Signal(syscall.SIGCONT)) }()
@@ -180,7 +180,8 @@ func (c *tlsCluster) nginxGRPC(t *testing.T) *balancer {
 	return &balancer{runNginx(t, addr, "", c.localize(t, guideBlocks(t, "nginx", 2)[1], addr)), "nginx gRPC", addr, "proxy-ca/ca.pem"}
 }
 
-// firewall keeps a client from moving to the leader's address, and verifies the balancer under its name in the guide.
+// firewall lets a client connect only to the balancer, so that it cannot move to the leader's address. It verifies the balancer's
+// certificate against the host name that the guide uses.
 type firewall struct {
 	credentials.TransportCredentials
 	allowed string

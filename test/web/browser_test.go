@@ -208,7 +208,8 @@ func (b *browser) clickOn(t *testing.T, what, find string) {
 	}
 }
 
-// clickMissed clicks once. A live page can move the element between the measurement and the click; then the click has no effect.
+// clickMissed clicks an element once, and reports whether the click missed. That happens if a live update moves the element after its
+// position was measured. A missed click is suppressed.
 func (b *browser) clickMissed(t *testing.T, find string) bool {
 	t.Helper()
 	at := ask[[]float64](t, b, `(async () => {

@@ -55,7 +55,7 @@ func TestFailureCauses(t *testing.T) {
 	s.press(t, kb.Escape)
 	s.closed(t)
 
-	// Not with the mouse: the link is hidden if scrolling leaves the pointer over a chart.
+	// Click the link by script, not with the mouse: the link is hidden if scrolling leaves the pointer over a chart.
 	const peak = `document.querySelector('[aria-label="Tasks at the peak of Wait time"]')`
 	s.until(t, "the link to the peak", peak)
 	ask[chromedp.Void](t, s.browser, peak+".click()")

@@ -31,7 +31,7 @@ func (b *browser) closed(t *testing.T) {
 	b.until(t, "no dialog", `!document.querySelector("dialog")`)
 }
 
-// TestActionsApplyOnce checks that an action does what the page showed, once.
+// TestActionsApplyOnce checks that an action is applied exactly once, and does what the page showed.
 func TestActionsApplyOnce(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

@@ -152,7 +152,7 @@ func TestDashboard(t *testing.T) {
 			`[%s, "check"].every((name) => [...document.querySelectorAll("dd a")].some((a) => a.innerText === name))`, quote("close "+hostile)))
 
 		b.visit(t, "#/tasks/"+d.busy)
-		b.see(t, "page 1 is drawn "+hostile) // while it runs
+		b.see(t, "page 1 is drawn "+hostile) // shown while the task is still running
 		b.click(t, "Requeue")
 		b.confirm(t, "Requeue")
 		b.until(t, "both runs", `/Attempt 1 ran.*Requeued.*Attempt 1 started/s.test(document.querySelector(".timeline").innerText)`)
@@ -316,7 +316,7 @@ func TestDashboard(t *testing.T) {
 		b.click(t, "Edit")
 		b.until(t, "what it has", `document.querySelector("dialog .code").value === `+quote(nightly(30)))
 		_, err := d.client.Schedules().Put(ctx, "nightly", nightly(30), args("changed"), client.TaskOptions(client.Queue("mail"), client.Label("team", "ops")), client.EndAfterFailures(9))
-		must(t, err) // while the form is open
+		must(t, err) // the schedule has now changed while its form is open
 		b.fill(t, "Cron expression", nightly(45)+kb.Enter)
 		b.until(t, "no dialog", `!document.querySelector("dialog")`)
 		b.see(t, fmt.Sprintf("At %02d:45", hour))
@@ -346,7 +346,7 @@ func TestDashboard(t *testing.T) {
 	})
 
 	t.Run("worker", func(t *testing.T) {
-		_, err := d.client.Enqueue(ctx, args("slow"), client.Queue("images")) // earlier subtests have changed the first one
+		_, err := d.client.Enqueue(ctx, args("slow"), client.Queue("images")) // earlier subtests have changed the original slow task
 		must(t, err)
 		b.visit(t, "#/workers")
 		// The page moves the link just after the test has measured it, as a banner or new data can.

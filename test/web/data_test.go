@@ -24,7 +24,7 @@ var waitTimeout = func() time.Duration {
 	return time.Minute
 }()
 
-// hour is twelve hours from now, so that no schedule fires while the tests run.
+// hour is the UTC hour of the day twelve hours from now. Schedules use it so that none fires while the tests run.
 var hour = (time.Now().UTC().Hour() + 12) % 24
 
 // nightly returns a cron expression that fires on working days.

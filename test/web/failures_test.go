@@ -124,7 +124,7 @@ func TestFailures(t *testing.T) {
 				fmt.Sprintf(`{"ref": "load-%d", "queue": "shop", "dependencies": [{"ref": "convert-%[1]d"}]}`, i))
 		}
 		post(t, "workflows", `{"name": "close-month", "tasks": [`+strings.Join(steps, ",")+`]}`, "")
-		for i := range 100 { // these push it off the first page
+		for i := range 100 { // these workflows push close-month off the first page
 			post(t, "workflows", fmt.Sprintf(`{"name": "order-%d", "tasks": [{"ref": "a", "queue": "shop"}]}`, i), "")
 		}
 		s.visit(t, "#/workflows")

@@ -112,7 +112,7 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	}
 }
 
-// inspect checks the page's width and accessibility in every look, and takes its screenshots.
+// inspect checks the page's width and accessibility in each window size and color scheme, and takes screenshots.
 func (b *browser) inspect(t *testing.T, name string) {
 	t.Helper()
 	for _, l := range looks {

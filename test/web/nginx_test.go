@@ -14,8 +14,8 @@ import (
 // prefix is the path under which nginx serves the dashboard.
 const prefix = "/ops/rowlock/"
 
-// nginxConfig takes top-level directives and the contents of the http block. One process without workers runs as the test's user and
-// leaves nothing behind when it is killed.
+// nginxConfig is a format string whose arguments are the top-level directives and the contents of the http block. It runs nginx as a single
+// process under the test's user, so that killing it leaves no worker processes behind.
 const nginxConfig = `
 daemon off;
 master_process off;

@@ -31,6 +31,6 @@ func TestOutages(t *testing.T) {
 
 	ask[chromedp.Void](t, b, `void (location.hash = "#/schedules")`)
 	b.see(t, "status 502. This page has no data. Retrying.")
-	b.visit(t, "#/cluster") // it shows the members, which the frame has loaded
+	b.visit(t, "#/cluster") // this page has data, because the dashboard has already loaded the member list
 	b.see(t, "The data is from")
 }

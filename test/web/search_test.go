@@ -81,7 +81,7 @@ func (s *site) tasks(t *testing.T, q client.Query) (tasks []*client.TaskInfo) {
 	return tasks
 }
 
-// importShop loads a shop's tasks. They are imported, because that can date a failure in the past.
+// importShop creates the tasks of an example shop. It imports them, because an import can give a failure a time in the past.
 func (s *site) importShop(t *testing.T, lastNight time.Time) {
 	t.Helper()
 	var lines []string

@@ -40,7 +40,7 @@ type cluster struct {
 	*plane
 	t         *testing.T
 	namespace string // replaces the namespace rowlock in scripts
-	helm      int    // the major version
+	helm      int    // the major version of Helm to run
 }
 
 // plane is a control plane with one node.

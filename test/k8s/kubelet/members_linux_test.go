@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// installed returns a cluster with the chart and its real timings, in which all members vote.
+// installed installs the chart with unshortened probe and preStop timings, and returns the cluster once all members are voters.
 func installed(t *testing.T, replicas int) *cluster {
 	t.Helper()
 	c := newCluster(t, false).view(t, "rowlock", 4)

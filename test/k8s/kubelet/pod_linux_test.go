@@ -146,7 +146,7 @@ func (p *pod) execute() (err error) {
 	}
 }
 
-// handle replaces a handler sidecar.
+// handle starts an HTTP server in the pod that stands in for a handler sidecar.
 func (p *pod) handle(ctx context.Context, helpers *sync.WaitGroup, port int32) error {
 	return p.sandbox.do(func() error {
 		listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(int(port)))
