@@ -237,11 +237,12 @@ func TestWorkersShareTasks(t *testing.T) {
 	m := start(t)
 	var ends []*workerEnd
 	for range 4 {
-		ends = append(ends, m.work(hello("q"), 1000))
+		w := m.work(hello("q"), 1000)
+		// The welcome can precede the handling of the capacity, but the response to a later message cannot.
+		w.send(&pb.WorkRequest{Beat: &pb.Beat{}})
+		w.until(func() bool { return len(w.beats) > 0 })
+		ends = append(ends, w)
 	}
-	m.until("all wait", func() bool {
-		return m.server.workers.Stats().Takers == len(ends)
-	})
 	m.enqueue(some(400, "q")...)
 	for i, w := range ends {
 		w.until(func() bool { return len(w.tasks) >= 50 })
