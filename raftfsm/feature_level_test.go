@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -53,7 +54,11 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 		g.configs[i].SupportedLevel = 2
 		if i == 2 {
 			l := g.leader()
-			eventually(t, "the leader sees that the member is down", func() bool { return l.peerMonitor.status(identity.ServerID(g.members[2].identity)).err != nil })
+			eventually(t, "the leader sees that only the member that is down is old", func() bool {
+				status := func(m *member) peerStatus { return l.peerMonitor.status(identity.ServerID(m.identity)) }
+				outdated := func(m *member) bool { return m != l && (status(m).err != nil || status(m).FeatureLevel < 2) }
+				return status(g.members[2]).err != nil && !slices.ContainsFunc(g.members[:2], outdated)
+			})
 			rest("one of the members is down")
 		}
 		g.restart(i)
