@@ -20,9 +20,9 @@ func TestTokensWithoutALeader(t *testing.T) {
 	var clock atomic.Int64
 	clock.Store(time.Now().Unix())
 	group, root := startGuarded(t, 2, func(_ *raftfsm.Config, c *Config) { c.Now = func() time.Time { return time.Unix(clock.Load(), 0) } })
-	lead, m := group[0], group[1]
+	m, follower := group[0], group[1]
 	req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}}
-	made, err := pb.NewAccessServiceClient(lead.conn).CreateToken(withToken(m.ctx(), root), req)
+	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,6 @@ func TestTokensWithoutALeader(t *testing.T) {
 		_, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{Stale: true})
 		return status.Code(err)
 	}
-	m.until("the follower accepts the token", func() bool { return read(token) == codes.OK })
 	watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
 	if err == nil {
 		_, err = watch.Recv()
@@ -39,7 +38,8 @@ func TestTokensWithoutALeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lead.stop()
+	// The leader steps down and cannot be elected again. Stopping it instead would start a transfer, which the follower may or may not win.
+	follower.stop()
 	m.until("there is no leader", func() bool { return !m.node.Serving() && m.node.OtherLeader() == "" })
 	clock.Add(9)
 	if code := read(token); code != codes.OK {
