@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/faultproxy"
 )
 
 const (
@@ -38,7 +39,7 @@ type host struct {
 
 	credentials *credentials  // if not nil, the servers require TLS and the secret
 	rtt         time.Duration // the round-trip time between members; see memberAddress
-	proxies     []*delayProxy
+	proxies     []*faultproxy.Proxy
 }
 
 // server is a running server process.
@@ -249,7 +250,7 @@ func (s *server) tail() string {
 // close stops the servers and removes their data.
 func (h *host) close() error {
 	for _, p := range h.proxies {
-		p.close()
+		p.Close()
 	}
 	if h.cluster != nil {
 		if err := h.cluster.Close(); err != nil {

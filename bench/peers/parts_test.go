@@ -76,7 +76,7 @@ func checkReplicatesThroughProxies(t *testing.T, h *host, s system) {
 	t.Helper()
 	forwarded := func() (total int64) {
 		for _, p := range h.proxies {
-			total += p.forwarded.Load()
+			total += p.Forwarded()
 		}
 		return total
 	}
