@@ -1,4 +1,5 @@
-// Package faultproxy is a TCP proxy for tests and benchmarks. It can delay, pause, cut and block the connections that pass through it.
+// Package faultproxy is a TCP proxy for tests and benchmarks. It can delay, throttle, pause, cut and block the connections that pass
+// through it.
 package faultproxy
 
 import (
@@ -37,10 +38,15 @@ type Proxy struct {
 type Direction struct {
 	delay   atomic.Int64
 	resumed atomic.Pointer[chan struct{}] // nil unless paused
+	limit   bandwidth
 }
 
 // SetDelay delays every byte by the same time, however many are in flight, as a long cable does.
 func (d *Direction) SetDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+
+// SetRate limits the combined rate of all connections, in bytes per second. 0 removes the limit. Connections take turns, as on a link with
+// fair queueing, and a sender that exceeds the rate blocks once the socket buffers are full.
+func (d *Direction) SetRate(bytesPerSecond int64) { d.limit.rate.Store(bytesPerSecond) }
 
 // Pause holds back data and keeps the connections open, as a frozen host does.
 func (d *Direction) Pause() {
@@ -175,10 +181,11 @@ func (p *Proxy) forward(l *link, d *Direction, from, to net.Conn) {
 	go func() {
 		defer close(chunks)
 		for buffer := make([]byte, 256<<10); ; {
-			n, err := from.Read(buffer)
+			n, err := from.Read(buffer[:d.limit.turn(len(buffer))])
 			if err != nil {
 				return
 			}
+			d.limit.wait(n, l.closed)
 			if from == l.client && !p.admit(l, buffer[:n]) {
 				l.close()
 				return

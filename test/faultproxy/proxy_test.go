@@ -99,3 +99,31 @@ func TestPauseHoldsDataUntilResume(t *testing.T) {
 		t.Errorf("got %q, %v, want x", got, err)
 	}
 }
+
+func TestRateLimitsAllConnectionsTogether(t *testing.T) {
+	const rate, size = 100_000, 1 << 20
+	p := startEcho(t)
+	p.Requests.SetRate(rate)
+	began := time.Now()
+	conns := []net.Conn{dial(t, p), dial(t, p), dial(t, p)}
+	for _, conn := range conns {
+		go conn.Write(make([]byte, size))
+	}
+	const part = 10_000
+	for _, conn := range conns {
+		if _, err := io.ReadFull(conn, make([]byte, part)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expectEcho(t, dial(t, p), "a short message gets its turn", true)
+	// A busy machine can only lower the rate. Forwarded counts each byte twice, because of the echo.
+	if got, most := p.Forwarded()/2, int64((time.Since(began)+turnLength).Seconds()*rate); got > most {
+		t.Errorf("forwarded %d bytes, want at most %d", got, most)
+	}
+	p.Requests.SetRate(0)
+	for _, conn := range conns {
+		if _, err := io.ReadFull(conn, make([]byte, size-part)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
