@@ -26,7 +26,7 @@ type JournalEntry_Kind int32
 
 const (
 	JournalEntry_kind_unspecified JournalEntry_Kind = 0
-	// The result of a function. It is done or failed.
+	// The result of a function. It is done or failed, or cancelled if a graceful cancellation was delivered in its place.
 	JournalEntry_step JournalEntry_Kind = 1
 	// A value that can be overwritten. It is always done.
 	JournalEntry_checkpoint JournalEntry_Kind = 2
@@ -36,6 +36,11 @@ const (
 	JournalEntry_signal JournalEntry_Kind = 4
 	// A child task. It is pending, done, failed or cancelled.
 	JournalEntry_child JournalEntry_Kind = 5
+	// A race between other entries, which the server decides. It is pending, cancelled, or done with the winner as its value, which is
+	// never encrypted: {"kind":"signal","name":"paid"}.
+	JournalEntry_race JournalEntry_Kind = 6
+	// A message in the mailbox that the entry's name gives. It has not been received yet. Workers do not get these entries.
+	JournalEntry_message JournalEntry_Kind = 7
 )
 
 // Enum value maps for JournalEntry_Kind.
@@ -47,6 +52,8 @@ var (
 		3: "sleep",
 		4: "signal",
 		5: "child",
+		6: "race",
+		7: "message",
 	}
 	JournalEntry_Kind_value = map[string]int32{
 		"kind_unspecified": 0,
@@ -55,6 +62,8 @@ var (
 		"sleep":            3,
 		"signal":           4,
 		"child":            5,
+		"race":             6,
+		"message":          7,
 	}
 )
 
@@ -82,7 +91,7 @@ func (x JournalEntry_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JournalEntry_Kind.Descriptor instead.
 func (JournalEntry_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{1, 0}
+	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{2, 0}
 }
 
 type JournalEntry_State int32
@@ -140,7 +149,7 @@ func (x JournalEntry_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JournalEntry_State.Descriptor instead.
 func (JournalEntry_State) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{1, 1}
+	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{2, 1}
 }
 
 // Journal is one page of a task's journal, ordered by entry number. See StepService.
@@ -150,7 +159,15 @@ type Journal struct {
 	// The number of entries in the whole journal.
 	Total uint32 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Further entries follow. Read them with ListSteps or ReadJournal, after the last entry of this page. The page may be empty.
-	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// Identifies the contents of the whole journal, for ReadJournalRequest.since. Set only by ReadJournal. With several pages, keep the first.
+	Version []byte `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	// The ranges of entry numbers that have not changed since ReadJournalRequest.since. Their entries are omitted. A cached entry outside
+	// these ranges has been removed, unless this page or a later one has it.
+	Unchanged []*NumberRange `protobuf:"bytes,5,rep,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The current iteration of each prefix that a checkpoint has forgotten. The iteration of a step is the highest of the prefixes of its
+	// name, or 0. Its idempotency key is PREFIX/NAME in iteration 0 and PREFIX.ITERATION/NAME otherwise; see LeasedTask.key_prefix.
+	Iterations    map[string]uint32 `protobuf:"bytes,6,rep,name=iterations,proto3" json:"iterations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +223,80 @@ func (x *Journal) GetMore() bool {
 	return false
 }
 
+func (x *Journal) GetVersion() []byte {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+func (x *Journal) GetUnchanged() []*NumberRange {
+	if x != nil {
+		return x.Unchanged
+	}
+	return nil
+}
+
+func (x *Journal) GetIterations() map[string]uint32 {
+	if x != nil {
+		return x.Iterations
+	}
+	return nil
+}
+
+// NumberRange is an inclusive range of entry numbers.
+type NumberRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint32                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last          uint32                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NumberRange) Reset() {
+	*x = NumberRange{}
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NumberRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NumberRange) ProtoMessage() {}
+
+func (x *NumberRange) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NumberRange.ProtoReflect.Descriptor instead.
+func (*NumberRange) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NumberRange) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *NumberRange) GetLast() uint32 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 // JournalEntry is a step, checkpoint, sleep, signal or child of a task. Its kind and name together identify it.
 type JournalEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -235,14 +326,27 @@ type JournalEntry struct {
 	Awaited bool `protobuf:"varint,14,opt,name=awaited,proto3" json:"awaited,omitempty"`
 	// Orders the entries as the handler reached them. A rewritten step or checkpoint keeps its position. It is 0 for a signal that arrived
 	// before its wait: when the handler reaches that wait, the worker writes the signal as if it had no entry.
-	Position      uint32 `protobuf:"varint,15,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint32 `protobuf:"varint,15,opt,name=position,proto3" json:"position,omitempty"`
+	// The type, fields and causes of a step's error, as its worker wrote them. It is omitted and redacted like a value.
+	ErrorDetail []byte `protobuf:"bytes,16,opt,name=error_detail,json=errorDetail,proto3" json:"error_detail,omitempty"`
+	// The entry failed or timed out, and no work is known to depend on that, so a retry may undo it. Otherwise the failure stands.
+	Provisional bool `protobuf:"varint,17,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// A retry wants this failed step to run again, but later entries exist. The worker runs the step if the handler reaches all of them
+	// without seeing the failure. Otherwise it confirms the failure and replays it.
+	Reopened bool `protobuf:"varint,18,opt,name=reopened,proto3" json:"reopened,omitempty"`
+	// The entry was cancelled to deliver a graceful cancellation of the task to the handler.
+	Interrupted bool `protobuf:"varint,19,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
+	// The mailbox from which a signal entry receives, if that is not its name.
+	Mailbox string `protobuf:"bytes,20,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	// The numbers of the entries that take part in a race.
+	Candidates    []uint32 `protobuf:"varint,21,rep,packed,name=candidates,proto3" json:"candidates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalEntry) Reset() {
 	*x = JournalEntry{}
-	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[1]
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +358,7 @@ func (x *JournalEntry) String() string {
 func (*JournalEntry) ProtoMessage() {}
 
 func (x *JournalEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[1]
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +371,7 @@ func (x *JournalEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalEntry.ProtoReflect.Descriptor instead.
 func (*JournalEntry) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{1}
+	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *JournalEntry) GetNumber() uint32 {
@@ -375,6 +479,48 @@ func (x *JournalEntry) GetPosition() uint32 {
 	return 0
 }
 
+func (x *JournalEntry) GetErrorDetail() []byte {
+	if x != nil {
+		return x.ErrorDetail
+	}
+	return nil
+}
+
+func (x *JournalEntry) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
+func (x *JournalEntry) GetReopened() bool {
+	if x != nil {
+		return x.Reopened
+	}
+	return false
+}
+
+func (x *JournalEntry) GetInterrupted() bool {
+	if x != nil {
+		return x.Interrupted
+	}
+	return false
+}
+
+func (x *JournalEntry) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *JournalEntry) GetCandidates() []uint32 {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -389,7 +535,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +547,7 @@ func (x *Suspension) String() string {
 func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_journal_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +560,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{2}
+	return file_rpc_rowlockv1_journal_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Suspension) GetEntries() []uint32 {
@@ -436,11 +582,22 @@ var File_rpc_rowlockv1_journal_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\n" +
 	"\x1brpc/rowlockv1/journal.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"g\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x02\n" +
 	"\aJournal\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.rowlock.v1.JournalEntryR\aentries\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xed\x05\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\fR\aversion\x125\n" +
+	"\tunchanged\x18\x05 \x03(\v2\x17.rowlock.v1.NumberRangeR\tunchanged\x12C\n" +
+	"\n" +
+	"iterations\x18\x06 \x03(\v2#.rowlock.v1.Journal.IterationsEntryR\n" +
+	"iterations\x1a=\n" +
+	"\x0fIterationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
+	"\vNumberRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xc1\a\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -460,7 +617,15 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\bchild_id\x18\f \x01(\tR\achildId\x12\x1a\n" +
 	"\brevision\x18\r \x01(\x04R\brevision\x12\x18\n" +
 	"\aawaited\x18\x0e \x01(\bR\aawaited\x12\x1a\n" +
-	"\bposition\x18\x0f \x01(\rR\bposition\"X\n" +
+	"\bposition\x18\x0f \x01(\rR\bposition\x12!\n" +
+	"\ferror_detail\x18\x10 \x01(\fR\verrorDetail\x12 \n" +
+	"\vprovisional\x18\x11 \x01(\bR\vprovisional\x12\x1a\n" +
+	"\breopened\x18\x12 \x01(\bR\breopened\x12 \n" +
+	"\vinterrupted\x18\x13 \x01(\bR\vinterrupted\x12\x18\n" +
+	"\amailbox\x18\x14 \x01(\tR\amailbox\x12\x1e\n" +
+	"\n" +
+	"candidates\x18\x15 \x03(\rR\n" +
+	"candidates\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -469,7 +634,9 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05sleep\x10\x03\x12\n" +
 	"\n" +
 	"\x06signal\x10\x04\x12\t\n" +
-	"\x05child\x10\x05\"_\n" +
+	"\x05child\x10\x05\x12\b\n" +
+	"\x04race\x10\x06\x12\v\n" +
+	"\amessage\x10\a\"_\n" +
 	"\x05State\x12\x15\n" +
 	"\x11state_unspecified\x10\x00\x12\v\n" +
 	"\apending\x10\x01\x12\b\n" +
@@ -496,27 +663,31 @@ func file_rpc_rowlockv1_journal_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_journal_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_rpc_rowlockv1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_rpc_rowlockv1_journal_proto_goTypes = []any{
 	(JournalEntry_Kind)(0),        // 0: rowlock.v1.JournalEntry.Kind
 	(JournalEntry_State)(0),       // 1: rowlock.v1.JournalEntry.State
 	(*Journal)(nil),               // 2: rowlock.v1.Journal
-	(*JournalEntry)(nil),          // 3: rowlock.v1.JournalEntry
-	(*Suspension)(nil),            // 4: rowlock.v1.Suspension
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(*NumberRange)(nil),           // 3: rowlock.v1.NumberRange
+	(*JournalEntry)(nil),          // 4: rowlock.v1.JournalEntry
+	(*Suspension)(nil),            // 5: rowlock.v1.Suspension
+	nil,                           // 6: rowlock.v1.Journal.IterationsEntry
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_rpc_rowlockv1_journal_proto_depIdxs = []int32{
-	3, // 0: rowlock.v1.Journal.entries:type_name -> rowlock.v1.JournalEntry
-	0, // 1: rowlock.v1.JournalEntry.kind:type_name -> rowlock.v1.JournalEntry.Kind
-	1, // 2: rowlock.v1.JournalEntry.state:type_name -> rowlock.v1.JournalEntry.State
-	5, // 3: rowlock.v1.JournalEntry.started_at:type_name -> google.protobuf.Timestamp
-	5, // 4: rowlock.v1.JournalEntry.finished_at:type_name -> google.protobuf.Timestamp
-	5, // 5: rowlock.v1.JournalEntry.deadline:type_name -> google.protobuf.Timestamp
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4, // 0: rowlock.v1.Journal.entries:type_name -> rowlock.v1.JournalEntry
+	3, // 1: rowlock.v1.Journal.unchanged:type_name -> rowlock.v1.NumberRange
+	6, // 2: rowlock.v1.Journal.iterations:type_name -> rowlock.v1.Journal.IterationsEntry
+	0, // 3: rowlock.v1.JournalEntry.kind:type_name -> rowlock.v1.JournalEntry.Kind
+	1, // 4: rowlock.v1.JournalEntry.state:type_name -> rowlock.v1.JournalEntry.State
+	7, // 5: rowlock.v1.JournalEntry.started_at:type_name -> google.protobuf.Timestamp
+	7, // 6: rowlock.v1.JournalEntry.finished_at:type_name -> google.protobuf.Timestamp
+	7, // 7: rowlock.v1.JournalEntry.deadline:type_name -> google.protobuf.Timestamp
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_journal_proto_init() }
@@ -530,7 +701,7 @@ func file_rpc_rowlockv1_journal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_journal_proto_rawDesc), len(file_rpc_rowlockv1_journal_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	structpb "google.golang.org/protobuf/types/known/structpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -21,6 +22,58 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+// Reopen says which retries may run a failed step again, as long as its failure is not confirmed.
+type JournalWrite_Reopen int32
+
+const (
+	JournalWrite_never JournalWrite_Reopen = 0
+	// The retry after a failed attempt, and an operator's.
+	JournalWrite_by_retry JournalWrite_Reopen = 1
+	// Only an operator's retry. The step has used its own attempts.
+	JournalWrite_by_operator JournalWrite_Reopen = 2
+)
+
+// Enum value maps for JournalWrite_Reopen.
+var (
+	JournalWrite_Reopen_name = map[int32]string{
+		0: "never",
+		1: "by_retry",
+		2: "by_operator",
+	}
+	JournalWrite_Reopen_value = map[string]int32{
+		"never":       0,
+		"by_retry":    1,
+		"by_operator": 2,
+	}
+)
+
+func (x JournalWrite_Reopen) Enum() *JournalWrite_Reopen {
+	p := new(JournalWrite_Reopen)
+	*p = x
+	return p
+}
+
+func (x JournalWrite_Reopen) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JournalWrite_Reopen) Descriptor() protoreflect.EnumDescriptor {
+	return file_rpc_rowlockv1_step_proto_enumTypes[0].Descriptor()
+}
+
+func (JournalWrite_Reopen) Type() protoreflect.EnumType {
+	return &file_rpc_rowlockv1_step_proto_enumTypes[0]
+}
+
+func (x JournalWrite_Reopen) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JournalWrite_Reopen.Descriptor instead.
+func (JournalWrite_Reopen) EnumDescriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{0, 0}
+}
 
 // JournalWrite creates an entry, unless one with its kind and name exists. Only a checkpoint is overwritten. The write is atomic.
 type JournalWrite struct {
@@ -48,7 +101,31 @@ type JournalWrite struct {
 	// Numbers of entries to remove. A removed child continues to run.
 	Forget []uint32 `protobuf:"varint,11,rep,packed,name=forget,proto3" json:"forget,omitempty"`
 	// Numbers of pending entries to cancel. This cancels a child's task, and refuses a later signal.
-	Cancel        []uint32 `protobuf:"varint,12,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
+	// A message that one of these entries has received, unknown to the worker, returns to the front of its mailbox.
+	Cancel []uint32 `protobuf:"varint,12,rep,packed,name=cancel,proto3" json:"cancel,omitempty"`
+	// With error: up to 16 KiB that let a replay rebuild the error.
+	ErrorDetail []byte `protobuf:"bytes,13,opt,name=error_detail,json=errorDetail,proto3" json:"error_detail,omitempty"`
+	// With error: which retries may run the step again. By default, the failure stands.
+	Reopen JournalWrite_Reopen `protobuf:"varint,14,opt,name=reopen,proto3,enum=rowlock.v1.JournalWrite_Reopen" json:"reopen,omitempty"`
+	// Numbers of failed or timed-out entries whose failures stand from now on. Confirm a failure before starting work that may depend on it.
+	// If a repair has undone one of them, the write fails with journal_changed, and the worker releases the task.
+	Confirm []uint32 `protobuf:"varint,15,rep,packed,name=confirm,proto3" json:"confirm,omitempty"`
+	// The worker confirms failures itself. Without this, a write confirms every failure that ended before the lease was granted.
+	ConfirmsFailures bool `protobuf:"varint,16,opt,name=confirms_failures,json=confirmsFailures,proto3" json:"confirms_failures,omitempty"`
+	// For a checkpoint, the prefix of the names that forget removes. If any entry is removed, the prefix starts a new iteration.
+	ForgetPrefix string `protobuf:"bytes,17,opt,name=forget_prefix,json=forgetPrefix,proto3" json:"forget_prefix,omitempty"`
+	// For a signal, the mailbox to receive the oldest message from. The default is the entry's name.
+	Mailbox string `protobuf:"bytes,18,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	// For a race, the numbers of the sleeps, signals and children that take part. The first to end wins. A cancelled entry never does, and
+	// the write is invalid if all are cancelled.
+	Candidates []uint32 `protobuf:"varint,19,rep,packed,name=candidates,proto3" json:"candidates,omitempty"`
+	// For a race, do not cancel the losers.
+	Keep bool `protobuf:"varint,20,opt,name=keep,proto3" json:"keep,omitempty"`
+	// For a sleep, when it ends, instead of seconds. It may be in the past.
+	Until *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=until,proto3" json:"until,omitempty"`
+	// For a step that has not started, deliver the task's graceful cancellation in its place. If the cancellation has been delivered
+	// already, nothing is written and the result has no entry.
+	Interrupt     bool `protobuf:"varint,22,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +244,76 @@ func (x *JournalWrite) GetCancel() []uint32 {
 	return nil
 }
 
+func (x *JournalWrite) GetErrorDetail() []byte {
+	if x != nil {
+		return x.ErrorDetail
+	}
+	return nil
+}
+
+func (x *JournalWrite) GetReopen() JournalWrite_Reopen {
+	if x != nil {
+		return x.Reopen
+	}
+	return JournalWrite_never
+}
+
+func (x *JournalWrite) GetConfirm() []uint32 {
+	if x != nil {
+		return x.Confirm
+	}
+	return nil
+}
+
+func (x *JournalWrite) GetConfirmsFailures() bool {
+	if x != nil {
+		return x.ConfirmsFailures
+	}
+	return false
+}
+
+func (x *JournalWrite) GetForgetPrefix() string {
+	if x != nil {
+		return x.ForgetPrefix
+	}
+	return ""
+}
+
+func (x *JournalWrite) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *JournalWrite) GetCandidates() []uint32 {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
+func (x *JournalWrite) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
+func (x *JournalWrite) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *JournalWrite) GetInterrupt() bool {
+	if x != nil {
+		return x.Interrupt
+	}
+	return false
+}
+
 type WriteJournalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 1,000 writes or 4 MiB, for any number of tasks.
@@ -265,7 +412,15 @@ type JournalWriteResult struct {
 	Existing bool `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`
 	// The reasons are stale_token and not_found (the lease is lost), journal_full, invalid, denied, and those of Enqueue for a child.
 	// After the code UNAVAILABLE, repeat the write.
-	Error         *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// For a race that is decided, its candidates as they are now. Only the winner has its value.
+	Candidates []*JournalEntry `protobuf:"bytes,4,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	// The current iteration of forget_prefix.
+	Iteration uint32 `protobuf:"varint,5,opt,name=iteration,proto3" json:"iteration,omitempty"`
+	// A graceful cancellation waits to be delivered. See JournalWrite.interrupt.
+	CancelRequested bool `protobuf:"varint,6,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
+	// Memory is nearly full. The write succeeded, but the worker must start no further step: it snoozes the task for this long instead.
+	PauseSeconds  float64 `protobuf:"fixed64,7,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -321,13 +476,43 @@ func (x *JournalWriteResult) GetError() *Status {
 	return nil
 }
 
+func (x *JournalWriteResult) GetCandidates() []*JournalEntry {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
+func (x *JournalWriteResult) GetIteration() uint32 {
+	if x != nil {
+		return x.Iteration
+	}
+	return 0
+}
+
+func (x *JournalWriteResult) GetCancelRequested() bool {
+	if x != nil {
+		return x.CancelRequested
+	}
+	return false
+}
+
+func (x *JournalWriteResult) GetPauseSeconds() float64 {
+	if x != nil {
+		return x.PauseSeconds
+	}
+	return 0
+}
+
 type ReadJournalRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The lease's token.
 	Token uint64 `protobuf:"fixed64,2,opt,name=token,proto3" json:"token,omitempty"`
 	// Return entries with higher numbers.
-	After         uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	After uint32 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	// The version of a copy of this task's journal that the worker has. Entries that have not changed since then may be omitted.
+	Since         []byte `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +566,13 @@ func (x *ReadJournalRequest) GetAfter() uint32 {
 		return x.After
 	}
 	return 0
+}
+
+func (x *ReadJournalRequest) GetSince() []byte {
+	if x != nil {
+		return x.Since
+	}
+	return nil
 }
 
 type ReadJournalResponse struct {
@@ -542,9 +734,15 @@ type SignalTaskRequest struct {
 	// 1 to 256 bytes of UTF-8 without control characters.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Up to 1 MiB. Set either this or payload_json.
-	Payload       []byte          `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
-	PayloadJson   *structpb.Value `protobuf:"bytes,6,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
-	RequestId     string          `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Payload     []byte          `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
+	PayloadJson *structpb.Value `protobuf:"bytes,6,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
+	RequestId   string          `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Sends a message: it joins the mailbox that name gives, whatever became of earlier waits, unless the task has recently accepted a
+	// message with this ID. Up to 256 bytes. It requires feature level 6.
+	MessageId string `protobuf:"bytes,8,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	// The task to enqueue, in the same command, if no task holds unique_key in queue. Those two fields override its own. It requires
+	// feature level 6.
+	Start         *NewTask `protobuf:"bytes,9,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,12 +826,30 @@ func (x *SignalTaskRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *SignalTaskRequest) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+func (x *SignalTaskRequest) GetStart() *NewTask {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
 // A signal that comes too late fails with FAILED_PRECONDITION and the reason signal_too_late.
 type SignalTaskResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The task already had a signal of this name, which it keeps.
+	// The task already had a message with this ID or, without message_id, a signal of this name, which it keeps.
 	Duplicate bool `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// Although it is a duplicate, the signal has another payload, so it was queued for the next wait with this name.
+	Queued *bool `protobuf:"varint,4,opt,name=queued,proto3,oneof" json:"queued,omitempty"`
+	// The request enqueued the task.
+	Started *bool `protobuf:"varint,5,opt,name=started,proto3,oneof" json:"started,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed      *bool `protobuf:"varint,3,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -680,6 +896,20 @@ func (x *SignalTaskResponse) GetTaskId() string {
 func (x *SignalTaskResponse) GetDuplicate() bool {
 	if x != nil {
 		return x.Duplicate
+	}
+	return false
+}
+
+func (x *SignalTaskResponse) GetQueued() bool {
+	if x != nil && x.Queued != nil {
+		return *x.Queued
+	}
+	return false
+}
+
+func (x *SignalTaskResponse) GetStarted() bool {
+	if x != nil && x.Started != nil {
+		return *x.Started
 	}
 	return false
 }
@@ -820,8 +1050,11 @@ type RetryFromStepRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// The name of an entry of any kind. If several have it, the first is used.
-	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Repeat only the named entry, and keep all others. A failed child is retried, or its result is taken if it has completed since. It
+	// requires feature level 6.
+	Only          bool `protobuf:"varint,4,opt,name=only,proto3" json:"only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -875,6 +1108,13 @@ func (x *RetryFromStepRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *RetryFromStepRequest) GetOnly() bool {
+	if x != nil {
+		return x.Only
+	}
+	return false
 }
 
 type RetryFromStepResponse struct {
@@ -954,7 +1194,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xf8\x02\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\x92\x06\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -969,19 +1209,42 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x05child\x18\n" +
 	" \x01(\v2\x13.rowlock.v1.NewTaskR\x05child\x12\x16\n" +
 	"\x06forget\x18\v \x03(\rR\x06forget\x12\x16\n" +
-	"\x06cancel\x18\f \x03(\rR\x06cancel\"G\n" +
+	"\x06cancel\x18\f \x03(\rR\x06cancel\x12!\n" +
+	"\ferror_detail\x18\r \x01(\fR\verrorDetail\x127\n" +
+	"\x06reopen\x18\x0e \x01(\x0e2\x1f.rowlock.v1.JournalWrite.ReopenR\x06reopen\x12\x18\n" +
+	"\aconfirm\x18\x0f \x03(\rR\aconfirm\x12+\n" +
+	"\x11confirms_failures\x18\x10 \x01(\bR\x10confirmsFailures\x12#\n" +
+	"\rforget_prefix\x18\x11 \x01(\tR\fforgetPrefix\x12\x18\n" +
+	"\amailbox\x18\x12 \x01(\tR\amailbox\x12\x1e\n" +
+	"\n" +
+	"candidates\x18\x13 \x03(\rR\n" +
+	"candidates\x12\x12\n" +
+	"\x04keep\x18\x14 \x01(\bR\x04keep\x120\n" +
+	"\x05until\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1c\n" +
+	"\tinterrupt\x18\x16 \x01(\bR\tinterrupt\"2\n" +
+	"\x06Reopen\x12\t\n" +
+	"\x05never\x10\x00\x12\f\n" +
+	"\bby_retry\x10\x01\x12\x0f\n" +
+	"\vby_operator\x10\x02\"G\n" +
 	"\x13WriteJournalRequest\x120\n" +
 	"\x06writes\x18\x01 \x03(\v2\x18.rowlock.v1.JournalWriteR\x06writes\"P\n" +
 	"\x14WriteJournalResponse\x128\n" +
-	"\aresults\x18\x01 \x03(\v2\x1e.rowlock.v1.JournalWriteResultR\aresults\"\x8a\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x1e.rowlock.v1.JournalWriteResultR\aresults\"\xb2\x02\n" +
 	"\x12JournalWriteResult\x12.\n" +
 	"\x05entry\x18\x01 \x01(\v2\x18.rowlock.v1.JournalEntryR\x05entry\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12(\n" +
-	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"Y\n" +
+	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\x128\n" +
+	"\n" +
+	"candidates\x18\x04 \x03(\v2\x18.rowlock.v1.JournalEntryR\n" +
+	"candidates\x12\x1c\n" +
+	"\titeration\x18\x05 \x01(\rR\titeration\x12)\n" +
+	"\x10cancel_requested\x18\x06 \x01(\bR\x0fcancelRequested\x12#\n" +
+	"\rpause_seconds\x18\a \x01(\x01R\fpauseSeconds\"o\n" +
 	"\x12ReadJournalRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\rR\x05after\"D\n" +
+	"\x05after\x18\x03 \x01(\rR\x05after\x12\x14\n" +
+	"\x05since\x18\x04 \x01(\fR\x05since\"D\n" +
 	"\x13ReadJournalResponse\x12-\n" +
 	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\"w\n" +
 	"\x0eSuspendRequest\x12\x17\n" +
@@ -991,7 +1254,7 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"suspension\x18\x03 \x01(\v2\x16.rowlock.v1.SuspensionR\n" +
 	"suspension\"?\n" +
 	"\x0fSuspendResponse\x12,\n" +
-	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\xe9\x01\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\xb3\x02\n" +
 	"\x11SignalTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1d\n" +
@@ -1001,11 +1264,19 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\apayload\x18\x05 \x01(\fR\apayload\x129\n" +
 	"\fpayload_json\x18\x06 \x01(\v2\x16.google.protobuf.ValueR\vpayloadJson\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\a \x01(\tR\trequestId\"y\n" +
+	"request_id\x18\a \x01(\tR\trequestId\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\b \x01(\tR\tmessageId\x12)\n" +
+	"\x05start\x18\t \x01(\v2\x13.rowlock.v1.NewTaskR\x05start\"\xcc\x01\n" +
 	"\x12SignalTaskResponse\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12\x1f\n" +
-	"\breplayed\x18\x03 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12\x1b\n" +
+	"\x06queued\x18\x04 \x01(\bH\x00R\x06queued\x88\x01\x01\x12\x1d\n" +
+	"\astarted\x18\x05 \x01(\bH\x01R\astarted\x88\x01\x01\x12\x1f\n" +
+	"\breplayed\x18\x03 \x01(\bH\x02R\breplayed\x88\x01\x01B\t\n" +
+	"\a_queuedB\n" +
+	"\n" +
+	"\b_startedB\v\n" +
 	"\t_replayed\"x\n" +
 	"\x10ListStepsRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
@@ -1016,12 +1287,13 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x11ListStepsResponse\x12-\n" +
 	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12\x1f\n" +
 	"\bredacted\x18\x02 \x01(\bH\x00R\bredacted\x88\x01\x01B\v\n" +
-	"\t_redacted\"b\n" +
+	"\t_redacted\"v\n" +
 	"\x14RetryFromStepRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"\xb7\x01\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04only\x18\x04 \x01(\bR\x04only\"\xb7\x01\n" +
 	"\x15RetryFromStepResponse\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x122\n" +
 	"\aremoved\x18\x03 \x03(\v2\x18.rowlock.v1.JournalEntryR\aremoved\x12#\n" +
@@ -1049,62 +1321,69 @@ func file_rpc_rowlockv1_step_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_step_proto_rawDescData
 }
 
+var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_rpc_rowlockv1_step_proto_goTypes = []any{
-	(*JournalWrite)(nil),          // 0: rowlock.v1.JournalWrite
-	(*WriteJournalRequest)(nil),   // 1: rowlock.v1.WriteJournalRequest
-	(*WriteJournalResponse)(nil),  // 2: rowlock.v1.WriteJournalResponse
-	(*JournalWriteResult)(nil),    // 3: rowlock.v1.JournalWriteResult
-	(*ReadJournalRequest)(nil),    // 4: rowlock.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),   // 5: rowlock.v1.ReadJournalResponse
-	(*SuspendRequest)(nil),        // 6: rowlock.v1.SuspendRequest
-	(*SuspendResponse)(nil),       // 7: rowlock.v1.SuspendResponse
-	(*SignalTaskRequest)(nil),     // 8: rowlock.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),    // 9: rowlock.v1.SignalTaskResponse
-	(*ListStepsRequest)(nil),      // 10: rowlock.v1.ListStepsRequest
-	(*ListStepsResponse)(nil),     // 11: rowlock.v1.ListStepsResponse
-	(*RetryFromStepRequest)(nil),  // 12: rowlock.v1.RetryFromStepRequest
-	(*RetryFromStepResponse)(nil), // 13: rowlock.v1.RetryFromStepResponse
-	(JournalEntry_Kind)(0),        // 14: rowlock.v1.JournalEntry.Kind
-	(*structpb.Value)(nil),        // 15: google.protobuf.Value
-	(*NewTask)(nil),               // 16: rowlock.v1.NewTask
-	(*JournalEntry)(nil),          // 17: rowlock.v1.JournalEntry
-	(*Status)(nil),                // 18: rowlock.v1.Status
-	(*Journal)(nil),               // 19: rowlock.v1.Journal
-	(*Suspension)(nil),            // 20: rowlock.v1.Suspension
-	(Task_State)(0),               // 21: rowlock.v1.Task.State
+	(JournalWrite_Reopen)(0),      // 0: rowlock.v1.JournalWrite.Reopen
+	(*JournalWrite)(nil),          // 1: rowlock.v1.JournalWrite
+	(*WriteJournalRequest)(nil),   // 2: rowlock.v1.WriteJournalRequest
+	(*WriteJournalResponse)(nil),  // 3: rowlock.v1.WriteJournalResponse
+	(*JournalWriteResult)(nil),    // 4: rowlock.v1.JournalWriteResult
+	(*ReadJournalRequest)(nil),    // 5: rowlock.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),   // 6: rowlock.v1.ReadJournalResponse
+	(*SuspendRequest)(nil),        // 7: rowlock.v1.SuspendRequest
+	(*SuspendResponse)(nil),       // 8: rowlock.v1.SuspendResponse
+	(*SignalTaskRequest)(nil),     // 9: rowlock.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),    // 10: rowlock.v1.SignalTaskResponse
+	(*ListStepsRequest)(nil),      // 11: rowlock.v1.ListStepsRequest
+	(*ListStepsResponse)(nil),     // 12: rowlock.v1.ListStepsResponse
+	(*RetryFromStepRequest)(nil),  // 13: rowlock.v1.RetryFromStepRequest
+	(*RetryFromStepResponse)(nil), // 14: rowlock.v1.RetryFromStepResponse
+	(JournalEntry_Kind)(0),        // 15: rowlock.v1.JournalEntry.Kind
+	(*structpb.Value)(nil),        // 16: google.protobuf.Value
+	(*NewTask)(nil),               // 17: rowlock.v1.NewTask
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*JournalEntry)(nil),          // 19: rowlock.v1.JournalEntry
+	(*Status)(nil),                // 20: rowlock.v1.Status
+	(*Journal)(nil),               // 21: rowlock.v1.Journal
+	(*Suspension)(nil),            // 22: rowlock.v1.Suspension
+	(Task_State)(0),               // 23: rowlock.v1.Task.State
 }
 var file_rpc_rowlockv1_step_proto_depIdxs = []int32{
-	14, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
-	15, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
-	16, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
-	0,  // 3: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
-	3,  // 4: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
-	17, // 5: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
-	18, // 6: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
-	19, // 7: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
-	20, // 8: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
-	21, // 9: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
-	15, // 10: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
-	19, // 11: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
-	17, // 12: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
-	1,  // 13: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
-	4,  // 14: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
-	6,  // 15: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
-	8,  // 16: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
-	10, // 17: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
-	12, // 18: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
-	2,  // 19: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
-	5,  // 20: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
-	7,  // 21: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
-	9,  // 22: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
-	11, // 23: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
-	13, // 24: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	15, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
+	16, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
+	17, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
+	0,  // 3: rowlock.v1.JournalWrite.reopen:type_name -> rowlock.v1.JournalWrite.Reopen
+	18, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
+	1,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
+	4,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
+	19, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
+	20, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
+	19, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
+	21, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
+	22, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
+	23, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
+	16, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
+	17, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
+	21, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
+	19, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
+	2,  // 17: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
+	5,  // 18: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
+	7,  // 19: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
+	9,  // 20: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
+	11, // 21: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
+	13, // 22: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
+	3,  // 23: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
+	6,  // 24: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
+	8,  // 25: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
+	10, // 26: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
+	12, // 27: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
+	14, // 28: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
+	23, // [23:29] is the sub-list for method output_type
+	17, // [17:23] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_step_proto_init() }
@@ -1122,13 +1401,14 @@ func file_rpc_rowlockv1_step_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_step_proto_rawDesc), len(file_rpc_rowlockv1_step_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_rpc_rowlockv1_step_proto_goTypes,
 		DependencyIndexes: file_rpc_rowlockv1_step_proto_depIdxs,
+		EnumInfos:         file_rpc_rowlockv1_step_proto_enumTypes,
 		MessageInfos:      file_rpc_rowlockv1_step_proto_msgTypes,
 	}.Build()
 	File_rpc_rowlockv1_step_proto = out.File

@@ -40,13 +40,13 @@ type StepServiceClient interface {
 	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
 	// Suspend ends an attempt until journal entries are ready. It is the unary form of the outcome "suspended".
 	Suspend(ctx context.Context, in *SuspendRequest, opts ...grpc.CallOption) (*SuspendResponse, error)
-	// SignalTask sends a named signal to a task. The first signal of a name is kept, even if the task does not wait for it yet.
+	// SignalTask sends a named signal or a message to a task. It is kept until the task waits for it.
 	SignalTask(ctx context.Context, in *SignalTaskRequest, opts ...grpc.CallOption) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(ctx context.Context, in *ListStepsRequest, opts ...grpc.CallOption) (*ListStepsResponse, error)
 	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
 	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
-	// under a new ID.
+	// under a new ID. With only, it removes no other entry.
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
 }
 
@@ -131,13 +131,13 @@ type StepServiceServer interface {
 	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
 	// Suspend ends an attempt until journal entries are ready. It is the unary form of the outcome "suspended".
 	Suspend(context.Context, *SuspendRequest) (*SuspendResponse, error)
-	// SignalTask sends a named signal to a task. The first signal of a name is kept, even if the task does not wait for it yet.
+	// SignalTask sends a named signal or a message to a task. It is kept until the task waits for it.
 	SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(context.Context, *ListStepsRequest) (*ListStepsResponse, error)
 	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
 	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
-	// under a new ID.
+	// under a new ID. With only, it removes no other entry.
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
 	mustEmbedUnimplementedStepServiceServer()
 }

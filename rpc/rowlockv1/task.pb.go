@@ -408,6 +408,12 @@ type Task struct {
 	SpawnedBy string `protobuf:"bytes,53,opt,name=spawned_by,json=spawnedBy,proto3" json:"spawned_by,omitempty"`
 	// The five most recent interruptions, oldest first. They are kept from feature level 5, and are not imported.
 	Interruptions []*Interruption `protobuf:"bytes,59,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
+	// The signals and mailboxes that a suspended task waits for, at most 100.
+	WaitingFor []string `protobuf:"bytes,61,rep,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
+	// When a graceful cancellation ends the task, if it has not ended by then.
+	CancelAt *timestamppb.Timestamp `protobuf:"bytes,62,opt,name=cancel_at,json=cancelAt,proto3" json:"cancel_at,omitempty"`
+	// The number of accepted signals and messages that the handler has not received.
+	Unreceived uint32 `protobuf:"varint,63,opt,name=unreceived,proto3" json:"unreceived,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -800,6 +806,27 @@ func (x *Task) GetInterruptions() []*Interruption {
 		return x.Interruptions
 	}
 	return nil
+}
+
+func (x *Task) GetWaitingFor() []string {
+	if x != nil {
+		return x.WaitingFor
+	}
+	return nil
+}
+
+func (x *Task) GetCancelAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CancelAt
+	}
+	return nil
+}
+
+func (x *Task) GetUnreceived() uint32 {
+	if x != nil {
+		return x.Unreceived
+	}
+	return 0
 }
 
 func (x *Task) GetRedacted() bool {
@@ -2088,7 +2115,9 @@ type ListTasksRequest struct {
 	// Return only tasks in this batch.
 	BatchId string `protobuf:"bytes,11,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// Return finished tasks by descending finish time across all queues, and live tasks by descending enqueue time.
-	NewestFirst   bool `protobuf:"varint,12,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	NewestFirst bool `protobuf:"varint,12,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// Return only tasks that wait for this signal or mailbox.
+	WaitingFor    string `protobuf:"bytes,13,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2205,6 +2234,13 @@ func (x *ListTasksRequest) GetNewestFirst() bool {
 		return x.NewestFirst
 	}
 	return false
+}
+
+func (x *ListTasksRequest) GetWaitingFor() string {
+	if x != nil {
+		return x.WaitingFor
+	}
+	return ""
 }
 
 type ListTasksResponse struct {
@@ -2755,8 +2791,10 @@ func (x *TaskResult) GetError() *Status {
 type CancelTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 1,000.
-	Ids           []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
-	RequestId     string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Ids       []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	RequestId string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Cancels gracefully: a task that is running or has recorded steps gets this long to compensate. It requires feature level 6.
+	GraceSeconds  float64 `protobuf:"fixed64,3,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2803,6 +2841,13 @@ func (x *CancelTasksRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *CancelTasksRequest) GetGraceSeconds() float64 {
+	if x != nil {
+		return x.GraceSeconds
+	}
+	return 0
 }
 
 type CancelTasksResponse struct {
@@ -4030,7 +4075,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xec\x11\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xe6\x12\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4096,6 +4141,12 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"spawned_by\x185 \x01(\tR\tspawnedBy\x12>\n" +
 	"\rinterruptions\x18; \x03(\v2\x18.rowlock.v1.InterruptionR\rinterruptions\x12\x1f\n" +
+	"\vwaiting_for\x18= \x03(\tR\n" +
+	"waitingFor\x127\n" +
+	"\tcancel_at\x18> \x01(\v2\x1a.google.protobuf.TimestampR\bcancelAt\x12\x1e\n" +
+	"\n" +
+	"unreceived\x18? \x01(\rR\n" +
+	"unreceived\x12\x1f\n" +
 	"\bredacted\x18< \x01(\bH\x00R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4237,7 +4288,7 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"resultJson\"9\n" +
 	"\x03Lag\x12\x18\n" +
 	"\aentries\x18\x01 \x01(\x04R\aentries\x12\x18\n" +
-	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xf2\x02\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\x93\x03\n" +
 	"\x10ListTasksRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12.\n" +
@@ -4251,7 +4302,9 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x05where\x18\n" +
 	" \x01(\tR\x05where\x12\x19\n" +
 	"\bbatch_id\x18\v \x01(\tR\abatchId\x12!\n" +
-	"\fnewest_first\x18\f \x01(\bR\vnewestFirst\"\xb5\x01\n" +
+	"\fnewest_first\x18\f \x01(\bR\vnewestFirst\x12\x1f\n" +
+	"\vwaiting_for\x18\r \x01(\tR\n" +
+	"waitingFor\"\xb5\x01\n" +
 	"\x11ListTasksResponse\x12&\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x10.rowlock.v1.TaskR\x05tasks\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
@@ -4295,11 +4348,12 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"TaskResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x15\n" +
 	"\x06new_id\x18\x02 \x01(\tR\x05newId\x12(\n" +
-	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"E\n" +
+	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"j\n" +
 	"\x12CancelTasksRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"u\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12#\n" +
+	"\rgrace_seconds\x18\x03 \x01(\x01R\fgraceSeconds\"u\n" +
 	"\x13CancelTasksResponse\x120\n" +
 	"\aresults\x18\x01 \x03(\v2\x16.rowlock.v1.TaskResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
@@ -4533,94 +4587,95 @@ var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	0,  // 14: rowlock.v1.Task.on_parent_failure:type_name -> rowlock.v1.ParentFailure
 	56, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
 	7,  // 16: rowlock.v1.Task.interruptions:type_name -> rowlock.v1.Interruption
-	55, // 17: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	55, // 18: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
-	55, // 19: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
-	55, // 20: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	57, // 21: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	55, // 22: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 23: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	52, // 24: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	9,  // 25: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	53, // 26: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	12, // 27: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 28: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	11, // 29: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
-	3,  // 30: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	10, // 31: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	55, // 32: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	17, // 33: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	18, // 34: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 35: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	21, // 36: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	57, // 37: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	57, // 38: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 39: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 40: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 41: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 42: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
-	55, // 43: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
-	55, // 44: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
-	5,  // 45: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 46: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 47: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	28, // 48: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	55, // 49: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	18, // 50: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	29, // 51: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 52: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	57, // 53: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	34, // 54: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 55: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	34, // 56: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 57: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	55, // 58: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	29, // 59: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 60: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	29, // 61: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 62: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 63: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 64: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	54, // 65: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	49, // 66: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 67: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	18, // 68: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	55, // 69: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	13, // 70: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	15, // 71: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	19, // 72: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	22, // 73: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	24, // 74: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
-	26, // 75: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	30, // 76: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	32, // 77: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	35, // 78: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	37, // 79: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	39, // 80: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	41, // 81: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	43, // 82: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	45, // 83: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	47, // 84: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	14, // 85: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	16, // 86: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	20, // 87: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	23, // 88: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	25, // 89: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
-	27, // 90: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	31, // 91: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	33, // 92: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	36, // 93: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	38, // 94: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	40, // 95: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	42, // 96: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	44, // 97: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	46, // 98: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	48, // 99: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	85, // [85:100] is the sub-list for method output_type
-	70, // [70:85] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	55, // 17: rowlock.v1.Task.cancel_at:type_name -> google.protobuf.Timestamp
+	55, // 18: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	55, // 19: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
+	55, // 20: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
+	55, // 21: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	57, // 22: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	55, // 23: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 24: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	52, // 25: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	9,  // 26: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	53, // 27: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	12, // 28: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 29: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	11, // 30: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	3,  // 31: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	10, // 32: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	55, // 33: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	17, // 34: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	18, // 35: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 36: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	21, // 37: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	57, // 38: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	57, // 39: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 40: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 41: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 42: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 43: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	55, // 44: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	55, // 45: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 46: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 47: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 48: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	28, // 49: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	55, // 50: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	18, // 51: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	29, // 52: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 53: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	57, // 54: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	34, // 55: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 56: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	34, // 57: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 58: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	55, // 59: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	29, // 60: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 61: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	29, // 62: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 63: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 64: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 65: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	54, // 66: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	49, // 67: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 68: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	18, // 69: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	55, // 70: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	13, // 71: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	15, // 72: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	19, // 73: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	22, // 74: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	24, // 75: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	26, // 76: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	30, // 77: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	32, // 78: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	35, // 79: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	37, // 80: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	39, // 81: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	41, // 82: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	43, // 83: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	45, // 84: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	47, // 85: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	14, // 86: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	16, // 87: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	20, // 88: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	23, // 89: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	25, // 90: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	27, // 91: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	31, // 92: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	33, // 93: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	36, // 94: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	38, // 95: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	40, // 96: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	42, // 97: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	44, // 98: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	46, // 99: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	48, // 100: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	86, // [86:101] is the sub-list for method output_type
+	71, // [71:86] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }

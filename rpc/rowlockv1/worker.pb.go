@@ -1036,10 +1036,16 @@ type LeasedTask struct {
 	// The task may have been delivered before, and may have crashed that worker. Make sure that the server knows it has started before
 	// running it, so that a crash counts as a worker death.
 	Redelivered bool `protobuf:"varint,17,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
-	// The first 256 KiB of the task's journal, if it has one.
-	Journal       *Journal `protobuf:"bytes,18,opt,name=journal,proto3" json:"journal,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The beginning of the task's journal, if it has one. Read the rest with ReadJournal.
+	Journal *Journal `protobuf:"bytes,18,opt,name=journal,proto3" json:"journal,omitempty"`
+	// The cluster's feature level, if it is at least 6.
+	FeatureLevel uint32 `protobuf:"varint,19,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The start of the idempotency keys of the task's steps, if that is not its ID. A rerun keeps the prefix of the original task.
+	KeyPrefix string `protobuf:"bytes,20,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
+	// A graceful cancellation waits to be delivered. See JournalWrite.interrupt.
+	CancelRequested bool `protobuf:"varint,21,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LeasedTask) Reset() {
@@ -1196,6 +1202,27 @@ func (x *LeasedTask) GetJournal() *Journal {
 		return x.Journal
 	}
 	return nil
+}
+
+func (x *LeasedTask) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
+func (x *LeasedTask) GetKeyPrefix() string {
+	if x != nil {
+		return x.KeyPrefix
+	}
+	return ""
+}
+
+func (x *LeasedTask) GetCancelRequested() bool {
+	if x != nil {
+		return x.CancelRequested
+	}
+	return false
 }
 
 // Related describes the schedule, parents and batch of a task.
@@ -3102,7 +3129,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xcc\x05\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xbb\x06\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3124,7 +3151,11 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\arelated\x18\x0f \x01(\v2\x13.rowlock.v1.RelatedR\arelated\x129\n" +
 	"\fpayload_json\x18\x10 \x01(\v2\x16.google.protobuf.ValueR\vpayloadJson\x12 \n" +
 	"\vredelivered\x18\x11 \x01(\bR\vredelivered\x12-\n" +
-	"\ajournal\x18\x12 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x1a9\n" +
+	"\ajournal\x18\x12 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12#\n" +
+	"\rfeature_level\x18\x13 \x01(\rR\ffeatureLevel\x12\x1d\n" +
+	"\n" +
+	"key_prefix\x18\x14 \x01(\tR\tkeyPrefix\x12)\n" +
+	"\x10cancel_requested\x18\x15 \x01(\bR\x0fcancelRequested\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x01\n" +
