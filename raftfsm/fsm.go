@@ -96,6 +96,7 @@ func (f *fsm) apply(l *raft.Log, agreed, committed time.Time) {
 	leads := f.leadership.applied(ours, &out)
 	if ours != nil {
 		f.payloads.hydrate(out.results)
+		f.proposer.memory.steps.pauseLeases(out.results)
 	}
 	if out.effects.Image.Timeline != 0 {
 		if err := f.installImage(l, out.effects.Image); err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/rowlock/rowlock/task"
 )
@@ -14,9 +15,9 @@ const (
 	evictPercent, keepPercent = 75, 6
 	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
 	briefPercent, noDetailPercent = 90, 115
-	// At journalPercent, steps and signals are refused. The threshold is high because tasks need steps and signals in order to finish, and
-	// finished tasks free memory.
-	journalPercent = 115
+	// At journalPercent, tasks take turns to run steps, and signals that no task waits for are refused. At singleTurnPercent, there are
+	// fewer turns. At stepRefusalPercent, the steps of tasks without a turn are refused. See stepTurns.
+	journalPercent, singleTurnPercent, stepRefusalPercent = 115, 130, 145
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
 	overshootPercent = 5
 	// sharePercent limits the memory of worker sessions and, separately, that of fair weights. Both are accepted while memory is full, so
@@ -61,10 +62,12 @@ type memoryGuard struct {
 	cluster  atomic.Pointer[clusterMemory] // set by memoryMonitor
 	reserved atomic.Int64                  // estimated growth by proposals that are admitted but not applied
 	refusals atomic.Uint64
+	steps    stepTurns
 }
 
 func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
 	g := &memoryGuard{replica: r}
+	g.steps.guard, g.steps.now = g, time.Now
 	g.cluster.Store(&c)
 	return g
 }
@@ -116,8 +119,8 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		var refusal error
 		var remedy string
 		switch c := task.Inner(command).(type) {
-		case *task.WriteJournal, *task.Signal:
-			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.retried(cs) {
+		case *task.Signal:
+			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.awaited(c) && !g.retried(cs) {
 				g.refusals.Add(1)
 				return cluster.refusal(used)
 			}
@@ -135,6 +138,12 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		}
 	}
 	return nil
+}
+
+// awaited reports whether a task waits for the signal. Such a signal adds no entry, and the task cannot finish without it.
+func (g *memoryGuard) awaited(c *task.Signal) (ok bool) {
+	g.replica.read(func(m *task.Machine) { ok = m.AwaitsSignal(c) })
+	return ok
 }
 
 func (g *memoryGuard) footprint() (f task.Footprint) {

@@ -20,7 +20,7 @@ import (
 // stepService implements rowlock.v1.StepService. The methods for workers are in step_worker.go.
 type stepService struct {
 	pb.UnimplementedStepServiceServer
-	node    node.State
+	node    node.StepKeeper
 	workers *work.Service
 	limits  message.Limits
 	now     func() time.Time

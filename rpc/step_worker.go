@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -32,11 +33,15 @@ func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalReques
 		if _, token, held := v.LeaseOf(id); !held || token != req.GetToken() {
 			return &fault.Task{ID: id, Code: task.StaleToken}
 		}
-		page, err := v.ReadJournal(id, req.GetAfter(), message.JournalPage, true)
-		if page.Total > 0 {
-			out.Journal = message.ViewJournal(&page)
+		changes := v.JournalChanges(id, req.GetSince(), req.GetAfter(), message.JournalPage)
+		if err := v.JournalValues(id, changes.Entries); err != nil || changes.Total == 0 {
+			return err
 		}
-		return err
+		out.Journal = message.ViewJournal(&changes.JournalPage)
+		if v.FeatureLevel() >= task.LevelJournalVersions {
+			message.SetJournalVersion(out.GetJournal(), &changes)
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -73,6 +78,11 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 		group := &steps
 		if writes[i].Child != nil {
 			group = &children
+		}
+		if refusals[i] == nil && writes[i].Kind != task.NoEntry {
+			var pause time.Duration
+			pause, refusals[i] = s.node.AdmitStep(writes[i].ID)
+			out.Results[i].PauseSeconds = pause.Seconds()
 		}
 		if refusals[i] != nil {
 			out.Results[i].Error = fault.Part(refusals[i])

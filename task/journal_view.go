@@ -79,10 +79,15 @@ func (j journal) summary() JournalPage {
 
 // page copies the entries whose numbers are greater than after, as many as fit in budget bytes. It calls fill to add each entry's value.
 func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
+	return j.pageWithout(func(entry) bool { return false }, after, budget, fill)
+}
+
+// pageWithout is like page, but omits the entries for which skip returns true. It calls skip by ascending number.
+func (j journal) pageWithout(skip func(entry) bool, after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
 	p := j.summary()
 	p.More = false
 	for _, e := range j.all() {
-		if e.number() <= after {
+		if e.number() <= after || skip(e) {
 			continue
 		}
 		out := e.view()
@@ -160,6 +165,16 @@ func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, 
 		}
 	}
 	return entries, total, int(j.get(journalRemaining)) < total
+}
+
+// AwaitsSignal reports whether the recipient of a signal has a pending wait for it.
+func (m *Machine) AwaitsSignal(c *Signal) bool {
+	s := m.index.get(m.recipient(c))
+	if s == 0 {
+		return false
+	}
+	_, e := m.journalOf(m.tasks.at(s)).named(EntrySignal, c.Name)
+	return e != nil && e.state() == EntryPending
 }
 
 // UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, and that it was not

@@ -163,14 +163,19 @@ func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	return OK
 }
 
-func (m *Machine) signal(c *Signal) Result {
-	item := Item{ID: c.ID}
+// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds its unique key.
+func (m *Machine) recipient(c *Signal) ID {
 	if q := m.queueNames[c.Queue]; c.ID == 0 && q != nil {
 		key := makeUniqueKey(q.number, c.UniqueKey)
 		if e := m.unique[key]; e.until > m.now || m.hasKey(e.holder, key) {
-			item.ID = e.holder
+			return e.holder
 		}
 	}
+	return c.ID
+}
+
+func (m *Machine) signal(c *Signal) Result {
+	item := Item{ID: m.recipient(c)}
 	s := m.index.get(item.ID)
 	switch {
 	case !validEntry(c.Name, c.Payload):

@@ -44,6 +44,7 @@ type Leased struct {
 	CallbackOf    ID // the batch that enqueued it
 	Callback      CallbackKind
 	Journal       *JournalPage // first page, or nil if the journal is empty
+	StepPause     Duration     // set by the leader if the task must not start steps, because memory is nearly full
 }
 
 // Revoked is a lease that ended without an outcome from its worker.

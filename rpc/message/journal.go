@@ -40,6 +40,14 @@ func ViewJournal(p *task.JournalPage) *pb.Journal {
 	return out
 }
 
+// SetJournalVersion adds what a worker needs to update its copy of a journal to a page of changes.
+func SetJournalVersion(out *pb.Journal, c *task.JournalChanges) {
+	out.Version = c.Version
+	for _, r := range c.Unchanged {
+		out.Unchanged = append(out.Unchanged, &pb.NumberRange{First: r.First, Last: r.Last})
+	}
+}
+
 // ViewEntry converts one entry.
 func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{

@@ -19,6 +19,7 @@ import (
 // Each service takes the smaller interfaces that it uses.
 type Node interface {
 	Lessor
+	StepKeeper
 	Follower
 	Keeper
 	OutputKeeper
@@ -78,6 +79,12 @@ type State interface {
 type Lessor interface {
 	State
 	Sessions() *session.Keeper
+}
+
+// StepKeeper adds the admission of durable steps to State; see raftfsm.Node.
+type StepKeeper interface {
+	State
+	AdmitStep(id task.ID) (pause time.Duration, err error)
 }
 
 // Locator finds the leader.

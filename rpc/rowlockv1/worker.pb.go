@@ -1044,8 +1044,10 @@ type LeasedTask struct {
 	KeyPrefix string `protobuf:"bytes,20,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
 	// A graceful cancellation waits to be delivered. See JournalWrite.interrupt.
 	CancelRequested bool `protobuf:"varint,21,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Memory is nearly full. When the handler reaches a step that is not recorded, the worker snoozes the task for this long instead.
+	PauseSeconds  float64 `protobuf:"fixed64,22,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeasedTask) Reset() {
@@ -1223,6 +1225,13 @@ func (x *LeasedTask) GetCancelRequested() bool {
 		return x.CancelRequested
 	}
 	return false
+}
+
+func (x *LeasedTask) GetPauseSeconds() float64 {
+	if x != nil {
+		return x.PauseSeconds
+	}
+	return 0
 }
 
 // Related describes the schedule, parents and batch of a task.
@@ -3129,7 +3138,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xbb\x06\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xe0\x06\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3155,7 +3164,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\rfeature_level\x18\x13 \x01(\rR\ffeatureLevel\x12\x1d\n" +
 	"\n" +
 	"key_prefix\x18\x14 \x01(\tR\tkeyPrefix\x12)\n" +
-	"\x10cancel_requested\x18\x15 \x01(\bR\x0fcancelRequested\x1a9\n" +
+	"\x10cancel_requested\x18\x15 \x01(\bR\x0fcancelRequested\x12#\n" +
+	"\rpause_seconds\x18\x16 \x01(\x01R\fpauseSeconds\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x01\n" +

@@ -117,7 +117,7 @@ func setLeased(out *pb.LeasedTask, at *timestamppb.Timestamp, t *task.Leased) {
 	out.Id, out.Token, out.Queue, out.Kind = t.ID.String(), t.Token, t.Queue, t.Kind
 	out.Payload = t.Payload
 	out.Attempt, out.MaxAttempts, out.Priority = uint32(t.Attempt), uint32(t.MaxAttempts), uint32(t.Priority)
-	out.TimeoutSeconds = message.Seconds(t.Timeout)
+	out.TimeoutSeconds, out.PauseSeconds = message.Seconds(t.Timeout), message.Seconds(t.StepPause)
 	at.Seconds, at.Nanos = t.EnqueuedAt/1e6, int32(t.EnqueuedAt%1e6)*1000
 	out.EnqueuedAt = at
 	out.Labels, out.TraceContext, out.FairKey = message.LabelMap(t.Labels), t.TraceContext, t.FairKey
