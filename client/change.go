@@ -31,6 +31,18 @@ func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
 	})
 }
 
+// CancelGracefully is like Cancel, but gives a task that is running or has recorded steps the grace period to compensate: its handler gets
+// steps.ErrTaskCancelled from its current wait or its next step. It requires feature level 6.
+func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids ...string) ([]Change, error) {
+	if err := c.requireLevel6(ctx, "a graceful cancellation"); err != nil {
+		return nil, err
+	}
+	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
+		resp, err := c.tasks.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, GraceSeconds: grace.Seconds(), RequestId: id})
+		return resp.GetResults(), err
+	})
+}
+
 // Retry makes dead letters and scheduled tasks pending immediately. For a finished task, it enqueues a new task and sets NewID.
 func (c *Client) Retry(ctx context.Context, ids ...string) ([]Change, error) {
 	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -24,6 +25,8 @@ type Client struct {
 	watch     rowlockv1.WatchServiceClient
 	output    rowlockv1.OutputServiceClient
 	journals  rowlockv1.StepServiceClient
+
+	level6 atomic.Bool // see requireLevel6
 }
 
 // New validates the configuration and returns a Client. The Client connects on first use.

@@ -255,8 +255,8 @@ func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error 
 	for _, t := range tasks {
 		var fields []field
 		for _, e := range t.GetJournal().GetEntries() {
-			if e != nil {
-				fields = append(fields, field{EntrySubject(e), &e.Value})
+			if usesCodec(e) {
+				fields = append(fields, field{EntrySubject(e), &e.Value}, field{EntrySubject(e), &e.ErrorDetail})
 			}
 		}
 		fields = append(fields, field{PayloadSubject(t.GetKind()), &t.Payload}, field{ResultSubject(t.GetId()), &t.Result})
@@ -308,6 +308,7 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	case *rowlockv1.WriteJournalResponse:
 		for _, result := range r.GetResults() {
 			c.entries(ctx, result.GetEntry())
+			c.entries(ctx, result.GetCandidates()...)
 		}
 	case *rowlockv1.LeaseResponse:
 		c.leased(ctx, r.GetTasks())

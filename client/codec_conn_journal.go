@@ -6,7 +6,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// signal encodes a signal's payload.
+// signal encodes the payloads of a signal and of the task that it may start.
 func (c *codecConn) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) error {
 	plain, err := plainBytes("payload", r.GetPayload(), r.GetPayloadJson())
 	if err != nil {
@@ -14,11 +14,13 @@ func (c *codecConn) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) 
 	}
 	r.PayloadJson = nil
 	subject := EntrySubject(&rowlockv1.JournalEntry{Kind: rowlockv1.JournalEntry_signal, Name: r.GetName()})
-	r.Payload, err = encodeData(ctx, c.codec, subject, plain)
-	return err
+	if r.Payload, err = encodeData(ctx, c.codec, subject, plain); err != nil {
+		return err
+	}
+	return c.newTasks(ctx, r.GetStart())
 }
 
-// journalWrites encodes values and the payloads of children.
+// journalWrites encodes values, error details and the payloads of children.
 func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
 	for _, w := range writes {
 		plain, err := plainBytes("value", w.GetValue(), w.GetValueJson())
@@ -30,6 +32,9 @@ func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.Journ
 		if w.Value, err = encodeData(ctx, c.codec, subject, plain); err != nil {
 			return err
 		}
+		if w.ErrorDetail, err = encodeData(ctx, c.codec, subject, w.GetErrorDetail()); err != nil {
+			return err
+		}
 		if err := c.newTasks(ctx, w.GetChild()); err != nil {
 			return err
 		}
@@ -37,11 +42,17 @@ func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.Journ
 	return nil
 }
 
-// entries decodes the values of journal entries.
+// entries decodes the values and error details of journal entries.
 func (c *codecConn) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
 	for _, e := range entries {
-		if len(e.GetValue()) > 0 {
+		if usesCodec(e) {
 			e.Value, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetValue())
+			e.ErrorDetail, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetErrorDetail())
 		}
 	}
+}
+
+// usesCodec reports whether an entry has data that passes through the codec. The servers write the value of a race, so it does not.
+func usesCodec(e *rowlockv1.JournalEntry) bool {
+	return len(e.GetValue())+len(e.GetErrorDetail()) > 0 && e.GetKind() != rowlockv1.JournalEntry_race
 }

@@ -31,6 +31,8 @@ var (
 	ErrBatchClosed = errors.New("the batch is closed")
 	// ErrSignalTooLate means that the task will not receive a signal: its wait has timed out or was cancelled, or the task has finished.
 	ErrSignalTooLate = errors.New("the signal came too late")
+	// ErrMailboxFull means that a task has reached its limit of messages that it has not received.
+	ErrMailboxFull = errors.New("the mailbox is full")
 	// ErrOverloaded means that the servers are overloaded. [Error].RetryAfter may suggest when to retry.
 	ErrOverloaded = errors.New("overloaded")
 	// ErrNoSpace means that the servers refuse new tasks because their disks are full.
@@ -75,6 +77,7 @@ const (
 	reasonTooManyWatchers   = "too_many_watchers"
 	reasonBatchClosed       = "batch_closed"
 	reasonSignalTooLate     = "signal_too_late"
+	reasonMailboxFull       = "mailbox_full"
 	metadataLeader          = "leader"
 	metadataExisting        = "task_id"
 )
@@ -128,12 +131,15 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == reasonBatchClosed
 	case ErrSignalTooLate:
 		return e.Reason == reasonSignalTooLate
+	case ErrMailboxFull:
+		return e.Reason == reasonMailboxFull
 	case ErrNoSpace:
 		return e.Reason == reasonNoSpace
 	case ErrNoMemory:
 		return e.Reason == reasonNoMemory
 	case ErrOverloaded:
-		return e.Code == codes.ResourceExhausted && e.Reason != reasonNoSpace && e.Reason != reasonNoMemory && e.Reason != reasonQueueFull
+		return e.Code == codes.ResourceExhausted && e.Reason != reasonNoSpace && e.Reason != reasonNoMemory && e.Reason != reasonQueueFull &&
+			e.Reason != reasonMailboxFull
 	case ErrDenied:
 		return e.Code == codes.PermissionDenied || e.Code == codes.Unauthenticated
 	case ErrUnavailable:

@@ -161,7 +161,7 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 		WorkerDeaths: bounded(t.WorkerDeaths), MaxWorkerDeaths: bounded(t.MaxWorkerDeaths), EnqueuedAt: stampOf(t.EnqueuedAt),
 		RunAt: stampOf(t.RunAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt), TimeoutSeconds: t.Timeout.Seconds(),
 		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue,
-		SpawnedBy: t.SpawnedBy, Journal: t.journal(),
+		SpawnedBy: t.SpawnedBy, Journal: t.journal(), CancelAt: stampOf(t.CancelAt),
 	}
 	optionsToProto(p, t)
 	if b := t.Backoff; !b.IsZero() {

@@ -49,6 +49,8 @@ type Query struct {
 	Where string
 	// BatchID selects the tasks of a batch.
 	BatchID string
+	// WaitingFor selects the tasks that wait for this signal or mailbox. It requires feature level 6.
+	WaitingFor string
 	// OlderThan selects running tasks that have reported no progress for this long.
 	OlderThan time.Duration
 	// NewestFirst lists finished tasks by descending finish time, across all queues.
@@ -70,6 +72,11 @@ func (c *Client) Page(ctx context.Context, q Query) ([]*TaskInfo, string, error)
 // PageAt is like Page, but also returns a position for Watch. Watching from the first page's position misses no change to any page,
 // although it may report changes that later pages already show.
 func (c *Client) PageAt(ctx context.Context, q Query) (tasks []*TaskInfo, next, position string, err error) {
+	if q.WaitingFor != "" && !q.Stale {
+		if err := c.requireLevel6(ctx, "the filter WaitingFor"); err != nil {
+			return nil, "", "", err
+		}
+	}
 	req := &rowlockv1.ListTasksRequest{
 		Queue:            q.Queue,
 		Kind:             q.Kind,
@@ -82,6 +89,7 @@ func (c *Client) PageAt(ctx context.Context, q Query) (tasks []*TaskInfo, next, 
 		Where:            q.Where,
 		BatchId:          q.BatchID,
 		NewestFirst:      q.NewestFirst,
+		WaitingFor:       q.WaitingFor,
 	}
 	for _, s := range q.States {
 		req.States = append(req.States, s.proto())

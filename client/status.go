@@ -2,7 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
+
+	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -68,4 +72,22 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 		s.Members = append(s.Members, Member{ID: m.GetId(), Address: m.GetAddress(), Role: m.GetRole(), Leader: m.GetLeader()})
 	}
 	return s, nil
+}
+
+// requireLevel6 refuses a request whose new fields an older server would ignore, with another effect than the caller intends. The level never
+// falls, so one check is enough. If the status is not available to this client, the servers decide.
+func (c *Client) requireLevel6(ctx context.Context, what string) error {
+	if c.level6.Load() {
+		return nil
+	}
+	p, err := c.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+	switch {
+	case err == nil && p.GetFeatureLevel() < 6:
+		return &Error{Code: codes.FailedPrecondition, Reason: reasonLevel, Message: fmt.Sprintf(
+			"%s requires feature level 6, and the cluster is at level %d: upgrade all servers", what, p.GetFeatureLevel())}
+	case err != nil && !errors.Is(err, ErrDenied) && fromError(err).Code != codes.Unimplemented:
+		return err
+	}
+	c.level6.Store(true)
+	return nil
 }

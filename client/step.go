@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,7 +16,7 @@ type Step struct {
 	Number int `json:"number"`
 	// Position increases in the order in which the handler reached the entries. It is 0 for a signal that it has not waited for.
 	Position int `json:"position,omitempty"`
-	// Kind is step, checkpoint, sleep, signal or child.
+	// Kind is step, checkpoint, sleep, signal, child, race, or message for a message that has not been received.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// State is pending, done, failed, timed_out or cancelled.
@@ -32,6 +33,16 @@ type Step struct {
 	ChildID      string    `json:"child_id,omitempty"`
 	Revision     uint64    `json:"revision,omitempty"` // how often the checkpoint was saved with a new value
 	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
+	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
+	ErrorDetail []byte `json:"error_detail,omitempty"`
+	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a retry may undo it. Reopened reports that a
+	// retry has asked for that, and the next attempt decides.
+	Provisional bool `json:"provisional,omitempty"`
+	Reopened    bool `json:"reopened,omitempty"`
+	// Interrupted reports that the handler received a graceful cancellation at this entry.
+	Interrupted bool   `json:"interrupted,omitempty"`
+	Mailbox     string `json:"mailbox,omitempty"`    // from which a signal entry receives, if that is not its name
+	Candidates  []int  `json:"candidates,omitempty"` // the numbers of the entries in a race
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-"`
 }
@@ -46,22 +57,33 @@ func (s Step) Decode(value any) error {
 
 // StepOf converts a journal entry of the API, without decoding its value.
 func StepOf(e *rowlockv1.JournalEntry) Step {
-	return Step{
+	s := Step{
 		Number: int(e.GetNumber()), Kind: e.GetKind().String(), Name: e.GetName(), State: e.GetState().String(),
 		Value: e.GetValue(), ValueBytes: int(e.GetValueBytes()), ValueOmitted: e.GetValueOmitted(), Error: e.GetError(),
 		StartedAt: at(e.GetStartedAt()), FinishedAt: at(e.GetFinishedAt()), Deadline: at(e.GetDeadline()),
 		ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: int(e.GetPosition()),
+		ErrorDetail: e.GetErrorDetail(), Provisional: e.GetProvisional(), Reopened: e.GetReopened(), Interrupted: e.GetInterrupted(),
+		Mailbox: e.GetMailbox(),
 	}
+	for _, number := range e.GetCandidates() {
+		s.Candidates = append(s.Candidates, int(number))
+	}
+	return s
 }
 
 func (s Step) proto() *rowlockv1.JournalEntry {
-	return &rowlockv1.JournalEntry{
+	e := &rowlockv1.JournalEntry{
 		Number: bounded(s.Number), Kind: rowlockv1.JournalEntry_Kind(rowlockv1.JournalEntry_Kind_value[s.Kind]), Name: s.Name,
 		State: rowlockv1.JournalEntry_State(rowlockv1.JournalEntry_State_value[s.State]),
 		Value: s.Value, ValueBytes: bounded(s.ValueBytes), ValueOmitted: s.ValueOmitted, Error: s.Error,
 		StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
 		ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: bounded(s.Position),
+		ErrorDetail: s.ErrorDetail, Provisional: s.Provisional, Reopened: s.Reopened, Interrupted: s.Interrupted, Mailbox: s.Mailbox,
 	}
+	for _, number := range s.Candidates {
+		e.Candidates = append(e.Candidates, bounded(number))
+	}
+	return e
 }
 
 // journal returns the task's journal for an import, or nil if it has none.
@@ -76,11 +98,15 @@ func (t *TaskInfo) journal() *rowlockv1.Journal {
 	return j
 }
 
-// EntrySubject returns the codec subject for the value of a journal entry. Apart from a child's result, it has no task ID: the sender of a
-// signal may not know the ID, and retries and imports can copy a journal to a new one.
+// EntrySubject returns the codec subject for the value and the error detail of a journal entry. Apart from a child's result, it has no task
+// ID: the sender of a signal may not know the ID, and retries and imports can copy a journal to a new one. A message has the subject of its
+// mailbox, whichever entry receives it.
 func EntrySubject(e *rowlockv1.JournalEntry) string {
-	if e.GetKind() == rowlockv1.JournalEntry_child {
+	switch e.GetKind() {
+	case rowlockv1.JournalEntry_child:
 		return ResultSubject(e.GetChildId())
+	case rowlockv1.JournalEntry_signal, rowlockv1.JournalEntry_message:
+		return "signal:" + cmp.Or(e.GetMailbox(), e.GetName())
 	}
 	return e.GetKind().String() + ":" + e.GetName()
 }
@@ -89,8 +115,9 @@ func EntrySubject(e *rowlockv1.JournalEntry) string {
 func (c *Client) steps(ctx context.Context, page *rowlockv1.Journal) (steps []Step) {
 	for _, e := range page.GetEntries() {
 		s := StepOf(e)
-		if !isAsStored(ctx) {
+		if !isAsStored(ctx) && usesCodec(e) {
 			s.Value, s.ValueErr = decodeData(ctx, c.config.Codec, EntrySubject(e), s.Value)
+			s.ErrorDetail, _ = decodeData(ctx, c.config.Codec, EntrySubject(e), s.ErrorDetail) // stays as stored without the key
 		}
 		steps = append(steps, s)
 	}
@@ -119,44 +146,21 @@ func (c *Client) Steps(ctx context.Context, id string, options ...ReadOption) ([
 	}
 }
 
-// SignalReceipt is the result of sending a signal.
-type SignalReceipt struct {
-	TaskID string `json:"task_id"`
-	// Duplicate reports that the task already had a signal of this name, which it keeps.
-	Duplicate bool `json:"duplicate"`
-}
-
-// Signal sends a named signal to a task, which keeps it even if it is not waiting yet. A []byte payload is sent unchanged, nil is an empty
-// payload, and any other value is sent as JSON. The error is ErrSignalTooLate if the wait has timed out or the task has finished.
-func (c *Client) Signal(ctx context.Context, id, name string, payload any) (SignalReceipt, error) {
-	return c.signal(ctx, &rowlockv1.SignalTaskRequest{TaskId: id, Name: name}, payload)
-}
-
-// SignalByKey is like Signal, for the task that holds a unique key in a queue.
-func (c *Client) SignalByKey(ctx context.Context, queue, uniqueKey, name string, payload any) (SignalReceipt, error) {
-	return c.signal(ctx, &rowlockv1.SignalTaskRequest{Queue: queue, UniqueKey: uniqueKey, Name: name}, payload)
-}
-
-func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, payload any) (_ SignalReceipt, err error) {
-	switch p := payload.(type) {
-	case nil:
-	case []byte:
-		req.Payload = p
-	default:
-		if req.Payload, err = json.Marshal(p); err != nil {
-			return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w", ErrInvalid, req.GetName(), err)
-		}
-	}
-	req.RequestId = requestID(ctx)
-	resp, err := c.journals.SignalTask(ctx, req)
-	return SignalReceipt{TaskID: resp.GetTaskId(), Duplicate: resp.GetDuplicate()}, err
-}
-
 // RetryFromStep removes the named entry and those that the handler reached later, and retries the task. It keeps received signals other
 // than the named one, and cancels removed children. It returns the ID of the task that will run, which is new if the task had finished.
 // A running task is refused with ErrState.
 func (c *Client) RetryFromStep(ctx context.Context, id, name string) (string, error) {
 	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, RequestId: requestID(ctx)})
+	return resp.GetTaskId(), err
+}
+
+// RetryOnlyStep is like RetryFromStep, but repeats only the named entry, and keeps all others. A failed child is retried, or its result is
+// taken if it has completed since. It requires feature level 6.
+func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, error) {
+	if err := c.requireLevel6(ctx, "a retry of only one step"); err != nil {
+		return "", err
+	}
+	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, Only: true, RequestId: requestID(ctx)})
 	return resp.GetTaskId(), err
 }
 

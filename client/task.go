@@ -110,6 +110,12 @@ type TaskInfo struct {
 	// Client.Steps returns all.
 	StepCount int    `json:"step_count,omitempty"`
 	Steps     []Step `json:"steps,omitempty"`
+	// WaitingFor lists the signals and mailboxes that a suspended task waits for, at most 100. Unreceived is the number of accepted signals
+	// and messages that the handler has not received.
+	WaitingFor []string `json:"waiting_for,omitempty"`
+	Unreceived int      `json:"unreceived,omitempty"`
+	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
+	CancelAt time.Time `json:"cancel_at,omitzero"`
 	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error messages are then withheld.
 	Redacted bool `json:"redacted,omitempty"`
 
@@ -203,6 +209,9 @@ func taskOf(p *rowlockv1.Task) *TaskInfo {
 		Ref:             p.GetRef(),
 		SpawnedBy:       p.GetSpawnedBy(),
 		StepCount:       int(p.GetJournal().GetTotal()),
+		WaitingFor:      p.GetWaitingFor(),
+		Unreceived:      int(p.GetUnreceived()),
+		CancelAt:        at(p.GetCancelAt()),
 	}
 	optionsFromProto(t, p)
 	if len(t.Dependencies) > 0 {

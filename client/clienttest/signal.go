@@ -1,13 +1,12 @@
 package clienttest
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -33,7 +32,27 @@ func RequireSignal[T any](tb TB, m *Memory, taskID, name string) (payload T) {
 	return payload
 }
 
-// stepService keeps the signals that are sent to tasks.
+// Messages returns the JSON payloads that were sent to one of a task's mailboxes, in order.
+func Messages[T any](tb TB, m *Memory, taskID, mailbox string) (payloads []T) {
+	tb.Helper()
+	steps, err := m.client.Steps(tb.Context(), taskID)
+	if err != nil {
+		tb.Fatalf("clienttest: task %s: %v", taskID, err)
+	}
+	for _, s := range steps {
+		if s.Name != mailbox {
+			continue
+		}
+		var payload T
+		if err := s.Decode(&payload); err != nil && len(s.Value) > 0 {
+			tb.Fatalf("clienttest: the payload of a message in %q: %v", mailbox, err)
+		}
+		payloads = append(payloads, payload)
+	}
+	return payloads
+}
+
+// stepService keeps the signals and messages that are sent to tasks.
 type stepService struct {
 	rowlockv1.UnimplementedStepServiceServer
 	store *store
@@ -41,32 +60,68 @@ type stepService struct {
 
 func (s stepService) SignalTask(_ context.Context, req *rowlockv1.SignalTaskRequest) (*rowlockv1.SignalTaskResponse, error) {
 	return once(s.store, req.GetRequestId(), func() (*rowlockv1.SignalTaskResponse, error) {
-		k := s.store.find(req.GetTaskId())
-		if req.GetTaskId() == "" {
-			k = s.store.holder(&rowlockv1.NewTask{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()})
+		k, started, err := s.store.recipient(req)
+		if err != nil {
+			return nil, err
 		}
-		if k == nil {
-			return nil, notFound("task", req.GetTaskId()+req.GetUniqueKey())
+		resp, err := k.deliver(req)
+		if err == nil && started {
+			resp.Started = &started
 		}
-		entries := k.task.GetJournal().GetEntries()
-		if slices.ContainsFunc(entries, func(e *rowlockv1.JournalEntry) bool { return e.GetName() == req.GetName() }) {
-			return &rowlockv1.SignalTaskResponse{TaskId: k.task.GetId(), Duplicate: true}, nil
-		}
-		if k.task.GetState() == rowlockv1.Task_cancelled {
-			late, err := status.New(codes.FailedPrecondition, "the task has finished").
-				WithDetails(&errdetails.ErrorInfo{Domain: "rowlock", Reason: "signal_too_late"})
-			if err != nil {
-				return nil, err
-			}
-			return nil, late.Err()
-		}
-		number, now := uint32(len(entries)+1), timestamppb.Now()
-		k.task.Journal = &rowlockv1.Journal{Total: number, Entries: append(entries, &rowlockv1.JournalEntry{
-			Number: number, Kind: rowlockv1.JournalEntry_signal, Name: req.GetName(), State: rowlockv1.JournalEntry_done,
-			Value: req.GetPayload(), ValueBytes: uint32(len(req.GetPayload())), StartedAt: now, FinishedAt: now,
-		})}
-		return &rowlockv1.SignalTaskResponse{TaskId: k.task.GetId()}, nil
+		return resp, err
 	})
+}
+
+// recipient returns the task that a signal is for, and whether it had to be started. The caller holds mu.
+func (s *store) recipient(req *rowlockv1.SignalTaskRequest) (k *storedTask, started bool, err error) {
+	if k = s.find(req.GetTaskId()); req.GetTaskId() == "" {
+		k = s.holder(&rowlockv1.NewTask{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()})
+	}
+	switch {
+	case k != nil:
+		return k, false, nil
+	case req.GetStart() == nil:
+		return nil, false, notFound("task", req.GetTaskId()+req.GetUniqueKey())
+	}
+	start := proto.CloneOf(req.GetStart())
+	start.Queue, start.UniqueKey = req.GetQueue(), req.GetUniqueKey()
+	result := s.enqueue(start)
+	if refusal := result.GetError(); refusal != nil {
+		return nil, false, withReason(codes.Code(refusal.GetCode()), refusal.GetReason(), refusal.GetMessage())
+	}
+	return s.find(result.GetTaskId()), true, nil
+}
+
+// maxMessages is the servers' limit of unreceived messages per task.
+const maxMessages = 1_000
+
+// deliver adds a signal or message to the task's journal, unless it is a duplicate.
+func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.SignalTaskResponse, error) {
+	resp, entries := &rowlockv1.SignalTaskResponse{TaskId: k.task.GetId()}, k.task.GetJournal().GetEntries()
+	named := func(e *rowlockv1.JournalEntry) bool { return e.GetName() == req.GetName() }
+	same := func(e *rowlockv1.JournalEntry) bool { return named(e) && bytes.Equal(e.GetValue(), req.GetPayload()) }
+	id, kind, finished := req.GetMessageId(), rowlockv1.JournalEntry_message, k.task.GetState() == rowlockv1.Task_cancelled
+	if resp.Duplicate = id == "" && slices.ContainsFunc(entries, named) || slices.Contains(k.messageIDs, id); id == "" && !resp.GetDuplicate() {
+		kind = rowlockv1.JournalEntry_signal
+	}
+	switch {
+	case finished && (id != "" || !resp.GetDuplicate()):
+		return nil, withReason(codes.FailedPrecondition, "signal_too_late", "the task has finished")
+	case resp.GetDuplicate() && (finished || id != "" || slices.ContainsFunc(entries, same)):
+		return resp, nil
+	case len(entries) >= maxMessages && kind == rowlockv1.JournalEntry_message:
+		return nil, withReason(codes.ResourceExhausted, "mailbox_full", "the mailbox is full")
+	case resp.GetDuplicate():
+		resp.Queued = new(true)
+	case id != "":
+		k.messageIDs = append(k.messageIDs, id)
+	}
+	number, now := uint32(len(entries)+1), timestamppb.Now()
+	k.task.Unreceived, k.task.Journal = number, &rowlockv1.Journal{Total: number, Entries: append(entries, &rowlockv1.JournalEntry{
+		Number: number, Kind: kind, Name: req.GetName(), State: rowlockv1.JournalEntry_done,
+		Value: req.GetPayload(), ValueBytes: uint32(len(req.GetPayload())), StartedAt: now, FinishedAt: now,
+	})}
+	return resp, nil
 }
 
 func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsRequest) (*rowlockv1.ListStepsResponse, error) {

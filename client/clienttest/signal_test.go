@@ -2,6 +2,7 @@ package clienttest_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
@@ -17,7 +18,7 @@ func TestMemoryKeepsSignals(t *testing.T) {
 	}
 	for i, payload := range []string{"ada", "bob"} {
 		got, err := c.SignalByKey(ctx, client.DefaultQueue, "order-7", "approval", payload)
-		if err != nil || got != (client.SignalReceipt{TaskID: task.ID, Duplicate: i == 1}) {
+		if err != nil || got != (client.SignalReceipt{TaskID: task.ID, Duplicate: i == 1, Queued: i == 1}) {
 			t.Errorf("%+v, %v", got, err)
 		}
 	}
@@ -27,5 +28,27 @@ func TestMemoryKeepsSignals(t *testing.T) {
 	c.Cancel(ctx, task.ID)
 	if _, err := c.Signal(ctx, task.ID, "late", nil); !errors.Is(err, client.ErrSignalTooLate) {
 		t.Errorf("a signal to a cancelled task: %v", err)
+	}
+}
+
+func TestMemoryKeepsMessages(t *testing.T) {
+	m := clienttest.NewMemory(t)
+	c, ctx := m.Client(), t.Context()
+	cart := client.NewTask{Args: client.Raw("cart", nil), Options: []client.Option{client.Unique("ada")}}
+	first, err := c.SendOrStart(ctx, cart, "items", 1, client.MessageID("a"))
+	if err != nil || !first.Started {
+		t.Fatalf("the first message: %+v, %v, want a started task", first, err)
+	}
+	got, err := c.SendOrStart(ctx, cart, "items", 2, client.MessageID("a"))
+	if want := (client.SignalReceipt{TaskID: first.TaskID, Duplicate: true}); err != nil || got != want {
+		t.Errorf("a repeated ID: %+v, %v, want %+v", got, err, want)
+	}
+	c.Send(ctx, first.TaskID, "items", 3)
+	c.SendByKey(ctx, client.DefaultQueue, "ada", "items", 3)
+	if got := fmt.Sprint(clienttest.Messages[int](t, m, first.TaskID, "items")); got != "[1 3 3]" {
+		t.Errorf("the mailbox has %s, want [1 3 3]", got)
+	}
+	if _, err := c.SendOrStart(ctx, client.NewTask{Args: cart.Args}, "items", 1); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("without a unique key: %v, want ErrInvalid", err)
 	}
 }

@@ -28,8 +28,9 @@ type store struct {
 
 // storedTask holds a task's enqueue request and its current state.
 type storedTask struct {
-	request *rowlockv1.NewTask
-	task    *rowlockv1.Task
+	request    *rowlockv1.NewTask
+	task       *rowlockv1.Task
+	messageIDs []string
 }
 
 func newStore() *store {
@@ -161,7 +162,7 @@ func (s *store) create(t *rowlockv1.NewTask) *rowlockv1.Task {
 		b.Total++
 		b.Waiting++
 	}
-	s.tasks = append(s.tasks, &storedTask{t, out})
+	s.tasks = append(s.tasks, &storedTask{request: t, task: out})
 	return out
 }
 
@@ -221,7 +222,11 @@ func (t taskService) GetTask(_ context.Context, req *rowlockv1.GetTaskRequest) (
 }
 
 func notFound(what, id string) error {
-	s, err := status.New(codes.NotFound, "no "+what+" "+id).WithDetails(&errdetails.ErrorInfo{Domain: "rowlock", Reason: "not_found"})
+	return withReason(codes.NotFound, "not_found", "no "+what+" "+id)
+}
+
+func withReason(code codes.Code, reason, message string) error {
+	s, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Domain: "rowlock", Reason: reason})
 	if err != nil {
 		return err
 	}
