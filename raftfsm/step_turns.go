@@ -38,7 +38,9 @@ type stepTurn struct {
 
 // AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must start no further step of the task for
 // that long. It returns an error only if the task ignores such pauses until memory is far beyond the budget.
-func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) { return n.memory.steps.admit(id) }
+func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) {
+	return n.memory.steps.admit(id)
+}
 
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
