@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -221,7 +222,8 @@ func (n *Node) Judge() error {
 // that the backup leads to the same state as the majority has. AwaitVerdict repeatedly asks the leader for a check. If this member is the
 // only voter, it returns the backup's own hash.
 //
-// It returns the context's error if no verdict arrives in time, for example because no majority of voters responds.
+// It returns the context's error if no verdict arrives in time, for example because no majority of voters responds. It returns
+// ErrDiverged if this member's state differs from the majority's. The backup must then be discarded.
 func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
 	if voters := votersOf(n.servers()); len(voters) == 1 && voters[0].ID == identity.ServerID(n.identity) {
 		return Checksum{Index: b.Index, Hash: b.Hash}, nil
@@ -234,6 +236,8 @@ func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
 		switch {
 		case err == nil:
 			return c, nil
+		case errors.Is(n.fatal.get(), ErrDiverged):
+			return Checksum{}, n.fatal.get()
 		case n.stopping.Load() || n.fatal.get() != nil:
 			return Checksum{}, ErrStopped
 		case ctx.Err() != nil && problem != nil:

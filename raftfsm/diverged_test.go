@@ -269,3 +269,26 @@ func TestMismatchWithoutMajorityStopsNoMember(t *testing.T) {
 		}
 	}
 }
+
+// TestDivergedStateIsNotArchived checks that a full backup is discarded if the comparison that it asks for finds its state to be wrong.
+func TestDivergedStateIsNotArchived(t *testing.T) {
+	t.Parallel()
+	bucket := newTestBucket(t)
+	errStored := errors.New("the backup was stored")
+	bucket.fail(errStored)
+	g := newCluster(t, 3, func(c *Config) {
+		stableLeader(c)
+		if c.NodeID != "n1" { // only the leader archives by itself
+			bucket.config(c)
+		}
+		c.ChecksumInterval = time.Hour
+	})
+	g.mustApply(enqueue("q", 1))
+	g.converge()
+	_, m := g.follower()
+	corrupt(t, m, 3)
+	if _, err := m.saveFull(t.Context()); errors.Is(err, errStored) || !errors.Is(err, ErrDiverged) {
+		t.Errorf("got %v, want ErrDiverged", err)
+	}
+	wait(t, m.done)
+}

@@ -75,7 +75,7 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 	}
 	// The members compare their state hashes while the copy is sent.
 	verdict := make(chan *pb.BackupVerdict, 1)
-	go func() { verdict <- s.verdict(ctx, b) }()
+	go func() { verdict <- s.verdict(ctx, b, cancel) }()
 	if err := sendImage(ctx, out, b); err != nil {
 		cancel(err)
 		<-verdict
@@ -115,14 +115,16 @@ func sendImage(ctx context.Context, out *sender.Sender[*pb.SaveBackupResponse], 
 	}
 }
 
-// verdict waits for the members to agree on the state hash.
-func (s *backupService) verdict(ctx context.Context, b *raftfsm.Backup) *pb.BackupVerdict {
+// verdict waits for the members to agree on the state hash. It aborts the backup if this member's state is known to be wrong.
+func (s *backupService) verdict(ctx context.Context, b *raftfsm.Backup, abort context.CancelCauseFunc) *pb.BackupVerdict {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 	c, err := s.node.AwaitVerdict(ctx, b)
 	switch {
 	case err == nil:
 		return &pb.BackupVerdict{Agreed: true, Index: c.Index, Hash: c.Hash}
+	case errors.Is(err, raftfsm.ErrDiverged):
+		abort(err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return &pb.BackupVerdict{Reason: fmt.Sprintf("no majority of the voters compared its state with this member's within %s", verdictTimeout)}
 	}

@@ -40,6 +40,9 @@ func FromNode(n *raftfsm.Node, version string, timeout time.Duration) Source {
 				ctx, cancel := context.WithTimeout(ctx, timeout)
 				defer cancel()
 				c, err := n.AwaitVerdict(ctx, b)
+				if errors.Is(err, raftfsm.ErrDiverged) {
+					return nil, "", err
+				}
 				if err != nil {
 					return nil, err.Error(), nil
 				}
