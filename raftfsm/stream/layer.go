@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -29,14 +30,18 @@ type Layer struct {
 	logger    *slog.Logger
 	security  *cert.Security // nil if TLS is disabled
 
-	accepted chan net.Conn // for raft
-	peers    chan net.Conn // for the members' gRPC
-	prefaces chan struct{} // semaphore for connections in their preface
+	accepted chan *memberConn // for raft
+	peers    chan *memberConn // for the members' gRPC
+	prefaces chan struct{}    // semaphore for connections in their preface
 	closed   chan struct{}
 	closing  sync.Once
 	wg       sync.WaitGroup
 
 	disconnects chan struct{} // see Disconnects
+
+	stallTimeout time.Duration
+	watched      sync.Map                  // the set of open *raftConn
+	sent         atomic.Pointer[time.Time] // see SentAfter
 
 	mu    sync.Mutex             // guards conns
 	conns map[net.Conn]*tls.Conn // open connections; the value is nil without TLS
@@ -59,6 +64,8 @@ type Config struct {
 	ClusterID     string // empty if the member has no cluster yet
 	Logger        *slog.Logger
 	Security      *cert.Security // nil if TLS is disabled
+	// StallTimeout is how long a Raft connection may be waited on without moving data. Default DefaultStallTimeout.
+	StallTimeout time.Duration
 }
 
 // Listen returns a Layer that listens on c.Addr.
@@ -84,17 +91,19 @@ func Listen(c Config) (*Layer, error) {
 		advertise: memberAddr(net.JoinHostPort(host, strconv.Itoa(tcp.Port))),
 		logger:    c.Logger,
 		security:  c.Security,
-		accepted:  make(chan net.Conn),
-		peers:     make(chan net.Conn),
+		accepted:  make(chan *memberConn),
+		peers:     make(chan *memberConn),
 		prefaces:  make(chan struct{}, maxPrefaces),
 		closed:    make(chan struct{}),
 		conns:     map[net.Conn]*tls.Conn{},
 
-		disconnects: make(chan struct{}, 1),
+		disconnects:  make(chan struct{}, 1),
+		stallTimeout: cmp.Or(c.StallTimeout, DefaultStallTimeout),
 	}
 	s.Enter(c.ClusterID)
-	s.wg.Add(1)
+	s.wg.Add(2)
 	go s.listen()
+	go s.watchProgress()
 	if s.security != nil {
 		s.wg.Add(1)
 		go s.watchTrust()
@@ -201,15 +210,15 @@ func (c *memberConn) Close() error {
 func (s *Layer) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.accepted:
-		return inboundConn{c, s.disconnects}, nil
+		return inboundConn{s.watch(c, ""), s.disconnects}, nil
 	case <-s.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-// Dial opens a Raft connection to the member at address.
+// Dial opens a Raft connection to the member at address. A timeout of 0 stands for DefaultStallTimeout.
 func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(timeout, DefaultStallTimeout))
 	defer cancel()
 	go func() { // cancel the dial on Close, so that shutdown does not wait for an unresponsive address
 		select {
@@ -218,10 +227,14 @@ func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 		case <-ctx.Done():
 		}
 	}()
-	return s.dial(ctx, string(address), prefaceRaft)
+	c, err := s.dial(ctx, string(address), prefaceRaft)
+	if err != nil {
+		return nil, err
+	}
+	return s.watch(c, string(address)), nil
 }
 
-func (s *Layer) dial(ctx context.Context, address, magic string) (net.Conn, error) {
+func (s *Layer) dial(ctx context.Context, address, magic string) (*memberConn, error) {
 	c, err := s.connect(ctx, address, magic, s.security != nil)
 	if err != nil && s.security != nil && s.security.Plaintext && cert.SpeaksPlain(err) {
 		return s.connect(ctx, address, magic, false)
@@ -229,7 +242,7 @@ func (s *Layer) dial(ctx context.Context, address, magic string) (net.Conn, erro
 	return c, err
 }
 
-func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bool) (net.Conn, error) {
+func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bool) (*memberConn, error) {
 	d := net.Dialer{Control: controlSocket, KeepAliveConfig: keepAlive()}
 	c, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {

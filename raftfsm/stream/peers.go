@@ -22,7 +22,11 @@ func (s *Layer) PeerListener() net.Listener {
 func (s *Layer) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
 	defer cancel()
-	return s.dial(ctx, address, prefacePeers)
+	c, err := s.dial(ctx, address, prefacePeers)
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 type peerListener struct {

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"errors"
+	"net"
 	"syscall"
 	"time"
 
@@ -18,4 +19,16 @@ func controlSocket(_, _ string, raw syscall.RawConn) error {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(userTimeout.Milliseconds()))
 	})
 	return errors.Join(control, err)
+}
+
+// queuedBytes returns how many written bytes the peer has not acknowledged, or 0 if that is unknown.
+func queuedBytes(c net.Conn) (n int) {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return 0
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // fails only if the socket is closed
+	}
+	return n
 }

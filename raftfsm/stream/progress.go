@@ -1,0 +1,176 @@
+package stream
+
+import (
+	"errors"
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+// A Raft connection has no deadline for a whole message, because a message can have any size and a link any speed. Instead, the layer
+// closes a connection that is waited on and moves no data for Config.StallTimeout.
+//
+// Two kinds of progress are invisible to the sender: data that drains from the buffers of a proxy, and a follower that verifies and loads a
+// snapshot. A sender therefore waits longer, in proportion to the bytes that are unanswered, but only while the same address responds on
+// another connection, as it does to heartbeats. A frozen peer gets no such extension.
+
+const (
+	// DefaultStallTimeout is the default of Config.StallTimeout.
+	DefaultStallTimeout = 10 * time.Second
+	// stallChecks is the number of checks per stall timeout. Time is counted in checks, so that a pause of this process counts as only one.
+	stallChecks = 10
+	// slowestRate is the rate that is assumed for invisible progress, in bytes per second.
+	slowestRate = 16 << 10
+	// longestWait bounds every wait without visible progress.
+	longestWait = 10 * time.Minute
+	// progressUnit is the most that one write passes to the socket, because the progress of a write is visible only when it returns.
+	progressUnit = 64 << 10
+)
+
+// ErrStalled means that a connection was closed because the peer stopped sending or receiving.
+var ErrStalled = errors.New("the connection has stalled")
+
+// raftConn is a Raft connection that records its progress. The dialer sends requests, and the acceptor responds to each of them.
+type raftConn struct {
+	net.Conn
+	layer   *Layer
+	socket  net.Conn // underlying TCP connection
+	address string   // the dialed address; empty if the connection was accepted
+
+	reading, writing atomic.Bool
+	read, written    atomic.Int64 // total bytes
+	unanswered       atomic.Int64 // bytes of the requests that may still await a response
+	answered         atomic.Bool  // the dialer has read since it last wrote
+	stalled          atomic.Bool
+
+	// The fields below are used only by Layer.checkProgress.
+	last  progress
+	quiet time.Duration // how long the connection has been waited on without progress
+}
+
+// progress changes whenever a connection moves data.
+type progress struct {
+	read, written int64
+	queued        int // bytes in the socket that the peer has not acknowledged
+}
+
+// watch returns a connection that the layer closes if it stalls. address is empty for an accepted connection.
+func (s *Layer) watch(c *memberConn, address string) *raftConn {
+	watched := &raftConn{Conn: c, layer: s, socket: c.raw, address: address}
+	s.watched.Store(watched, nil)
+	return watched
+}
+
+func (c *raftConn) dialed() bool { return c.address != "" }
+
+func (c *raftConn) Read(b []byte) (int, error) {
+	c.reading.Store(true)
+	defer c.reading.Store(false)
+	n, err := c.Conn.Read(b)
+	c.read.Add(int64(n))
+	if c.dialed() {
+		c.answered.Store(true)
+	} else {
+		c.unanswered.Add(int64(n))
+	}
+	return n, c.explain(err)
+}
+
+func (c *raftConn) Write(b []byte) (n int, err error) {
+	if !c.dialed() || c.answered.Swap(false) && !c.reading.Load() { // a pipeline keeps reading until all requests are answered
+		c.unanswered.Store(0)
+	}
+	if c.dialed() {
+		c.unanswered.Add(int64(len(b)))
+	}
+	c.writing.Store(true)
+	defer c.writing.Store(false)
+	for n < len(b) && err == nil {
+		var part int
+		part, err = c.Conn.Write(b[n:min(n+progressUnit, len(b))])
+		c.written.Add(int64(part))
+		n += part
+	}
+	return n, c.explain(err)
+}
+
+func (c *raftConn) Close() error {
+	c.layer.watched.Delete(c)
+	return c.Conn.Close()
+}
+
+func (c *raftConn) explain(err error) error {
+	if err != nil && c.stalled.Load() {
+		return ErrStalled
+	}
+	return err
+}
+
+// waits reports whether this side is waiting for the peer. An acceptor that reads between two requests is idle.
+func (c *raftConn) waits() bool {
+	return c.writing.Load() || c.reading.Load() && (c.dialed() || c.unanswered.Load() > 0)
+}
+
+// extension returns how long the connection may be quiet beyond the stall timeout. responds reports whether the dialed address has recently
+// responded on any connection.
+func (c *raftConn) extension(responds bool) time.Duration {
+	unanswered := c.unanswered.Load()
+	switch {
+	case c.dialed() && responds:
+		return time.Duration(min(unanswered/slowestRate, int64(longestWait/time.Second))) * time.Second
+	case !c.dialed() && c.reading.Load() && unanswered < progressUnit:
+		// A leader copies its state file between the header of a snapshot and the contents. Waiting for so little data holds no resources.
+		return longestWait
+	}
+	return 0
+}
+
+// watchProgress closes stalled connections until the layer is closed.
+func (s *Layer) watchProgress() {
+	defer s.wg.Done()
+	tick := time.NewTicker(s.stallTimeout / stallChecks)
+	defer tick.Stop()
+	silences := map[string]time.Duration{}
+	for {
+		select {
+		case <-s.closed:
+			return
+		case <-tick.C:
+			s.checkProgress(silences)
+		}
+	}
+}
+
+// checkProgress checks all Raft connections once. silences holds the addresses that have recently responded, with the time since then.
+func (s *Layer) checkProgress(silences map[string]time.Duration) {
+	step := s.stallTimeout / stallChecks
+	for address := range silences {
+		if silences[address] += step; silences[address] >= s.stallTimeout {
+			delete(silences, address)
+		}
+	}
+	for key := range s.watched.Range {
+		c, _ := key.(*raftConn)
+		before, now := c.last, progress{read: c.read.Load(), written: c.written.Load(), queued: queuedBytes(c.socket)}
+		c.last = now
+		switch {
+		case c.dialed() && now.read != before.read:
+			silences[c.address] = 0
+		case c.dialed() && now != before && c.unanswered.Load() > progressUnit:
+			s.sent.Store(new(time.Now()))
+		}
+		if c.quiet += step; now != before || !c.waits() {
+			c.quiet = 0
+		}
+		if _, responds := silences[c.address]; c.quiet >= s.stallTimeout+c.extension(responds) {
+			c.stalled.Store(true)
+			_ = c.Close()
+		}
+	}
+}
+
+// SentAfter reports whether a large Raft request has been seen to make progress after t, without being answered yet.
+func (s *Layer) SentAfter(t time.Time) bool {
+	sent := s.sent.Load()
+	return sent != nil && sent.After(t)
+}
