@@ -91,8 +91,9 @@ func (p pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 // RemoveFailedServer does nothing. It is never called, because autopilot's cleanup of dead servers is disabled.
 func (p pilot) RemoveFailedServer(*autopilot.Server) {}
 
+// held reports whether a standby must not be promoted. autopilot itself counts only the entries that a standby lacks, however large.
 func (p pilot) held(id raft.ServerID) bool {
-	return p.node.peerMonitor.status(id).Held || !p.node.mayPromote(id)
+	return p.node.peerMonitor.status(id).Held || !p.node.mayPromote(id) || p.node.healthOf(id) != nil
 }
 
 // promoter promotes stable standbys in order of server ID, until there are max voters.

@@ -32,7 +32,8 @@ type compactor struct {
 	logger *slog.Logger
 	now    func() time.Time
 
-	archive archivePin
+	archive   archivePin
+	restoring func(goal uint64, since time.Time) (lowest uint64, ok bool) // see transport.restoringFrom; may be nil
 
 	mu   sync.Mutex // guards pins
 	pins map[*pin]struct{}
@@ -110,6 +111,12 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	end := min(keep, durable-minTrailing)
 	if lowest, ok := c.pinned(); ok && c.log.Bytes() < pinBytes {
 		end = min(end, lowest-min(lowest, minTrailing))
+	}
+	if c.restoring != nil && c.log.Bytes() < pinBytes {
+		// On a slow link, a follower may need longer than the snapshot's pin lasts, and would then get one snapshot after another.
+		if lowest, ok := c.restoring(last-minTrailing, c.now().Add(-c.config.linger)); ok {
+			end = min(end, lowest-min(lowest, minTrailing))
+		}
 	}
 	return min(end, c.archive.from(end))
 }

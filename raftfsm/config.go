@@ -139,6 +139,8 @@ type RaftConfig struct {
 	full time.Duration
 	// hang is how long a leader continues to send heartbeats while a write is stalled.
 	hang time.Duration
+	// silence is how long a Raft connection may be waited on without moving data. Zero means stream.DefaultStallTimeout.
+	silence time.Duration
 	// linger is how long the entries after a snapshot are kept once the snapshot has been sent, to give the recipient time to load it.
 	linger time.Duration
 }

@@ -89,7 +89,7 @@ func (t *transport) probe(q leadershipProbe) {
 
 // sendProbes sends probes to a peer until none is waiting.
 func (t *transport) sendProbes(p *peer) {
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.receiver.self), Addr: []byte(t.LocalAddr())}
+	header := t.header()
 	for {
 		t.mu.Lock()
 		q := p.nextProbe

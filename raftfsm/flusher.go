@@ -145,9 +145,6 @@ func (p *proposer) encode(b *batch, companions []Companion) []byte {
 func (p *proposer) watch() {
 	for w := range p.watched {
 		err := w.future.Error()
-		if p.onResponse != nil {
-			p.onResponse(err)
-		}
 		if err == nil {
 			continue
 		}

@@ -110,6 +110,9 @@ func (d *leaderHealth) check(now time.Time) {
 		d.leaderSince = now
 	}
 	d.outages = d.outages.update(d.node, now)
+	if !d.since.IsZero() && d.node.transport.advancedAfter(d.since) { // a follower that the quorum needs may be catching up
+		d.since = now
+	}
 	if d.stalled(now, d.node.raft.CommitIndex(), d.node.raft.LastIndex()) {
 		d.stepDown()
 		return
@@ -210,7 +213,7 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 	log := d.node.config.Logger
 	start := time.Now()
-	err := d.node.handOver(func() raft.Future { return d.node.raft.LeadershipTransferToServer(to.ID, to.Address) })
+	err := d.node.handOver(context.Background(), []raft.Server{to})
 	switch {
 	case err == nil:
 		d.handovers.WithLabelValues(reason).Inc()

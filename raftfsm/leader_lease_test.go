@@ -88,37 +88,6 @@ func TestLeaseOfOnlyVoter(t *testing.T) {
 	}
 }
 
-// TestStuckTransferStopsLeader checks that a leader stops if raft keeps reporting a leadership transfer in progress (raft#696).
-func TestStuckTransferStopsLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stuck := raft.ErrLeadershipTransferInProgress
-		state := error(nil)
-		g := &transferGuard{fatal: newFatal(), probe: func() error { return state }}
-		g.observe(stuck)
-		time.Sleep(3 * time.Second)
-		g.observe(nil) // the transfer ended in time
-		time.Sleep(time.Minute)
-		g.observe(stuck)
-		time.Sleep(stuckTransfer + time.Second)
-		synctest.Wait()
-		if err := g.fatal.get(); err != nil {
-			t.Fatalf("stopped although the probe succeeded: %v", err)
-		}
-		state = stuck
-		g.observe(stuck)
-		g.step() // one late step, as after a pause of the process
-		if err := g.fatal.get(); err != nil {
-			t.Fatalf("stopped after a single timer step: %v", err)
-		}
-		time.Sleep(stuckTransfer + time.Second)
-		synctest.Wait()
-		if err := g.fatal.get(); !errors.Is(err, stuck) {
-			t.Fatalf("%v", err)
-		}
-		g.stop()
-	})
-}
-
 func TestIndexMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m indexMark

@@ -140,7 +140,7 @@ func (l *leadership) drain(ctx context.Context, changes chan<- bool) {
 // begin waits until the entries of earlier terms are applied, rebuilds the leader-only state, and starts serving.
 func (l *leadership) begin(ctx context.Context) {
 	start := time.Now()
-	if err := l.barrier(ctx); err != nil {
+	if err := l.firstBarrier(ctx); err != nil {
 		if lostLeadership(err) || ctx.Err() != nil {
 			return
 		}
@@ -182,6 +182,18 @@ func (l *leadership) begin(ctx context.Context) {
 	}
 	l.once.Do(func() { close(l.first) })
 	l.logger.Info("leading", "term", term, "index", l.replica.applied.index.Load(), "after", time.Since(start))
+}
+
+// firstBarrier is like barrier, but its timeout does not include the wait for a quorum, which may depend on a follower that is catching up
+// on a slow link. leaderHealth ends that wait if the follower makes no progress.
+func (l *leadership) firstBarrier(ctx context.Context) error {
+	term, last := l.raft.CurrentTerm(), l.raft.LastIndex()
+	for l.raft.CommitIndex() < last && l.raft.State() == raft.Leader && l.raft.CurrentTerm() == term {
+		if !sleep(ctx, time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+	return l.barrier(ctx)
 }
 
 // startTimers starts the goroutines that change tasks without a request.
@@ -280,63 +292,3 @@ func (l *leadership) remind(ctx context.Context) {
 		}
 	}
 }
-
-// stuckTransfer is how long raft may continuously report a leadership transfer in progress before the leader is considered stuck.
-const stuckTransfer = 5 * time.Second
-
-// transferGuard stops a leader that is stuck in a failed leadership transfer (raft#696). Such a leader rejects every proposal, but its
-// heartbeats keep the followers from electing another leader.
-type transferGuard struct {
-	probe func() error // proposes an entry that has no effect
-	fatal *fatal
-
-	mu    sync.Mutex // guards the fields below
-	timer *time.Timer
-	steps int // number of times that timer has fired; see transferSteps
-}
-
-// transferSteps is the number of timer steps that make up stuckTransfer. A pause of the process, however long, counts as only one step.
-const transferSteps = 5
-
-// observe records raft's response to a proposal, and starts or stops the timer.
-func (g *transferGuard) observe(err error) {
-	stuck := errors.Is(err, raft.ErrLeadershipTransferInProgress)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch {
-	case stuck && g.timer == nil:
-		g.steps = 0
-		g.timer = time.AfterFunc(stuckTransfer/transferSteps, g.step)
-	case !stuck && g.timer != nil:
-		g.timer.Stop()
-		g.timer = nil
-	}
-}
-
-func (g *transferGuard) step() {
-	g.mu.Lock()
-	if g.timer == nil {
-		g.mu.Unlock()
-		return
-	}
-	g.steps++
-	expired := g.steps == transferSteps
-	if !expired {
-		g.timer.Reset(stuckTransfer / transferSteps)
-	}
-	g.mu.Unlock()
-	if expired {
-		g.check()
-	}
-}
-
-func (g *transferGuard) check() {
-	err := g.probe()
-	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		g.fatal.fail("transfer leadership", err)
-		return
-	}
-	g.observe(err)
-}
-
-func (g *transferGuard) stop() { g.observe(nil) }

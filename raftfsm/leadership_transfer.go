@@ -1,27 +1,174 @@
 package raftfsm
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// inFlightTimeout is how long a leadership transfer waits for the entries in flight.
-const inFlightTimeout = time.Second
+// raft's own leadership transfer is not used. It rejects all proposals while it waits for the target, without a deadline, and a second
+// attempt can leave it rejecting them forever (raft#696). handOver implements section 3.10 of the Raft dissertation instead.
 
-// handOver runs a leadership transfer so that callers do not get ErrUnknownOutcome. It first waits for the entries in flight, and queues
-// new proposals meanwhile. If the transfer fails, the queued proposals are replicated. If it succeeds, they are rejected without having
-// reached any log, so callers can safely retry them on the new leader.
-func (n *Node) handOver(transfer func() raft.Future) error {
+const (
+	// inFlightTimeout is how long a leadership transfer waits for the entries in flight.
+	inFlightTimeout = time.Second
+	// transferRest is the ratio of the time for which writes run undisturbed after a failed transfer to the time for which they were paused.
+	transferRest = 2
+)
+
+// Transfer transfers leadership to the voter with the given ID, or to any healthy voter if id is empty. It returns ErrRefused, without
+// having delayed any write, if that voter is unreachable or lags.
+func (n *Node) Transfer(ctx context.Context, id string) error {
+	c, err := n.leaderConfiguration()
+	if err != nil {
+		return err
+	}
+	candidates := n.otherVoters(c.Servers)
+	if len(candidates) == 0 {
+		return fmt.Errorf("%w: there is no other voter to become leader", ErrRefused)
+	}
+	if id != "" {
+		s, err := findMember(c, id)
+		switch {
+		case err != nil:
+			return err
+		case s.ID == identity.ServerID(n.identity):
+			return nil
+		case s.Suffrage != raft.Voter:
+			return fmt.Errorf("%w: %s is a standby; only voters can be the leader", ErrRefused, s.ID)
+		}
+		candidates = []raft.Server{s}
+	}
+	if err := n.awaitHealthy(ctx, candidates); err != nil {
+		return n.transferError(err)
+	}
+	return n.transferError(n.handOver(ctx, n.preferred(candidates)))
+}
+
+// transferError translates the reason why a transfer failed.
+func (n *Node) transferError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case lostLeadership(err):
+		return n.leaderError()
+	}
+	return fmt.Errorf("%w: cannot transfer leadership: %w", ErrRefused, err)
+}
+
+// stepDown transfers leadership to the best voter that has the whole log, if this member is the leader and there is such a voter. It
+// returns within a few seconds.
+func (n *Node) stepDown() {
+	candidates := n.otherVoters(n.servers())
+	if n.raft.State() != raft.Leader || len(candidates) == 0 {
+		return
+	}
+	if err := n.handOver(context.Background(), n.preferred(candidates)); err != nil && !lostLeadership(err) {
+		n.config.Logger.Warn("leadership transfer failed", "error", err)
+	}
+}
+
+// otherVoters returns the voters among servers, except this member.
+func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
+	return slices.DeleteFunc(votersOf(servers), func(s raft.Server) bool { return s.ID == identity.ServerID(n.identity) })
+}
+
+// preferred returns the candidates that are healthy and fit to lead. Failing that, it returns the healthy ones, and failing that all.
+func (n *Node) preferred(candidates []raft.Server) []raft.Server {
+	var healthy, fit []raft.Server
+	for _, s := range candidates {
+		if n.healthOf(s.ID) != nil {
+			continue
+		}
+		healthy = append(healthy, s)
+		if c := n.peerMonitor.status(s.ID).Condition; c == nil || c.Unfit == "" {
+			fit = append(fit, s)
+		}
+	}
+	switch {
+	case len(fit) > 0:
+		return fit
+	case len(healthy) > 0:
+		return healthy
+	}
+	return candidates
+}
+
+// handOver transfers leadership to the first of the candidates that proves to have the whole log. Writes continue until one has. Transfers
+// run one at a time, and a failed one delays the next, so that repeated attempts cannot keep writes paused.
+func (n *Node) handOver(ctx context.Context, candidates []raft.Server) error {
+	term := n.raft.CurrentTerm()
+	current, err := n.awaitReplicated(ctx, candidates, 1)
+	if err != nil {
+		return err
+	}
+	turn, cancel := context.WithTimeout(ctx, preconditionTimeout)
+	defer cancel()
+	select {
+	case n.transferring <- struct{}{}:
+	case <-turn.Done():
+		return errors.New("another transfer is in progress or has just failed; retry in a few seconds")
+	}
+	began := time.Now()
+	if err := n.yieldTo(current[0], term); err != nil {
+		time.AfterFunc(transferRest*time.Since(began), func() { <-n.transferring })
+		return err
+	}
+	<-n.transferring
+	return nil
+}
+
+// yieldTo makes a voter campaign once it has the last entry, and waits until that ends this member's term. It takes at most inFlightTimeout
+// and two election timeouts.
+//
+// Callers of Submit do not get ErrUnknownOutcome, because yieldTo first waits for the entries in flight, and queues new proposals. If the
+// transfer fails, the queued proposals are replicated. If it succeeds, they are rejected without having reached any log, so callers can
+// safely retry them on the new leader.
+func (n *Node) yieldTo(to raft.Server, term uint64) error {
+	deposed := func() bool { return !n.leads(term) }
+	if deposed() {
+		return raft.ErrNotLeader
+	}
 	n.proposer.pause(inFlightTimeout)
 	defer n.proposer.resume()
-	done := make(chan error, 1)
-	go func() { done <- transfer().Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-n.log.stop: // at shutdown, raft never resolves a transfer that it has not started
-		return raft.ErrRaftShutdown
+	ctx, cancel := context.WithTimeout(context.Background(), 2*n.config.Raft.ElectionTimeout)
+	defer cancel()
+	catchUp, cancelCatchUp := context.WithTimeout(ctx, n.config.Raft.ElectionTimeout)
+	defer cancelCatchUp()
+	complete := pollUntil(catchUp, func() bool {
+		_, index, _ := n.transport.lastAccepted(to.ID)
+		return index >= n.raft.LastIndex() || deposed()
+	})
+	switch {
+	case deposed():
+		return raft.ErrNotLeader
+	case !complete:
+		return fmt.Errorf("%s did not store the last entries in time", identity.NodeOf(to.ID))
+	}
+	n.transport.spawn(func() { n.transport.urge(ctx, to) })
+	if !pollUntil(ctx, deposed) {
+		return fmt.Errorf("%s did not start an election in time", identity.NodeOf(to.ID))
+	}
+	return nil
+}
+
+// leads reports whether this member is the leader of the given term.
+func (n *Node) leads(term uint64) bool {
+	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+}
+
+// urge asks a voter to start an election, unless ctx is done before the voter has been identified. The caller watches for the election
+// instead of a response.
+func (t *transport) urge(ctx context.Context, voter raft.Server) {
+	header := t.header()
+	if t.verifyIdentity(voter.ID, voter.Address, header) == nil && ctx.Err() == nil {
+		_ = t.NetworkTransport.TimeoutNow(voter.ID, voter.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 	}
 }
 
@@ -30,16 +177,9 @@ func (p *proposer) pause(timeout time.Duration) {
 	p.mu.Lock()
 	p.pauses++
 	p.mu.Unlock()
-	deadline := time.After(timeout)
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for !p.drained() {
-		select {
-		case <-poll.C:
-		case <-deadline:
-			return
-		}
-	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	pollUntil(ctx, p.drained)
 }
 
 // drained reports whether no entry is in flight.
@@ -54,4 +194,14 @@ func (p *proposer) resume() {
 	p.pauses--
 	p.mu.Unlock()
 	p.signal()
+}
+
+// pollUntil checks a condition every millisecond, and reports whether it held before ctx was done.
+func pollUntil(ctx context.Context, holds func() bool) bool {
+	for !holds() {
+		if !sleep(ctx, time.Millisecond) {
+			return holds()
+		}
+	}
+	return true
 }

@@ -37,7 +37,7 @@ func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 	}
 	n.peerMonitor.refresh(ctx, c.Servers)
 	if slices.Contains(nodeIDs, n.identity.NodeID) {
-		return n.transferToRemaining(c, nodeIDs)
+		return n.transferToRemaining(ctx, c, nodeIDs)
 	}
 	for _, s := range leaving {
 		if err := n.release(s); err != nil {
@@ -74,19 +74,20 @@ func (n *Node) release(s raft.Server) error {
 }
 
 // transferToRemaining transfers leadership to a healthy voter that is not leaving.
-func (n *Node) transferToRemaining(c raft.Configuration, nodeIDs []string) error {
-	last := n.raft.LastIndex()
-	for _, s := range votersOf(c.Servers) {
-		status := n.peerMonitor.status(s.ID)
-		if slices.Contains(nodeIDs, identity.NodeOf(s.ID)) || !status.healthy(n.config.Raft.HeartbeatTimeout, last) {
-			continue
+func (n *Node) transferToRemaining(ctx context.Context, c raft.Configuration, nodeIDs []string) error {
+	staying := slices.DeleteFunc(n.otherVoters(c.Servers), func(s raft.Server) bool {
+		return slices.Contains(nodeIDs, identity.NodeOf(s.ID))
+	})
+	if len(staying) == 0 || n.awaitHealthy(ctx, staying) != nil {
+		if n.raft.State() != raft.Leader {
+			return n.leaderError()
 		}
-		if err := n.handOver(func() raft.Future { return n.raft.LeadershipTransferToServer(s.ID, s.Address) }); err != nil && !lostLeadership(err) {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
-		}
-		return n.leaderError()
+		return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy", ErrMajority, n.identity.NodeID)
 	}
-	return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy", ErrMajority, n.identity.NodeID)
+	if err := n.handOver(ctx, n.preferred(staying)); err != nil {
+		return n.transferError(err)
+	}
+	return n.leaderError()
 }
 
 // mayPromote reports whether a member may become a voter. A member that is leaving may not.

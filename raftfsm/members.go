@@ -16,7 +16,7 @@ import (
 )
 
 // The leader makes membership changes one at a time. It refuses a change in advance if fewer than a majority of the remaining voters would
-// be reachable.
+// be reachable and up to date.
 //
 // A check is valid only for the configuration that it examined, so Node.membershipMu is held from reading the configuration until the
 // change completes. raft can make a change conditional on the configuration's index, but GetConfiguration does not return that index.
@@ -143,7 +143,10 @@ func (n *Node) Demote(ctx context.Context, id string) error {
 		return err
 	}
 	n.peerMonitor.refresh(ctx, c.Servers)
-	if err := n.checkQuorumWithout(c, s.ID); err == nil && s.ID != identity.ServerID(n.identity) {
+	if err := n.checkQuorumWithout(c, s.ID); err != nil {
+		return err
+	}
+	if s.ID != identity.ServerID(n.identity) {
 		if err := n.setRemoteStandby(ctx, s, true); err != nil {
 			n.config.Logger.Warn("cannot notify a demoted member; it will be promoted when it returns", "server", s.ID, "error", err)
 		}
@@ -179,7 +182,7 @@ func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Ser
 	return nil
 }
 
-// Promote makes a standby a voter immediately, regardless of Config.MaxVoters. The standby must be reachable and nearly up to date.
+// Promote makes a standby a voter immediately, regardless of Config.MaxVoters. The standby must be healthy.
 func (n *Node) Promote(ctx context.Context, id string) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
@@ -191,12 +194,14 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 		return nil
 	}
 	n.peerMonitor.refresh(ctx, []raft.Server{s})
-	status := n.peerMonitor.status(s.ID)
-	switch last := n.raft.LastIndex(); {
-	case status.err != nil:
-		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, status.err)
-	case status.LastIndex+maxTrailing < last:
-		return fmt.Errorf("%w: %s can't be promoted while it is %d entries behind", ErrRefused, s.ID, last-status.LastIndex)
+	if err = n.awaitHealthy(ctx, []raft.Server{s}); err == nil {
+		_, err = n.awaitReplicated(ctx, []raft.Server{s}, 1)
+	}
+	switch {
+	case lostLeadership(err):
+		return n.leaderError()
+	case err != nil:
+		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, err)
 	}
 	if err := n.setRemoteStandby(ctx, s, false); err != nil {
 		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, err)
@@ -228,42 +233,8 @@ func (n *Node) SetStandby(standby bool) error {
 	return nil
 }
 
-// Transfer transfers leadership to the voter with the given ID, or to the most up-to-date voter if id is empty.
-func (n *Node) Transfer(ctx context.Context, id string) error {
-	c, err := n.leaderConfiguration()
-	if err != nil {
-		return err
-	}
-	if len(votersOf(c.Servers)) == 1 {
-		return fmt.Errorf("%w: there is no other voter to become leader", ErrRefused)
-	}
-	f := func() raft.Future { return n.raft.LeadershipTransfer() }
-	if id != "" {
-		s, err := findMember(c, id)
-		switch {
-		case err != nil:
-			return err
-		case s.ID == identity.ServerID(n.identity):
-			return nil
-		case s.Suffrage != raft.Voter:
-			return fmt.Errorf("%w: %s is a standby; only voters can be the leader", ErrRefused, s.ID)
-		}
-		n.peerMonitor.refresh(ctx, []raft.Server{s})
-		if status := n.peerMonitor.status(s.ID); status.err != nil {
-			return fmt.Errorf("%w: %s cannot become the leader: %w", ErrRefused, s.ID, status.err)
-		}
-		f = func() raft.Future { return n.raft.LeadershipTransferToServer(s.ID, s.Address) }
-	}
-	if err := n.handOver(f); err != nil {
-		if lostLeadership(err) {
-			return n.leaderError()
-		}
-		return fmt.Errorf("%w: %w", ErrRefused, err)
-	}
-	return nil
-}
-
-// checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the remaining voters would be reachable.
+// checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the remaining voters would be reachable,
+// or if commits would then have to wait for a voter that lags.
 func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) error {
 	voters := votersOf(c.Servers)
 	votes := len(voters)
@@ -287,7 +258,27 @@ func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) e
 		return fmt.Errorf("%w: without %s, %d of %d voters would be reachable (not %s)",
 			ErrMajority, identity.NodeOf(without), alive, len(voters), strings.Join(silent, ", "))
 	}
-	return nil
+	return n.checkLagWithout(voters, without)
+}
+
+// checkLagWithout returns ErrMajority if a majority of the voters has the whole log, but a majority of the remaining voters does not. If
+// commits wait for a lagging voter already, the change does no harm, and may be the repair.
+func (n *Node) checkLagWithout(remaining []raft.Server, without raft.ServerID) error {
+	began := time.Now()
+	current, err := n.awaitReplicated(context.Background(), remaining, len(remaining)/2+1)
+	if lostLeadership(err) {
+		return n.leaderError()
+	}
+	votes := len(current)
+	at, index, _ := n.transport.lastAccepted(without)
+	if without == identity.ServerID(n.identity) || at.After(began) && index >= n.raft.CommitIndex() {
+		votes++
+	}
+	if err == nil || votes <= (len(remaining)+1)/2 {
+		return nil
+	}
+	return fmt.Errorf("%w: without %s, %d of %d voters would be up to date: %w",
+		ErrMajority, identity.NodeOf(without), len(current), len(remaining), err)
 }
 
 // awaitChange waits for a configuration change and translates its error.
@@ -312,7 +303,7 @@ type MemberState struct {
 	Problem string
 	// Silent is how long the member has been unresponsive, or 0 if it responds.
 	Silent time.Duration
-	// Healthy reports that the member responds and is nearly up to date.
+	// Healthy reports that the member responds and has applied the log, except for the entries of the last few seconds.
 	Healthy bool
 }
 
@@ -326,7 +317,8 @@ func (n *Node) Members() ([]MemberState, error) {
 	for _, m := range st.Members {
 		x := MemberState{Member: m}
 		if m.ServerID == st.ServerID {
-			x.Description, x.Healthy = n.Describe(), true
+			x.Description = n.Describe()
+			x.Healthy = x.Condition.Follows
 		} else {
 			status := n.peerMonitor.status(raft.ServerID(m.ServerID))
 			x.Description, x.Silent = status.Description, status.silent()

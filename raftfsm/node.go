@@ -38,7 +38,6 @@ type Node struct {
 	checkpoints  *checkpointer
 	leadership   *leadership
 	failover     *failover
-	transfers    *transferGuard
 	peerMonitor  *peerMonitor
 	appliedLog   *appliedLog
 	space        *disk.Room
@@ -55,6 +54,8 @@ type Node struct {
 	stopping atomic.Bool
 
 	founder bool // whether this process has agreed to bootstrap a cluster
+
+	transferring chan struct{} // semaphore for leadership transfers; see handOver
 
 	membershipMu sync.Mutex // held during each membership change, including the checks that precede it
 	identityMu   sync.Mutex // guards writes to heldStandby and to the identity file

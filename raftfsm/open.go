@@ -31,6 +31,7 @@ func Open(c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{config: c, metrics: newMetrics(c.Registerer), fatal: newFatal(), ready: make(chan struct{})}
+	n.transferring = make(chan struct{}, 1)
 	if err := n.open(); err != nil {
 		return nil, errors.Join(err, n.closeFiles())
 	}
@@ -67,6 +68,7 @@ func (n *Node) open() error {
 	}
 	n.network, err = stream.Listen(stream.Config{
 		Addr: c.RaftAddr, AdvertiseHost: c.AdvertiseHost, ClusterID: n.identity.ClusterID, Logger: c.Logger, Security: c.Security,
+		StallTimeout: c.Raft.silence,
 	})
 	if err != nil {
 		return err
@@ -140,8 +142,6 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.log.leads = func() bool { return r.Load() != nil && r.Load().State() == raft.Leader }
 	n.proposer.space = spaceCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
 	n.proposer.timeline, n.proposer.closed, n.proposer.level = n.Timeline(), n.leaderError, n.replica.level
-	n.transfers = &transferGuard{fatal: n.fatal}
-	n.proposer.onResponse = n.transfers.observe
 	lease := &leaderLease{alone: alone, length: c.Raft.LeaderLeaseTimeout}
 	sessions := session.New(session.Member{
 		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.leaderError, Logger: c.Logger,
@@ -149,7 +149,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		Overlap: max(c.Raft.LeaderLeaseTimeout, defaultLeaderLease), // the previous leader may have used the default timeouts
 	})
 	n.peerMonitor = newPeerMonitor(identity.ServerID(n.identity))
-	n.peerMonitor.progress = n.progress
+	n.peerMonitor.progress, n.peerMonitor.passed = n.progress, n.passed
 	ownWork := n.checkpoints.throttled(n.proposer.submit)
 	n.leadership = &leadership{
 		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
@@ -168,8 +168,9 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		},
 	}
 	n.transport = newTransport(n.network, &receiver{
-		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log,
+		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log, snapshots: snaps,
 	}, n.metrics.appendSeconds, c.Logger)
+	compactor.restoring = n.transport.restoringFrom
 	n.transport.inFlight.Store(int64(c.Proposals.InFlight))
 	if n.raft, err = n.startRaft(machine, snaps); err != nil {
 		return err
@@ -182,7 +183,6 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.proposer.log, n.leadership.raft = n.raft, n.raft
 	lease.verify = n.confirmQuorum
 	lease.leads = func() bool { return n.raft.State() == raft.Leader }
-	n.transfers.probe = func() error { return n.raft.Barrier(stuckTransfer).Error() }
 	if alone() {
 		n.electAtOnce()
 	}

@@ -25,7 +25,8 @@ var errNotPolled = errors.New("it has not been probed yet")
 type peerMonitor struct {
 	raft       *raft.Raft
 	self       raft.ServerID
-	progress   func() uint64 // see Node.progress
+	progress   func() uint64               // see Node.progress
+	passed     func(applied uint64) uint64 // see Node.passed
 	discoverer atomic.Pointer[Discoverer]
 
 	mu       sync.Mutex // guards the fields below
@@ -41,6 +42,9 @@ type peerStatus struct {
 	since time.Time  // time of the first failed poll after the last response; zero if the last poll succeeded
 	err   error      // error of the last poll
 	log   lagTracker // lag of the member's log behind the leader's
+
+	progress uint64     // AppliedIndex, plus the internal entries that follow it; set only on the leader
+	applied  lagTracker // lag of progress behind the leader's
 }
 
 // silent returns how long the member has been unresponsive, or 0 if it responds.
@@ -51,11 +55,9 @@ func (s *peerStatus) silent() time.Duration {
 	return time.Since(s.since)
 }
 
-// healthy reports whether the member responds, has recently heard from the leader, and is nearly up to date in both storing and applying
-// entries. last is the leader's last log index.
+// healthy reports whether health finds no problem.
 func (s *peerStatus) healthy(heartbeat time.Duration, last uint64) bool {
-	return s.err == nil && s.LastContact >= 0 && s.LastContact <= 2*heartbeat && s.LastIndex+maxTrailing >= last &&
-		s.log.behind(s.LastIndex, time.Now()) <= followTimeout && (s.Condition == nil || s.Condition.Behind <= followTimeout)
+	return s.health(heartbeat, last) == nil
 }
 
 func newPeerMonitor(self raft.ServerID) *peerMonitor {
@@ -195,7 +197,7 @@ func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
 		old.Description, old.at, old.since = response, now, time.Time{}
 		l.trackLag(&old, now)
 	} else if old.since.IsZero() {
-		old.since = now
+		old.since, old.applied = now, lagTracker{} // the member must catch up again when it returns
 	}
 	l.statuses[s.ID] = old
 }
@@ -205,6 +207,8 @@ func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
 func (l *peerMonitor) trackLag(s *peerStatus, now time.Time) {
 	if l.raft.State() == raft.Leader {
 		s.log.observe(s.LastIndex, l.raft.LastIndex(), now)
+		s.progress = min(l.passed(s.AppliedIndex), max(s.LastIndex, s.AppliedIndex))
+		s.applied.observe(s.progress, l.progress(), now)
 		return
 	}
 	if _, leader := l.raft.LeaderWithID(); string(leader) == s.ServerID {

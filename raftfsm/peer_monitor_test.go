@@ -27,16 +27,17 @@ func TestLagTrackerMeasuresTime(t *testing.T) {
 		behind      int
 		follows     bool
 	}{
-		{0, 1, 1000, 0, false},       // just started
-		{8, 900, 2000, 8, false},     // not caught up yet, although within the timeout
-		{9, 1000, 2000, 0, true},     // reached the first target
-		{10, 1999, 3000, 1, true},    // in a busy cluster, always a few entries behind
-		{11, 2900, 4000, 0, true},    //
-		{12, 4000, 4000, 0, true},    // idle cluster
-		{100, 4000, 4000, 0, true},   //
-		{101, 4000, 4001, 0, true},   // one new entry, which does not arrive
-		{111, 4000, 4001, 10, true},  //
-		{112, 4000, 4001, 11, false}, //
+		{0, 1, 1000, 0, false},      // just started
+		{2, 900, 1100, 2, false},    // not caught up yet, although within the timeout
+		{8, 1000, 1500, 0, false},   // reached the first target, but the leader has moved on
+		{9, 1500, 2000, 0, true},    // reached a target in time
+		{10, 1999, 3000, 1, true},   // in a busy cluster, always a few entries behind
+		{11, 2900, 4000, 0, true},   //
+		{12, 4000, 4000, 0, true},   // idle cluster
+		{100, 4000, 4000, 0, true},  //
+		{101, 4000, 4001, 0, true},  // one new entry, which does not arrive
+		{104, 4000, 4001, 3, true},  //
+		{105, 4000, 4001, 4, false}, //
 		{200, 4001, 4001, 0, true},
 	} {
 		p.observe(step.own, step.target, at(step.second))
@@ -46,6 +47,9 @@ func TestLagTrackerMeasuresTime(t *testing.T) {
 		if got := p.keepsUp(step.own, at(step.second)); got != step.follows {
 			t.Errorf("step %d: follows: %v", i, got)
 		}
+	}
+	if p.keepsUp(4001, at(211)) {
+		t.Error("a member keeps up although it has not learned the leader's index for 11 s")
 	}
 }
 

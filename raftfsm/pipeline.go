@@ -13,7 +13,7 @@ import (
 const (
 	// maxAppendEntries is the most entries that raft puts in one request.
 	maxAppendEntries = 64
-	// maxRequestBytes bounds the total size of the entries in one request, so that a slow link can carry the request within raftTimeout.
+	// maxRequestBytes bounds the total size of the entries in one request, which the follower holds in memory until it is complete.
 	maxRequestBytes = 4 << 20
 	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one request beyond maxInFlight is for a
 	// commit index update.

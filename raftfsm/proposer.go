@@ -82,7 +82,6 @@ type proposer struct {
 	node       uint64 // random ID of this process, written to the header of its entries
 	wake       chan struct{}
 	watched    chan watched
-	onResponse func(err error)   // called with raft's response to each entry
 	closed     func() error      // returns the error for proposals while the proposer is closed
 	level      func() uint32     // returns the cluster's feature level
 	dispatcher func() Dispatcher // returns the source of companions, or nil

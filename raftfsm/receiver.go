@@ -24,6 +24,8 @@ type receiver struct {
 	replica *replica
 	log     *raftLog
 
+	snapshots *snapshots
+
 	failover atomic.Pointer[failover] // nil until raft has started
 }
 
@@ -42,7 +44,9 @@ func (t *transport) receive() {
 				t.respond(rpc, response, err)
 				continue
 			}
-			if !t.forward(rpc) {
+			if q, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+				t.wg.Go(func() { t.receiveSnapshot(rpc, q) })
+			} else if !t.forward(rpc) {
 				return
 			}
 		case <-t.closed:
@@ -53,8 +57,8 @@ func (t *transport) receive() {
 
 // forward hands a request to raft. It returns false if the transport is closed.
 //
-// raft accepts no requests while it waits for the disk. After raftTimeout the sender has given up and sent another request, so forward
-// fails the old one instead of letting requests accumulate.
+// raft accepts no requests while it waits for the disk. After raftTimeout the sender may have given up and sent another request, so
+// forward fails the old one instead of letting requests accumulate.
 func (t *transport) forward(rpc raft.RPC) bool {
 	select {
 	case t.requests <- rpc:
@@ -137,6 +141,12 @@ func (r *receiver) isFollowerIn(term uint64) bool {
 	return node != nil && node.State() == raft.Follower && node.CurrentTerm() == term
 }
 
+// isStale reports whether this server has seen a later term than the given one.
+func (r *receiver) isStale(term uint64) bool {
+	node := r.raft.Load()
+	return node != nil && node.CurrentTerm() > term
+}
+
 // intercept returns a response or an error if raft must not see the request. It returns nil, nil if the request should be forwarded to
 // raft, and may have modified the request in that case.
 func (r *receiver) intercept(request any) (reply any, err error) {
@@ -163,6 +173,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errNoTarget)
 		}
 	case *raft.InstallSnapshotRequest:
+		if r.isStale(q.Term) {
+			return &raft.InstallSnapshotResponse{Term: r.raft.Load().CurrentTerm()}, nil
+		}
 		if node := r.raft.Load(); node != nil && q.Term == node.CurrentTerm() && r.hasEntry(q.LastLogIndex, q.LastLogTerm) {
 			return &raft.InstallSnapshotResponse{Term: q.Term, Success: true}, nil
 		}

@@ -306,7 +306,7 @@ func (n *Node) sendImage(ctx context.Context, d Discoverer, to raft.Server, term
 	}
 	// The recipient may not have applied an earlier restore yet, and must keep that restore's file until it has done so.
 	a := ImageAnnouncement{Term: term, After: n.replica.applied.index.Load(), SHA256: sum, Size: uint64(info.Size())}
-	return d.SendImage(ctx, string(to.Address), a, f)
+	return n.streamImage(ctx, d, to, a, f)
 }
 
 // TakeImage stages a state file that the leader is about to restore. It first waits until this member has applied the log up to a.After, so

@@ -2,13 +2,10 @@ package raftfsm
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
 const (
@@ -91,7 +88,6 @@ func (n *Node) drain(p *runGroups) {
 func (n *Node) shutdown(p *runGroups) {
 	p.stopLead()
 	p.stopWork()
-	n.transfers.stop()
 	close(n.log.stop)
 	if err := n.raft.Shutdown().Error(); err != nil {
 		n.config.Logger.Error("raft did not shut down cleanly", "error", err)
@@ -119,18 +115,6 @@ func runWithTimeout(d time.Duration, fn func()) {
 	select {
 	case <-done:
 	case <-time.After(d):
-	}
-}
-
-// stepDown transfers leadership to another voter, if this member is the leader and is not the only voter. It returns when the transfer has
-// succeeded or failed, which takes at most about two election timeouts.
-func (n *Node) stepDown() {
-	if n.raft.State() != raft.Leader || isOnlyVoter(n.raft, identity.ServerID(n.identity)) {
-		return
-	}
-	err := n.handOver(func() raft.Future { return n.raft.LeadershipTransfer() })
-	if err != nil && !errors.Is(err, raft.ErrNotLeader) {
-		n.config.Logger.Warn("leadership transfer failed", "error", err)
 	}
 }
 

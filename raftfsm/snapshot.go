@@ -175,8 +175,8 @@ func hasSpaceFor(dir string, size int64) bool {
 	return err == nil && free > 5*uint64(size)
 }
 
-// Create returns a sink for a new snapshot. raft writes a snapshot from the leader to the sink. For a local snapshot, raft calls
-// localSnapshot.Persist, which writes a checkpoint instead.
+// Create returns a sink for a new snapshot, to which raft writes nothing. transport.receiveSnapshot has already stored a snapshot from the
+// leader. For a local snapshot, raft calls localSnapshot.Persist, which writes a checkpoint instead.
 func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &sink{snapshots: s, position: store.Position{
@@ -236,7 +236,7 @@ func (s *sink) Cancel() error {
 	return errors.Join(s.file.Close(), os.Remove(s.file.Name()))
 }
 
-// receive stores a snapshot for take, and deletes any earlier one that was never installed.
+// receive stores a snapshot, which may be nil, for take, and deletes any earlier one that was never installed.
 func (s *snapshots) receive(i *image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

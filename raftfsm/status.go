@@ -122,7 +122,8 @@ type Condition struct {
 	Unfit string
 	// Full reports that the member has no disk space for new tasks.
 	Full bool
-	// Follows reports that the member keeps up with the leader or, on the leader, that its entries are committed and applied promptly.
+	// Follows reports that the member is up to date (see lagTracker.keepsUp) or, on the leader, that its entries are committed and applied
+	// promptly.
 	// Behind is how long the member has been missing an entry.
 	Follows bool
 	Behind  time.Duration

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// raftTimeout bounds the I/O of one Raft message.
+	// raftTimeout is how long a request from another server may wait for raft to accept it.
 	raftTimeout = 10 * time.Second
 	// pooledConns is the number of idle connections that are kept to each other member.
 	pooledConns = 3
@@ -37,6 +37,7 @@ const (
 // covers them. See receiver for how their requests are handled.
 type transport struct {
 	*raft.NetworkTransport
+	layer         *stream.Layer
 	receiver      *receiver
 	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
 	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
@@ -47,6 +48,7 @@ type transport struct {
 	wg       sync.WaitGroup
 
 	heartbeats sync.RWMutex // read-locked while raft handles a heartbeat
+	installing sync.Mutex   // held while a received snapshot is installed, because snapshots holds only one
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]*peer
@@ -67,6 +69,8 @@ type peer struct {
 	ackedSentAt time.Time // send time of the latest request that the peer accepted in that term
 
 	responded time.Time // when the peer last responded to AppendEntries, in any term
+	advanced  time.Time // when index last rose
+	restoring bool      // the peer has installed a snapshot, and has not caught up with the log since
 
 	nextProbe *leadershipProbe // sent after the outstanding probe returns; may be nil
 	probing   bool
@@ -84,9 +88,10 @@ func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, lo
 			Stream:          s,
 			MaxPool:         pooledConns,
 			MaxRPCsInFlight: maxPipelined + 2, // raft's queues hold two requests fewer than this value, and must never fill; see pipeline
-			Timeout:         raftTimeout,
+			Timeout:         0,                // the stream layer limits the time without progress instead
 			Logger:          newRaftLogger(logger),
 		}),
+		layer:         s,
 		receiver:      r,
 		appendSeconds: appended,
 		requests:      make(chan raft.RPC),
@@ -235,6 +240,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	}
 	request := *args
 	*targetField(&request) = encodeTarget(id)
+	if t.replicatesTo(id, args.Term) {
+		data = guardedReader{data, func() bool { return t.replicatesTo(id, args.Term) }}
+	}
 	err := t.NetworkTransport.InstallSnapshot(id, target, &request, resp, data)
 	if err == nil && resp.Success {
 		t.recordSnapshot(id, args.LastLogIndex)
@@ -263,6 +271,9 @@ func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
 		p.term, p.ackedSentAt = q.Term, sent
 	}
 	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
+		if last > p.index {
+			p.advanced = now
+		}
 		p.accepted, p.index = now, last
 	}
 }
@@ -272,7 +283,8 @@ func (t *transport) recordSnapshot(id raft.ServerID, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.peer(id)
-	p.accepted, p.index = time.Now(), index
+	now := time.Now()
+	p.accepted, p.advanced, p.index, p.restoring = now, now, index, true
 }
 
 // peer returns the record for a server, and creates it if necessary. The caller must hold t.mu.
@@ -298,6 +310,37 @@ func (t *transport) lastAccepted(id raft.ServerID) (at time.Time, index uint64, 
 		return at, 0, false
 	}
 	return p.accepted, p.index, true
+}
+
+// advancedAfter reports whether a follower has received more of the log after the given time, in whole entries or in part.
+func (t *transport) advancedAfter(since time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.peers {
+		if p.advanced.After(since) {
+			return true
+		}
+	}
+	return t.layer.SentAfter(since)
+}
+
+// restoringFrom returns the lowest index of the followers that are catching up after a snapshot and have made progress after the given
+// time. A follower has caught up once it has the entry at index goal.
+func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.peers {
+		advances := p.advanced.After(since) || p.responded.After(since) && t.layer.SentAfter(since)
+		if p.restoring = p.restoring && p.index < goal; p.restoring && advances && (!ok || p.index < lowest) {
+			lowest, ok = p.index, true
+		}
+	}
+	return lowest, ok
+}
+
+// header returns the header of a request that this member sends in place of raft.
+func (t *transport) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.receiver.self), Addr: []byte(t.LocalAddr())}
 }
 
 // Close implements raft.WithClose.

@@ -61,8 +61,8 @@ func (m MemberState) health() string {
 		return "ok"
 	case m.Healthy:
 		return "ok, but " + c.Degraded
-	case c != nil && !c.Follows:
-		return fmt.Sprintf("not replicating for %.0f s", c.BehindSeconds)
+	case c != nil && !c.Follows && c.BehindSeconds >= 1:
+		return fmt.Sprintf("lags by %.0f s", c.BehindSeconds)
 	}
 	return "lags"
 }
@@ -71,8 +71,10 @@ func (m MemberState) health() string {
 func NewMembers(list []*rowlockv1.MemberState) []MemberState {
 	out := make([]MemberState, 0, len(list))
 	for _, m := range list {
+		// A leader before 0.4.0 ignores a member's own report that it is still catching up, and such a leader runs during an upgrade.
+		healthy := m.GetHealthy() && (m.GetCondition() == nil || m.GetCondition().GetFollows())
 		out = append(out, MemberState{
-			Member: newMember(m.GetMember()), Reachable: m.GetReachable(), Problem: m.GetProblem(), Healthy: m.GetHealthy(), Held: m.GetHeld(),
+			Member: newMember(m.GetMember()), Reachable: m.GetReachable(), Problem: m.GetProblem(), Healthy: healthy, Held: m.GetHeld(),
 			APIAddress: m.GetApiAddress(), Version: m.GetVersion(), FeatureLevel: m.GetFeatureLevel(),
 			LastIndex: m.GetLastIndex(), AppliedIndex: m.GetAppliedIndex(), LastContactSeconds: m.GetLastContactSeconds(),
 			SilentSeconds: m.GetSilentSeconds(), Condition: newCondition(m.GetCondition()),

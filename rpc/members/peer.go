@@ -75,7 +75,8 @@ func (p *Peers) Conn(address string) (*Lanes, error) {
 	if c := p.conns[address]; c != nil {
 		return c, nil
 	}
-	c, err := NewLanes(p.perLane, 0, func() (*grpc.ClientConn, error) { return p.connect(address) })
+	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second})
+	c, err := NewLanes(p.perLane, 0, func() (*grpc.ClientConn, error) { return p.connect(address, pings) })
 	if err != nil {
 		return nil, err
 	}
@@ -83,20 +84,19 @@ func (p *Peers) Conn(address string) (*Lanes, error) {
 	return c, nil
 }
 
-func (p *Peers) connect(address string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address,
+func (p *Peers) connect(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///"+address, append(more,
 		grpc.WithContextDialer(p.dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: 3 * time.Second,
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithStaticStreamWindowSize(Window), grpc.WithStaticConnWindowSize(2*Window),
 		grpc.WithReadBufferSize(Buffer), grpc.WithWriteBufferSize(Buffer),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(16*message.MaxMessage), grpc.MaxCallSendMsgSize(message.MaxMessage)),
 		grpc.WithDisableServiceConfig(),
-	)
+	)...)
 }
 
 // Describe requests a member's status.
@@ -182,12 +182,15 @@ func (p *Peers) Close() error {
 // imagePart is the number of bytes of a state file that are sent in one message.
 const imagePart = 256 << 10
 
-// SendImage sends a prepared state file to a member, which stages it for a restore.
+// SendImage sends a prepared state file to a member, which stages it for a restore. The caller must cancel ctx if the transfer stalls.
+//
+// The file has a connection of its own, without pings. On a slow link, pings and status requests would time out behind it.
 func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAnnouncement, image io.Reader) error {
-	c, err := p.Conn(address)
+	c, err := p.connect(address)
 	if err != nil {
 		return err
 	}
+	defer c.Close()
 	stream, err := pb.NewPeerServiceClient(c).SendImage(ctx)
 	if err != nil {
 		return shortError(err)

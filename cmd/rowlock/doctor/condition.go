@@ -60,8 +60,8 @@ func mebibytes(n uint64) string {
 // diagnoseUnhealthy adds a finding for a member that responds, but that the leader reports as unhealthy.
 func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
 	id, c := m.GetMember().GetId(), m.GetCondition()
-	const again = "restart it so that it catches up. If it falls behind again, check its log and disk, or rebuild it: " +
-		"rowlock cluster rebuild --help"
+	const again = "wait while its applied index rises in rowlock cluster members. Otherwise restart it, check its log and disk, " +
+		"or rebuild it: rowlock cluster rebuild --help"
 	switch contact := m.GetLastContactSeconds(); {
 	case !m.GetReachable():
 		d.add(Bad, "member", id, "check that the leader can reach its Raft port, "+m.GetMember().GetAddress()+", and check its log", "it responds to this host, but not to the leader: %s", m.GetProblem())
@@ -69,7 +69,7 @@ func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
 		d.add(Bad, "member", id, "check that no firewall or network policy blocks the leader "+
 			"from its Raft port, "+m.GetMember().GetAddress()+", then restart it",
 			"it responds, but has no contact with the leader and is not replicating")
-	case c != nil && c.GetBehindSeconds() > 0:
+	case c != nil && c.GetBehindSeconds() > maxLeaderSilence.Seconds():
 		d.add(Bad, "member", id, again, "it responds, but is not replicating: "+
 			"it has lagged behind the leader for %s", span(time.Duration(c.GetBehindSeconds()*float64(time.Second))))
 	default:
