@@ -2,7 +2,7 @@ package server
 
 import (
 	"context"
-	"os"
+	"log/slog"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -53,8 +53,12 @@ type memoryTuner struct {
 }
 
 // newMemoryTuner applies the limit. It must be called before the state is loaded, so that a full member starts within it.
-func newMemoryTuner(c MemoryConfig) *memoryTuner {
-	t := &memoryTuner{config: c, limit: c.effectiveLimit(debug.SetMemoryLimit(-1), availableMemory(os.DirFS("/")))}
+// The parameter available is the memory of the cgroup or machine, or 0 if it is unknown.
+func newMemoryTuner(c MemoryConfig, available int64, logger *slog.Logger) *memoryTuner {
+	t := &memoryTuner{config: c, limit: c.effectiveLimit(debug.SetMemoryLimit(-1), available)}
+	if t.limit == 0 {
+		logger.Warn("the memory limit is unknown, so new tasks will not be refused before memory runs out: set --memory-limit")
+	}
 	if !c.KeepLimit && t.limit > 0 {
 		debug.SetMemoryLimit(t.limit)
 	}

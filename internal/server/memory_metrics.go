@@ -20,7 +20,7 @@ func memoryMetrics() []prometheus.Collector {
 		}, func() float64 { return float64(memoryUse(root)) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "rowlock_memory_limit_bytes", Help: "Memory available to the process: its container or cgroup limit, " +
-				"or the machine's total memory.",
+				"or the machine's total memory. 0 if unknown.",
 		}, func() float64 { return float64(availableMemory(root)) }),
 	}
 }
@@ -38,7 +38,7 @@ func memoryUse(root fs.FS) int64 {
 
 // availableMemory returns the smaller of the cgroup limit and the machine's memory, or 0 if both are unknown.
 func availableMemory(root fs.FS) int64 {
-	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), sysctlMemory())
+	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), kernelMemory())
 	if limit == 0 || all != 0 && all < limit {
 		return all
 	}

@@ -1,6 +1,6 @@
-//go:build !darwin
+//go:build !darwin && !linux
 
 package server
 
-// sysctlMemory returns 0: Linux reports its memory in /proc/meminfo, and other systems need --memory-limit.
-func sysctlMemory() int64 { return 0 }
+// kernelMemory returns 0: these systems need --memory-limit.
+func kernelMemory() int64 { return 0 }

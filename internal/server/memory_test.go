@@ -1,8 +1,10 @@
 package server
 
 import (
+	"log/slog"
 	"math"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"testing/fstest"
@@ -118,4 +120,14 @@ func TestReleaseMemoryEmptiesPools(t *testing.T) {
 		t.Error("the pool's item was not freed")
 	}
 	runtime.KeepAlive(&pool)
+}
+
+func TestUnknownMemoryLimitIsLogged(t *testing.T) {
+	for available, want := range map[int64]bool{0: true, 1 << 30: false} {
+		var log strings.Builder
+		newMemoryTuner(MemoryConfig{KeepLimit: true}, available, slog.New(slog.NewTextHandler(&log, nil)))
+		if got := strings.Contains(log.String(), "the memory limit is unknown"); got != want {
+			t.Errorf("%d bytes available: got the log %q, want a warning: %t", available, log.String(), want)
+		}
+	}
 }

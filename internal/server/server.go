@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -61,7 +62,7 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 	}
 	node := c.Node
 	if c.Memory != nil {
-		s.memory = newMemoryTuner(*c.Memory)
+		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
 		node.Memory = s.memory.nodeConfig()
 	}
 	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return former.Form(s.credentials.context(ctx), f) }

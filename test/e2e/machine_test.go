@@ -49,6 +49,9 @@ func TestSystemdUnits(t *testing.T) {
 	settings := readFile(t, deploy+"debian/server.yaml")
 	files := map[string]string{"server.yaml": settings, "cluster.yaml": regexp.MustCompile(`(?m)^bootstrap-expect: 1$|^#([a-z])`).ReplaceAllString(settings, "$1")}
 	command := unitCommand(t, "rowlock.service")
+	if strings.Contains(readFile(t, deploy+"rowlock.service"), "\nProcSubset=pid") {
+		t.Error("the unit has ProcSubset=pid, want the server to see /proc/meminfo, /proc/stat and /proc/sys/net")
+	}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -205,7 +205,9 @@ var resourceExamples = []example{{
 	quiet: []string{`
 		rowlock_memory_bytes{job="rowlock", instance="n1"} 750x84
 		process_resident_memory_bytes{job="rowlock", instance="n1"} 1500x84
-		rowlock_memory_limit_bytes{job="rowlock", instance="n1"} 1000x84`},
+		rowlock_memory_limit_bytes{job="rowlock", instance="n1"} 1000x84`, `
+		rowlock_memory_bytes{job="rowlock", instance="n1"} 750x84
+		rowlock_memory_limit_bytes{job="rowlock", instance="n1"} 0x84`},
 }}
 
 // aged returns the Unix timestamp whose age, five minutes after the series start, equals the given duration.

@@ -26,7 +26,14 @@ func (d *Doctor) reportsMemory(degraded string) bool {
 func (d *Doctor) memory(m *member) {
 	id, s := m.status.GetNodeId(), m.status.GetCondition().GetMemory()
 	used, budget := s.GetUsedBytes(), s.GetClusterBudgetBytes()
-	if budget == 0 { // an older version, or an unknown limit
+	if s != nil && s.GetBudgetBytes() == 0 {
+		d.add(Warning, "memory", id, "restart the member with --memory-limit",
+			"its memory limit is unknown, so new tasks will not be refused before its memory runs out")
+		if !m.memoryFull() {
+			return
+		}
+	}
+	if budget == 0 { // an older version
 		return
 	}
 	found := fmt.Sprintf("the backlog needs %s of %s", mebibytes(used), mebibytes(budget))

@@ -197,7 +197,7 @@ spec:
             summary: "New tasks are refused for lack of memory; the largest queue is {{ $labels.queue }}"
             runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/memory-full.md
         - alert: RowlockHighMemory
-          expr: rowlock_memory_bytes{job="rowlock"} / rowlock_memory_limit_bytes{job="rowlock"} > 0.8
+          expr: rowlock_memory_bytes{job="rowlock"} / (rowlock_memory_limit_bytes{job="rowlock"} > 0) > 0.8
           for: 5m
           labels: {severity: warning}
           annotations:

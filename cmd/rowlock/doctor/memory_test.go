@@ -1,0 +1,26 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestUnknownMemoryLimitIsReported(t *testing.T) {
+	examine := func(s *rowlockv1.MemoryStatus) *Doctor {
+		d := newDoctor()
+		d.memory(&member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}})
+		return d
+	}
+	// Another member's budget does not protect a member that may be smaller.
+	for _, clusterBudget := range []uint64{0, 1 << 30} {
+		f := examine(&rowlockv1.MemoryStatus{UsedBytes: 1, ClusterBudgetBytes: clusterBudget}).only(t)
+		if f.Grade != Warning || !strings.Contains(f.Mend, "--memory-limit") {
+			t.Errorf("cluster budget %d: got %+v, want a warning that names --memory-limit", clusterBudget, f)
+		}
+	}
+	if got := examine(nil).Findings; len(got) != 0 {
+		t.Errorf("a version that does not report its memory: got %+v, want no findings", got)
+	}
+}
