@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/alert"
@@ -194,13 +193,15 @@ func noAlert(err error, name string) error {
 func viewAlert(r *alert.Record) *pb.Alert {
 	out := &pb.Alert{
 		Name: r.Name, Queues: r.Queues, FailureRate: r.FailureRate, AgeSeconds: r.Age, DeadLetters: r.DeadLetters,
-		Format: r.Format, Webhook: r.Webhook(), ChangedAt: timestamppb.New(r.ChangedAt), Problem: r.Problem,
+		Format: r.Format, Webhook: r.Webhook(), ChangedAt: message.TimestampOf(r.ChangedAt), Problem: r.Problem,
 	}
 	if !r.SentAt.IsZero() {
-		out.SentAt = timestamppb.New(r.SentAt)
+		out.SentAt = message.TimestampOf(r.SentAt)
 	}
 	for _, c := range r.Causes {
-		out.Causes = append(out.Causes, &pb.AlertCause{Queue: c.Queue, Condition: c.Condition, Value: c.Value, Since: timestamppb.New(c.Since)})
+		out.Causes = append(out.Causes, &pb.AlertCause{
+			Queue: c.Queue, Condition: c.Condition, Value: c.Value, Since: message.TimestampOf(c.Since),
+		})
 	}
 	return out
 }

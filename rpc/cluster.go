@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -43,7 +42,7 @@ func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.G
 		ClusterId: st.ClusterID, NodeId: st.NodeID, Role: st.State, LeaderAddress: st.LeaderAddress,
 		Term: st.Term, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, CheckpointIndex: st.DurableIndex,
 		Version: s.version, FeatureLevel: st.FeatureLevel, SupportedLevel: st.SupportedLevel, LogBytes: st.LogBytes, StateBytes: st.StateBytes, Degraded: st.Degraded,
-		HttpAddress: s.http, WallTime: timestamppb.New(s.now()),
+		HttpAddress: s.http, WallTime: message.TimestampOf(s.now()),
 		StateTime: message.Timestamp(st.StateTime), Founded: st.LastIndex > 0,
 		Self: &pb.Member{Id: st.NodeID, ServerId: st.ServerID, Address: st.Address}, Condition: members.ViewCondition(&st.Condition),
 	}

@@ -99,6 +99,7 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 // bareGRPC returns a gRPC server with the services that clients call, directly or through a forwarding member.
 func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	server := grpc.NewServer(append(more,
+		grpc.ForceServerCodecV2(newResponseCodec()),
 		grpc.UnaryInterceptor(i.unary),
 		grpc.StreamInterceptor(i.stream),
 		grpc.MaxRecvMsgSize(message.MaxMessage),

@@ -43,7 +43,7 @@ func (d directMethods) intercept(
 	if err != nil {
 		return err
 	}
-	if data, err = proto.Marshal(response.(proto.Message)); err == nil {
+	if data, err = marshalResponse(response.(proto.Message)); err == nil {
 		err = proto.Unmarshal(data, out)
 	}
 	if err != nil {

@@ -228,7 +228,9 @@ func tickError(schedule string, item task.Item) error {
 func nextTimes(parsed *cron.Schedule, next task.Time) []*timestamppb.Timestamp {
 	var out []*timestamppb.Timestamp
 	for _, t := range parsed.NextTimes(time.UnixMicro(next-1), shownTimes) {
-		out = append(out, timestamppb.New(t))
+		if message.ClampTime(t).Equal(t) { // a clamped time would not be a tick
+			out = append(out, message.TimestampOf(t))
+		}
 	}
 	return out
 }

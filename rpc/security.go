@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 
+	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -20,7 +21,7 @@ func (s *maintenanceService) GetSecurity(_ context.Context, req *pb.GetSecurityR
 	out.RequiresToken, out.AcceptsAnonymous, out.AnonymousCalls = s.guard.On(), s.cfg.Anonymous, s.guard.Unnamed()
 	if security := s.cfg.Security; security != nil {
 		out.Tls, out.AcceptsPlaintext, out.RequiresCertificate = true, security.Plaintext, security.Clients
-		out.CertificatesEnd = optionalTimestamp(security.Files.Ends())
+		out.CertificatesEnd = message.TimestampOf(security.Files.Ends())
 	}
 	return out, nil
 }

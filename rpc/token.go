@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
@@ -59,7 +58,7 @@ func (s *accessService) SignIn(ctx context.Context, _ *pb.SignInRequest) (*pb.Si
 	if err != nil {
 		return nil, s.notFoundError(name, err)
 	}
-	return &pb.SignInResponse{Name: name, Secret: secret, ExpiresAt: optionalTimestamp(ends)}, nil
+	return &pb.SignInResponse{Name: name, Secret: secret, ExpiresAt: message.TimestampOf(ends)}, nil
 }
 
 func (s *accessService) SignOut(ctx context.Context, _ *pb.SignOutRequest) (*pb.SignOutResponse, error) {
@@ -283,21 +282,18 @@ func viewGrants(grants []access.Grant) []*pb.Grant {
 }
 
 func viewToken(r *access.Record) *pb.Token {
-	t := &pb.Token{Name: r.Name, Description: r.Description, Grants: viewGrants(r.Grants), CreatedAt: optionalTimestamp(r.CreatedAt), CreatedBy: r.CreatedBy, MaxRate: r.Rate, Subject: r.Subject}
-	t.Group, t.ExpiresAt = r.Group, optionalTimestamp(r.ExpiresAt)
+	t := &pb.Token{
+		Name: r.Name, Description: r.Description, Grants: viewGrants(r.Grants), CreatedAt: message.TimestampOf(r.CreatedAt),
+		CreatedBy: r.CreatedBy, MaxRate: r.Rate, Subject: r.Subject,
+	}
+	t.Group, t.ExpiresAt = r.Group, message.TimestampOf(r.ExpiresAt)
 	for i := range r.Tokens {
 		s := &r.Tokens[i]
 		t.Secrets = append(t.Secrets, &pb.TokenSecret{
-			Id: s.ID, CreatedAt: optionalTimestamp(s.CreatedAt), ExpiresAt: optionalTimestamp(s.ExpiresAt), LastUsedAt: optionalTimestamp(s.LastUsedAt), Session: s.Session,
+			Id: s.ID, CreatedAt: message.TimestampOf(s.CreatedAt), ExpiresAt: message.TimestampOf(s.ExpiresAt),
+			LastUsedAt: message.TimestampOf(s.LastUsedAt), Session: s.Session,
 			User: s.User,
 		})
 	}
 	return t
-}
-
-func optionalTimestamp(t time.Time) *timestamppb.Timestamp {
-	if t.IsZero() {
-		return nil
-	}
-	return timestamppb.New(t)
 }

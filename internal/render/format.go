@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // Format is a command's output format. It implements pflag.Value.
@@ -75,27 +73,4 @@ func encode(value any, prefix string) ([]byte, error) {
 		return nil, fmt.Errorf("encoding the output: %w", err)
 	}
 	return b.Bytes(), nil
-}
-
-// toYAML converts JSON to block-style YAML. It parses the JSON as a YAML document, which preserves the order of the fields.
-func toYAML(text []byte) ([]byte, error) {
-	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
-		return nil, fmt.Errorf("encoding the output: %w", err)
-	}
-	blockStyle(&doc)
-	var b bytes.Buffer
-	enc := yaml.NewEncoder(&b)
-	enc.SetIndent(2)
-	if err := enc.Encode(&doc); err != nil {
-		return nil, fmt.Errorf("encoding the output: %w", err)
-	}
-	return b.Bytes(), nil
-}
-
-func blockStyle(node *yaml.Node) {
-	node.Style = 0
-	for _, child := range node.Content {
-		blockStyle(child)
-	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/internal/base/taskoption"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -115,18 +116,18 @@ func stampOf(t *time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(*t)
 }
 
-// Bytes is a payload or a result. It is printed as JSON if it is valid JSON, and otherwise as base64.
+// Bytes is a payload or a result. It is printed as JSON if all JSON parsers can read it, and otherwise as base64.
 type Bytes []byte
 
-// asJSON returns b if it is valid JSON, and otherwise nil.
+// asJSON returns b if it can be embedded as JSON, and otherwise nil.
 func (b Bytes) asJSON() json.RawMessage {
-	if len(b) > 0 && utf8.Valid(b) && json.Valid(b) {
+	if message.IsPortableJSON(b) {
 		return json.RawMessage(b)
 	}
 	return nil
 }
 
-// asBase64 returns nil if b is valid JSON. Otherwise it returns b as a []byte, which encoding/json writes as base64.
+// asBase64 returns nil if b can be embedded as JSON. Otherwise it returns b as a []byte, which encoding/json writes as base64.
 func (b Bytes) asBase64() []byte {
 	if b.asJSON() != nil {
 		return nil

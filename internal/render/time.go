@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/rpc/message"
 )
 
 // stamp converts a timestamp to a time in UTC. It returns nil if the timestamp is unset.
@@ -14,7 +16,7 @@ func stamp(ts *timestamppb.Timestamp) *time.Time {
 	if ts == nil || (ts.GetSeconds() == 0 && ts.GetNanos() == 0) {
 		return nil
 	}
-	t := ts.AsTime()
+	t := message.ClampTime(ts.AsTime()) // older servers do not clamp
 	return &t
 }
 

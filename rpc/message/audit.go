@@ -1,10 +1,6 @@
 package message
 
 import (
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -12,7 +8,7 @@ import (
 // ViewAudit converts an audit record to its API message.
 func ViewAudit(r *task.AuditRecord) *pb.AuditRecord {
 	out := &pb.AuditRecord{
-		Sequence: r.Sequence, At: timestamppb.New(time.UnixMicro(r.Time)), Who: r.Who, From: r.From, Action: r.Action, Target: r.Target, Reason: r.Reason,
+		Sequence: r.Sequence, At: Timestamp(r.Time), Who: r.Who, From: r.From, Action: r.Action, Target: r.Target, Reason: r.Reason,
 		Changed: r.Changed, LogIndex: r.Position.Index, Hash: r.Hash[:], Code: uint32(r.Code), Outcome: r.Outcome,
 	}
 	if err := r.Code.Err(); err != nil {

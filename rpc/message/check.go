@@ -83,9 +83,6 @@ func CheckLength(at, field, s string, limit int) error {
 // CheckRequestID validates a request ID, which may be empty.
 func CheckRequestID(id string) error { return CheckLength("", "request_id", id, MaxRequestID) }
 
-// maxDurationSeconds is the longest accepted duration, 100 years.
-const maxDurationSeconds = 100 * 365 * 24 * 3600.0
-
 // Microseconds validates a field in seconds and converts it to a task.Duration.
 func Microseconds(at, field string, seconds float64) (task.Duration, error) {
 	if seconds == 0 {

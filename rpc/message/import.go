@@ -110,6 +110,10 @@ func importedTimes(out *ImportItem, t *pb.Task) error {
 			return err
 		}
 	}
+	// The export clamped this time, so the TTL is unknown. Assume the longest, or the task might expire early if it is rescheduled.
+	if out.ExpiresAt == maxTime {
+		out.ExpiresAt += maxDuration
+	}
 	return nil
 }
 

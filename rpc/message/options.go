@@ -17,7 +17,7 @@ func RetryOf(t *task.Task, now task.Time) task.NewTask {
 	n := task.NewTask{Payload: t.Payload, RetryOf: t.ID}
 	copyRetryOptions(&n, t)
 	if t.UniqueWindow > 0 {
-		n.UniqueWindow = max(t.EnqueuedAt+t.UniqueWindow-now, 0)
+		n.UniqueWindow = min(max(t.EnqueuedAt+t.UniqueWindow-now, 0), t.UniqueWindow) // an imported task may be from the future
 	}
 	return n
 }

@@ -1,10 +1,6 @@
 package message
 
 import (
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -42,17 +38,6 @@ func RequestedState(i int, s pb.Task_State) (task.State, error) {
 	}
 	return state, nil
 }
-
-// Timestamp converts a task.Time to a timestamp. It returns nil for 0.
-func Timestamp(t task.Time) *timestamppb.Timestamp {
-	if t == 0 {
-		return nil
-	}
-	return timestamppb.New(time.UnixMicro(t))
-}
-
-// Seconds converts a task.Duration to seconds.
-func Seconds(d task.Duration) float64 { return float64(d) / 1e6 }
 
 // ViewTask converts a task to its API message. omitPayload omits both the payload and the result.
 func ViewTask(t *task.Task, omitPayload bool) *pb.Task {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -84,7 +83,7 @@ func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.
 	}
 	ask := &pb.ReadOutputRequest{
 		TaskId: req.GetId(), Attempt: req.GetAttempt(), Token: after.token, Sequence: after.sequence, Last: req.GetLast(),
-		Bytes: cmp.Or(req.GetLimitBytes(), maxBytes), Since: timestamppb.New(time.UnixMicro(t.EnqueuedAt).Add(-maxClockSkew)),
+		Bytes: cmp.Or(req.GetLimitBytes(), maxBytes), Since: message.TimestampOf(time.UnixMicro(t.EnqueuedAt).Add(-maxClockSkew)),
 	}
 	parts, missing, err := s.readMembers(ctx, ask)
 	if err != nil {

@@ -163,7 +163,7 @@ func (m *asynqMove) convert(t asynq.Task) (*rowlockv1.NewTask, error) {
 	switch t.State {
 	case asynq.Scheduled, asynq.Retry:
 		if due := time.Unix(t.At, 0); due.After(from) {
-			next.RunAt, from = timestamppb.New(due), due
+			next.RunAt, from = message.TimestampOf(due), due
 		}
 	case asynq.Archived:
 		next.RunAt, next.MaxAttempts = timestamppb.New(asynqParked), uint32(max(t.Retry, 0)+1) // Retry was decoded from 32 bits.
@@ -273,7 +273,7 @@ func (t asynqTask) deadLetter(id string) *rowlockv1.Task {
 		Reason: "failed", Attempt: failures, RetryCount: failures,
 	}
 	if !t.LastFailedAt.IsZero() {
-		d.FinishedAt = timestamppb.New(t.LastFailedAt)
+		d.FinishedAt = message.TimestampOf(t.LastFailedAt)
 		d.Errors = []*rowlockv1.TaskError{{At: d.FinishedAt, Attempt: failures, Cause: "failed", Message: strings.ToValidUTF8(t.Error[:min(len(t.Error), message.MaxErrorText)], "")}}
 	}
 	return d

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -102,7 +103,7 @@ func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 	key, value := "payload", json.RawMessage(payload)
 	if encodedJSON(payload) { // "payload" would be ambiguous
 		key = "payload_json"
-	} else if !json.Valid(payload) {
+	} else if !message.IsPortableJSON(payload) {
 		key = "payload_base64"
 		if value, err = json.Marshal(payload); err != nil {
 			return nil, err

@@ -2,12 +2,11 @@ package httpapi
 
 import (
 	"bytes"
-	"encoding/json"
 	"strconv"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -37,7 +36,7 @@ func (v *verbatim) fill(response any) {
 
 // placeholder returns the placeholder for a value, or nil if the value cannot be embedded as JSON.
 func (v *verbatim) placeholder(data []byte) *structpb.Value {
-	if !json.Valid(data) || !utf8.Valid(data) || !isPortable(data) {
+	if !message.IsPortableJSON(data) {
 		return nil
 	}
 	v.values = append(v.values, data)
@@ -67,39 +66,4 @@ func (v *verbatim) substitute(text []byte) []byte {
 		}
 		out, text = append(out, v.values[i]...), after
 	}
-}
-
-const (
-	maxPortableDepth  = 100
-	maxPortableDigits = 1000
-)
-
-// isPortable reports whether all JSON parsers can read a value. Some reject deep nesting or very long numbers, and would then reject the
-// whole response. One task could thus prevent a worker from receiving any others.
-func isPortable(value []byte) bool {
-	depth, digits := 0, 0
-	for i := 0; i < len(value); i++ {
-		switch c := value[i]; c {
-		case '"':
-			for i++; value[i] != '"'; i++ {
-				if value[i] == '\\' {
-					i++
-				}
-			}
-			digits = 0
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-			digits = 0
-		case ',', ':', ' ', '\t', '\r', '\n':
-			digits = 0
-		default:
-			digits++
-		}
-		if depth > maxPortableDepth || digits > maxPortableDigits {
-			return false
-		}
-	}
-	return true
 }

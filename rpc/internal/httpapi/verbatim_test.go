@@ -10,10 +10,10 @@ import (
 
 // TestResponsesEmbedJSONVerbatim checks that JSON payloads and results are returned byte for byte, unless some parsers could not read them.
 func TestResponsesEmbedJSONVerbatim(t *testing.T) {
-	deep := strings.Repeat("[", maxPortableDepth+1) + strings.Repeat("]", maxPortableDepth+1)
+	deep := strings.Repeat("[", 101) + strings.Repeat("]", 101)
 	for data, want := range map[string]bool{
-		`{"b": 9007199254740993, "a": [1.50, "<\u00e9> \" ü"]}`: true, `null`: true, ` "x" `: true, strings.Repeat("[", maxPortableDepth) + strings.Repeat("]", maxPortableDepth): true,
-		"": false, "hello": false, "{\"a\"": false, "\"\xff\"": false, deep: false, strings.Repeat("1", maxPortableDigits+1): false,
+		`{"b": 9007199254740993, "a": [1.50, "<\u00e9> \" ü"]}`: true, `null`: true, ` "x" `: true, strings.Repeat("[", 100) + strings.Repeat("]", 100): true,
+		"": false, "hello": false, "{\"a\"": false, "\"\xff\"": false, deep: false, strings.Repeat("1", 1001): false,
 	} {
 		m, ok := newMarshaler().(*marshaler)
 		if !ok {
