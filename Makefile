@@ -267,13 +267,18 @@ bench-steps: build ## Compare only durable steps, with Restate and DBOS, and upd
 figures: bench-peers ## Regenerate all performance tables of bench/README.md; needs an idle machine
 	go run ./bench/run figures -version $(VERSION)
 
+.PHONY: build-faultinject
+build-faultinject: ## Build bin/rowlock-faultinject, whose clock tests can shift
+	@mkdir -p bin
+	CGO_ENABLED=0 go build -trimpath -tags faultinject -ldflags '$(LDFLAGS)' -o bin/rowlock-faultinject ./cmd/rowlock
+
 .PHONY: chaos
-chaos: build ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')
-	go run ./test/chaos -rowlock bin/rowlock $(CHAOS_FLAGS)
+chaos: build-faultinject ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')
+	go run ./test/chaos -rowlock bin/rowlock-faultinject $(CHAOS_FLAGS)
 
 .PHONY: prove
-prove: build ## Check many short histories under faults for linearizability (PROVE_FLAGS='-for 15m -side 4')
-	go run ./test/linearizability -rowlock bin/rowlock $(PROVE_FLAGS)
+prove: build-faultinject ## Check many short histories under faults for linearizability (PROVE_FLAGS='-for 15m -side 4')
+	go run ./test/linearizability -rowlock bin/rowlock-faultinject $(PROVE_FLAGS)
 
 .PHONY: flips
 flips: ## Flip FLIPS bits of a member's files, one at a time: each must be detected or harmless

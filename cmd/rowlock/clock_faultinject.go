@@ -14,11 +14,12 @@ const testClockVariable = "ROWLOCK_TEST_CLOCK"
 
 var clockStart = time.Now()
 
-// wallClock returns the current time, or the time in testClockVariable plus the time since the process started.
+// wallClock returns the current time plus the clock offset, or the time in testClockVariable plus the time since the process
+// started.
 func wallClock() time.Time {
 	text, ok := os.LookupEnv(testClockVariable)
 	if !ok {
-		return time.Now()
+		return withClockOffset(time.Now())
 	}
 	begin, err := time.Parse(time.RFC3339, text)
 	if err != nil {

@@ -8,8 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -39,10 +42,11 @@ type testCluster struct {
 	conns   []*grpc.ClientConn // one per member, for calls without retries
 	network *isolatedNetwork   // nil if the members listen on loopback
 
-	mu          sync.Mutex             // guards the fields below
-	expected    map[*process.Node]bool // the runs whose exit is expected
-	runs        int                    // numbers the log files
-	memoryLimit string                 // the --memory-limit of smallMember
+	memoryLimit atomic.Int64 // the --memory-limit of smallMember from its next start on; 0 means none
+
+	mu       sync.Mutex             // guards the fields below
+	expected map[*process.Node]bool // the runs whose exit is expected
+	runs     int                    // numbers the log files
 }
 
 // newCluster allocates the members and starts none of them. If network is not nil, each gets its own network namespace and disk.
@@ -80,9 +84,29 @@ func (c *testCluster) customize(i int, cmd *cluster.Command) {
 		logStore = "bolt"
 	}
 	cmd.Args = slices.Concat(cmd.Args, []string{"--log-store", logStore}, c.memoryFlags(i))
+	cmd.Env = append(cmd.Env, clockOffsetVariable+"="+c.file(i, "clock"))
 	if c.network != nil { // --insecure is safe because nothing else can reach this network
 		cmd.Path, cmd.Args = "ip", slices.Concat([]string{"netns", "exec", name(i), cmd.Path}, cmd.Args, []string{"--insecure"})
 	}
+	cmd.Path, cmd.Args = "sh", slices.Concat([]string{"-c", `echo $$ >"$0" && exec "$@"`, c.file(i, "pid"), cmd.Path}, cmd.Args)
+}
+
+// file returns the path of a file about member i. It is not on the member's disk, which may be full.
+func (c *testCluster) file(i int, extension string) string {
+	return filepath.Join(c.logs, fmt.Sprintf("%s-%s.%s", filepath.Base(c.dir), name(i), extension))
+}
+
+// signal signals member i, which must be running. Unlike Node, it also reaches a member that is not ready yet.
+func (c *testCluster) signal(i int, s syscall.Signal) error {
+	text, err := os.ReadFile(c.file(i, "pid"))
+	if err != nil {
+		return err
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return err
+	}
+	return syscall.Kill(pid, s)
 }
 
 func name(i int) string { return fmt.Sprintf("n%d", i) }

@@ -6,7 +6,8 @@
 // The load consists of plain tasks, run by an SDK worker and by unary workers that hold some leases too long; workflows and batches with
 // callbacks, whose tasks fail, snooze and are dead-lettered; a queue with a limit; a schedule; and clients that wait for tasks. The steps
 // are in steps.go: SIGKILL of one or all members, SIGSTOP, network partitions, full disks, wiped disks with and without another member
-// down, rebuilds, leadership transfers, backups, log archives, test restores, restores into a second cluster and into the cluster itself,
+// down, wrong clocks, slow links, freezes during snapshot transfers, bulk cancellations of values of the largest size,
+// rebuilds, leadership transfers, backups, log archives, test restores, restores into a second cluster and into the cluster itself,
 // vacuum, check, purges followed by imports, worker evictions, and operator actions on queues and dead letters. Many steps also kill, pause
 // or depose a member.
 //
@@ -19,13 +20,16 @@
 //   - A completed task is not dispatched again. A queue's limit on running tasks holds.
 //   - Each batch callback is enqueued once, and each schedule tick enqueues one task.
 //   - A backlog is refused before it outgrows the memory of the smallest member, and tasks are accepted again after a purge.
+//   - One wrong clock makes no task due early or late, and loses no history or request ID.
+//   - A follower catches up over a slow link. While either end of a snapshot transfer is frozen, the other two members accept writes.
+//   - Values of the largest size stay intact, and cancelling them in bulk keeps the smallest member within its memory.
 //   - No member exits unexpectedly, no state diverges, `check` finds nothing, and every backup and the whole archived log pass
 //     verification.
 //   - At the end, all plain tasks are completed and the members' hashes are equal.
 //
 // As root on Linux, it runs in its own network and mount namespaces. Each member gets a network namespace and a small disk, so disks can
-// fill and members can be partitioned, even in one direction. It touches nothing outside the namespaces and leaves nothing behind.
-// Elsewhere, it skips these steps and reports that at startup.
+// fill and links can be throttled or cut, even in one direction. It touches nothing outside the namespaces and leaves nothing behind.
+// Wrong clocks need a binary that was built with -tags faultinject. Steps that are not possible are skipped, and reported at startup.
 //
 // -single selects a short run, which test/linearizability repeats. Clients enqueue, lease, finish, cancel, retry, delete, reset and read
 // single tasks under two concurrent faults (faults.go). Every response is recorded, and test/history checks that the history is

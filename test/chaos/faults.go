@@ -8,26 +8,43 @@ import (
 	"time"
 )
 
-// fault is a short disruption that may overlap with others. A run with -single injects faults instead of steps.
+// fault is a disruption that may overlap with others. A run with -single injects faults instead of steps.
 type fault struct {
-	name           string
-	weight         int
-	needsIsolation bool // needs an isolatedNetwork
-	do             func(*run, *rand.Rand) error
+	step   string // the name for -plan, which is that of the corresponding step
+	name   string // the name in reports, and for -without
+	weight int
+	needs  requirement
+	alone  bool // no other fault may overlap with it, because it checks that the cluster makes progress
+	do     func(*run, *rand.Rand) error
 }
 
 func allFaults() []fault {
 	return []fault{
-		{"killed members", 5, false, (*run).killOne},
-		{"all members killed", 1, false, (*run).killAll},
-		{"frozen members", 4, false, (*run).freezeOne},
-		{"leaders deposed", 3, false, (*run).transfer},
-		{"members cut off in one direction", 5, true, (*run).cutOneWay},
-		{"members cut off", 3, true, (*run).cutOff},
-		{"full disks", 3, true, (*run).fillDisk},
-		{"full memory", 3, false, (*run).fillMemory},
-		{"wiped disks with another member away", 2, false, (*run).wipeWithPeerDown},
+		{"kill", "killed members", 10, needsNothing, false, (*run).killOne},
+		{"kill-all", "all members killed", 2, needsNothing, false, (*run).killAll},
+		{"stop", "frozen members", 8, needsNothing, false, (*run).freezeOne},
+		{"transfer", "leaders deposed", 6, needsNothing, false, (*run).transfer},
+		{"cut", "members cut off in one direction", 10, needsIsolation, false, (*run).cutOneWay},
+		{"cut-off", "members cut off", 6, needsIsolation, false, (*run).cutOff},
+		{"full-disk", "full disks", 6, needsIsolation, false, (*run).fillDisk},
+		{"full-memory", "full memory", 6, needsNothing, false, (*run).fillMemory},
+		{"wipe-away", "wiped disks with another member away", 4, needsNothing, false, (*run).wipeWithPeerDown},
+		{"clock-ahead", "wrong clocks, ahead", 4, needsTestClock, false, (*run).clockAhead},
+		{"clock-behind", "wrong clocks, behind", 3, needsTestClock, false, (*run).clockBehind},
+		{"slow-link", "slow links", 4, needsThrottle, false, (*run).slowLink},
+		{"slow-catch-up", "followers catching up over slow links", 1, needsThrottle, true, (*run).catchUpSlowly},
+		{"snapshot-leader", "leaders frozen while sending a snapshot", 1, needsNothing, true, (*run).freezeSender},
+		{"snapshot-follower", "followers frozen while receiving a snapshot", 1, needsNothing, true, (*run).freezeReceiver},
+		{"largest", "bulk cancellations of the largest values", 1, needsNothing, true, (*run).cancelLargest},
 	}
+}
+
+// faultSteps returns the names that -plan accepts with -single.
+func faultSteps() (list []string) {
+	for _, f := range allFaults() {
+		list = append(list, f.step)
+	}
+	return list
 }
 
 // pickFault returns a weighted random choice among the possible faults.

@@ -9,7 +9,9 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -99,6 +101,40 @@ func ip(ctx context.Context, args ...string) error {
 		return fmt.Errorf("ip %v: %w: %s", args, err, out)
 	}
 	return nil
+}
+
+// tc runs traffic control commands in the namespace of a member, or in that of the hub if namespace is empty.
+func tc(ctx context.Context, namespace string, commands ...string) error {
+	cmd := exec.CommandContext(ctx, "tc", "-batch", "-")
+	if namespace != "" {
+		cmd.Args = slices.Insert(cmd.Args, 1, "-n", namespace)
+	}
+	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("tc %q: %w: %s", commands, err, out)
+	}
+	return nil
+}
+
+// throttle limits the traffic between member i and its peers to rate bits per second in each direction, until unthrottle is called.
+func (a *isolatedNetwork) throttle(ctx context.Context, i int, rate uint64) error {
+	limit := func(device, peerField string) []string {
+		commands := []string{ // htb only selects the packets; it passes unselected ones without a limit
+			"qdisc add dev " + device + " root handle 1: htb",
+			"class add dev " + device + " parent 1: classid 1:1 htb rate 10gbit quantum 60000",
+			fmt.Sprintf("qdisc add dev %s parent 1:1 tbf rate %dbit burst 16k latency 50ms", device, rate),
+		}
+		for _, peer := range others(i) {
+			commands = append(commands,
+				fmt.Sprintf("filter add dev %s parent 1: protocol ip u32 match ip %s %s flowid 1:1", device, peerField, addressOf(peer)))
+		}
+		return commands
+	}
+	return errors.Join(tc(ctx, "", limit(name(i), "src")...), tc(ctx, name(i), limit("eth0", "dst")...))
+}
+
+func (a *isolatedNetwork) unthrottle(ctx context.Context, i int) error {
+	return errors.Join(tc(ctx, "", "qdisc del dev "+name(i)+" root"), tc(ctx, name(i), "qdisc del dev eth0 root"))
 }
 
 // cut drops all packets from one member to another until heal is called.

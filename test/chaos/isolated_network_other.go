@@ -23,4 +23,7 @@ func (*isolatedNetwork) fill(int) error                       { return errors.Er
 func (*isolatedNetwork) empty(int) error                      { return errors.ErrUnsupported }
 func (*isolatedNetwork) end(string) error                     { return errors.ErrUnsupported }
 
+func (*isolatedNetwork) throttle(context.Context, int, uint64) error { return errors.ErrUnsupported }
+func (*isolatedNetwork) unthrottle(context.Context, int) error       { return errors.ErrUnsupported }
+
 func addressOf(int) string { return "" }

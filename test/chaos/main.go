@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,7 +19,7 @@ type config struct {
 	binary string
 	length time.Duration // how long to run steps; the final checks take about another minute
 	seed   uint64
-	plan   []string // the steps to run, in order; if empty, steps are random
+	plan   []string // the steps to run, in order; if empty, steps are random. With -single, the faults to choose from
 	dir    string   // the parent of the run's directory
 	keep   bool     // keep the run's files even after a success
 
@@ -33,7 +34,8 @@ func main() {
 	flag.StringVar(&c.binary, "rowlock", "bin/rowlock", "the binary")
 	flag.DurationVar(&c.length, "for", 5*time.Minute, "how long to run steps")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().UnixNano()), "determines the steps (default: the time)")
-	flag.StringVar(&plan, "plan", "", "do these steps, once each and in this order, comma-separated: "+strings.Join(stepNames(), ", "))
+	flag.StringVar(&plan, "plan", "", "do these steps, once each and in this order, comma-separated: "+strings.Join(stepNames(), ", ")+
+		"\nwith -single: inject only these faults, at random: "+strings.Join(faultSteps(), ", "))
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
 	flag.BoolVar(&c.keep, "keep", false, "keep the run's files even if it succeeds")
 	flag.BoolVar(&c.single, "single", false, "run briefly with independent tasks and concurrent faults, and check that the history is linearizable")
@@ -91,9 +93,13 @@ func (c config) check() error {
 	if c.length <= 0 {
 		return fmt.Errorf("-for %s: want more than 0", c.length)
 	}
+	names := stepNames()
+	if c.single {
+		names = faultSteps()
+	}
 	for _, name := range c.plan {
-		if stepNamed(name) == nil {
-			return fmt.Errorf("-plan: no step is named %q: %s", name, strings.Join(stepNames(), ", "))
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("-plan: no step is named %q: %s", name, strings.Join(names, ", "))
 		}
 	}
 	return nil

@@ -32,6 +32,10 @@ type run struct {
 
 	memberLocks   [size]sync.Mutex // held while a fault affects that member
 	partitionLock sync.Mutex       // held during a network partition
+	clockLock     sync.Mutex       // held while a member's clock is wrong
+	linkLock      sync.Mutex       // held while a link is slow
+
+	names atomic.Int64 // see unique
 
 	ballast sync.Mutex // held while memory is being filled and freed
 
@@ -39,7 +43,8 @@ type run struct {
 	timelines map[string]bool // the IDs of the timelines seen after restores
 	restoring atomic.Bool     // set while a restore may be missing from the ledger
 	beside    int             // the number of second clusters restored so far
-	leftOut   error           // why some faults are unavailable on this machine; may be nil
+	met       map[requirement]bool
+	leftOut   error // why some faults are unavailable on this machine; may be nil
 
 	mu  sync.Mutex // guards out
 	out io.Writer
@@ -115,19 +120,28 @@ func (r *run) steps() error {
 		if !pause(r.ctx, time.Duration(300+random.IntN(2200))*time.Millisecond) {
 			return context.Cause(r.ctx)
 		}
-		if s.needsIsolation && r.cluster.network == nil {
+		if !r.meets(s.needs) {
 			r.say("LEFT OUT: %s", s.name)
 			r.tally.add("LEFT OUT: step " + s.name)
 			continue
 		}
-		if err := s.do(r, random); err != nil {
+		if err := r.count("step "+s.name, s.do(r, random)); err != nil {
 			return fmt.Errorf("step %d, %s: %w", n, s.name, err)
 		}
-		r.tally.add("step " + s.name)
 		if err := r.cluster.checkAlive(); err != nil {
 			return fmt.Errorf("after step %d, %s: %w", n, s.name, err)
 		}
 	}
+}
+
+// count counts a step or fault that ended with err, and returns err if it is a violation. A fault that causes a violation is counted too.
+func (r *run) count(what string, err error) error {
+	if errors.Is(err, errNotInjected) {
+		r.say("%s: %s", what, err)
+		return nil
+	}
+	r.tally.add(what)
+	return err
 }
 
 // summarize prints the run's counts.

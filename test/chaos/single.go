@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +27,7 @@ type single struct {
 	load     singleLoad
 	journals journalLoad
 	report   report
+	overlap  sync.RWMutex // held during a fault; exclusively if the fault must be alone
 }
 
 // report is the result that test/linearizability reads.
@@ -48,6 +50,11 @@ func (r *run) playSingle() error {
 		err = cause
 	}
 	s.report.Seed, s.report.Seconds, s.report.Faults = r.seed, time.Since(r.began).Seconds(), r.tally.counts()
+	for _, f := range allFaults() {
+		if s.possible(&f) {
+			s.report.Faults[f.name] += 0 // so that the table shows which faults were never injected
+		}
+	}
 	if err != nil {
 		s.report.Violation = err.Error()
 	}
@@ -69,7 +76,10 @@ func (s *single) play() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(err != nil)) }()
-	s.cluster.limitMemory("64MiB")
+	if !slices.ContainsFunc(allFaults(), func(f fault) bool { return s.possible(&f) }) {
+		return errors.Join(errors.New("none of the selected faults is possible"), s.leftOut)
+	}
+	s.cluster.memoryLimit.Store(singleMemoryLimit)
 	if err := s.cluster.Start(s.ctx); err != nil {
 		return err
 	}
@@ -107,21 +117,38 @@ func (s *single) injectFaults(lane uint64) error {
 		if !pause(s.ctx, 100*time.Millisecond+upTo(random, 600*time.Millisecond)) || time.Since(s.began) >= s.length {
 			return context.Cause(s.ctx)
 		}
-		if err := f.do(s.run, random); err != nil {
+		if err := s.inject(f, random); err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		s.tally.add(f.name)
 	}
 }
 
-// possible reports whether a fault is available on this machine and not excluded by -without.
+// inject injects a fault when the other lanes allow it, unless the time is up by then.
+func (s *single) inject(f *fault, random *rand.Rand) error {
+	lock := s.overlap.RLocker()
+	if f.alone {
+		lock = &s.overlap
+	}
+	lock.Lock()
+	defer lock.Unlock()
+	if s.ctx.Err() != nil || time.Since(s.began) >= s.length {
+		return nil
+	}
+	err := s.count(f.name, f.do(s.run, random))
+	if err != nil {
+		s.violation(fmt.Errorf("%s: %w", f.name, err)) // before another lane finds the cluster in this state
+	}
+	return err
+}
+
+// possible reports whether a fault is available on this machine and selected by -plan and -without.
 func (s *single) possible(f *fault) bool {
 	for word := range strings.SplitSeq(s.without, ",") {
 		if word != "" && strings.Contains(f.name, word) {
 			return false
 		}
 	}
-	return s.cluster.network != nil || !f.needsIsolation
+	return s.meets(f.needs) && (len(s.plan) == 0 || slices.Contains(s.plan, f.step))
 }
 
 // finish stops the load and runs the final checks.
@@ -157,13 +184,12 @@ func (r *run) createCluster(flags ...string) (err error) {
 			return err
 		}
 	}
-	network, err := newIsolatedNetwork(r.ctx)
-	if err != nil {
-		r.leftOut = err
-		r.say("%s", err)
+	network, isolation := newIsolatedNetwork(r.ctx)
+	if r.cluster, err = newCluster(network, r.binary, dir, logs, flags...); err != nil {
+		return err
 	}
-	r.cluster, err = newCluster(network, r.binary, dir, logs, flags...)
-	return err
+	r.findRequirements(isolation)
+	return nil
 }
 
 // close stops the cluster. If the run failed or -keep is set, it copies the members' temporary disks before unmounting them.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -52,12 +53,21 @@ func TestFaultSelection(t *testing.T) {
 		if f.weight < 1 || f.do == nil {
 			t.Errorf("fault %s can't be chosen", f.name)
 		}
+		if stepNamed(f.step) == nil {
+			t.Errorf("fault %s has no step named %s", f.name, f.step)
+		}
 		if s.possible(&f) {
-			possible = append(possible, f.name)
+			possible = append(possible, f.step)
 		}
 	}
-	if got := fmt.Sprint(possible); got != "[leaders deposed full memory wiped disks with another member away]" {
+	if got := fmt.Sprint(possible); got != "[transfer full-memory wipe-away largest]" {
 		t.Errorf("possible without namespaces, kills and freezes: %s", got)
+	}
+	s.plan, s.met = []string{"clock-ahead", "slow-link"}, map[requirement]bool{needsTestClock: true}
+	for seed := range uint64(20) {
+		if got := pickFault(rand.New(rand.NewPCG(seed, 0)), s.possible).step; got != "clock-ahead" {
+			t.Errorf("got the fault %s, want the only one that is planned and possible", got)
+		}
 	}
 	if flags := s.flags(); !strings.Contains(flags, "-without killed,frozen") {
 		t.Errorf("the flags for the same run again: %s", flags)

@@ -6,41 +6,48 @@ import (
 
 // step is one action against the cluster. It takes all its random choices from its argument, so that a seed determines the run.
 type step struct {
-	name           string
-	weight         int // the relative probability of the step
-	do             func(*run, *rand.Rand) error
-	needsIsolation bool // needs an isolatedNetwork
+	name   string
+	weight int // the relative probability of the step
+	do     func(*run, *rand.Rand) error
+	needs  requirement
 }
 
 func allSteps() []step {
 	return []step{
-		{"kill", 6, (*run).killOne, false},
-		{"kill-all", 2, (*run).killAll, false},
-		{"stop", 4, (*run).freezeOne, false},
-		{"wipe", 2, (*run).wipe, false},
-		{"wipe-away", 2, (*run).wipeWithPeerDown, false},
-		{"cut", 3, (*run).cutOneWay, true},
-		{"cut-off", 2, (*run).cutOff, true},
-		{"full-disk", 3, (*run).fillDisk, true},
-		{"full-memory", 2, (*run).shrinkAndFillMemory, false},
-		{"rebuild", 2, (*run).rebuild, false},
-		{"transfer", 3, (*run).transfer, false},
-		{"vacuum", 2, (*run).vacuum, false},
-		{"check", 2, (*run).checkMembers, false},
-		{"save", 2, (*run).save, false},
-		{"log", 2, (*run).archiveLog, false},
-		{"verify", 2, (*run).verifyBackup, false},
-		{"prune", 2, (*run).prune, false},
-		{"drill", 2, (*run).drill, false},
-		{"beside", 3, (*run).restoreSecondCluster, false},
-		{"restore", 4, (*run).restoreCluster, false},
-		{"dead-letters", 2, (*run).retryDeadLetters, false},
-		{"purge", 2, (*run).purge, false},
-		{"evict", 2, (*run).evictWorker, false},
-		{"limit", 1, (*run).changeLimit, false},
-		{"pause", 1, (*run).pauseQueue, false},
-		{"stuck", 1, (*run).resetStuck, false},
-		{"audit", 4, (*run).auditNow, false},
+		{"kill", 6, (*run).killOne, needsNothing},
+		{"kill-all", 2, (*run).killAll, needsNothing},
+		{"stop", 4, (*run).freezeOne, needsNothing},
+		{"wipe", 2, (*run).wipe, needsNothing},
+		{"wipe-away", 2, (*run).wipeWithPeerDown, needsNothing},
+		{"cut", 3, (*run).cutOneWay, needsIsolation},
+		{"cut-off", 2, (*run).cutOff, needsIsolation},
+		{"full-disk", 3, (*run).fillDisk, needsIsolation},
+		{"full-memory", 2, (*run).shrinkAndFillMemory, needsNothing},
+		{"clock-ahead", 2, (*run).clockAhead, needsTestClock},
+		{"clock-behind", 1, (*run).clockBehind, needsTestClock},
+		{"slow-link", 2, (*run).slowLink, needsThrottle},
+		{"slow-catch-up", 1, (*run).catchUpSlowly, needsThrottle},
+		{"snapshot-leader", 1, (*run).freezeSender, needsNothing},
+		{"snapshot-follower", 1, (*run).freezeReceiver, needsNothing},
+		{"largest", 1, (*run).shrinkAndCancelLargest, needsNothing},
+		{"rebuild", 2, (*run).rebuild, needsNothing},
+		{"transfer", 3, (*run).transfer, needsNothing},
+		{"vacuum", 2, (*run).vacuum, needsNothing},
+		{"check", 2, (*run).checkMembers, needsNothing},
+		{"save", 2, (*run).save, needsNothing},
+		{"log", 2, (*run).archiveLog, needsNothing},
+		{"verify", 2, (*run).verifyBackup, needsNothing},
+		{"prune", 2, (*run).prune, needsNothing},
+		{"drill", 2, (*run).drill, needsNothing},
+		{"beside", 3, (*run).restoreSecondCluster, needsNothing},
+		{"restore", 4, (*run).restoreCluster, needsNothing},
+		{"dead-letters", 2, (*run).retryDeadLetters, needsNothing},
+		{"purge", 2, (*run).purge, needsNothing},
+		{"evict", 2, (*run).evictWorker, needsNothing},
+		{"limit", 1, (*run).changeLimit, needsNothing},
+		{"pause", 1, (*run).pauseQueue, needsNothing},
+		{"stuck", 1, (*run).resetStuck, needsNothing},
+		{"audit", 4, (*run).auditNow, needsNothing},
 	}
 }
 

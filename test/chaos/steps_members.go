@@ -52,7 +52,7 @@ func (r *run) freezeOne(random *rand.Rand) error {
 	i, gap := random.IntN(size), upTo(random, r.atMost(8*time.Second))
 	defer r.lockMembers(i)()
 	r.say("SIGSTOP %s for %s", name(i), gap.Round(time.Millisecond))
-	return r.freeze(i, gap, func() error { return nil })
+	return r.freeze(i, gap, nothing)
 }
 
 // wipe deletes a member's data directory, so that it rejoins as a new member.

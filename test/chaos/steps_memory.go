@@ -18,47 +18,44 @@ const (
 	ballastQueue = "ballast"
 	// maxBallast is a number of tasks that exceeds the budget of the small member several times over.
 	maxBallast = 20_000
+	// The small member's limit throughout a run with -single, and during the steps that need one.
+	singleMemoryLimit = 64 << 20
+	stepMemoryLimit   = 160 << 20
 )
 
-// limitMemory sets the small member's limit, from its next start on. An empty limit removes it.
-func (c *testCluster) limitMemory(limit string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.memoryLimit = limit
-}
-
 func (c *testCluster) memoryFlags(i int) []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if i != smallMember || c.memoryLimit == "" {
+	limit := c.memoryLimit.Load()
+	if i != smallMember || limit == 0 {
 		return nil
 	}
-	return []string{"--memory-limit", c.memoryLimit}
+	return []string{"--memory-limit", fmt.Sprintf("%dMiB", limit>>20)}
+}
+
+// restartWithLimit restarts the small member with a memory limit, or without one if limit is 0.
+func (r *run) restartWithLimit(limit int64) error {
+	r.cluster.memoryLimit.Store(limit)
+	if err := r.cluster.kill(smallMember); err != nil {
+		return err
+	}
+	if err := r.cluster.Start(r.ctx, smallMember); err != nil {
+		return err
+	}
+	return r.cluster.awaitHealthy(r.ctx)
 }
 
 // shrinkAndFillMemory is like fillMemory, but limits the member's memory only during this step. Under a permanent limit, the normal load of
 // a long run would eventually fill the member.
 func (r *run) shrinkAndFillMemory(random *rand.Rand) error {
-	restart := func(limit string) error {
-		r.cluster.limitMemory(limit)
-		if err := r.cluster.kill(smallMember); err != nil {
-			return err
-		}
-		if err := r.cluster.Start(r.ctx, smallMember); err != nil {
-			return err
-		}
-		return r.cluster.awaitHealthy(r.ctx)
-	}
-	if err := restart("160MiB"); err != nil {
+	if err := r.restartWithLimit(stepMemoryLimit); err != nil {
 		return err
 	}
-	return r.withFullMemory(random, func() error { return restart("") })
+	return r.withFullMemory(random, func() error { return r.restartWithLimit(0) })
 }
 
 // fillMemory enqueues large filler tasks (ballast) until new tasks are refused, and may kill a member whose memory is full. Tasks must be
 // accepted again after a purge.
 func (r *run) fillMemory(random *rand.Rand) error {
-	return r.withFullMemory(random, func() error { return nil })
+	return r.withFullMemory(random, nothing)
 }
 
 func (r *run) withFullMemory(random *rand.Rand, afterPurge func() error) error {

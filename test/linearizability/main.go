@@ -1,7 +1,7 @@
 // Linearizability runs many short fault-injection histories on three-member clusters in parallel, and prints a table of histories, faults
 // by kind, operations checked and violations. Each history is a run of test/chaos with -single and its own seed.
 //
-//	go run ./test/linearizability -rowlock bin/rowlock [-for 1h] [-side 4] [-length 14s] [-seed N] [-dir DIRECTORY]
+//	go run ./test/linearizability -rowlock bin/rowlock [-for 1h] [-side 4] [-length 14s] [-seed N] [-plan kill,…] [-dir DIRECTORY]
 //
 // It exits with code 1 on any violation, prints the seed of that run, and keeps its files.
 package main
@@ -30,6 +30,7 @@ type config struct {
 	seed    uint64
 	dir     string
 	without string // the -without flag of test/chaos
+	plan    string // the -plan flag of test/chaos
 }
 
 func main() {
@@ -40,6 +41,7 @@ func main() {
 	flag.DurationVar(&c.length, "length", 14*time.Second, "how long each history injects faults, including startup")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().Unix()), "the first history's seed; later histories increment it")
 	flag.StringVar(&c.without, "without", "", "skip the faults whose names contain one of these comma-separated words")
+	flag.StringVar(&c.plan, "plan", "", "inject only these comma-separated faults; 'go run ./test/chaos -h' lists them")
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

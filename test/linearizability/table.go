@@ -38,7 +38,9 @@ func (c config) history(ctx context.Context, seed uint64) *report {
 	limit, cancel := context.WithTimeout(ctx, c.length+historyTimeout)
 	defer cancel()
 	code, stdout, stderr, err := process.Run(limit, c.chaos, process.Options{Args: []string{
-		"-single", "-rowlock", c.binary, "-dir", c.dir, "-seed", strconv.FormatUint(seed, 10), "-for", c.length.String(), "-report", file, "-without", c.without}})
+		"-single", "-rowlock", c.binary, "-dir", c.dir, "-seed", strconv.FormatUint(seed, 10), "-for", c.length.String(),
+		"-report", file, "-without", c.without, "-plan", c.plan,
+	}})
 	if ctx.Err() != nil {
 		return nil
 	}

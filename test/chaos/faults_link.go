@@ -1,0 +1,101 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+const (
+	mbit = 1_000_000 // bits per second
+	// slowRate is the bandwidth at which a follower must still catch up.
+	slowRate = 3 * mbit
+	// missedValues is the number of values of the largest size that the follower misses. They fill more than one replication request.
+	missedValues = 5
+	// catchUpTime is roughly the longest time for which the missed data may occupy the link.
+	catchUpTime = 30 * time.Second
+)
+
+// withSlowLink limits the bandwidth between member i and its peers while do runs. Clients are not affected.
+func (r *run) withSlowLink(i int, rate uint64, do func() error) error {
+	r.linkLock.Lock()
+	defer r.linkLock.Unlock()
+	if err := r.cluster.network.throttle(r.ctx, i, rate); err != nil {
+		return err
+	}
+	return errors.Join(do(), r.cluster.network.unthrottle(context.WithoutCancel(r.ctx), i))
+}
+
+// slowLink briefly gives any member a link that may be too slow for the load.
+func (r *run) slowLink(random *rand.Rand) error {
+	i, rate, gap := random.IntN(size), uint64(mbit/4)<<random.IntN(5), 500*time.Millisecond+upTo(random, r.atMost(8*time.Second))
+	r.say("the link of %s carries %d kbit/s for %s", name(i), rate/1000, gap.Round(time.Millisecond))
+	return r.withSlowLink(i, rate, func() error { pause(r.ctx, gap); return nil })
+}
+
+// catchUpSlowly checks that a follower that missed large entries catches up over a slow link.
+func (r *run) catchUpSlowly(random *rand.Rand) error {
+	late, err := r.killFollower(random)
+	if err != nil {
+		return err
+	}
+	queue := r.unique("missed")
+	if _, err := r.enqueueLargest(queue, largestValue(random), missedValues, others(late)...); err != nil {
+		return err
+	}
+	_, goal, err := r.leader()
+	if err != nil {
+		return err
+	}
+	// The follower may need a snapshot, and earlier faults may have left a large state.
+	rate, began := max(slowRate, 8*goal.GetStateBytes()/uint64(catchUpTime.Seconds())), time.Now()
+	r.say("%s returns on a link of %d kbit/s and needs entry %d", name(late), rate/1000, goal.GetAppliedIndex())
+	err = r.withSlowLink(late, rate, func() error {
+		if err := r.cluster.Start(r.ctx, late); err != nil {
+			return fmt.Errorf("%s does not catch up: %w", name(late), err)
+		}
+		return r.awaitApplied(late, goal.GetAppliedIndex())
+	})
+	if err != nil {
+		return err
+	}
+	r.say("%s has caught up after %s", name(late), time.Since(began).Round(time.Millisecond))
+	return errors.Join(r.discard(queue), r.cluster.awaitHealthy(r.ctx))
+}
+
+// killFollower waits until the cluster is healthy, and kills a random follower.
+func (r *run) killFollower(random *rand.Rand) (follower int, err error) {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
+		return 0, err
+	}
+	var leader int
+	// The feature level cannot rise while a member is down, and the lowest levels refuse large values.
+	err = r.retry("wait for the feature level", func(context.Context) error {
+		var status *rowlockv1.GetStatusResponse
+		if leader, status, err = r.leader(); err == nil && status.GetFeatureLevel() < status.GetSupportedLevel() {
+			return fmt.Errorf("got level %d, want %d", status.GetFeatureLevel(), status.GetSupportedLevel())
+		}
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	follower = others(leader)[random.IntN(size-1)]
+	r.say("kill -9 follower %s", name(follower))
+	return follower, r.cluster.kill(follower)
+}
+
+// awaitApplied waits until member i has applied the entry at index.
+func (r *run) awaitApplied(i int, index uint64) error {
+	return r.retry(name(i)+" does not catch up", func(context.Context) error {
+		status, err := r.statusOf(i)
+		if err == nil && status.GetAppliedIndex() < index {
+			err = fmt.Errorf("it has applied entry %d, want %d", status.GetAppliedIndex(), index)
+		}
+		return err
+	})
+}
