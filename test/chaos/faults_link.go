@@ -14,8 +14,9 @@ const (
 	mbit = 1_000_000 // bits per second
 	// slowRate is the bandwidth at which a follower must still catch up.
 	slowRate = 3 * mbit
-	// missedValues is the number of values of the largest size that the follower misses. They fill more than one replication request.
+	// The follower misses missedValues values of missedBytes each. Four of them just fit into a replication request, which they fill.
 	missedValues = 5
+	missedBytes  = 1_040_000
 	// catchUpTime is roughly the longest time for which the missed data may occupy the link.
 	catchUpTime = 30 * time.Second
 )
@@ -44,7 +45,7 @@ func (r *run) catchUpSlowly(random *rand.Rand) error {
 		return err
 	}
 	queue := r.unique("missed")
-	if _, err := r.enqueueLargest(queue, largestValue(random), missedValues, others(late)...); err != nil {
+	if _, err := r.enqueueLargest(queue, largestValue(random)[:missedBytes], missedValues, others(late)...); err != nil {
 		return err
 	}
 	_, goal, err := r.leader()
