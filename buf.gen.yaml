@@ -16,6 +16,7 @@ plugins:
       - Mrpc/rowlockv1/alert.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/activity.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/output.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
+      - Mrpc/rowlockv1/health.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/task.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/queue.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/schedule.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway

@@ -167,6 +167,7 @@ func TestRefusalHasKnownOutcome(t *testing.T) {
 // TestOnlyWritesHaveUnknownOutcomes checks that every API method is classified correctly as a read or a write.
 func TestOnlyWritesHaveUnknownOutcomes(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
+		GetBackupHealth
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput
 		ReadActivity ReadJournal ListSteps`)

@@ -115,6 +115,7 @@ var rules = map[string]rule{
 
 	pb.ClusterService_GetStatus_FullMethodName:          {Observe, membership},
 	pb.ClusterService_ListMembers_FullMethodName:        {Observe, somewhere},
+	pb.ClusterService_GetBackupHealth_FullMethodName:    {Observe, somewhere},
 	pb.ClusterService_JoinCluster_FullMethodName:        {Administer, membership},
 	pb.ClusterService_RemoveMember_FullMethodName:       {Administer, everywhere},
 	pb.ClusterService_PromoteMember_FullMethodName:      {Administer, everywhere},

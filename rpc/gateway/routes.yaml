@@ -239,6 +239,8 @@ http:
       get: /v1/status
     - selector: rowlock.v1.ClusterService.ListMembers
       get: /v1/members
+    - selector: rowlock.v1.ClusterService.GetBackupHealth
+      get: /v1/backup-health
     - selector: rowlock.v1.ClusterService.RemoveMember
       delete: /v1/members/{id}
       additional_bindings:

@@ -43,7 +43,11 @@ type Alert struct {
 	// When a notification was last delivered.
 	SentAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"`
 	// Why the last notification was not delivered. Delivery is retried.
-	Problem       string `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,11,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Fire when a schedule that matches one of these names or patterns is unhealthy. With queues, it must also use one of them.
+	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	// Whether notifications omit the errors and output of runs.
+	OmitOutput    bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +159,20 @@ func (x *Alert) GetProblem() string {
 	return ""
 }
 
+func (x *Alert) GetSchedules() []string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *Alert) GetOmitOutput() bool {
+	if x != nil {
+		return x.OmitOutput
+	}
+	return false
+}
+
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -162,8 +180,14 @@ type AlertCause struct {
 	// failure_rate, age_seconds or dead_letters.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
-	Value         float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// For the condition schedule: the schedule, and the verdict and reason of its health at the time the alert started firing.
+	Schedule string `protobuf:"bytes,20,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Verdict  string `protobuf:"bytes,21,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Reason   string `protobuf:"bytes,22,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The task to look at, if any.
+	TaskId        string `protobuf:"bytes,23,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +250,34 @@ func (x *AlertCause) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *AlertCause) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *AlertCause) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *AlertCause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AlertCause) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
 type PutAlertRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -236,7 +288,11 @@ type PutAlertRequest struct {
 	// The default is json.
 	Format string `protobuf:"bytes,6,opt,name=format,proto3" json:"format,omitempty"`
 	// The webhook URL. If empty, an existing alert keeps its URL.
-	Url           string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
+	Url string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
+	// Fire when a schedule that matches one of these names or patterns is unhealthy; * matches all. It requires feature level 6.
+	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	// By default, a notification about a schedule includes the run's last error and last lines of output. This omits them.
+	OmitOutput    bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,6 +374,20 @@ func (x *PutAlertRequest) GetUrl() string {
 		return x.Url
 	}
 	return ""
+}
+
+func (x *PutAlertRequest) GetSchedules() []string {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *PutAlertRequest) GetOmitOutput() bool {
+	if x != nil {
+		return x.OmitOutput
+	}
+	return false
 }
 
 type PutAlertResponse struct {
@@ -651,7 +721,7 @@ var File_rpc_rowlockv1_alert_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/alert.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc7\x03\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\x86\x04\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -666,16 +736,23 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"changed_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\x123\n" +
 	"\asent_at\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12\x18\n" +
-	"\aproblem\x18\v \x01(\tR\aproblemB\x0f\n" +
+	"\aproblem\x18\v \x01(\tR\aproblem\x12\x1c\n" +
+	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
+	"\vomit_output\x18\x15 \x01(\bR\n" +
+	"omitOutputB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
-	"\r_dead_letters\"\x88\x01\n" +
+	"\r_dead_letters\"\xef\x01\n" +
 	"\n" +
 	"AlertCause\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
 	"\tcondition\x18\x02 \x01(\tR\tcondition\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\x01R\x05value\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8f\x02\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\bschedule\x18\x14 \x01(\tR\bschedule\x12\x18\n" +
+	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
+	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
+	"\atask_id\x18\x17 \x01(\tR\x06taskId\"\xce\x02\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -684,7 +761,10 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"ageSeconds\x88\x01\x01\x12&\n" +
 	"\fdead_letters\x18\x05 \x01(\x04H\x02R\vdeadLetters\x88\x01\x01\x12\x16\n" +
 	"\x06format\x18\x06 \x01(\tR\x06format\x12\x10\n" +
-	"\x03url\x18\a \x01(\tR\x03urlB\x0f\n" +
+	"\x03url\x18\a \x01(\tR\x03url\x12\x1c\n" +
+	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
+	"\vomit_output\x18\x15 \x01(\bR\n" +
+	"omitOutputB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
 	"\r_dead_letters\";\n" +

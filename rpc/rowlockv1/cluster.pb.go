@@ -938,6 +938,122 @@ func (x *Member) GetServerId() string {
 	return ""
 }
 
+type GetBackupHealthRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupHealthRequest) Reset() {
+	*x = GetBackupHealthRequest{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupHealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupHealthRequest) ProtoMessage() {}
+
+func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupHealthRequest.ProtoReflect.Descriptor instead.
+func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+type GetBackupHealthResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The verdict of backups or of archive, whichever is worse, with its reason. An archive that is not configured does not count.
+	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Reason  string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether the verdict is failing or overdue.
+	Unhealthy bool `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	// The scheduled full backups (--backup-to).
+	Backups *BackupHealth `protobuf:"bytes,4,opt,name=backups,proto3" json:"backups,omitempty"`
+	// The log archive (--archive-to).
+	Archive       *BackupHealth `protobuf:"bytes,5,opt,name=archive,proto3" json:"archive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupHealthResponse) Reset() {
+	*x = GetBackupHealthResponse{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupHealthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupHealthResponse) ProtoMessage() {}
+
+func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupHealthResponse.ProtoReflect.Descriptor instead.
+func (*GetBackupHealthResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GetBackupHealthResponse) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *GetBackupHealthResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *GetBackupHealthResponse) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
+}
+
+func (x *GetBackupHealthResponse) GetBackups() *BackupHealth {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *GetBackupHealthResponse) GetArchive() *BackupHealth {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -946,7 +1062,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1074,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1087,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 type ListMembersResponse struct {
@@ -983,7 +1099,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1111,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1124,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberState {
@@ -1048,7 +1164,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1176,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1189,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MemberState) GetMember() *Member {
@@ -1179,7 +1295,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1307,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1320,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JoinClusterRequest) GetMember() *Member {
@@ -1237,7 +1353,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1365,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1378,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JoinClusterResponse) GetMember() *Member {
@@ -1282,7 +1398,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1410,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1423,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1325,7 +1441,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1453,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1466,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type PromoteMemberRequest struct {
@@ -1362,7 +1478,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1490,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1503,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -1405,7 +1521,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1417,7 +1533,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1430,7 +1546,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type DemoteMemberRequest struct {
@@ -1442,7 +1558,7 @@ type DemoteMemberRequest struct {
 
 func (x *DemoteMemberRequest) Reset() {
 	*x = DemoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1570,7 @@ func (x *DemoteMemberRequest) String() string {
 func (*DemoteMemberRequest) ProtoMessage() {}
 
 func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1583,7 @@ func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*DemoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DemoteMemberRequest) GetId() string {
@@ -1485,7 +1601,7 @@ type DemoteMemberResponse struct {
 
 func (x *DemoteMemberResponse) Reset() {
 	*x = DemoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1613,7 @@ func (x *DemoteMemberResponse) String() string {
 func (*DemoteMemberResponse) ProtoMessage() {}
 
 func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1626,7 @@ func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*DemoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type TransferLeadershipRequest struct {
@@ -1523,7 +1639,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1651,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1664,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1567,7 +1683,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1695,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1708,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1610,7 +1726,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1738,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1751,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 type ResumeClusterResponse struct {
@@ -1648,7 +1764,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1776,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1789,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ResumeClusterResponse) GetResumed() bool {
@@ -1691,7 +1807,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1819,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1832,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 type DescribeResponse struct {
@@ -1742,7 +1858,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1870,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1883,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeResponse) GetSelf() *Member {
@@ -1865,7 +1981,7 @@ type Checksum struct {
 
 func (x *Checksum) Reset() {
 	*x = Checksum{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1993,7 @@ func (x *Checksum) String() string {
 func (*Checksum) ProtoMessage() {}
 
 func (x *Checksum) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2006,7 @@ func (x *Checksum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checksum.ProtoReflect.Descriptor instead.
 func (*Checksum) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Checksum) GetIndex() uint64 {
@@ -1923,7 +2039,7 @@ type SendImageRequest struct {
 
 func (x *SendImageRequest) Reset() {
 	*x = SendImageRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2051,7 @@ func (x *SendImageRequest) String() string {
 func (*SendImageRequest) ProtoMessage() {}
 
 func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2064,7 @@ func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageRequest.ProtoReflect.Descriptor instead.
 func (*SendImageRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SendImageRequest) GetTerm() uint64 {
@@ -1994,7 +2110,7 @@ type SendImageResponse struct {
 
 func (x *SendImageResponse) Reset() {
 	*x = SendImageResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2122,7 @@ func (x *SendImageResponse) String() string {
 func (*SendImageResponse) ProtoMessage() {}
 
 func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2135,7 @@ func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageResponse.ProtoReflect.Descriptor instead.
 func (*SendImageResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 type SetStandbyRequest struct {
@@ -2031,7 +2147,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2159,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2172,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetStandbyRequest) GetStandby() bool {
@@ -2074,7 +2190,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2202,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2215,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 type FormClusterRequest struct {
@@ -2113,7 +2229,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2241,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2254,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FormClusterRequest) GetClusterId() string {
@@ -2164,7 +2280,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2176,7 +2292,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2189,7 +2305,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FormClusterResponse) GetSelf() *Member {
@@ -2207,7 +2323,7 @@ type JudgeRequest struct {
 
 func (x *JudgeRequest) Reset() {
 	*x = JudgeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2335,7 @@ func (x *JudgeRequest) String() string {
 func (*JudgeRequest) ProtoMessage() {}
 
 func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2348,7 @@ func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeRequest.ProtoReflect.Descriptor instead.
 func (*JudgeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 type JudgeResponse struct {
@@ -2243,7 +2359,7 @@ type JudgeResponse struct {
 
 func (x *JudgeResponse) Reset() {
 	*x = JudgeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2371,7 @@ func (x *JudgeResponse) String() string {
 func (*JudgeResponse) ProtoMessage() {}
 
 func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2384,7 @@ func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeResponse.ProtoReflect.Descriptor instead.
 func (*JudgeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 type ReadIndexRequest struct {
@@ -2279,7 +2395,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2407,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2420,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 type ReadIndexResponse struct {
@@ -2316,7 +2432,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2444,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2457,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2356,7 +2472,7 @@ var File_rpc_rowlockv1_cluster_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1brpc/rowlockv1/cluster.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1crpc/rowlockv1/activity.proto\x1a\x1brpc/rowlockv1/archive.proto\x1a\x1arpc/rowlockv1/output.proto\"\xd4\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1crpc/rowlockv1/activity.proto\x1a\x1brpc/rowlockv1/archive.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x1arpc/rowlockv1/output.proto\"\xd4\x01\n" +
 	"\x11ReadOutputRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
@@ -2438,7 +2554,14 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x16\n" +
 	"\x06leader\x18\x04 \x01(\bR\x06leader\x12\x1b\n" +
-	"\tserver_id\x18\x05 \x01(\tR\bserverId\"\x14\n" +
+	"\tserver_id\x18\x05 \x01(\tR\bserverId\"\x18\n" +
+	"\x16GetBackupHealthRequest\"\xd1\x01\n" +
+	"\x17GetBackupHealthResponse\x12\x18\n" +
+	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
+	"\tunhealthy\x18\x03 \x01(\bR\tunhealthy\x122\n" +
+	"\abackups\x18\x04 \x01(\v2\x18.rowlock.v1.BackupHealthR\abackups\x122\n" +
+	"\aarchive\x18\x05 \x01(\v2\x18.rowlock.v1.BackupHealthR\aarchive\"\x14\n" +
 	"\x12ListMembersRequest\"H\n" +
 	"\x13ListMembersResponse\x121\n" +
 	"\amembers\x18\x01 \x03(\v2\x17.rowlock.v1.MemberStateR\amembers\"\xd1\x03\n" +
@@ -2523,7 +2646,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\rJudgeResponse\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index2\xb1\x05\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index2\x8d\x06\n" +
 	"\x0eClusterService\x12H\n" +
 	"\tGetStatus\x12\x1c.rowlock.v1.GetStatusRequest\x1a\x1d.rowlock.v1.GetStatusResponse\x12N\n" +
 	"\vListMembers\x12\x1e.rowlock.v1.ListMembersRequest\x1a\x1f.rowlock.v1.ListMembersResponse\x12N\n" +
@@ -2532,7 +2655,8 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\rPromoteMember\x12 .rowlock.v1.PromoteMemberRequest\x1a!.rowlock.v1.PromoteMemberResponse\x12Q\n" +
 	"\fDemoteMember\x12\x1f.rowlock.v1.DemoteMemberRequest\x1a .rowlock.v1.DemoteMemberResponse\x12c\n" +
 	"\x12TransferLeadership\x12%.rowlock.v1.TransferLeadershipRequest\x1a&.rowlock.v1.TransferLeadershipResponse\x12T\n" +
-	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse2\xb8\x05\n" +
+	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse\x12Z\n" +
+	"\x0fGetBackupHealth\x12\".rowlock.v1.GetBackupHealthRequest\x1a#.rowlock.v1.GetBackupHealthResponse2\xb8\x05\n" +
 	"\vPeerService\x12E\n" +
 	"\bDescribe\x12\x1b.rowlock.v1.DescribeRequest\x1a\x1c.rowlock.v1.DescribeResponse\x12J\n" +
 	"\tSendImage\x12\x1c.rowlock.v1.SendImageRequest\x1a\x1d.rowlock.v1.SendImageResponse(\x01\x12K\n" +
@@ -2558,7 +2682,7 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
@@ -2570,102 +2694,109 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*MemoryStatus)(nil),               // 7: rowlock.v1.MemoryStatus
 	(*Timeline)(nil),                   // 8: rowlock.v1.Timeline
 	(*Member)(nil),                     // 9: rowlock.v1.Member
-	(*ListMembersRequest)(nil),         // 10: rowlock.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 11: rowlock.v1.ListMembersResponse
-	(*MemberState)(nil),                // 12: rowlock.v1.MemberState
-	(*JoinClusterRequest)(nil),         // 13: rowlock.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 14: rowlock.v1.JoinClusterResponse
-	(*RemoveMemberRequest)(nil),        // 15: rowlock.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 16: rowlock.v1.RemoveMemberResponse
-	(*PromoteMemberRequest)(nil),       // 17: rowlock.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 18: rowlock.v1.PromoteMemberResponse
-	(*DemoteMemberRequest)(nil),        // 19: rowlock.v1.DemoteMemberRequest
-	(*DemoteMemberResponse)(nil),       // 20: rowlock.v1.DemoteMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 21: rowlock.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 22: rowlock.v1.TransferLeadershipResponse
-	(*ResumeClusterRequest)(nil),       // 23: rowlock.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),      // 24: rowlock.v1.ResumeClusterResponse
-	(*DescribeRequest)(nil),            // 25: rowlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),           // 26: rowlock.v1.DescribeResponse
-	(*Checksum)(nil),                   // 27: rowlock.v1.Checksum
-	(*SendImageRequest)(nil),           // 28: rowlock.v1.SendImageRequest
-	(*SendImageResponse)(nil),          // 29: rowlock.v1.SendImageResponse
-	(*SetStandbyRequest)(nil),          // 30: rowlock.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),         // 31: rowlock.v1.SetStandbyResponse
-	(*FormClusterRequest)(nil),         // 32: rowlock.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 33: rowlock.v1.FormClusterResponse
-	(*JudgeRequest)(nil),               // 34: rowlock.v1.JudgeRequest
-	(*JudgeResponse)(nil),              // 35: rowlock.v1.JudgeResponse
-	(*ReadIndexRequest)(nil),           // 36: rowlock.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 37: rowlock.v1.ReadIndexResponse
-	(*timestamppb.Timestamp)(nil),      // 38: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 39: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 40: rowlock.v1.ArchiveStatus
-	(*ReadActivityRequest)(nil),        // 41: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 42: rowlock.v1.ReadActivityResponse
+	(*GetBackupHealthRequest)(nil),     // 10: rowlock.v1.GetBackupHealthRequest
+	(*GetBackupHealthResponse)(nil),    // 11: rowlock.v1.GetBackupHealthResponse
+	(*ListMembersRequest)(nil),         // 12: rowlock.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 13: rowlock.v1.ListMembersResponse
+	(*MemberState)(nil),                // 14: rowlock.v1.MemberState
+	(*JoinClusterRequest)(nil),         // 15: rowlock.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),        // 16: rowlock.v1.JoinClusterResponse
+	(*RemoveMemberRequest)(nil),        // 17: rowlock.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 18: rowlock.v1.RemoveMemberResponse
+	(*PromoteMemberRequest)(nil),       // 19: rowlock.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 20: rowlock.v1.PromoteMemberResponse
+	(*DemoteMemberRequest)(nil),        // 21: rowlock.v1.DemoteMemberRequest
+	(*DemoteMemberResponse)(nil),       // 22: rowlock.v1.DemoteMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 23: rowlock.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 24: rowlock.v1.TransferLeadershipResponse
+	(*ResumeClusterRequest)(nil),       // 25: rowlock.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 26: rowlock.v1.ResumeClusterResponse
+	(*DescribeRequest)(nil),            // 27: rowlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),           // 28: rowlock.v1.DescribeResponse
+	(*Checksum)(nil),                   // 29: rowlock.v1.Checksum
+	(*SendImageRequest)(nil),           // 30: rowlock.v1.SendImageRequest
+	(*SendImageResponse)(nil),          // 31: rowlock.v1.SendImageResponse
+	(*SetStandbyRequest)(nil),          // 32: rowlock.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 33: rowlock.v1.SetStandbyResponse
+	(*FormClusterRequest)(nil),         // 34: rowlock.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 35: rowlock.v1.FormClusterResponse
+	(*JudgeRequest)(nil),               // 36: rowlock.v1.JudgeRequest
+	(*JudgeResponse)(nil),              // 37: rowlock.v1.JudgeResponse
+	(*ReadIndexRequest)(nil),           // 38: rowlock.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 39: rowlock.v1.ReadIndexResponse
+	(*timestamppb.Timestamp)(nil),      // 40: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 41: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 42: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 43: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 44: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 45: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	38, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	39, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	38, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	40, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	41, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	40, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
 	9,  // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
 	9,  // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	38, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	40, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
 	8,  // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	40, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	38, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	42, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	40, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
 	6,  // 9: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
 	7,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
-	38, // 11: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	12, // 12: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	9,  // 13: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	6,  // 14: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	9,  // 15: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	9,  // 16: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	9,  // 17: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	27, // 18: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	6,  // 19: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	9,  // 20: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	9,  // 21: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 22: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	10, // 23: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	13, // 24: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	15, // 25: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	17, // 26: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	19, // 27: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	21, // 28: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	23, // 29: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	25, // 30: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	28, // 31: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	30, // 32: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	34, // 33: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	36, // 34: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	32, // 35: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 36: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 37: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	41, // 38: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 39: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	11, // 40: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	14, // 41: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	16, // 42: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	18, // 43: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	20, // 44: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	22, // 45: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	24, // 46: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	26, // 47: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	29, // 48: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	31, // 49: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	35, // 50: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	37, // 51: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	33, // 52: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 53: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 54: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	42, // 55: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	39, // [39:56] is the sub-list for method output_type
-	22, // [22:39] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	40, // 11: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	43, // 12: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	43, // 13: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	14, // 14: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	9,  // 15: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	6,  // 16: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	9,  // 17: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	9,  // 18: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	9,  // 19: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	29, // 20: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	6,  // 21: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	9,  // 22: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	9,  // 23: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	4,  // 24: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	12, // 25: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	15, // 26: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	17, // 27: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	19, // 28: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	21, // 29: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	23, // 30: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	25, // 31: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	10, // 32: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	27, // 33: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	30, // 34: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	32, // 35: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	36, // 36: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	38, // 37: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	34, // 38: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 39: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 40: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	44, // 41: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 42: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	13, // 43: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	16, // 44: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	18, // 45: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	20, // 46: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	22, // 47: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	24, // 48: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	26, // 49: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	11, // 50: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	28, // 51: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	31, // 52: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	33, // 53: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	37, // 54: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	39, // 55: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	35, // 56: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 57: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 58: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	45, // 59: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	42, // [42:60] is the sub-list for method output_type
+	24, // [24:42] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -2675,6 +2806,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	}
 	file_rpc_rowlockv1_activity_proto_init()
 	file_rpc_rowlockv1_archive_proto_init()
+	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2682,7 +2814,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

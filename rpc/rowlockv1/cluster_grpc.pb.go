@@ -27,6 +27,7 @@ const (
 	ClusterService_DemoteMember_FullMethodName       = "/rowlock.v1.ClusterService/DemoteMember"
 	ClusterService_TransferLeadership_FullMethodName = "/rowlock.v1.ClusterService/TransferLeadership"
 	ClusterService_ResumeCluster_FullMethodName      = "/rowlock.v1.ClusterService/ResumeCluster"
+	ClusterService_GetBackupHealth_FullMethodName    = "/rowlock.v1.ClusterService/GetBackupHealth"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -54,6 +55,8 @@ type ClusterServiceClient interface {
 	// ResumeCluster resumes a cluster that is suspended after a restore. Dispatch starts, and overdue timers fire as they would after an
 	// outage. It is idempotent.
 	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
+	// GetBackupHealth reports on the cluster's scheduled backups and log archive. The leader responds, whichever member is asked.
+	GetBackupHealth(ctx context.Context, in *GetBackupHealthRequest, opts ...grpc.CallOption) (*GetBackupHealthResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -144,6 +147,16 @@ func (c *clusterServiceClient) ResumeCluster(ctx context.Context, in *ResumeClus
 	return out, nil
 }
 
+func (c *clusterServiceClient) GetBackupHealth(ctx context.Context, in *GetBackupHealthRequest, opts ...grpc.CallOption) (*GetBackupHealthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetBackupHealthResponse)
+	err := c.cc.Invoke(ctx, ClusterService_GetBackupHealth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -169,6 +182,8 @@ type ClusterServiceServer interface {
 	// ResumeCluster resumes a cluster that is suspended after a restore. Dispatch starts, and overdue timers fire as they would after an
 	// outage. It is idempotent.
 	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
+	// GetBackupHealth reports on the cluster's scheduled backups and log archive. The leader responds, whichever member is asked.
+	GetBackupHealth(context.Context, *GetBackupHealthRequest) (*GetBackupHealthResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -202,6 +217,9 @@ func (UnimplementedClusterServiceServer) TransferLeadership(context.Context, *Tr
 }
 func (UnimplementedClusterServiceServer) ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResumeCluster not implemented")
+}
+func (UnimplementedClusterServiceServer) GetBackupHealth(context.Context, *GetBackupHealthRequest) (*GetBackupHealthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetBackupHealth not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -368,6 +386,24 @@ func _ClusterService_ResumeCluster_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_GetBackupHealth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetBackupHealthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetBackupHealth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_GetBackupHealth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetBackupHealth(ctx, req.(*GetBackupHealthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -406,6 +442,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResumeCluster",
 			Handler:    _ClusterService_ResumeCluster_Handler,
+		},
+		{
+			MethodName: "GetBackupHealth",
+			Handler:    _ClusterService_GetBackupHealth_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

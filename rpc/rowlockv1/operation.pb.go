@@ -1388,8 +1388,14 @@ type DeadLetterGroup struct {
 	ExampleReason string `protobuf:"bytes,9,opt,name=example_reason,json=exampleReason,proto3" json:"example_reason,omitempty"`
 	// The line of example_error that names the cause. Unset if the message is one short line.
 	ExampleSummary *string `protobuf:"bytes,10,opt,name=example_summary,json=exampleSummary,proto3,oneof" json:"example_summary,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Up to 10 workers that ran the last attempts, with the most dead letters first.
+	Workers []*WorkerFailures `protobuf:"bytes,20,rep,name=workers,proto3" json:"workers,omitempty"`
+	// The number of such workers. It counts up to 100.
+	WorkersTotal uint32 `protobuf:"varint,21,opt,name=workers_total,json=workersTotal,proto3" json:"workers_total,omitempty"`
+	// The labels that all of them have, such as the version of a bad deployment. Empty if the labels of any are unknown.
+	WorkerLabels  map[string]string `protobuf:"bytes,22,rep,name=worker_labels,json=workerLabels,proto3" json:"worker_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeadLetterGroup) Reset() {
@@ -1492,12 +1498,33 @@ func (x *DeadLetterGroup) GetExampleSummary() string {
 	return ""
 }
 
+func (x *DeadLetterGroup) GetWorkers() []*WorkerFailures {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+func (x *DeadLetterGroup) GetWorkersTotal() uint32 {
+	if x != nil {
+		return x.WorkersTotal
+	}
+	return 0
+}
+
+func (x *DeadLetterGroup) GetWorkerLabels() map[string]string {
+	if x != nil {
+		return x.WorkerLabels
+	}
+	return nil
+}
+
 var File_rpc_rowlockv1_operation_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\n" +
 	"\x1drpc/rowlockv1/operation.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"{\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"{\n" +
 	"\tSelection\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12.\n" +
@@ -1615,7 +1642,7 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\fgroups_total\x18\x02 \x01(\x04R\vgroupsTotal\x12\x1f\n" +
 	"\vtasks_total\x18\x03 \x01(\x04R\n" +
 	"tasksTotal\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x8c\x03\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xfc\x04\n" +
 	"\x0fDeadLetterGroup\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1628,7 +1655,13 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\rexample_error\x18\b \x01(\tR\fexampleError\x12%\n" +
 	"\x0eexample_reason\x18\t \x01(\tR\rexampleReason\x12,\n" +
 	"\x0fexample_summary\x18\n" +
-	" \x01(\tH\x00R\x0eexampleSummary\x88\x01\x01B\x12\n" +
+	" \x01(\tH\x00R\x0eexampleSummary\x88\x01\x01\x124\n" +
+	"\aworkers\x18\x14 \x03(\v2\x1a.rowlock.v1.WorkerFailuresR\aworkers\x12#\n" +
+	"\rworkers_total\x18\x15 \x01(\rR\fworkersTotal\x12R\n" +
+	"\rworker_labels\x18\x16 \x03(\v2-.rowlock.v1.DeadLetterGroup.WorkerLabelsEntryR\fworkerLabels\x1a?\n" +
+	"\x11WorkerLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
 	"\x10_example_summary2\xb4\x04\n" +
 	"\x10OperationService\x12W\n" +
 	"\x0eStartOperation\x12!.rowlock.v1.StartOperationRequest\x1a\".rowlock.v1.StartOperationResponse\x12W\n" +
@@ -1651,7 +1684,7 @@ func file_rpc_rowlockv1_operation_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_operation_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(Operation_Action)(0),                // 0: rowlock.v1.Operation.Action
 	(Operation_State)(0),                 // 1: rowlock.v1.Operation.State
@@ -1673,56 +1706,60 @@ var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(*ListDeadLetterGroupsRequest)(nil),  // 17: rowlock.v1.ListDeadLetterGroupsRequest
 	(*ListDeadLetterGroupsResponse)(nil), // 18: rowlock.v1.ListDeadLetterGroupsResponse
 	(*DeadLetterGroup)(nil),              // 19: rowlock.v1.DeadLetterGroup
-	(Task_State)(0),                      // 20: rowlock.v1.Task.State
-	(*timestamppb.Timestamp)(nil),        // 21: google.protobuf.Timestamp
-	(*Status)(nil),                       // 22: rowlock.v1.Status
-	(*Task)(nil),                         // 23: rowlock.v1.Task
+	nil,                                  // 20: rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
+	(Task_State)(0),                      // 21: rowlock.v1.Task.State
+	(*timestamppb.Timestamp)(nil),        // 22: google.protobuf.Timestamp
+	(*Status)(nil),                       // 23: rowlock.v1.Status
+	(*Task)(nil),                         // 24: rowlock.v1.Task
+	(*WorkerFailures)(nil),               // 25: rowlock.v1.WorkerFailures
 }
 var file_rpc_rowlockv1_operation_proto_depIdxs = []int32{
-	20, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
+	21, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
 	0,  // 1: rowlock.v1.Operation.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 2: rowlock.v1.Operation.selection:type_name -> rowlock.v1.Selection
 	4,  // 3: rowlock.v1.Operation.canary:type_name -> rowlock.v1.Canary
 	1,  // 4: rowlock.v1.Operation.state:type_name -> rowlock.v1.Operation.State
 	5,  // 5: rowlock.v1.Operation.errors:type_name -> rowlock.v1.OperationError
-	21, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
-	21, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
-	21, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
-	21, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
-	22, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
+	22, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
+	22, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
+	22, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
+	22, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
+	23, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
 	0,  // 11: rowlock.v1.StartOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 12: rowlock.v1.StartOperationRequest.selection:type_name -> rowlock.v1.Selection
 	4,  // 13: rowlock.v1.StartOperationRequest.canary:type_name -> rowlock.v1.Canary
 	3,  // 14: rowlock.v1.StartOperationResponse.operation:type_name -> rowlock.v1.Operation
 	0,  // 15: rowlock.v1.CountOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 16: rowlock.v1.CountOperationRequest.selection:type_name -> rowlock.v1.Selection
-	23, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
+	24, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
 	10, // 18: rowlock.v1.CountOperationResponse.states:type_name -> rowlock.v1.StateCount
 	2,  // 19: rowlock.v1.CountOperationResponse.selection:type_name -> rowlock.v1.Selection
-	20, // 20: rowlock.v1.StateCount.state:type_name -> rowlock.v1.Task.State
+	21, // 20: rowlock.v1.StateCount.state:type_name -> rowlock.v1.Task.State
 	3,  // 21: rowlock.v1.GetOperationResponse.operation:type_name -> rowlock.v1.Operation
 	3,  // 22: rowlock.v1.ListOperationsResponse.operations:type_name -> rowlock.v1.Operation
 	3,  // 23: rowlock.v1.AbortOperationResponse.operation:type_name -> rowlock.v1.Operation
 	19, // 24: rowlock.v1.ListDeadLetterGroupsResponse.groups:type_name -> rowlock.v1.DeadLetterGroup
-	21, // 25: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
-	21, // 26: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
-	6,  // 27: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
-	8,  // 28: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
-	11, // 29: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
-	13, // 30: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
-	15, // 31: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
-	17, // 32: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
-	7,  // 33: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
-	9,  // 34: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
-	12, // 35: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
-	14, // 36: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
-	16, // 37: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
-	18, // 38: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
-	33, // [33:39] is the sub-list for method output_type
-	27, // [27:33] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	22, // 25: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
+	22, // 26: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
+	25, // 27: rowlock.v1.DeadLetterGroup.workers:type_name -> rowlock.v1.WorkerFailures
+	20, // 28: rowlock.v1.DeadLetterGroup.worker_labels:type_name -> rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
+	6,  // 29: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
+	8,  // 30: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
+	11, // 31: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
+	13, // 32: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
+	15, // 33: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
+	17, // 34: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
+	7,  // 35: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
+	9,  // 36: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
+	12, // 37: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
+	14, // 38: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
+	16, // 39: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
+	18, // 40: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
+	35, // [35:41] is the sub-list for method output_type
+	29, // [29:35] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_operation_proto_init() }
@@ -1730,6 +1767,7 @@ func file_rpc_rowlockv1_operation_proto_init() {
 	if File_rpc_rowlockv1_operation_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_operation_proto_msgTypes[2].OneofWrappers = []any{}
 	file_rpc_rowlockv1_operation_proto_msgTypes[5].OneofWrappers = []any{}
@@ -1741,7 +1779,7 @@ func file_rpc_rowlockv1_operation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_operation_proto_rawDesc), len(file_rpc_rowlockv1_operation_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

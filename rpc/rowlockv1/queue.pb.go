@@ -312,7 +312,9 @@ type Queue struct {
 	// The number of connected workers that serve the queue.
 	Workers uint32 `protobuf:"varint,17,opt,name=workers,proto3" json:"workers,omitempty"`
 	// The payload size of live tasks, excluding dead letters.
-	LiveBytes     uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	LiveBytes uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	// Set by GetQueue and ListQueues.
+	Health        *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +473,13 @@ func (x *Queue) GetLiveBytes() uint64 {
 		return x.LiveBytes
 	}
 	return 0
+}
+
+func (x *Queue) GetHealth() *QueueHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
 }
 
 type ListQueuesRequest struct {
@@ -1322,7 +1331,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xcd\x06\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xcd\x06\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -1352,7 +1361,7 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
 	"perSeconds\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x8b\x05\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbc\x05\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1a\n" +
@@ -1374,7 +1383,8 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\rhistory_bytes\x18\x10 \x01(\x04R\fhistoryBytes\x12\x18\n" +
 	"\aworkers\x18\x11 \x01(\rR\aworkers\x12\x1d\n" +
 	"\n" +
-	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\"W\n" +
+	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\x12/\n" +
+	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06health\"W\n" +
 	"\x11ListQueuesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -1486,7 +1496,8 @@ var file_rpc_rowlockv1_queue_proto_goTypes = []any{
 	nil,                           // 19: rowlock.v1.QueueSettings.FairWeightsEntry
 	(*Backoff)(nil),               // 20: rowlock.v1.Backoff
 	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
-	(*Lag)(nil),                   // 22: rowlock.v1.Lag
+	(*QueueHealth)(nil),           // 22: rowlock.v1.QueueHealth
+	(*Lag)(nil),                   // 23: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
 	20, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
@@ -1495,33 +1506,34 @@ var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
 	19, // 3: rowlock.v1.QueueSettings.fair_weights:type_name -> rowlock.v1.QueueSettings.FairWeightsEntry
 	21, // 4: rowlock.v1.Queue.oldest_pending_at:type_name -> google.protobuf.Timestamp
 	0,  // 5: rowlock.v1.Queue.settings:type_name -> rowlock.v1.QueueSettings
-	2,  // 6: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
-	22, // 7: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 8: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	22, // 9: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
-	0,  // 10: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
-	2,  // 11: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	3,  // 12: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
-	5,  // 13: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
-	7,  // 14: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
-	9,  // 15: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
-	11, // 16: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
-	13, // 17: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
-	15, // 18: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
-	17, // 19: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
-	4,  // 20: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
-	6,  // 21: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
-	8,  // 22: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
-	10, // 23: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
-	12, // 24: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
-	14, // 25: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
-	16, // 26: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
-	18, // 27: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
-	20, // [20:28] is the sub-list for method output_type
-	12, // [12:20] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	22, // 6: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
+	2,  // 7: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
+	23, // 8: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 9: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	23, // 10: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
+	0,  // 11: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
+	2,  // 12: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
+	3,  // 13: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
+	5,  // 14: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
+	7,  // 15: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
+	9,  // 16: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
+	11, // 17: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
+	13, // 18: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
+	15, // 19: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
+	17, // 20: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
+	4,  // 21: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
+	6,  // 22: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
+	8,  // 23: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
+	10, // 24: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
+	12, // 25: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
+	14, // 26: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
+	16, // 27: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
+	18, // 28: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_queue_proto_init() }
@@ -1529,6 +1541,7 @@ func file_rpc_rowlockv1_queue_proto_init() {
 	if File_rpc_rowlockv1_queue_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_queue_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[10].OneofWrappers = []any{}

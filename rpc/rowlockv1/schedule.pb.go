@@ -374,7 +374,11 @@ type Schedule struct {
 	// Set if payloads are omitted because the caller has only the viewer role. Such a schedule cannot be put.
 	Redacted *bool `protobuf:"varint,30,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
 	// When the schedule fires, in English, such as "At 02:30 every day (Europe/Berlin)". The wording may change.
-	Description   string `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
+	Description string `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
+	// The schedule is overdue if no run has succeeded this long after a tick; 0 means no deadline.
+	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
+	// Unset in the response to a dry run.
+	Health        *ScheduleHealth `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,6 +600,20 @@ func (x *Schedule) GetDescription() string {
 		return x.Description
 	}
 	return ""
+}
+
+func (x *Schedule) GetDeadlineSeconds() float64 {
+	if x != nil {
+		return x.DeadlineSeconds
+	}
+	return 0
+}
+
+func (x *Schedule) GetHealth() *ScheduleHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
 }
 
 // ScheduledWorkflow is a workflow that each tick enqueues atomically, like EnqueueGraph.
@@ -891,6 +909,9 @@ type PutScheduleRequest struct {
 	// Set exactly one of task, workflow and batch.
 	Workflow *ScheduledWorkflow `protobuf:"bytes,13,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	Batch    *ScheduledBatch    `protobuf:"bytes,14,opt,name=batch,proto3" json:"batch,omitempty"`
+	// Report the schedule as overdue if no run has succeeded this long after a tick's nominal time. At least 1; 0 means no deadline. It does
+	// not stop a run. It requires feature level 6.
+	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision        uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
 	NextAt          *timestamppb.Timestamp   `protobuf:"bytes,21,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
@@ -907,6 +928,7 @@ type PutScheduleRequest struct {
 	LiveWorkflowIds []string                 `protobuf:"bytes,32,rep,name=live_workflow_ids,json=liveWorkflowIds,proto3" json:"live_workflow_ids,omitempty"`
 	LiveBatchIds    []string                 `protobuf:"bytes,33,rep,name=live_batch_ids,json=liveBatchIds,proto3" json:"live_batch_ids,omitempty"`
 	Description     string                   `protobuf:"bytes,34,opt,name=description,proto3" json:"description,omitempty"`
+	Health          *ScheduleHealth          `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1039,6 +1061,13 @@ func (x *PutScheduleRequest) GetBatch() *ScheduledBatch {
 	return nil
 }
 
+func (x *PutScheduleRequest) GetDeadlineSeconds() float64 {
+	if x != nil {
+		return x.DeadlineSeconds
+	}
+	return 0
+}
+
 func (x *PutScheduleRequest) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
@@ -1142,6 +1171,13 @@ func (x *PutScheduleRequest) GetDescription() string {
 		return x.Description
 	}
 	return ""
+}
+
+func (x *PutScheduleRequest) GetHealth() *ScheduleHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
 }
 
 type PutScheduleResponse struct {
@@ -1318,7 +1354,9 @@ type ListSchedulesRequest struct {
 	Cursor string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Stale  bool   `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
 	// Return only schedules whose names start with this prefix.
-	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Return only schedules whose health is unhealthy.
+	Unhealthy     bool `protobuf:"varint,5,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1379,6 +1417,13 @@ func (x *ListSchedulesRequest) GetPrefix() string {
 		return x.Prefix
 	}
 	return ""
+}
+
+func (x *ListSchedulesRequest) GetUnhealthy() bool {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return false
 }
 
 type ListSchedulesResponse struct {
@@ -2221,7 +2266,7 @@ var File_rpc_rowlockv1_schedule_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\n" +
 	"\x1crpc/rowlockv1/schedule.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xdc\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xdc\x01\n" +
 	"\fScheduleSpec\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
@@ -2245,7 +2290,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tqueue_one\x10\x02\x12\r\n" +
 	"\tterminate\x10\x03\x12\n" +
 	"\n" +
-	"\x06cancel\x10\x04\"\xe4\b\n" +
+	"\x06cancel\x10\x04\"\xc3\t\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2278,7 +2323,9 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x11live_workflow_ids\x18\x18 \x03(\tR\x0fliveWorkflowIds\x12$\n" +
 	"\x0elive_batch_ids\x18\x19 \x03(\tR\fliveBatchIds\x12\x1f\n" +
 	"\bredacted\x18\x1e \x01(\bH\x00R\bredacted\x88\x01\x01\x12 \n" +
-	"\vdescription\x18\x1f \x01(\tR\vdescriptionB\v\n" +
+	"\vdescription\x18\x1f \x01(\tR\vdescription\x12)\n" +
+	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x122\n" +
+	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06healthB\v\n" +
 	"\t_redacted\"R\n" +
 	"\x11ScheduledWorkflow\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
@@ -2305,7 +2352,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\n" +
 	" \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xaa\t\n" +
+	"\bbatch_id\x18\v \x01(\tR\abatchId\"\x89\n" +
+	"\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2322,7 +2370,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\fmax_failures\x18\v \x01(\rR\vmaxFailures\x120\n" +
 	"\bschedule\x18\f \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x129\n" +
 	"\bworkflow\x18\r \x01(\v2\x1d.rowlock.v1.ScheduledWorkflowR\bworkflow\x120\n" +
-	"\x05batch\x18\x0e \x01(\v2\x1a.rowlock.v1.ScheduledBatchR\x05batch\x12\x1a\n" +
+	"\x05batch\x18\x0e \x01(\v2\x1a.rowlock.v1.ScheduledBatchR\x05batch\x12)\n" +
+	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x12\x1a\n" +
 	"\brevision\x18\x14 \x01(\x04R\brevision\x123\n" +
 	"\anext_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\x12:\n" +
 	"\vnext_due_at\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\tnextDueAt\x129\n" +
@@ -2341,7 +2390,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05ended\x18\x1f \x01(\tR\x05ended\x12*\n" +
 	"\x11live_workflow_ids\x18  \x03(\tR\x0fliveWorkflowIds\x12$\n" +
 	"\x0elive_batch_ids\x18! \x03(\tR\fliveBatchIds\x12 \n" +
-	"\vdescription\x18\" \x01(\tR\vdescription\"\x91\x01\n" +
+	"\vdescription\x18\" \x01(\tR\vdescription\x122\n" +
+	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\"\x91\x01\n" +
 	"\x13PutScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1a\n" +
@@ -2352,12 +2402,13 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"j\n" +
 	"\x13GetScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12!\n" +
-	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"r\n" +
+	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\x90\x01\n" +
 	"\x14ListSchedulesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
 	"\x05stale\x18\x03 \x01(\bR\x05stale\x12\x16\n" +
-	"\x06prefix\x18\x04 \x01(\tR\x06prefix\"\x8f\x01\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x1c\n" +
+	"\tunhealthy\x18\x05 \x01(\bR\tunhealthy\"\x8f\x01\n" +
 	"\x15ListSchedulesResponse\x122\n" +
 	"\tschedules\x18\x01 \x03(\v2\x14.rowlock.v1.ScheduleR\tschedules\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
@@ -2482,8 +2533,9 @@ var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(*DeleteScheduleResponse)(nil),      // 27: rowlock.v1.DeleteScheduleResponse
 	(*timestamppb.Timestamp)(nil),       // 28: google.protobuf.Timestamp
 	(*NewTask)(nil),                     // 29: rowlock.v1.NewTask
-	(*Lag)(nil),                         // 30: rowlock.v1.Lag
-	(*Status)(nil),                      // 31: rowlock.v1.Status
+	(*ScheduleHealth)(nil),              // 30: rowlock.v1.ScheduleHealth
+	(*Lag)(nil),                         // 31: rowlock.v1.Lag
+	(*Status)(nil),                      // 32: rowlock.v1.Status
 }
 var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
 	28, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
@@ -2501,61 +2553,63 @@ var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
 	28, // 12: rowlock.v1.Schedule.updated_at:type_name -> google.protobuf.Timestamp
 	6,  // 13: rowlock.v1.Schedule.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 14: rowlock.v1.Schedule.batch:type_name -> rowlock.v1.ScheduledBatch
-	29, // 15: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
-	29, // 16: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
-	29, // 17: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
-	29, // 18: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
-	29, // 19: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
-	28, // 20: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
-	28, // 21: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
-	2,  // 22: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
-	29, // 23: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
-	3,  // 24: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
-	1,  // 25: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
-	5,  // 26: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
-	6,  // 27: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
-	7,  // 28: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
-	28, // 29: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
-	28, // 30: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
-	28, // 31: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
-	28, // 32: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
-	28, // 33: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
-	28, // 34: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
-	5,  // 35: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	5,  // 36: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	30, // 37: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 38: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
-	30, // 39: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
-	28, // 40: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
-	28, // 41: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
-	23, // 42: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
-	28, // 43: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
-	31, // 44: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
-	8,  // 45: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
-	30, // 46: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
-	9,  // 47: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
-	11, // 48: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
-	13, // 49: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
-	15, // 50: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
-	17, // 51: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
-	19, // 52: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
-	21, // 53: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
-	24, // 54: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
-	26, // 55: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
-	10, // 56: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
-	12, // 57: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
-	14, // 58: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
-	16, // 59: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
-	18, // 60: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
-	20, // 61: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
-	22, // 62: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
-	25, // 63: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
-	27, // 64: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
-	56, // [56:65] is the sub-list for method output_type
-	47, // [47:56] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	30, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
+	29, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
+	29, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
+	29, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
+	29, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
+	29, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
+	28, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
+	28, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
+	2,  // 23: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
+	29, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
+	3,  // 25: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
+	1,  // 26: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
+	5,  // 27: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
+	6,  // 28: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
+	7,  // 29: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
+	28, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
+	28, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
+	28, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
+	28, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
+	28, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
+	28, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
+	30, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
+	5,  // 37: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
+	5,  // 38: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
+	31, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 40: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
+	31, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
+	28, // 42: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
+	28, // 43: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
+	23, // 44: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
+	28, // 45: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
+	32, // 46: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
+	8,  // 47: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
+	31, // 48: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
+	9,  // 49: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
+	11, // 50: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
+	13, // 51: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
+	15, // 52: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
+	17, // 53: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
+	19, // 54: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
+	21, // 55: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
+	24, // 56: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
+	26, // 57: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
+	10, // 58: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
+	12, // 59: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
+	14, // 60: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
+	16, // 61: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
+	18, // 62: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
+	20, // 63: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
+	22, // 64: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
+	25, // 65: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
+	27, // 66: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
+	58, // [58:67] is the sub-list for method output_type
+	49, // [49:58] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_schedule_proto_init() }
@@ -2563,6 +2617,7 @@ func file_rpc_rowlockv1_schedule_proto_init() {
 	if File_rpc_rowlockv1_schedule_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_schedule_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[8].OneofWrappers = []any{}

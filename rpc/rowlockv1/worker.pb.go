@@ -2687,6 +2687,7 @@ type Worker struct {
 	Draining bool `protobuf:"varint,6,opt,name=draining,proto3" json:"draining,omitempty"`
 	// The time of the last heartbeat, if it is more than a third of the TTL ago.
 	SilentSince   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
+	Outcomes      *WorkerOutcomes        `protobuf:"bytes,20,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2766,6 +2767,13 @@ func (x *Worker) GetDraining() bool {
 func (x *Worker) GetSilentSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.SilentSince
+	}
+	return nil
+}
+
+func (x *Worker) GetOutcomes() *WorkerOutcomes {
+	if x != nil {
+		return x.Outcomes
 	}
 	return nil
 }
@@ -3061,7 +3069,7 @@ var File_rpc_rowlockv1_worker_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"\x1arpc/rowlockv1/worker.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\\\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\\\n" +
 	"\vQueueWeight\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x1f\n" +
@@ -3274,7 +3282,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x0fReleaseResponse\"\x14\n" +
 	"\x12ListWorkersRequest\"C\n" +
 	"\x13ListWorkersResponse\x12,\n" +
-	"\aworkers\x18\x01 \x03(\v2\x12.rowlock.v1.WorkerR\aworkers\"\xc0\x02\n" +
+	"\aworkers\x18\x01 \x03(\v2\x12.rowlock.v1.WorkerR\aworkers\"\xf8\x02\n" +
 	"\x06Worker\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12*\n" +
@@ -3283,7 +3291,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\topened_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bopenedAt\x12=\n" +
 	"\fheartbeat_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vheartbeatAt\x12\x1a\n" +
 	"\bdraining\x18\x06 \x01(\bR\bdraining\x12=\n" +
-	"\fsilent_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\"*\n" +
+	"\fsilent_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x126\n" +
+	"\boutcomes\x18\x14 \x01(\v2\x1a.rowlock.v1.WorkerOutcomesR\boutcomes\"*\n" +
 	"\x10GetWorkerRequest\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\"\x9d\x01\n" +
 	"\x11GetWorkerResponse\x12*\n" +
@@ -3383,7 +3392,8 @@ var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	(*Journal)(nil),               // 50: rowlock.v1.Journal
 	(Task_State)(0),               // 51: rowlock.v1.Task.State
 	(*Status)(nil),                // 52: rowlock.v1.Status
-	(*Task)(nil),                  // 53: rowlock.v1.Task
+	(*WorkerOutcomes)(nil),        // 53: rowlock.v1.WorkerOutcomes
+	(*Task)(nil),                  // 54: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.WorkerInfo.queues:type_name -> rowlock.v1.QueueWeight
@@ -3431,43 +3441,44 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	49, // 42: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
 	49, // 43: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
 	49, // 44: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
-	38, // 45: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	53, // 46: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	38, // 47: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	38, // 48: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 49: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	18, // 50: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	20, // 51: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	22, // 52: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	24, // 53: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	26, // 54: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	28, // 55: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	30, // 56: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	32, // 57: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	34, // 58: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	36, // 59: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	39, // 60: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	41, // 61: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	43, // 62: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	9,  // 63: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	19, // 64: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	21, // 65: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	23, // 66: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	25, // 67: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	27, // 68: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	29, // 69: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	31, // 70: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	33, // 71: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	35, // 72: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	37, // 73: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	40, // 74: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	42, // 75: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	44, // 76: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	63, // [63:77] is the sub-list for method output_type
-	49, // [49:63] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	53, // 45: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
+	38, // 46: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	54, // 47: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	38, // 48: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	38, // 49: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 50: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	18, // 51: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	20, // 52: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	22, // 53: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	24, // 54: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	26, // 55: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	28, // 56: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	30, // 57: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	32, // 58: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	34, // 59: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	36, // 60: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	39, // 61: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	41, // 62: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	43, // 63: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	9,  // 64: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	19, // 65: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	21, // 66: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	23, // 67: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	25, // 68: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	27, // 69: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	29, // 70: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	31, // 71: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	33, // 72: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	35, // 73: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	37, // 74: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	40, // 75: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	42, // 76: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	44, // 77: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	64, // [64:78] is the sub-list for method output_type
+	50, // [50:64] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }
@@ -3475,6 +3486,7 @@ func file_rpc_rowlockv1_worker_proto_init() {
 	if File_rpc_rowlockv1_worker_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_worker_proto_msgTypes[2].OneofWrappers = []any{}
