@@ -43,6 +43,8 @@ type raftConn struct {
 	answered         atomic.Bool  // the dialer has read since it last wrote
 	stalled          atomic.Bool
 
+	window window // used only by Write
+
 	// The fields below are used only by Layer.checkProgress.
 	last  progress
 	quiet time.Duration // how long the connection has been waited on without progress
@@ -51,7 +53,7 @@ type raftConn struct {
 // progress changes whenever a connection moves data.
 type progress struct {
 	read, written int64
-	queued        int // bytes in the socket that the peer has not acknowledged
+	queued        int // see link
 }
 
 // watch returns a connection that the layer closes if it stalls. address is empty for an accepted connection.
@@ -87,7 +89,7 @@ func (c *raftConn) Write(b []byte) (n int, err error) {
 	defer c.writing.Store(false)
 	for n < len(b) && err == nil {
 		var part int
-		part, err = c.Conn.Write(b[n:min(n+progressUnit, len(b))])
+		part, err = c.Conn.Write(b[n : n+c.pace(len(b)-n)])
 		c.written.Add(int64(part))
 		n += part
 	}
@@ -151,7 +153,7 @@ func (s *Layer) checkProgress(silences map[string]time.Duration) {
 	}
 	for key := range s.watched.Range {
 		c, _ := key.(*raftConn)
-		before, now := c.last, progress{read: c.read.Load(), written: c.written.Load(), queued: queuedBytes(c.socket)}
+		before, now := c.last, progress{read: c.read.Load(), written: c.written.Load(), queued: measure(c.socket).queued}
 		c.last = now
 		switch {
 		case c.dialed() && now.read != before.read:

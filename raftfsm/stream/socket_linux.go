@@ -21,14 +21,24 @@ func controlSocket(_, _ string, raw syscall.RawConn) error {
 	return errors.Join(control, err)
 }
 
-// queuedBytes returns how many written bytes the peer has not acknowledged, or 0 if that is unknown.
-func queuedBytes(c net.Conn) (n int) {
+// tcpEstablished is the kernel's TCP_ESTABLISHED.
+const tcpEstablished = 1
+
+// measure returns the kernel's view of a connection. It returns the zero link if either side has closed the connection.
+func measure(c net.Conn) (l link) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {
-		return 0
+		return l
 	}
-	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // fails only if the socket is closed
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return l
 	}
-	return n
+	_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.State == tcpEstablished {
+			l.segment, l.roundTrip = int(info.Snd_mss), time.Duration(info.Min_rtt)*time.Microsecond
+			l.queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
+		}
+	})
+	return l
 }
