@@ -239,6 +239,10 @@ func creates(cs []task.Command) bool {
 			if c.HasChildren() {
 				return true
 			}
+		case *task.Signal:
+			if c.Start != nil {
+				return true
+			}
 		case *task.Enqueue, *task.PutSchedule, *task.FireSchedules, *task.TriggerSchedule, *task.BackfillSchedule,
 			*task.EnqueueGraph, *task.CreateBatch, *task.ImportTasks:
 			return true

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -38,6 +37,8 @@ func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest)
 		return nil, err
 	case c.ID != 0 && item.ID != c.ID:
 		return nil, fault.ErrMixedUp
+	case c.Start != nil && item.ID == 0 && item.Code.Err() != nil:
+		return nil, startRefusal(c, item.Code)
 	case item.ID == 0:
 		return nil, fault.NotFound("no task in queue %q holds the unique key %q: it was not enqueued yet, has finished or is a dead letter",
 			c.Queue, message.Clip(c.UniqueKey))
@@ -46,18 +47,36 @@ func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest)
 		if err != nil {
 			return nil, err
 		}
-		if !t.HasSignal(c.Name) {
+		if !t.Received(c) {
 			return nil, fault.New(codes.FailedPrecondition, "signal_too_late", "the signal is too late: task %s is %s", t.ID, t.State)
 		}
 	case item.Code.Err() != nil:
 		return nil, &fault.Task{ID: item.ID, Code: item.Code}
 	}
-	return &pb.SignalTaskResponse{TaskId: item.ID.String(), Duplicate: item.Code != task.OK}, nil
+	out := &pb.SignalTaskResponse{TaskId: item.ID.String(), Duplicate: item.Code != task.OK}
+	switch item.Other {
+	case task.SignalQueued:
+		out.Queued = new(true)
+	case task.SignalStarted:
+		out.Started = new(true)
+	}
+	return out, nil
+}
+
+// startRefusal returns the error for a task that a message could not start.
+func startRefusal(c *task.Signal, code task.Code) error {
+	if code == task.NoSuchBatch || code == task.BatchClosed {
+		return &fault.Batch{ID: c.Start.Batch, Code: code}
+	}
+	return code
 }
 
 func (s *stepService) newSignal(req *pb.SignalTaskRequest) (c *task.Signal, err error) {
-	c = &task.Signal{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey(), Name: req.GetName()}
+	c = &task.Signal{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey(), Name: req.GetName(), MessageID: req.GetMessageId()}
 	if err := message.CheckEntryName(c.Name); err != nil {
+		return nil, err
+	}
+	if err := message.CheckLength("", "message_id", c.MessageID, task.MaxEntryName); err != nil {
 		return nil, err
 	}
 	if c.Payload, err = s.limits.Payload(req.GetPayload(), req.GetPayloadJson()); err != nil {
@@ -70,7 +89,12 @@ func (s *stepService) newSignal(req *pb.SignalTaskRequest) (c *task.Signal, err 
 		if err := message.CheckQueue("", "queue", c.Queue); err != nil {
 			return nil, err
 		}
-		return c, message.CheckLength("", "unique_key", c.UniqueKey, message.MaxUniqueKey)
+		if err = message.CheckLength("", "unique_key", c.UniqueKey, message.MaxUniqueKey); err == nil && req.GetStart() != nil {
+			c.Start, err = s.limits.Start(req)
+		}
+		return c, err
+	case req.GetStart() != nil:
+		return nil, fault.Invalid("start requires queue and unique_key instead of task_id")
 	}
 	if c.ID, err = message.TaskID("task_id", req.GetTaskId()); err == nil && c.ID == 0 {
 		err = fault.Invalid("task_id is not a valid task ID: IDs start at 1")
@@ -115,8 +139,13 @@ func (s *stepService) ListSteps(ctx context.Context, req *pb.ListStepsRequest) (
 			return err
 		}
 		page, queue, err := listedJournal(v, p, id, req)
-		if page.Total > 0 {
-			out.Journal = message.ViewJournal(&page)
+		if j := message.ViewJournal(&page); j != nil {
+			out.Journal = j
+		}
+		for _, e := range out.GetJournal().GetEntries() {
+			if req.GetOmitValues() {
+				e.ErrorDetail = nil
+			}
 		}
 		if !p.Reads(queue) {
 			permit.RedactJournal(out.GetJournal())
@@ -146,96 +175,6 @@ func listedJournal(v *raftfsm.View, p *permit.Permit, id task.ID, req *pb.ListSt
 	}
 	page, err := v.FinishedJournal(&t, req.GetAfter(), message.JournalPage, values(t.Queue))
 	return page, t.Queue, err
-}
-
-// RetryFromStep rewinds a live task, or enqueues a finished one again with the beginning of its journal.
-func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRequest) (*pb.RetryFromStepResponse, error) {
-	id, err := message.TaskID("task_id", req.GetTaskId())
-	if err != nil {
-		return nil, err
-	}
-	if err := message.CheckEntryName(req.GetName()); err != nil {
-		return nil, err
-	}
-	var removed []task.JournalEntry
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		removed = v.RemovedBy(id, req.GetName())
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	item, err := s.proposeOne(ctx, req.GetRequestId(), &task.Rewind{ID: id, Name: req.GetName()})
-	switch {
-	case err != nil:
-	case item.ID != id:
-		err = fault.ErrMixedUp
-	case item.Code == task.NotLive:
-		item, removed, err = s.repeatFrom(ctx, id, req)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if item.Code != task.OK {
-		return nil, &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
-	}
-	const limit = 100
-	out := &pb.RetryFromStepResponse{TaskId: item.ID.String(), RemovedTotal: uint32(len(removed))}
-	for i := range removed[:min(len(removed), limit)] {
-		e := message.ViewEntry(&removed[i])
-		out.Removed = append(out.Removed, &pb.JournalEntry{Kind: e.GetKind(), Name: e.GetName(), State: e.GetState()})
-	}
-	return out, nil
-}
-
-// repeatFrom enqueues a finished task again, and returns the journal entries that the new task does not inherit.
-func (s *stepService) repeatFrom(ctx context.Context, id task.ID, req *pb.RetryFromStepRequest) (task.Item, []task.JournalEntry, error) {
-	t, err := s.finishedTask(ctx, id)
-	if err != nil {
-		return task.Item{}, nil, err
-	}
-	again := message.RetryOf(&t, s.now().UnixMicro())
-	steps, found := t.StepsBefore(req.GetName())
-	if !found {
-		return task.Item{ID: id, Code: task.NoSuchStep}, nil, nil
-	}
-	for i := range steps {
-		if e := &steps[i]; e.Omitted && e.Kind != task.EntryChild && e.State != task.EntryFailed {
-			return task.Item{}, nil, fault.New(codes.FailedPrecondition, "value_not_kept",
-				"task %s is %s, and the history does not keep the value of %q (%d bytes): retry the task from that entry or from the beginning",
-				id, t.State, e.Name, e.ValueLen)
-		}
-	}
-	again.Steps = steps
-	removed := t.RemovedBy(req.GetName())
-	// This comes first, so that the old children have ended and released their unique keys before the new ones are spawned.
-	if err := s.cancelChildren(ctx, id, removed); err != nil {
-		return task.Item{}, nil, err
-	}
-	item, err := s.proposeOne(ctx, message.RequestPart(req.GetRequestId(), 1), &task.Enqueue{Tasks: []task.NewTask{again}})
-	return item, removed, err
-}
-
-// cancelChildren cancels the live children among the entries of a finished task.
-func (s *stepService) cancelChildren(ctx context.Context, parent task.ID, entries []task.JournalEntry) error {
-	var live []task.ID
-	err := s.node.Read(ctx, true, func(v *raftfsm.View) error {
-		for i := range entries {
-			if child, ok := v.Machine.Task(entries[i].Child); ok && child.IsChildOf(parent) {
-				live = append(live, child.ID)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	for ids := range slices.Chunk(live, message.MaxIDs) {
-		if _, err := node.Propose(ctx, s.node, &task.Cancel{IDs: ids}, false); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // addJournals adds the first page of its journal to each task that has one. The page may be newer than the task.

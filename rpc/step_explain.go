@@ -44,27 +44,67 @@ func (v explainer) awaited(e *task.JournalEntry) string {
 		return fmt.Sprintf("child %q (task %s, which is %s)", e.Name, e.Child, v.LiveState(e.Child))
 	case e.Kind == task.EntrySleep:
 		return fmt.Sprintf("sleep %q to end at %s", e.Name, clock(e.Deadline))
+	case e.Mailbox != "" && e.Deadline != 0:
+		return fmt.Sprintf("a message in mailbox %q until %s", e.Mailbox, clock(e.Deadline))
+	case e.Mailbox != "":
+		return fmt.Sprintf("a message in mailbox %q", e.Mailbox)
 	case e.Deadline != 0:
 		return fmt.Sprintf("signal %q until %s", e.Name, clock(e.Deadline))
 	}
 	return fmt.Sprintf("signal %q", e.Name)
 }
 
-// replayedFailures continues the explanation of a dead letter with the failures that a retry does not undo.
-func (v explainer) replayedFailures(t *task.Task) string {
-	names := v.ReplayedFailures(t.ID)
-	if len(names) == 0 {
+// standingFailures continues the explanation of a failed task with the failures that a retry replays, and the narrowest repair.
+func (v explainer) standingFailures(t *task.Task) string {
+	const limit = 3
+	failures, total := v.StandingFailures(t.ID, limit)
+	if total == 0 {
 		return ""
 	}
-	const limit = 5
-	var quoted []string
-	for _, name := range names[:min(len(names), limit)] {
-		quoted = append(quoted, fmt.Sprintf("%q", name))
+	var text strings.Builder
+	for i := range failures {
+		text.WriteString("; " + standing(&failures[i]))
 	}
-	if len(names) > limit {
-		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-limit))
+	if total > limit {
+		fmt.Fprintf(&text, "; 'rowlock task steps %s' shows %s", t.ID, countOf(total-limit, "earlier failure"))
 	}
-	return fmt.Sprintf(
-		"; a retry replays the failure of %s, because later steps were recorded: to run it again, use 'rowlock task retry %s --from-step %s'",
-		strings.Join(quoted, ", "), t.ID, quoted[0])
+	flag := "--only-step"
+	if v.FeatureLevel() < task.LevelStepRules {
+		flag = "--from-step"
+	}
+	return fmt.Sprintf("%s: to run it again, use 'rowlock task retry %s %s %q'", text.String(), t.ID, flag, failures[0].Name)
+}
+
+// standing says why a retry replays a failure.
+func standing(f *task.StandingFailure) string {
+	what := fmt.Sprintf("the failure of %q", f.Name)
+	if f.State == task.EntryTimedOut {
+		what = fmt.Sprintf("the timeout of %q", f.Name)
+	}
+	switch {
+	case f.Undecided:
+		return fmt.Sprintf("a retry replays %s only if the handler does not reach the later entries without it", what)
+	case f.Next.Kind == task.NoEntry:
+		return fmt.Sprintf("a retry replays %s, because the handler may have started work that depends on it", what)
+	}
+	return fmt.Sprintf("a retry replays %s, because the handler continued with %q", what, f.Next.Name)
+}
+
+// stepNotes returns the reasons that a task's graceful cancellation and mailboxes add in any state.
+func stepNotes(t *task.Task) (out []*pb.Reason) {
+	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
+		text := "is being cancelled, and its handler will be told at its next step or wait"
+		if c.Delivered != 0 {
+			text = "is being cancelled, and its handler has not finished compensating"
+		}
+		if c.At != 0 && t.State != task.DeadLetter {
+			text += "; it is cancelled at " + clock(c.At) + " at the latest"
+		}
+		out = append(out, &pb.Reason{Code: "cancelling", Message: text, Until: message.Timestamp(c.At)})
+	}
+	if t.Unreceived > 0 {
+		out = append(out, &pb.Reason{Code: "unreceived", Message: fmt.Sprintf(
+			"has %s that its handler has not received: see 'rowlock task steps %s'", countOf(t.Unreceived, "message"), t.ID)})
+	}
+	return out
 }

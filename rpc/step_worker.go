@@ -34,7 +34,7 @@ func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalReques
 			return &fault.Task{ID: id, Code: task.StaleToken}
 		}
 		changes := v.JournalChanges(id, req.GetSince(), req.GetAfter(), message.JournalPage)
-		if err := v.JournalValues(id, changes.Entries); err != nil || changes.Total == 0 {
+		if err := v.JournalValues(id, changes.Entries); err != nil || changes.Total+uint32(len(changes.Iterations)) == 0 {
 			return err
 		}
 		out.Journal = message.ViewJournal(&changes.JournalPage)
@@ -66,8 +66,11 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 	out := &pb.WriteJournalResponse{Results: make([]*pb.JournalWriteResult, len(req.GetWrites()))}
 	writes := make([]task.JournalWrite, len(req.GetWrites()))
 	refusals := make([]error, len(writes))
+	level := featureLevel(s.node)
 	for i, in := range req.GetWrites() {
-		writes[i], refusals[i] = s.limits.JournalWrite(in)
+		if writes[i], refusals[i] = s.limits.JournalWrite(in); refusals[i] == nil {
+			refusals[i] = message.LimitWrite(&writes[i], level)
+		}
 	}
 	if err := permit.From(ctx).JournalWrites(ctx, writes, refusals); err != nil {
 		return nil, err
@@ -131,16 +134,39 @@ func (s *stepService) apply(ctx context.Context, g journalWrites, urgent bool, b
 			w, out := &g.writes[next], g.results[next]
 			next++
 			refusal := writeRefusal(w, item)
-			if refusal == nil && w.Kind != task.NoEntry {
-				refusal = s.readValue(ctx, w.ID, res.Written[i:i+1], budget)
+			if refusal == nil {
+				refusal = s.setResult(ctx, out, &res, i, budget)
 			}
 			if refusal != nil {
 				out.Error = fault.Part(refusal)
-			} else if w.Kind != task.NoEntry {
-				out.Entry, out.Existing = message.ViewEntry(&res.Written[i]), item.Code == task.Existing
 			}
 		}
 	}
+	return nil
+}
+
+// setResult converts the result of the i-th write of a command, which was accepted.
+func (s *stepService) setResult(ctx context.Context, out *pb.JournalWriteResult, res *task.Result, i int, budget *int) error {
+	var notes task.WriteNotes
+	if res.Notes != nil {
+		notes = res.Notes[i]
+	}
+	out.Iteration, out.CancelRequested = notes.Iteration, notes.CancelRequested
+	if res.Written[i].Kind == task.NoEntry {
+		return nil
+	}
+	id := res.Items[i].ID
+	if err := s.readValue(ctx, id, res.Written[i:i+1], budget); err != nil {
+		return err
+	}
+	var candidates []*pb.JournalEntry
+	for k := range notes.Candidates {
+		if err := s.readValue(ctx, id, notes.Candidates[k:k+1], budget); err != nil {
+			return err
+		}
+		candidates = append(candidates, message.ViewEntry(&notes.Candidates[k]))
+	}
+	out.Entry, out.Existing, out.Candidates = message.ViewEntry(&res.Written[i]), res.Items[i].Code == task.Existing, candidates
 	return nil
 }
 
@@ -150,8 +176,13 @@ func writeRefusal(w *task.JournalWrite, item task.Item) error {
 		return nil
 	case task.NoSuchBatch, task.BatchClosed:
 		return &fault.Batch{ID: w.Child.Batch, Code: item.Code}
-	case task.NotLive, task.StaleToken, task.JournalFull:
+	case task.NotLive, task.StaleToken, task.JournalFull, task.JournalChanged:
 		return &fault.Task{ID: item.ID, Code: item.Code}
+	case task.Invalid:
+		if w.Kind == task.EntryRace {
+			return fault.Invalid("candidates must be numbers of sleeps, signals and children in the journal, and one must not be cancelled; " +
+				"to race the losers of a race again, set keep in that race")
+		}
 	}
 	return item.Code // an error about the child's queue
 }

@@ -133,7 +133,11 @@ func (s *taskService) CancelTasks(ctx context.Context, req *pb.CancelTasksReques
 	if err != nil {
 		return nil, err
 	}
-	if err := c.propose(ctx, s.node, &task.Cancel{IDs: c.ids}); err != nil {
+	grace, err := message.Microseconds("", "grace_seconds", req.GetGraceSeconds())
+	if err != nil {
+		return nil, err
+	}
+	if err := c.propose(ctx, s.node, &task.Cancel{IDs: c.ids, Grace: grace}); err != nil {
 		return nil, err
 	}
 	if err := c.refuseFinished(ctx, s.node, task.Cancelled); err != nil {
@@ -251,15 +255,21 @@ func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest)
 		indexes []int
 		bytes   int
 	)
+	level := featureLevel(s.node)
 	err = c.readHistory(ctx, s.node, func(i int, t *task.Task) {
 		if !t.State.Finished() { // it became live again after the command
 			return
 		}
-		if bytes += len(t.Payload); bytes > message.MaxMessage && len(again) > 0 {
+		n, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro(), level)
+		if err != nil {
+			c.refuse(i, err)
+			return
+		}
+		if bytes += message.CopiedBytes(&n); bytes > message.MaxMessage && len(again) > 0 {
 			c.refuse(i, fault.Invalid("the request would retry over %d bytes of finished tasks: retry fewer at once", message.MaxMessage))
 			return
 		}
-		again, indexes = append(again, message.RetryOf(t, s.now().UnixMicro())), append(indexes, i)
+		again, indexes = append(again, n), append(indexes, i)
 	})
 	if err != nil {
 		return nil, err

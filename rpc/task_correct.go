@@ -122,17 +122,17 @@ func (s *taskService) planCorrection(v *raftfsm.View, t *task.Task, edit *task.C
 	queue := cmp.Or(edit.Queue, t.OriginQueue, t.Queue)
 	switch {
 	case edit.Retry && t.State.Finished():
-		n := s.correctedCopy(t, edit)
-		return correction{command: &task.Enqueue{Tasks: []task.NewTask{n}}, queue: queue, copied: len(n.Payload)}, nil
+		n, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro(), v.FeatureLevel())
+		n = corrected(n, t, edit)
+		return correction{command: &task.Enqueue{Tasks: []task.NewTask{n}}, queue: queue, copied: message.CopiedBytes(&n)}, err
 	case !edit.Retry || v.FeatureLevel() >= task.LevelCorrectInPlace:
 		return correction{command: edit, queue: queue}, nil
 	}
 	return s.planReplacement(v, t, edit)
 }
 
-// correctedCopy returns a new task that retries t with the changes of edit.
-func (s *taskService) correctedCopy(t *task.Task, edit *task.Correct) task.NewTask {
-	n := message.RetryOf(t, s.now().UnixMicro())
+// corrected returns n, a new task that retries t, with the changes of edit.
+func corrected(n task.NewTask, t *task.Task, edit *task.Correct) task.NewTask {
 	n.Queue = cmp.Or(edit.Queue, t.OriginQueue, t.Queue)
 	if edit.SetPayload {
 		n.Payload = edit.Payload

@@ -68,7 +68,7 @@ type explainer struct {
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := v.explainState(t)
+	reasons := append(v.explainState(t), stepNotes(t)...)
 	why, suspended := v.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons
@@ -88,7 +88,11 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	}
 	switch t.State {
 	case task.Scheduled:
-		return []*pb.Reason{explainScheduled(t)}
+		r := explainScheduled(t)
+		if t.Failures > 0 {
+			r.Message += v.standingFailures(t)
+		}
+		return []*pb.Reason{r}
 	case task.Blocked:
 		return []*pb.Reason{{Code: "blocked", Message: v.parents(t)}}
 	case task.Running:
@@ -96,7 +100,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.replayedFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.standingFailures(t)}}
 	default:
 		return v.pending(t)
 	}
@@ -152,7 +156,7 @@ func (v explainer) parent(t *task.Task, id task.ID) string {
 func (v explainer) running(t *task.Task) *pb.Reason {
 	r := &pb.Reason{Code: "running", Until: message.Timestamp(t.Deadline)}
 	r.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
-		t.Worker, clock(t.StartedAt), t.Attempt, t.MaxAttempts)
+		t.Worker, clock(t.StartedAt), t.Attempt, t.LastAttempt())
 	if beat := v.lastBeat(t.Session); !beat.IsZero() {
 		r.Message += fmt.Sprintf("; the worker's last heartbeat was at %s", clock(beat.UnixMicro()))
 	}
@@ -178,6 +182,8 @@ func explainFinished(t *task.Task) *pb.Reason {
 			text = "was replaced by a newer task with the same unique key at " + clock(t.FinishedAt)
 		case task.ReasonParentCancelled:
 			text = fmt.Sprintf("was cancelled with or by its parent, task %s, at %s", t.SpawnedBy, clock(t.FinishedAt))
+		case task.ReasonGraceExpired:
+			text = "did not finish compensating within its grace period, and was cancelled at " + clock(t.FinishedAt)
 		case task.ReasonNotNeeded:
 			text = fmt.Sprintf("was not needed, because the task whose failure it handles completed, and was cancelled at %s",
 				clock(t.FinishedAt))

@@ -222,6 +222,9 @@ func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []i
 // prepareRelatives translates the IDs of a task's parents, and of the task that it retries, to their IDs in this cluster.
 func (c *importCall) prepareRelatives(k *parentResolver, t *task.ImportedTask, item *message.ImportItem) (err error) {
 	moved := t.ID != item.ID
+	if moved {
+		keepKeys(t, item.ID)
+	}
 	if t.RetryOf != 0 {
 		if t.RetryOf, err = c.localID(k, t.RetryOf, moved); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rowlock/rowlock/task"
@@ -15,6 +16,7 @@ func (c *importCall) prepareJournal(k *parentResolver, t *task.ImportedTask, mov
 		}
 	}
 	t.Steps = slices.Clone(t.Steps) // the next round starts from the original IDs
+	t.LimitTo(k.FeatureLevel())
 	for i := range t.Steps {
 		e := &t.Steps[i]
 		if e.Child == 0 || e.State != task.EntryPending && e.State != task.EntryFailed {
@@ -33,6 +35,16 @@ func (c *importCall) prepareJournal(k *parentResolver, t *task.ImportedTask, mov
 		}
 	}
 	return nil
+}
+
+// keepKeys makes a task that gets a new ID keep the idempotency keys of its original ID.
+func keepKeys(t *task.ImportedTask, original task.ID) {
+	var in task.Inheritance
+	if t.Inherits != nil {
+		in = *t.Inherits // the next round starts from the original
+	}
+	in.KeyPrefix = cmp.Or(in.KeyPrefix, original.String())
+	t.Inherits = &in
 }
 
 // spawner returns the ID of t's parent in this cluster. A parent that an earlier request has imported is recognized by its entry for t.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
@@ -108,6 +109,11 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	if l.filter, err = compile("where", req.GetWhere()); err != nil {
 		return l, err
 	}
+	if name := req.GetWaitingFor(); name != "" {
+		if l.filter, err = waitingFor(name, req.GetWhere()); err != nil {
+			return l, err
+		}
+	}
 	if l.quiet, err = message.Microseconds("", "older_than_seconds", req.GetOlderThanSeconds()); err != nil {
 		return l, err
 	}
@@ -156,6 +162,18 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	query := queryHash(l.states, words...)
 	l.at, err = parseCursor(req.GetCursor(), kind, query)
 	return l, err
+}
+
+// waitingFor returns the filter for the tasks that wait for a signal or mailbox, and that also match a valid expression, which may be empty.
+func waitingFor(name, where string) (*filter.Filter, error) {
+	if err := message.CheckEntryName(name); err != nil {
+		return nil, fault.Invalid("waiting_for: %v", err)
+	}
+	expression := `state == "blocked" && ` + strconv.Quote(name) + " in waiting_for"
+	if strings.TrimSpace(where) != "" {
+		expression += " && (" + where + "\n)"
+	}
+	return compile("where", expression)
 }
 
 func (l *listing) selectsQueue(name string) bool {

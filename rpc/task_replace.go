@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
@@ -25,7 +26,7 @@ func (s *taskService) planReplacement(v *raftfsm.View, t *task.Task, edit *task.
 	case t.Workflow != 0, !dead && (t.UniqueKey != "" || t.Ordered || t.Schedule != "" || v.HasDependants(t.ID)):
 		return correction{}, errCorrectionLevel("correcting a task with dependents, a unique or ordered key, a workflow or a schedule", level)
 	}
-	n := s.correctedCopy(t, edit)
+	n := corrected(message.RetryOf(t, s.now().UnixMicro()), t, edit)
 	step := correction{command: &task.Replace{ID: t.ID, Task: n}, queue: n.Queue, copied: len(n.Payload)}
 	if !atomic {
 		step.command = &task.Enqueue{Tasks: []task.NewTask{n}}

@@ -145,7 +145,7 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 			if !e.OnDisk {
 				continue
 			}
-			key := recordKey(task.KindJournalValue, task.JournalValueKey(id, e.Number))
+			key := recordKey(task.KindJournalValue, e.ValueKey(id))
 			framed := v.framed(name, key)
 			if framed == nil {
 				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, ErrNotFound)

@@ -69,7 +69,10 @@ func (m *Machine) amend(s slot, r *record, to *NewTask) Code {
 }
 
 // retry makes a scheduled task pending, or restarts a dead letter with its attempt counters reset.
-func (m *Machine) retry(s slot, r *record) Code {
+func (m *Machine) retry(s slot, r *record) Code { return m.retryWith(s, r, m.reopenFailures) }
+
+// retryWith is retry with the function that changes the journal of a dead letter.
+func (m *Machine) retryWith(s slot, r *record, reopen func(slot, *record)) Code {
 	if m.isSuspended(r) {
 		return TaskSuspended
 	}
@@ -86,7 +89,10 @@ func (m *Machine) retry(s slot, r *record) Code {
 		if x.expires <= m.now {
 			x.expires = 0
 		}
-		m.reopenFailures(r)
+		m.setBaseline(r, 0)
+		m.dropPassedDeadline(r)
+		m.childRetried(r)
+		reopen(s, r)
 		cold := m.coldOf(r)
 		changed := m.returnToOrigin(r, &cold)
 		m.retakeUnique(r, &cold)

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// alarm is a deadline for a record other than a live task.
+// alarm is a deadline other than a live task's timer.
 //
 // Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm is set again. Members can therefore have
 // different alarms, for example after a restart. To keep the members' states equal, the work that a Tick does within its budget must depend
@@ -29,6 +29,7 @@ const (
 	alarmBatch                      // id is a finished batch that may be due for removal
 	alarmBatchIdle                  // id is an open batch that may have been idle for too long
 	alarmCallback                   // id is a batch with a callback to retry
+	alarmCancel                     // id is a task whose graceful cancellation may have reached its deadline
 )
 
 // before orders alarms by time, and breaks ties in the same way on every member.
@@ -69,6 +70,8 @@ func (m *Machine) stepAlarms() {
 			ended = m.batchIdleAlarm(ID(v.id), v.at)
 		case alarmCallback:
 			ended = m.callbackAlarm(ID(v.id), v.at)
+		case alarmCancel:
+			ended = m.cancelAlarm(ID(v.id), v.at)
 		}
 		m.budget -= b2i(ended)
 	}
@@ -103,6 +106,8 @@ func (m *Machine) isObsolete(a alarm) bool {
 		return m.workflows.byID[ID(a.id)] == nil
 	case alarmBatch, alarmBatchIdle, alarmCallback:
 		return m.batches.byID[ID(a.id)] == nil
+	case alarmCancel:
+		return m.index.get(ID(a.id)) == 0
 	}
 	return false
 }

@@ -81,7 +81,7 @@ func (m *Machine) execute(c Command, want bool) Result {
 		m.effects.Checksums = append(m.effects.Checksums, *c)
 		return Result{}
 	case *Cancel:
-		return m.each(c.IDs, Cancelled, m.cancel)
+		return m.cancelTasks(c)
 	case *Retry:
 		return m.each(c.IDs, None, m.retry)
 	case *Delete:

@@ -247,6 +247,7 @@ func (c *checker) windows() {
 // journals checks each journal against its task's state, its children and the cached values.
 func (c *checker) journals() {
 	m, cached := c.m, int64(0)
+	alarms := firstAlarms(m, alarmCancel, func(a *alarm) ID { return ID(a.id) })
 	c.each(func(_ slot, r *record) {
 		cold := m.coldOf(r)
 		j, x := cold.journal, m.tasks.extra(r)
@@ -255,8 +256,9 @@ func (c *checker) journals() {
 			return
 		}
 		awaited := uint32(0)
+		c.stepRules(r, &cold, alarms)
 		for _, e := range j.all() {
-			if value := m.cachedValue(valueKey{r.id, e.number()}); value != nil {
+			if value := m.cachedValue(valueKey{r.id, e.origin()}); value != nil {
 				if cached++; !e.has(entryExternal) || !e.holds(value) {
 					c.report("journals", r.id, "the cached value of entry %d is wrong", e.number())
 				}
@@ -280,4 +282,38 @@ func (c *checker) journals() {
 		}
 	})
 	c.expect("journals", 0, "the number of cached values", int64(len(m.values)), cached)
+}
+
+// stepRules checks a task's mailboxes, races and graceful cancellation.
+func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
+	st, j := cold.stepState(), cold.journal
+	if at, armed := alarms[r.id]; st.cancel.At != 0 && (r.state != DeadLetter || st.cancel.At > c.m.now) && (!armed || at > st.cancel.At) {
+		c.report("journals", r.id, "its graceful cancellation has no alarm")
+	}
+	if st.undone && r.state != Running {
+		c.report("journals", r.id, "it has an undone failure, but no lease")
+	}
+	if j == nil {
+		return
+	}
+	held, origins := map[string]bool{}, map[uint32]bool{}
+	for _, e := range j.all() {
+		if e.kind() == EntryMessage {
+			held[string(e.name())] = true
+		}
+		if e.has(entryExternal) {
+			if origins[e.origin()] {
+				c.report("journals", r.id, "entry %d shares its value with another entry", e.number())
+			}
+			origins[e.origin()] = true
+		}
+	}
+	for e := range j.watched() {
+		if e.kind() == EntrySignal && held[string(e.mailbox())] && e.endBy(c.m.now) == 0 {
+			c.report("journals", r.id, "entry %d waits although its mailbox has a message", e.number())
+		}
+	}
+	if races, _ := j.contests(0); len(races) > 0 && c.m.isSuspended(r) {
+		c.report("journals", r.id, "race %d is pending although it can be decided", races[0].number())
+	}
 }

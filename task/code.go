@@ -96,6 +96,10 @@ const (
 	NoSuchStep
 	// TaskSuspended refuses to run a task that waits for journal entries.
 	TaskSuspended
+	// JournalChanged refuses to confirm a failure that a repair has undone.
+	JournalChanged
+	// MailboxFull refuses a message that would exceed a limit of the task's mailboxes.
+	MailboxFull
 
 	codeCount
 )
@@ -152,6 +156,9 @@ var codeTexts = [codeCount]string{
 		"including those that finished in the last 24 h): upgrade all members",
 	JournalFull: "the journal is full (limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
 		"forget old entries when you save a checkpoint, or move work into children",
+	JournalChanged: "a repair has undone the failure that the write confirms: release the task, so that its handler starts again",
+	MailboxFull: "the task's mailboxes are full (limit 1,000 unreceived messages, 32 MiB, and 15/16 of the journal's limits): " +
+		"send the message again after the task has received some",
 	SignalTooLate: "the signal is too late: the task's wait for it has timed out or was cancelled",
 	NoSuchStep: "the journal has no entry with this name: list the entries with 'rowlock task steps'; " +
 		"a step whose error failed the task has no entry, and a plain retry runs it again",

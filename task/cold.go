@@ -34,6 +34,7 @@ type cold struct {
 	joined       []ID   // the batches that count it besides its own
 	ordered      bool   // it runs in enqueue order within its singleton key
 	spawner      ID     // the task whose child it is
+	steps        []byte // an encoded stepState, or nil
 	journal      journal
 
 	interruptions []Interruption // oldest first
@@ -82,6 +83,7 @@ const (
 	coldSpawner
 	coldJournal // always encoded last: it takes the remaining bytes
 	coldInterruptions
+	coldSteps
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -170,6 +172,9 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if len(c.interruptions) > 0 {
 		b = appendInterruptions(append(b, coldInterruptions), c.interruptions)
+	}
+	if len(c.steps) > 0 {
+		b = appendBytes(append(b, coldSteps), c.steps)
 	}
 	if c.journal != nil {
 		b = append(append(b, coldJournal), c.journal...)
@@ -280,6 +285,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.spawner = ID(r.uint())
 	case coldInterruptions:
 		c.interruptions = r.interruptions()
+	case coldSteps:
+		c.steps = r.bytes()
 	case coldJournal:
 		if c.journal, r.b = r.b, nil; len(c.journal) < journalHeader {
 			c.journal = nil

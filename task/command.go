@@ -92,6 +92,7 @@ type NewTask struct {
 	AddedBy         LeaseRef        // lease of a running task in Batch, which may add tasks after the batch is closed
 	Steps           []JournalEntry  // its initial journal
 	SpawnedBy       ID              // the task whose child it is, or 0
+	Inherits        *Inheritance    // from the task that it repeats or imports; may be nil
 
 	callbackOf ID // the batch that enqueues it, or 0
 	callback   CallbackKind
@@ -229,7 +230,11 @@ type ProgressItem struct {
 type Progress struct{ Items []ProgressItem }
 
 // Cancel cancels tasks: Items[i] = {ID, Code, State}.
-type Cancel struct{ IDs []ID }
+type Cancel struct {
+	IDs []ID
+	// Grace gives a task that is in progress this long to compensate. It requires LevelStepRules.
+	Grace Duration
+}
 
 // Replace enqueues a new task and cancels a scheduled, pending or dead-lettered task in the same step, so that workers never receive both.
 // Items[0] describes the new task, as for Enqueue. With the code NotLive or WrongState, Items[0] has the old task's ID, and nothing was

@@ -25,7 +25,8 @@
 //	dependencies                depend.go, parent.go; graph.go and workflow.go for whole graphs
 //	batches                     batch.go, batch_callback.go, batch_results.go
 //	durable steps               journal.go (encoding), journal_value.go; journal_write.go, journal_wait.go, journal_child.go,
-//	                            journal_retry.go, journal_import.go
+//	                            journal_failure.go, journal_race.go, journal_signal.go, journal_mailbox.go, journal_cancel.go,
+//	                            journal_keys.go, journal_state.go, journal_retry.go, journal_rerun.go, journal_import.go
 //	schedules                   schedule.go, schedule_fire.go, schedule_overlap.go, schedule_group.go, schedule_ledger.go
 //	corrections                 correct.go
 //	bulk operations             operation.go

@@ -20,6 +20,7 @@ const (
 	hasOrder
 	hasSteps
 	hasAddedBy
+	hasStepRules
 
 	presenceEnd
 )
@@ -47,6 +48,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasOrder, t.Ordered)
 	set(hasSteps, len(t.Steps) != 0 || t.SpawnedBy != 0)
 	set(hasAddedBy, t.AddedBy != LeaseRef{})
+	set(hasStepRules, t.usesStepRules())
 	return p
 }
 
@@ -106,6 +108,9 @@ func (t *NewTask) append(b []byte) []byte {
 	if p&hasAddedBy != 0 {
 		b = appendUint(appendUint(b, uint64(t.AddedBy.ID)), t.AddedBy.Token)
 	}
+	if p&hasStepRules != 0 {
+		b = t.appendStepRules(b)
+	}
 	return b
 }
 
@@ -162,6 +167,9 @@ func (t *NewTask) read(r *reader) {
 	}
 	if p&hasAddedBy != 0 {
 		t.AddedBy = LeaseRef{ID: ID(r.uint()), Token: r.uint()}
+	}
+	if p&hasStepRules != 0 {
+		t.readStepRules(r)
 	}
 	t.Ordered = p&hasOrder != 0
 }
@@ -346,8 +354,19 @@ func (c *Progress) decode(r *reader) {
 	}
 }
 
-func (c *Cancel) encode(b []byte) []byte { return appendIDs(b, c.IDs) }
-func (c *Cancel) decode(r *reader)       { c.IDs = r.ids() }
+func (c *Cancel) encode(b []byte) []byte {
+	if b = appendIDs(b, c.IDs); c.Grace != 0 {
+		b = appendInt(b, c.Grace)
+	}
+	return b
+}
+
+func (c *Cancel) decode(r *reader) {
+	if c.IDs = r.ids(); len(r.b) > 0 {
+		c.Grace = r.int()
+	}
+}
+
 func (c *Retry) encode(b []byte) []byte  { return appendIDs(b, c.IDs) }
 func (c *Retry) decode(r *reader)        { c.IDs = r.ids() }
 func (c *Delete) encode(b []byte) []byte { return append(appendIDs(b, c.IDs), byte(c.Only)) }

@@ -136,6 +136,7 @@ func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, deps *resolvedPare
 	}
 	m.tasks.setShape(r, shape)
 	m.adoptSteps(r, t)
+	m.inherit(r, t.Inherits)
 	m.index.put(r.id, s)
 	q.enqueued++
 	q.live[None]++

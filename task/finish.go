@@ -30,15 +30,16 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	}
 	if o.Revoke != NotRevoked && o.Kind != OutcomeComplete {
 		m.revoke(r, o.Revoke)
+		m.confirmStepFailures(s, r)
 	}
 	if o.Kind != OutcomeComplete && m.cancelIfStopping(s, r) {
 		return Item{ID: o.ID, State: Cancelled}
 	}
 	switch o.Kind {
 	case OutcomeComplete:
-		m.toFinished(s, r, Completed, NoReason, o.Data)
-		return Item{ID: o.ID, State: Completed}
+		return Item{ID: o.ID, State: m.complete(s, r, o.Data)}
 	case OutcomeFail:
+		m.reopenSteps(s, r, markByRetry)
 		m.fail(s, r, CauseFailed, string(o.Data), o.Delay)
 	case OutcomeFailPermanent:
 		m.fail(s, r, CausePermanent, string(o.Data), 0)
@@ -54,6 +55,21 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	return Item{ID: o.ID, State: r.state}
 }
 
+// complete ends the attempt of a handler that has returned, and returns the task's new state.
+func (m *Machine) complete(s slot, r *record, result []byte) State {
+	if r.flags&flagJournal != 0 && m.level >= LevelStepRules {
+		if c := m.stepStateOf(r).cancel; c.Delivered != 0 {
+			m.endCompensated(s, r, c)
+			return Cancelled
+		}
+		if m.keepForMessages(s, r) {
+			return r.state
+		}
+	}
+	m.toFinished(s, r, Completed, NoReason, result)
+	return Completed
+}
+
 // heldUnder reports whether the task is running under the given token.
 func (m *Machine) heldUnder(r *record, token uint64) bool {
 	return r.state == Running && m.tasks.extra(r).token == token
@@ -67,7 +83,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
 	m.detail.trim(&c)
 	x.failures = increment(x.failures, m.level)
-	delay := max(m.backoff(r, &c, x.failures), minDelay)
+	delay := m.delayWithinGrace(r, max(m.backoff(r, &c, x.failures), minDelay))
 	m.setCold(r, c)
 	q := m.queueOf(r)
 	q.failures++
@@ -98,7 +114,7 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 	m.leave(s, r)
 	x := m.tasks.extend(r)
 	x.attempt--
-	x.at = after(m.now, d)
+	x.at = after(m.now, m.delayWithinGrace(r, d))
 	m.transit(s, r, Scheduled)
 }
 
@@ -107,6 +123,7 @@ func (m *Machine) timedOut(s slot, r *record) {
 	if m.cancelIfStopping(s, r) {
 		return
 	}
+	m.confirmStepFailures(s, r)
 	timeout := m.tasks.shape(r).timeout
 	m.fail(s, r, CauseTimeout, fmt.Sprintf("attempt timed out after %d.%03d s", timeout/1000, timeout%1000), 0)
 }

@@ -165,6 +165,10 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
 	shape.keys = m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)
 	m.tasks.setShape(r, shape)
 	m.adoptSteps(r, &t.NewTask)
+	m.inherit(r, t.Inherits)
+	if len(t.Steps) > 0 && m.level >= LevelStepRules { // progress may have restarted the count of failures
+		m.setBaseline(r, uint16(max(int(t.Attempt)-int(t.Failures)-int(t.Deaths), 0)))
+	}
 	m.index.put(r.id, s)
 	m.dirty.reimported = append(m.dirty.reimported, r.id)
 	m.clearParentOutcome(r.id)

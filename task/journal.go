@@ -40,6 +40,8 @@ const (
 	EntrySleep
 	EntrySignal
 	EntryChild
+	EntryRace    // requires LevelStepRules
+	EntryMessage // likewise
 
 	entryKindCount
 )
@@ -69,7 +71,7 @@ const (
 	journalRemaining   = 8  // uint32: awaited entries that must finish before the task resumes
 	journalValueBytes  = 12 // uint32: the size of all stored values
 	journalWrittenAt   = 16 // Time: when a worker last added or changed an entry
-	journalWriterStart = 24 // Time: when that worker's lease was granted
+	journalWriterStart = 24 // Time: when the last lease began that did so without JournalWrite.ConfirmsFailures
 	journalFurthest    = 32 // uint32: the number at which the handler last reached a new entry or saved a checkpoint
 	journalHeader      = 36
 )
@@ -128,7 +130,7 @@ func (j journal) valid() bool {
 	var count, last uint32
 	values := 0
 	for rest := entry(j[journalHeader:]); len(rest) > 0; rest = rest[rest.size():] {
-		if len(rest) < entryHeader || !rest.valid() || rest.size() > len(rest) || rest.number() <= last {
+		if len(rest) < entryHeader || !rest.valid() || !rest.validExtension() || rest.size() > len(rest) || rest.number() <= last {
 			return false
 		}
 		count, last, values = count+1, rest.number(), values+rest.storedBytes()
@@ -136,7 +138,7 @@ func (j journal) valid() bool {
 	return count == j.get(journalCount) && last <= j.get(journalLast) && values == int(j.get(journalValueBytes))
 }
 
-// entry is one encoded journal entry: fixed fields, the name, and the value if it is inline.
+// entry is one encoded journal entry: fixed fields, the name, an optional extension, and the value if it is inline.
 type entry []byte
 
 // Offsets in an entry.
@@ -148,8 +150,8 @@ const (
 	entryNumber  = 4  // uint32
 	entryStarted = 8  // Time
 	entryEnded   = 16 // Time; for a pending child, the deadline for importing it, or 0
-	entryRef     = 24 // uint64: the deadline of a sleep or signal, the ID of a child, or the revision of a checkpoint
-	entryLen     = 32 // uint32: the size of the value (for a failed entry, the error text)
+	entryRef     = 24 // uint64: a sleep's or signal's deadline, a child's ID, a checkpoint's revision, or the size of a step's error detail
+	entryLen     = 32 // uint32: the size of the value (for a failed entry, the error text and then its detail)
 	entrySum     = 36 // uint32: the CRC-32C of the value
 	entryReached = 40 // uint32: see entry.position
 	entryHeader  = 44
@@ -163,6 +165,15 @@ const (
 	entryExternal
 	// entryOmitted: the value did not fit in the journal.
 	entryOmitted
+	// entryReopened: a retry wants this failed step to run again. For a child, see Machine.undoChildFailure.
+	entryReopened
+	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal or message, the candidates of a race,
+	// or the beginning of a step's error text, which the history keeps even if the error's detail is large.
+	entryExtended
+
+	// The remaining bits hold an entryMark.
+	entryMarkShift = 5
+	entryMarkBits  = 7 << entryMarkShift
 )
 
 // newEntry encodes a pending entry without a value.
@@ -196,9 +207,68 @@ func (e entry) setPosition(p uint32) { binary.LittleEndian.PutUint32(e[entryReac
 
 func (e entry) size() int {
 	if e.has(entryExternal | entryOmitted) {
-		return e.nameEnd()
+		return e.valueStart()
 	}
-	return e.nameEnd() + e.valueLen()
+	return e.valueStart() + e.valueLen()
+}
+
+const extensionHeader = 4
+
+func (e entry) valueStart() int {
+	n := e.nameEnd()
+	if e.has(entryExtended) {
+		n += extensionHeader + int(binary.LittleEndian.Uint32(e[n:]))
+	}
+	return n
+}
+
+// inline returns the value, or nothing if it is stored elsewhere.
+func (e entry) inline() []byte { return e[e.valueStart():] }
+
+// extension returns the entry's extension, or nil.
+func (e entry) extension() []byte {
+	if !e.has(entryExtended) {
+		return nil
+	}
+	return e[e.nameEnd()+extensionHeader : e.valueStart()]
+}
+
+// extended returns a copy of e up to its name, followed by the extension unless that is empty.
+func (e entry) extended(extension []byte) entry {
+	out := append(make(entry, 0, e.nameEnd()+extensionSize(len(extension))), e[:e.nameEnd()]...)
+	if out[entryFlags] &^= entryExtended; len(extension) == 0 {
+		return out
+	}
+	out[entryFlags] |= entryExtended
+	return append(binary.LittleEndian.AppendUint32(out, uint32(len(extension))), extension...)
+}
+
+// extensionSize returns how much an extension of n bytes adds to an entry.
+func extensionSize(n int) int {
+	if n == 0 {
+		return 0
+	}
+	return extensionHeader + n
+}
+
+// validExtension reports whether the extension of an entry from the disk is complete. e may include later entries.
+func (e entry) validExtension() bool {
+	if !e.has(entryExtended) {
+		return e.kind() != EntryRace && e.kind() != EntryMessage
+	}
+	if len(e) < e.nameEnd()+extensionHeader || binary.LittleEndian.Uint32(e[e.nameEnd():]) > maxJournalBytes || len(e) < e.valueStart() {
+		return false
+	}
+	v := e.envelope()
+	return v == nil || len(v) >= envelopeMailbox && len(v) <= envelopeMailbox+MaxEntryName
+}
+
+// detailLen returns the size of the error detail at the end of a failed step's value.
+func (e entry) detailLen() int {
+	if e.kind() != EntryStep || e.state() != EntryFailed || !e.has(entryExtended) {
+		return 0
+	}
+	return int(min(e.ref(), uint64(e.valueLen())))
 }
 
 // storedBytes is how much the value counts towards MaxJournalValueBytes.
@@ -237,11 +307,11 @@ func (e entry) holds(value []byte) bool {
 	return e.valueLen() == len(value) && e.valueSum() == crc32.Checksum(value, castagnoli)
 }
 
-// with returns a copy of e that has the given state, end time and value, and is not awaited. storage is entryExternal, entryOmitted, or 0
-// for an inline value.
+// with returns a copy of e that has the given state, end time and value, and is neither awaited nor marked. storage is entryExternal,
+// entryOmitted, or 0 for an inline value.
 func (e entry) with(state EntryState, ended Time, value []byte, storage byte) entry {
-	out := append(entry(nil), e[:e.nameEnd()]...)
-	out[entryState], out[entryFlags] = byte(state), storage
+	out := append(entry(nil), e[:e.valueStart()]...)
+	out[entryState], out[entryFlags] = byte(state), storage|e[entryFlags]&entryExtended
 	binary.LittleEndian.PutUint64(out[entryEnded:], uint64(ended))
 	out.setLen(len(value))
 	binary.LittleEndian.PutUint32(out[entrySum:], crc32.Checksum(value, castagnoli))
@@ -251,11 +321,16 @@ func (e entry) with(state EntryState, ended Time, value []byte, storage byte) en
 	return out
 }
 
+// omitValue marks a value that is not inline as missing.
+func (e entry) omitValue() {
+	e[entryFlags] = e[entryFlags]&^(entryAwaited|entryExternal) | entryOmitted
+}
+
 func (e entry) setLen(n int) { binary.LittleEndian.PutUint32(e[entryLen:], uint32(n)) }
 
 func (e entry) valid() bool {
-	storage := e[entryFlags] &^ entryAwaited
-	return e.kind() != NoEntry && e.kind() < entryKindCount && e.state() != 0 && e.state() < entryStateCount &&
+	storage := e[entryFlags] & (entryExternal | entryOmitted)
+	return e.kind() != NoEntry && e.kind() < entryKindCount && e.state() != 0 && e.state() < entryStateCount && e.mark() < entryMarkCount &&
 		(storage == entryOmitted || e.valueLen() <= MaxEntryValue && (storage == 0 || storage == entryExternal && e.valueLen() > 0))
 }
 
@@ -303,25 +378,29 @@ func (m *Machine) splice(r *record, j journal, offset, n int, with []byte) journ
 }
 
 // appendEntry adds a pending entry, and returns the journal and the entry's offset.
-func (m *Machine) appendEntry(r *record, kind EntryKind, name string, started Time, ref uint64) (journal, int) {
+func (m *Machine) appendEntry(r *record, kind EntryKind, name string, started Time, ref uint64, extension []byte) (journal, int) {
 	j := m.openJournal(r)
 	j.add(journalLast, 1)
 	j.add(journalCount, 1)
-	return m.splice(r, j, len(j), 0, newEntry(kind, name, j.get(journalLast), started, ref)), len(j)
+	e := newEntry(kind, name, j.get(journalLast), started, ref)
+	if len(extension) > 0 {
+		e = e.extended(extension)
+	}
+	return m.splice(r, j, len(j), 0, e), len(j)
 }
 
-// setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is omitted.
+// setEntry gives the entry at an offset a state and a value. A value beyond the journal's limit is omitted, except a race's.
 func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, ended Time, value []byte) journal {
 	old := j.at(offset)
 	m.dropValue(r, j, old)
 	var storage byte
 	switch {
 	case len(value) == 0:
-	case len(value) > MaxEntryValue || int(j.get(journalValueBytes))+len(value) > m.bounds.journalValueBytes:
+	case len(value) > MaxEntryValue || int(j.get(journalValueBytes))+len(value) > m.bounds.journalValueBytes && old.kind() != EntryRace:
 		storage = entryOmitted
 	case len(value) > maxInlineValue || len(j) >= maxInlineJournal:
 		storage = entryExternal
-		m.putValue(valueKey{r.id, old.number()}, value)
+		m.putValue(valueKey{r.id, old.origin()}, value)
 	}
 	e := old.with(state, ended, value, storage)
 	j.add(journalValueBytes, e.storedBytes())
@@ -332,7 +411,7 @@ func (m *Machine) setEntry(r *record, j journal, offset int, state EntryState, e
 func (m *Machine) dropValue(r *record, j journal, e entry) {
 	j.add(journalValueBytes, -e.storedBytes())
 	if e.has(entryExternal) {
-		m.deleteValue(valueKey{r.id, e.number()})
+		m.deleteValue(valueKey{r.id, e.origin()})
 	}
 }
 
@@ -374,8 +453,12 @@ func (u *journalUsage) remove(e entry) {
 
 // admits reports whether one more entry fits in the journal.
 func (u journalUsage) admits(b *bounds, name string, value []byte) bool {
-	return u.entries < b.journalEntries && u.bytes+entryHeader+len(name) <= maxJournalBytes &&
-		u.values+len(value) <= b.journalValueBytes && u.last < math.MaxUint32
+	return u.fits(b, entryHeader+len(name), len(value))
+}
+
+// fits is admits for an entry of a given size without its value.
+func (u journalUsage) fits(b *bounds, size, value int) bool {
+	return u.entries < b.journalEntries && u.bytes+size <= maxJournalBytes && u.values+value <= b.journalValueBytes && u.last < math.MaxUint32
 }
 
 func validEntry(name string, value []byte) bool {

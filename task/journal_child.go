@@ -14,8 +14,9 @@ func (t *NewTask) canBeChild() bool {
 }
 
 // spawn creates a child of a running task.
-func (m *Machine) spawn(parent *record, t *NewTask) Item {
-	child := *t
+func (m *Machine) spawn(parent *record, name string, t *NewTask) Item {
+	child, st := *t, m.stepStateOf(parent)
+	child.Inherits = st.inheritanceOfChild(name)
 	child.SpawnedBy, child.AddedBy = parent.id, LeaseRef{ID: parent.id, Token: m.tasks.extra(parent).token}
 	return m.accept(&child)
 }
@@ -65,25 +66,43 @@ func (m *Machine) childEnded(parent, child ID, state EntryState, value []byte) {
 		return
 	}
 	r := m.tasks.at(s)
-	j := m.journalOf(r)
-	var own, earlier int // an entry that was copied from another cluster may have the ID of a later child
-	for offset, e := range j.all() {
-		if e.child() == child {
-			earlier, own = own, offset
-		}
+	own, earlier, racing := m.journalOf(r).findChild(child)
+	if racing && own != 0 { // a deadline that has passed comes first
+		m.expireEntries(s, r)
+		own, earlier, _ = m.journalOf(r).findChild(child)
 	}
 	if own == 0 {
 		return
 	}
+	j := m.journalOf(r)
 	e := j.at(own)
-	// An operator may retry a child before its dead parent. If the child then completes, its result replaces the unhandled failure.
-	if e.state() == EntryPending || state == EntryDone && r.state == DeadLetter && e.state() == EntryFailed && j.unhandled(e) {
+	// An operator may retry a child before its parent. If the child then completes, its result replaces the unhandled failure.
+	follows := state == EntryDone && e.state() == EntryFailed && j.unhandled(e)
+	if follows && m.level >= LevelStepRules {
+		j = m.undoChildFailure(s, r, j, own)
+		e = j.at(own)
+	}
+	if e.state() == EntryPending || follows && r.state == DeadLetter {
 		j = m.finishEntry(s, r, j, own, state, value)
 	}
 	if earlier != 0 && j.at(earlier).state() == EntryPending {
 		m.finishEntry(s, r, j, earlier, EntryFailed, []byte(lostChild))
 	}
+	if racing {
+		m.decideRaces(s, r)
+	}
 	m.resumeIfReady(s, r)
+}
+
+// findChild returns the offsets of a child's entry and of an earlier entry with the same ID, which was copied from another cluster. Either
+// may be 0. It also reports whether a race is pending.
+func (j journal) findChild(id ID) (own, earlier int, racing bool) {
+	for offset, e := range j.all() {
+		if racing = racing || e.isOpenRace(); e.child() == id {
+			earlier, own = own, offset
+		}
+	}
+	return own, earlier, racing
 }
 
 const lostChild = "the task is no longer live, and its outcome is unknown"
@@ -122,7 +141,8 @@ func (m *Machine) abandonChildren(r *record) {
 	}
 }
 
-// stepAbandoned cancels abandoned children, depth first, so that the list stays short.
+// stepAbandoned cancels abandoned children, depth first, so that the list stays short. A child that is being cancelled
+// gracefully keeps its grace period.
 func (m *Machine) stepAbandoned() {
 	for ; len(m.abandoned) > 0 && m.budget > 0; m.budget-- {
 		last := len(m.abandoned) - 1
@@ -134,7 +154,7 @@ func (m *Machine) stepAbandoned() {
 			continue
 		}
 		r := m.tasks.at(s)
-		if r.flags&flagChild == 0 {
+		if r.flags&flagChild == 0 || m.windDown(s, r) {
 			continue
 		}
 		if r.state == Running {

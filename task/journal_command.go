@@ -22,7 +22,63 @@ type JournalWrite struct {
 	Revision uint64
 	Child    *NewTask
 	Forget   []uint32 // numbers of entries to remove
-	Cancel   []uint32 // numbers of pending entries to cancel
+	Cancel   []uint32 // numbers of pending entries to cancel, or of signal entries whose messages return to their mailboxes
+
+	// The remaining fields require LevelStepRules.
+
+	Detail  []byte // of a failed step's error
+	Reopen  Reopen
+	Confirm []uint32 // numbers of failures that stand from now on
+	// ConfirmsFailures says that the worker uses Confirm. Otherwise a write confirms all failures that ended before the lease began.
+	ConfirmsFailures bool
+	ForgetPrefix     string   // starts a new iteration if Forget removes an entry
+	Mailbox          string   // of a signal; empty means its name
+	Candidates       []uint32 // of a race
+	Keep             bool     // a race does not cancel its losers
+	Until            Time     // the end of a sleep, instead of Duration
+	Interrupt        bool     // deliver the task's graceful cancellation in place of a step
+}
+
+// MaxErrorDetail is the size of the detail of a step's error.
+const MaxErrorDetail = 16 << 10
+
+// WriteNotes is the part of a write's result that LevelStepRules adds.
+type WriteNotes struct {
+	Candidates      []JournalEntry // of a decided race
+	Iteration       uint32         // of ForgetPrefix
+	CancelRequested bool
+}
+
+// UsesStepRules reports whether the write requires LevelStepRules.
+func (w *JournalWrite) UsesStepRules() bool {
+	return w.ConfirmsFailures || w.Kind > EntryChild || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0 ||
+		w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt
+}
+
+func (c *WriteJournal) usesStepRules() bool {
+	for i := range c.Writes {
+		if c.Writes[i].UsesStepRules() {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *WriteJournal) level() uint32 {
+	level := stepLevel(c.usesStepRules())
+	for i := range c.Writes {
+		if child := c.Writes[i].Child; child != nil {
+			level = max(level, child.level())
+		}
+	}
+	return level
+}
+
+func stepLevel(usesRules bool) uint32 {
+	if usesRules {
+		return LevelStepRules
+	}
+	return LevelSteps
 }
 
 // Signal delivers a named value to a live task: Items[0] = {ID, Code, State}. Code Existing means that the task already has the signal.
@@ -32,6 +88,27 @@ type Signal struct {
 	Queue, UniqueKey string
 	Name             string
 	Payload          []byte
+	// MessageID and Start each make the signal a message, which joins the mailbox Name. They require LevelStepRules.
+	MessageID string
+	Start     *NewTask // enqueued in Queue if no task holds UniqueKey
+}
+
+// The values of Item.Other in the result of a Signal.
+const (
+	// SignalQueued means that the task has another signal with the name, and keeps this one for the next wait.
+	SignalQueued = 1 + iota
+	// SignalStarted means that the command enqueued the task.
+	SignalStarted
+)
+
+func (c *Signal) isMessage() bool { return c.MessageID != "" || c.Start != nil }
+
+// digest identifies the message, or is 0 if it has no ID.
+func (c *Signal) digest() uint64 {
+	if c.MessageID == "" {
+		return 0
+	}
+	return digestOf([]byte(c.MessageID))
 }
 
 // Rewind removes the entries named Name and all entries that the handler reached later, and retries the task: Items[0] = {ID, Code, State}.
@@ -40,6 +117,10 @@ type Signal struct {
 type Rewind struct {
 	ID   ID
 	Name string
+	// Only repeats the named entries and keeps all others. It requires LevelStepRules. A failed child that is live is retried. One that is
+	// not must be described by Child, or the code is ResolveAgain.
+	Only  bool
+	Child ParentOutcome // its ID, State and Result; the state is None if the proposer did not find it
 }
 
 // HasChildren reports whether the command may create tasks.
@@ -64,7 +145,32 @@ func (c *WriteJournal) encode(b []byte) []byte {
 			b = w.Child.append(b)
 		}
 	}
+	if !c.usesStepRules() {
+		return b
+	}
+	for i := range c.Writes {
+		w := &c.Writes[i]
+		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
+		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
+		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt)
+	}
 	return b
+}
+
+// appendFlags encodes up to eight booleans in one byte.
+func appendFlags(b []byte, flags ...bool) []byte {
+	var bits byte
+	for i, set := range flags {
+		bits |= byte(b2i(set)) << i
+	}
+	return append(b, bits)
+}
+
+func (r *reader) flags(flags ...*bool) {
+	bits := r.byteMax(byte(1<<len(flags) - 1))
+	for i, flag := range flags {
+		*flag = bits>>i&1 != 0
+	}
 }
 
 // minJournalWrite is the smallest encoding of a JournalWrite.
@@ -83,20 +189,52 @@ func (c *WriteJournal) decode(r *reader) {
 			w.Child.read(r)
 		}
 	}
+	if len(r.b) == 0 {
+		return
+	}
+	for i := range c.Writes {
+		w := &c.Writes[i]
+		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
+		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
+		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt)
+	}
 }
 
 func (c *Signal) encode(b []byte) []byte {
 	b = appendBytes(appendBytes(appendUint(b, uint64(c.ID)), c.Queue), c.UniqueKey)
-	return appendBytes(appendBytes(b, c.Name), c.Payload)
+	if b = appendBytes(appendBytes(b, c.Name), c.Payload); !c.isMessage() {
+		return b
+	}
+	if b = appendBytes(b, c.MessageID); c.Start != nil {
+		b = c.Start.append(b)
+	}
+	return b
 }
 
 func (c *Signal) decode(r *reader) {
 	c.ID, c.Queue, c.UniqueKey = ID(r.uint()), r.string(), r.string()
-	c.Name, c.Payload = r.string(), r.bytes()
+	if c.Name, c.Payload = r.string(), r.bytes(); len(r.b) > 0 {
+		c.MessageID = r.string()
+	}
+	if len(r.b) > 0 {
+		c.Start = new(NewTask)
+		c.Start.read(r)
+	}
 }
 
-func (c *Rewind) encode(b []byte) []byte { return appendBytes(appendUint(b, uint64(c.ID)), c.Name) }
-func (c *Rewind) decode(r *reader)       { c.ID, c.Name = ID(r.uint()), r.string() }
+func (c *Rewind) encode(b []byte) []byte {
+	if b = appendBytes(appendUint(b, uint64(c.ID)), c.Name); !c.Only {
+		return b
+	}
+	return appendBytes(append(appendUint(b, uint64(c.Child.ID)), byte(c.Child.State)), c.Child.Result)
+}
+
+func (c *Rewind) decode(r *reader) {
+	c.ID, c.Name = ID(r.uint()), r.string()
+	if c.Only = len(r.b) > 0; c.Only {
+		c.Child = ParentOutcome{ID: ID(r.uint()), State: State(r.byteMax(byte(stateCount - 1))), Result: r.bytes()}
+	}
+}
 
 func appendNumbers(b []byte, numbers []uint32) []byte {
 	b = appendUint(b, uint64(len(numbers)))
@@ -139,4 +277,44 @@ func (r *reader) entries() (entries []JournalEntry) {
 		})
 	}
 	return entries
+}
+
+// usesStepRules reports whether a new task requires LevelStepRules.
+func (t *NewTask) usesStepRules() bool {
+	for i := range t.Steps {
+		if t.Steps[i].usesStepRules() {
+			return true
+		}
+	}
+	return t.Inherits != nil
+}
+
+func (e *JournalEntry) usesStepRules() bool {
+	return e.Kind > EntryChild || e.DetailLen != 0 || e.Mailbox != "" || len(e.Candidates) > 0 || e.Digest != 0 ||
+		e.Provisional || e.ByOperator || e.Reopened || e.Confirmed || e.Interrupted || e.Keep || e.Starts
+}
+
+// appendStepRules encodes the fields of a new task and of its entries that LevelStepRules adds.
+func (t *NewTask) appendStepRules(b []byte) []byte {
+	for i := range t.Steps {
+		e := &t.Steps[i]
+		b = appendUint(appendNumbers(appendBytes(appendUint(b, uint64(e.DetailLen)), e.Mailbox), e.Candidates), e.Digest)
+		b = appendFlags(b, e.Provisional, e.ByOperator, e.Reopened, e.Confirmed, e.Interrupted, e.Keep, e.Starts)
+	}
+	if b = appendBool(b, t.Inherits != nil); t.Inherits != nil {
+		b = t.Inherits.append(b)
+	}
+	return b
+}
+
+func (t *NewTask) readStepRules(r *reader) {
+	for i := range t.Steps {
+		e := &t.Steps[i]
+		e.DetailLen, e.Mailbox, e.Candidates, e.Digest = r.number(), r.string(), r.numbers(), r.uint()
+		r.flags(&e.Provisional, &e.ByOperator, &e.Reopened, &e.Confirmed, &e.Interrupted, &e.Keep, &e.Starts)
+	}
+	if r.bool() {
+		t.Inherits = new(Inheritance)
+		t.Inherits.read(r)
+	}
 }

@@ -47,7 +47,7 @@ func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) 
 		}
 		return len(rest) > 0 && rest[0].First <= e.number()
 	}
-	out.JournalPage = j.pageWithout(unchanged, after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, id, e) })
+	out.JournalPage = m.workerPage(m.tasks.at(s), unchanged, after, budget)
 	return out
 }
 
@@ -56,7 +56,7 @@ func (j journal) version() (version []byte) {
 	for offset, e := range j.all() {
 		if rest--; rest&(rest+1) == 0 { // 2^n - 1 entries follow
 			end := offset + len(e)
-			version = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(version, e.number()), xxhash.Sum64(j[start:end]))
+			version = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(version, e.number()), j.blockHash(start, end))
 			start = end
 		}
 	}
@@ -74,7 +74,7 @@ func (j journal) unchangedSince(version []byte) (ranges []NumberRange) {
 		for end < len(j) && j.at(end).number() <= last {
 			end += len(j.at(end))
 		}
-		if xxhash.Sum64(j[start:end]) == binary.LittleEndian.Uint64(version[4:]) {
+		if j.blockHash(start, end) == binary.LittleEndian.Uint64(version[4:]) {
 			if n := len(ranges) - 1; n >= 0 && ranges[n].Last == first-1 {
 				ranges[n].Last = last
 			} else {
@@ -84,4 +84,9 @@ func (j journal) unchangedSince(version []byte) (ranges []NumberRange) {
 		first = last + 1
 	}
 	return ranges
+}
+
+// blockHash includes journalWriterStart, which decides whether the block's failures are provisional.
+func (j journal) blockHash(start, end int) uint64 {
+	return xxhash.Sum64(j[start:end]) ^ uint64(j.time(journalWriterStart))
 }

@@ -1,9 +1,15 @@
 package task
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // validSteps reports whether a new task's initial journal is within the limits, and has each name and child once.
 func (t *NewTask) validSteps(b *bounds) bool {
+	if t.Inherits != nil && !t.Inherits.valid() {
+		return false
+	}
 	if len(t.Steps) == 0 {
 		return true
 	}
@@ -15,21 +21,60 @@ func (t *NewTask) validSteps(b *bounds) bool {
 	usage := journalUsage{bytes: journalHeader + maxInlineJournal}
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if !e.valid() || names[identity{e.Kind, e.Name}] || e.Child != 0 && children[e.Child] || !usage.admits(b, e.Name, e.Value) {
+		if !e.valid() || names[identity{e.Kind, e.Name}] || e.Child != 0 && children[e.Child] {
 			return false
 		}
-		names[identity{e.Kind, e.Name}], children[e.Child] = true, true
-		usage.entries, usage.bytes, usage.values = usage.entries+1, usage.bytes+entryHeader+len(e.Name), usage.values+len(e.Value)
+		size := entryHeader + len(e.Name) + extensionSize(len(e.extension(nil)))
+		if !usage.fits(b, size, len(e.Value)) {
+			return false
+		}
+		names[identity{e.Kind, e.Name}], children[e.Child] = e.Kind != EntryMessage, true
+		usage.entries, usage.bytes, usage.values = usage.entries+1, usage.bytes+size, usage.values+len(e.Value)
 	}
 	return true
 }
 
 func (e *JournalEntry) valid() bool {
-	if e.State == EntryPending && e.Kind != EntrySignal && e.Kind != EntryChild && (e.Kind != EntrySleep || e.Deadline <= 0) {
+	if e.State == EntryPending && e.Kind != EntrySignal && e.Kind != EntryChild && e.Kind != EntryRace && (e.Kind != EntrySleep || e.Deadline <= 0) {
 		return false // the pending entry could never finish
 	}
 	return e.Kind != NoEntry && e.State != 0 && validEntry(e.Name, e.Value) &&
-		max(e.Number, e.Position) <= math.MaxUint32-MaxJournalEntries
+		max(e.Number, e.Position) <= math.MaxUint32-MaxJournalEntries && e.validRules()
+}
+
+func (e *JournalEntry) validRules() bool {
+	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
+		(e.Mailbox == "" || e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName) &&
+		(e.DetailLen == 0 || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < len(e.Value))
+}
+
+// extension returns the extension of the entry when it is added to j.
+func (e *JournalEntry) extension(j journal) []byte {
+	switch {
+	case e.Kind == EntryRace:
+		return encodeCandidates(e.Candidates)
+	case e.Kind == EntryMessage || e.Kind == EntrySignal && (e.Mailbox != "" || e.Digest != 0 || e.Starts):
+		return newEnvelope(0, e.Digest, e.Starts, e.Mailbox)
+	case e.DetailLen != 0:
+		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])
+	}
+	return nil
+}
+
+// restoreMark gives an adopted entry the mark that e describes.
+func (e *JournalEntry) restoreMark(adopted entry) {
+	switch {
+	case e.Interrupted && e.State == EntryCancelled:
+		adopted.setMark(markInterrupted)
+	case !adopted.failed():
+	case e.Confirmed:
+		adopted.setMark(markConfirmed)
+	case e.Provisional && e.Kind == EntryStep:
+		if adopted.setMark(markByRetry); e.ByOperator {
+			adopted.setMark(markByOperator)
+		}
+		adopted[entryFlags] |= byte(b2i(e.Reopened)) * entryReopened
+	}
 }
 
 // adoptSteps gives a task that is being created its parent and its initial journal. The entries keep their numbers if the numbers ascend,
@@ -47,10 +92,12 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 		if j := m.openJournal(r); e.Number > j.get(journalLast) {
 			j.set(journalLast, e.Number-1)
 		}
-		j, offset := m.appendEntry(r, e.Kind, e.Name, e.StartedAt, e.ref())
-		position := e.Position
-		if position == 0 && (e.Kind != EntrySignal || e.State != EntryDone) {
+		j, offset := m.appendEntry(r, e.Kind, e.Name, e.StartedAt, e.ref(), e.extension(m.journalOf(r)))
+		position, sent := e.Position, e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
+		if position == 0 && !sent {
 			position = j.get(journalLast)
+		} else if e.Kind == EntryMessage {
+			position = 0
 		}
 		j.at(offset).setPosition(position)
 		furthest = max(furthest, j.at(offset).lastReached())
@@ -58,16 +105,33 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 			j = m.setEntry(r, j, offset, e.State, e.FinishedAt, e.Value)
 		}
 		if e.Omitted && e.State != EntryPending && len(e.Value) == 0 {
-			j.at(offset)[entryFlags] = entryOmitted
+			j.at(offset).omitValue()
 		}
-		if e.Kind != EntrySignal || e.State != EntryDone { // a worker wrote the entry, under a lease that began no later than e.StartedAt
+		e.restoreMark(j.at(offset))
+		if !sent { // a worker wrote the entry, under a lease that began no later than e.StartedAt
 			j.setTime(journalWrittenAt, m.now)
 			j.setTime(journalWriterStart, max(j.time(journalWriterStart), e.StartedAt))
 		}
 	}
 	j := m.journalOf(r)
+	if slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Provisional }) { // the entries say which failures stand
+		j.setTime(journalWriterStart, 0)
+	}
 	j.set(journalFurthest, furthest)
 	j.set(journalLast, max(j.get(journalLast), furthest))
+}
+
+// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it decides by time which failures stand, and its
+// workers derive keys from the task's ID. A task with other data of LevelStepRules still requires that level.
+func (t *NewTask) LimitTo(level uint32) {
+	if level >= LevelStepRules {
+		return
+	}
+	t.Inherits, t.Steps = nil, slices.Clone(t.Steps)
+	for i := range t.Steps {
+		e := &t.Steps[i]
+		e.Provisional, e.ByOperator, e.Reopened, e.Confirmed = false, false, false, false
+	}
 }
 
 // An import may bring a parent and its children in any order and in separate commands, while workers already run the tasks that have
@@ -128,6 +192,7 @@ func (m *Machine) rejoinParent(child *record) {
 	j := m.journalOf(r)
 	if offset := j.ofChild(child.id); offset != 0 {
 		m.rejoin(s, r, j, offset)
+		m.decideRaces(s, r)
 		m.resumeIfReady(s, r)
 	}
 }

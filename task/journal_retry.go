@@ -10,50 +10,33 @@ import (
 // retrySuffix ends the name of the sleep between the attempts of a step. The step's failure is final if there is no such sleep.
 const retrySuffix = " (retry)"
 
-// unhandled reports whether e ended after the start of the last attempt that wrote to the journal. An attempt sees the journal as it was
-// when the attempt was leased. No entry can therefore depend on the outcome of an unhandled entry, and that outcome can safely be undone.
-func (j journal) unhandled(e entry) bool { return e.ended() > j.time(journalWriterStart) }
-
-// finalFailures returns the sorted numbers of the failed steps that are not waiting for a retry. passed lists the failures after which the
-// handler continued, and last lists the others.
-func (j journal) finalFailures() (passed, last []uint32) {
-	retrying := map[string]bool{}
+// retrying returns the names of the steps that wait for a retry of their own.
+func (j journal) retrying() map[string]bool {
+	names := map[string]bool{}
 	for _, e := range j.all() {
 		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep {
-			retrying[string(name)] = true
-		}
-	}
-	for _, e := range j.all() {
-		switch {
-		case e.kind() != EntryStep || e.state() != EntryFailed || retrying[string(e.name())]:
-		case e.number() < j.get(journalFurthest):
-			passed = append(passed, e.number())
-		default:
-			last = append(last, e.number())
-		}
-	}
-	return passed, last
-}
-
-// ReplayedFailures returns the names of the failed steps and children of a live task that a retry replays instead of running them again.
-func (m *Machine) ReplayedFailures(id ID) (names []string) {
-	s := m.index.get(id)
-	if s == 0 {
-		return nil
-	}
-	j := m.journalOf(m.tasks.at(s))
-	passed, _ := j.finalFailures()
-	for _, e := range j.all() {
-		if contains(passed, e.number()) || e.kind() == EntryChild && e.state() == EntryFailed && !j.unhandled(e) {
-			names = append(names, string(e.name()))
+			names[string(name)] = true
 		}
 	}
 	return names
 }
 
-// reopenFailures resets the unhandled failures in the journal of a dead letter that is being retried. Failed steps will run again, and the
-// task will wait again for signals that timed out and for failed children. Children that are dead letters are retried too.
-func (m *Machine) reopenFailures(r *record) {
+// unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats although their worker did not say so:
+// those that are not waiting for a retry, and after which the handler has not continued.
+func (j journal) unmarkedFailures() (numbers []uint32) {
+	retrying := j.retrying()
+	for _, e := range j.all() {
+		if e.kind() == EntryStep && e.state() == EntryFailed && e.mark() == unmarked && !retrying[string(e.name())] &&
+			e.number() >= j.get(journalFurthest) {
+			numbers = append(numbers, e.number())
+		}
+	}
+	return numbers
+}
+
+// reopenFailures resets the provisional failures in the journal of a dead letter that is being retried. Failed steps will run again, and
+// the task will wait again for signals that timed out and for failed children. Children that are dead letters are retried too.
+func (m *Machine) reopenFailures(s slot, r *record) {
 	j := m.journalOf(r)
 	if j == nil {
 		return
@@ -71,10 +54,12 @@ func (m *Machine) reopenFailures(r *record) {
 			j = m.setEntry(r, j, offset, EntryPending, 0, nil)
 		}
 	}
-	_, failed := j.finalFailures()
+	failed := j.unmarkedFailures()
 	m.removeEntries(r, func(e entry) bool { // j stays valid during the callbacks
-		return contains(failed, e.number()) || e.state() == EntryTimedOut && j.unhandled(e)
+		unspawned := e.kind() == EntryChild && e.child() == 0 && m.level >= LevelStepRules // its unique key was taken
+		return contains(failed, e.number()) || (e.state() == EntryTimedOut || unspawned && e.failed()) && j.unhandled(e)
 	})
+	m.reopenSteps(s, r, markByOperator)
 	for _, id := range dead {
 		s := m.index.get(id)
 		_ = m.retry(s, m.tasks.at(s)) // a dead letter is never refused
@@ -83,12 +68,18 @@ func (m *Machine) reopenFailures(r *record) {
 
 func (m *Machine) rewind(c *Rewind) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
-		removed, from := m.journalOf(r).rewound(c.Name)
+		j := m.journalOf(r)
+		removed, from := j.repeated(c)
+		failure := j.failedChild(c)
 		switch {
+		case c.Only && m.level < LevelStepRules:
+			return Invalid
 		case r.state == Running:
 			return WrongState
 		case len(removed) == 0:
 			return NoSuchStep
+		case failure != nil && m.liveChild(r, failure) == nil && c.Child.ID != failure.child():
+			return ResolveAgain
 		case m.sweep(s, r):
 			return NotLive
 		}
@@ -96,21 +87,118 @@ func (m *Machine) rewind(c *Rewind) Result {
 			m.toPending(s, r)
 		}
 		m.touch(s, r)
-		m.removeEntries(r, func(e entry) bool {
-			if !contains(removed, e.number()) {
-				if e.position() >= from { // a signal that is kept, and that the handler will reach again
-					e.setPosition(0)
-				}
-				return false
-			}
-			m.abandon(r, e)
-			return true
-		})
-		if r.state == Blocked {
+		if kept := m.repeatChild(s, r, c); kept != 0 {
+			removed = slices.DeleteFunc(removed, func(n uint32) bool { return n == kept })
+		}
+		m.removeForRepair(r, removed, from)
+		switch {
+		case r.state == Blocked:
 			return OK
+		case c.Only:
+			return m.retryWith(s, r, func(slot, *record) {})
 		}
 		return m.retry(s, r)
 	})
+}
+
+// removeForRepair removes the entries with the sorted numbers and cancels their children. The handler will reach the other signals from a
+// position on again.
+func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
+	if m.level >= LevelStepRules {
+		st, entries := m.stepStateOf(r), m.journalOf(r).views(removed)
+		if st.replace(entries); slices.ContainsFunc(entries, func(e JournalEntry) bool { return e.Interrupted }) {
+			st.cancel.Delivered = 0 // the handler would not see the cancellation otherwise
+		}
+		m.setStepState(r, &st)
+	}
+	m.removeEntries(r, func(e entry) bool {
+		if !contains(removed, e.number()) {
+			if e.position() >= from {
+				e.setPosition(0)
+			}
+			return false
+		}
+		m.abandon(r, e)
+		return true
+	})
+}
+
+// failedChild returns the entry of the spawned child that c repeats alone, if that has failed.
+func (j journal) failedChild(c *Rewind) entry {
+	if _, e := j.named(EntryChild, c.Name); c.Only && e != nil && e.state() == EntryFailed && e.child() != 0 {
+		return e
+	}
+	return nil
+}
+
+// FailedChild returns the child whose outcome a Rewind of a live task needs, or 0.
+func (m *Machine) FailedChild(c *Rewind) ID {
+	if s := m.index.get(c.ID); s != 0 {
+		if e := m.journalOf(m.tasks.at(s)).failedChild(c); e != nil {
+			return e.child()
+		}
+	}
+	return 0
+}
+
+// repeatChild makes the failure that c repeats alone follow its child, and returns the entry's number. It returns 0 if there is no such
+// failure, or if the child must be spawned again.
+func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
+	j := m.journalOf(r)
+	e := j.failedChild(c)
+	if e == nil {
+		return 0
+	}
+	offset, _ := j.named(EntryChild, c.Name)
+	kept = e.number()
+	switch child := m.liveChild(r, e); {
+	case child != nil:
+		if m.undoChildFailure(s, r, j, offset); child.state == DeadLetter {
+			_ = m.retry(m.index.get(child.id), child) // a dead letter is never refused
+		}
+	case c.Child.State == Completed:
+		m.setEntry(r, j, offset, EntryDone, m.now, c.Child.Result)
+	default:
+		return 0
+	}
+	return kept
+}
+
+// repeated returns the sorted numbers of the entries that c repeats, or nil if no entry has its name. from is the position from which the
+// handler starts again. A race that is repeated takes its cancelled losers along, and a candidate takes its pending races along.
+func (j journal) repeated(c *Rewind) (removed []uint32, from uint32) {
+	removed, from = j.rewound(c.Name, c.Only)
+	var losers, races []uint32
+	for _, e := range j.all() {
+		if e.kind() == EntryRace && contains(removed, e.number()) {
+			losers = append(losers, e.candidates()...)
+		}
+	}
+	slices.Sort(losers)
+	losers = slices.DeleteFunc(j.numbers(func(e entry) bool { return e.state() == EntryCancelled }), func(n uint32) bool {
+		return !contains(losers, n)
+	})
+	removed = union(removed, losers)
+	races = j.numbers(func(e entry) bool {
+		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(removed, n) })
+	})
+	return union(removed, races), from
+}
+
+// numbers returns the sorted numbers of the entries that selects accepts.
+func (j journal) numbers(selects func(entry) bool) (numbers []uint32) {
+	for _, e := range j.all() {
+		if selects(e) {
+			numbers = append(numbers, e.number())
+		}
+	}
+	return numbers
+}
+
+func union(a, b []uint32) []uint32 {
+	all := slices.Concat(a, b)
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // lastReached returns the entry's position or, for a checkpoint, the position at which its value was last saved.
@@ -122,26 +210,29 @@ func (e entry) lastReached() uint32 {
 }
 
 // rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no entry has that name. from is the position
-// at which the rewind starts. A rewind to a signal that the handler has not reached removes only that signal.
+// at which the rewind starts. With only, or for a signal that the handler has not reached, no later entry is removed.
 //
 // A later signal that has arrived is kept, because its sender received an acknowledgement and will not resend it. If the step that recorded
 // the winner of a race (steps.First) is removed, so are the entries that the race cancelled. A cancelled entry counts as ready, and would
 // otherwise win the repeated race.
-func (j journal) rewound(name string) (removed []uint32, from uint32) {
+func (j journal) rewound(name string, only bool) (removed []uint32, from uint32) {
 	found := false
 	from = math.MaxUint32
 	for _, e := range j.all() {
-		if string(e.name()) == name {
+		if string(e.name()) == name && e.kind() != EntryMessage {
 			found, from = true, min(from, cmp.Or(e.position(), from))
 		}
 	}
 	if !found {
 		return nil, from
 	}
+	if only {
+		from = math.MaxUint32
+	}
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
 	backoff := name + retrySuffix
 	for _, e := range j.all() {
-		named := string(e.name()) == name || e.kind() == EntrySleep && string(e.name()) == backoff
+		named := string(e.name()) == name && e.kind() != EntryMessage || e.kind() == EntrySleep && string(e.name()) == backoff
 		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
 		if remove {
 			removed = append(removed, e.number())
@@ -159,44 +250,24 @@ func (j journal) rewound(name string) (removed []uint32, from uint32) {
 	return removed, from
 }
 
-// removedBy returns the entries that a rewind to a name removes, by position and without values.
-func (j journal) removedBy(name string) (entries []JournalEntry) {
-	removed, _ := j.rewound(name)
+// views returns the entries with the sorted numbers, by position and without values.
+func (j journal) views(numbers []uint32) (entries []JournalEntry) {
 	for _, e := range j.all() {
-		if contains(removed, e.number()) {
-			entries = append(entries, e.view())
+		if contains(numbers, e.number()) {
+			entries = append(entries, j.view(e))
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b JournalEntry) int { return cmp.Compare(a.Position, b.Position) })
 	return entries
 }
 
-// RemovedBy returns the entries of a live task that a Rewind to a name would remove, by position and without values.
-func (m *Machine) RemovedBy(id ID, name string) []JournalEntry {
-	if s := m.index.get(id); s != 0 {
-		return m.journalOf(m.tasks.at(s)).removedBy(name)
+// RemovedBy returns the entries of a live task that a Rewind would repeat, by position and without values.
+func (m *Machine) RemovedBy(c *Rewind) []JournalEntry {
+	s := m.index.get(c.ID)
+	if s == 0 {
+		return nil
 	}
-	return nil
-}
-
-// RemovedBy is Machine.RemovedBy for a task from DecodeFinished.
-func (t *Task) RemovedBy(name string) []JournalEntry { return t.journal.removedBy(name) }
-
-// StepsBefore returns the initial journal for a new task that repeats the finished task t from the named entry. The journal is as Rewind
-// would leave it. StepsBefore returns false if there is no such entry. The history keeps only small values, so entries with larger values
-// have Omitted set.
-func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {
-	removed, from := t.journal.rewound(name)
-	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
-		if e.Position >= from {
-			e.Position = 0
-		}
-		switch {
-		case contains(removed, e.Number):
-		case e.Kind == EntryChild && e.State == EntryPending && t.State == Cancelled: // the child was cancelled with its parent
-		default:
-			steps = append(steps, e)
-		}
-	}
-	return steps, len(removed) > 0
+	j := m.journalOf(m.tasks.at(s))
+	removed, _ := j.repeated(c)
+	return j.views(removed)
 }

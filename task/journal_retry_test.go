@@ -66,7 +66,9 @@ func TestRetryReopensOnlyTheLastStepFailure(t *testing.T) {
 	// Removing the compensation does not make the first failure unhandled.
 	for range 2 {
 		s.finish(l, task.OutcomeFailPermanent, "no")
-		same(t, "replayed", s.machine().ReplayedFailures(l.ID), []string{"ship"})
+		standing, total := s.machine().StandingFailures(l.ID, 5)
+		same(t, "standing failures", total, 1)
+		same(t, "standing failure", standing[0].Name, "ship")
 		s.apply(&task.Retry{IDs: []task.ID{l.ID}})
 		s.journal(l.ID, "ship failed", "unread done")
 		l = s.next()

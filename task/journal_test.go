@@ -102,7 +102,7 @@ func (r *replica) journal(t *testing.T, id task.ID) []task.JournalEntry {
 	page, _ := r.machine.Journal(id, 0, 1<<30)
 	for i := range page.Entries {
 		if e := &page.Entries[i]; e.OnDisk {
-			if err := e.SetValue(r.disk.records[task.KindJournalValue][string(task.JournalValueKey(id, e.Number))]); err != nil {
+			if err := e.SetValue(r.disk.records[task.KindJournalValue][string(e.ValueKey(id))]); err != nil {
 				t.Fatalf("value of entry %q of task %v: %v", e.Name, id, err)
 			}
 		}

@@ -35,6 +35,9 @@ func JournalValueKey(id ID, number uint32) []byte {
 	return key[:]
 }
 
+// ValueKey returns the key of the record of KindJournalValue that has the entry's value.
+func (e *JournalEntry) ValueKey(id ID) []byte { return JournalValueKey(id, first(e.origin, e.Number)) }
+
 // cachedValue is a journal value in the arena. Cached values count as cached payloads. The state hash covers them through their entries'
 // checksums.
 //
@@ -61,7 +64,7 @@ func (m *Machine) deleteValue(key valueKey) {
 func (m *Machine) deleteValues(r *record) {
 	for _, e := range m.journalOf(r).all() {
 		if e.has(entryExternal) {
-			m.deleteValue(valueKey{r.id, e.number()})
+			m.deleteValue(valueKey{r.id, e.origin()})
 		}
 	}
 }
@@ -125,7 +128,7 @@ func (m *Machine) evictDormant(id ID) {
 	m.evict(id)
 	for _, e := range m.journalOf(m.tasks.at(s)).all() {
 		if e.has(entryExternal) {
-			m.uncacheValue(valueKey{id, e.number()})
+			m.uncacheValue(valueKey{id, e.origin()})
 		}
 	}
 }
@@ -160,7 +163,7 @@ func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 		if !e.has(entryExternal) {
 			continue
 		}
-		i, found := slices.BinarySearchFunc(l.values, valueKey{id, e.number()}, func(v loadedValue, k valueKey) int { return v.key.compare(k) })
+		i, found := slices.BinarySearchFunc(l.values, valueKey{id, e.origin()}, func(v loadedValue, k valueKey) int { return v.key.compare(k) })
 		if found && int(l.values[i].length) == e.valueLen() && l.values[i].sum == e.valueSum() {
 			l.values[i].used = true
 		} else {
@@ -186,7 +189,7 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 		if contains(missing, e.number()) {
 			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
 			j.add(journalValueBytes, -e.storedBytes())
-			e[entryFlags] = entryOmitted
+			e.omitValue()
 		}
 	}
 	m.removeEntries(r, func(e entry) bool { return contains(missing, e.number()) && e.kind() != EntryChild })

@@ -20,7 +20,7 @@ type JournalEntry struct {
 	Kind       EntryKind
 	State      EntryState
 	Name       string
-	Value      []byte // the error text of a failed entry
+	Value      []byte // for a failed entry, the error text and then its detail
 	ValueLen   uint32
 	Omitted    bool // Value is nil, and the journal does not have it
 	OnDisk     bool // Value is nil: read it from the state file and call SetValue
@@ -31,15 +31,30 @@ type JournalEntry struct {
 	Child      ID     // set only for a child entry
 	Revision   uint64 // set only for a checkpoint
 
-	sum uint32 // checksum of the value, if OnDisk is set
+	// The following fields require LevelStepRules.
+	DetailLen   uint32 // the size of the detail at the end of a failed step's Value
+	Provisional bool   // a retry may undo the failure
+	ByOperator  bool   // only an operator's retry may undo a step's provisional failure
+	Reopened    bool   // a retry wants the step to run again, unless later entries depend on its failure
+	Confirmed   bool   // the failure stands; a step of an older worker is neither this nor Provisional
+	Interrupted bool   // a graceful cancellation was delivered here
+	Mailbox     string // of a signal, if that is not its name
+	Digest      uint64 // of a message's ID
+	Starts      bool   // the message was sent with Signal.Start
+	Candidates  []uint32
+	Keep        bool // the race does not cancel its losers
+
+	sum    uint32 // checksum of the value, if OnDisk is set
+	origin uint32 // the number in the value's key, if that is not Number
 }
 
 // Size approximates the size of the entry in a response, with its value.
 func (e *JournalEntry) Size() int {
+	n := entryOverhead + len(e.Name) + len(e.Mailbox) + 5*len(e.Candidates)
 	if e.Omitted {
-		return entryOverhead + len(e.Name)
+		return n
 	}
-	return entryOverhead + len(e.Name) + max(int(e.ValueLen), len(e.Value))
+	return n + max(int(e.ValueLen), len(e.Value))
 }
 
 func (e *JournalEntry) ref() uint64 {
@@ -48,6 +63,11 @@ func (e *JournalEntry) ref() uint64 {
 		return uint64(max(e.Deadline, 0))
 	case EntryChild:
 		return uint64(e.Child)
+	case EntryRace:
+		return uint64(b2i(e.Keep))
+	}
+	if e.DetailLen != 0 {
+		return uint64(e.DetailLen)
 	}
 	return e.Revision
 }
@@ -58,12 +78,18 @@ type JournalPage struct {
 	More    bool   // further entries follow
 	Total   uint32 // entries in the whole journal
 	Bytes   int    // approximate size of the whole journal in a response
+
+	Iterations []Iteration // least recently used first
+	Digests    []uint64    // of recent message IDs; only in the first page, and not for workers
 }
 
 // Size approximates the size of the page in a response.
 func (p *JournalPage) Size() (n int) {
 	for i := range p.Entries {
 		n += p.Entries[i].Size()
+	}
+	for _, i := range p.Iterations {
+		n += len(i.Prefix) + 16
 	}
 	return n
 }
@@ -90,7 +116,7 @@ func (j journal) pageWithout(skip func(entry) bool, after uint32, budget int, fi
 		if e.number() <= after || skip(e) {
 			continue
 		}
-		out := e.view()
+		out := j.view(e)
 		if budget -= out.Size(); budget < 0 {
 			p.More = true
 			break
@@ -102,7 +128,7 @@ func (j journal) pageWithout(skip func(entry) bool, after uint32, budget int, fi
 }
 
 // view copies an entry without its value.
-func (e entry) view() JournalEntry {
+func (j journal) view(e entry) JournalEntry {
 	out := JournalEntry{
 		Number: e.number(), Kind: e.kind(), State: e.state(), Name: string(e.name()), ValueLen: uint32(e.valueLen()),
 		Omitted: e.has(entryOmitted), Awaited: e.has(entryAwaited), StartedAt: e.started(), FinishedAt: e.ended(),
@@ -114,15 +140,32 @@ func (e entry) view() JournalEntry {
 	if e.kind() == EntryCheckpoint {
 		out.Revision = e.ref()
 	}
+	if e.failed() {
+		out.DetailLen, out.Provisional = uint32(e.detailLen()), j.provisional(e)
+		out.Confirmed = !out.Provisional && (e.kind() != EntryStep || e.mark() != unmarked)
+		out.ByOperator = out.Provisional && e.mark() == markByOperator
+		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)
+	}
+	out.Interrupted = e.mark() == markInterrupted
+	if e.has(entryExtended) {
+		out.Candidates, out.Keep = e.candidates(), e.kind() == EntryRace && e.ref() != 0
+		out.Digest, out.Starts, out.origin = e.digest(), e.envelopeHas(envelopeStarts), e.origin()
+		if e.hasMailbox() {
+			out.Mailbox = string(e.mailbox())
+		}
+	}
 	return out
 }
 
 // copyValue adds the value to an entry of a live task, from the cache if it is external.
 func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
+	if m.level < LevelStepRules {
+		out.Provisional, out.Confirmed = false, false
+	}
 	if e.has(entryExternal) {
-		out.fill(e, m.cachedValue(valueKey{id, e.number()}))
+		out.fill(e, m.cachedValue(valueKey{id, e.origin()}))
 	} else {
-		out.fill(e, e[e.nameEnd():])
+		out.fill(e, e.inline())
 	}
 }
 
@@ -146,7 +189,30 @@ func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 }
 
 func (m *Machine) journalPage(r *record, after uint32, budget int) JournalPage {
-	return m.journalOf(r).page(after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
+	p := m.journalOf(r).page(after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
+	p.addState(m.stepStateOf(r), after)
+	return p
+}
+
+func (p *JournalPage) addState(st stepState, after uint32) {
+	if p.Iterations = st.iterations.list(); after == 0 {
+		p.Digests = st.digests.list()
+	}
+}
+
+// workerPage is journalPage without the messages, which a worker gets only by receiving them, and without the entries that skip accepts.
+func (m *Machine) workerPage(r *record, skip func(entry) bool, after uint32, budget int) JournalPage {
+	j := m.journalOf(r)
+	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
+	p := j.pageWithout(hidden, after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
+	if m.level < LevelStepRules {
+		return p
+	}
+	for _, e := range j.all() {
+		p.Total -= uint32(b2i(e.kind() == EntryMessage))
+	}
+	p.Iterations = m.stepStateOf(r).iterations.list()
+	return p
 }
 
 // Awaited returns up to limit of the entries that a suspended task waits for, how many there are, and whether one is enough to resume it.
@@ -156,12 +222,12 @@ func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, 
 		return nil, 0, false
 	}
 	j := m.journalOf(m.tasks.at(s))
-	for _, e := range j.all() {
-		if !e.has(entryAwaited) {
+	for e := range j.watched() {
+		if e.kind() == EntryRace { // its candidates follow
 			continue
 		}
 		if total++; total <= limit {
-			entries = append(entries, e.view())
+			entries = append(entries, j.view(e))
 		}
 	}
 	return entries, total, int(j.get(journalRemaining)) < total
@@ -173,8 +239,7 @@ func (m *Machine) AwaitsSignal(c *Signal) bool {
 	if s == 0 {
 		return false
 	}
-	_, e := m.journalOf(m.tasks.at(s)).named(EntrySignal, c.Name)
-	return e != nil && e.state() == EntryPending
+	return m.journalOf(m.tasks.at(s)).openMailbox(c.Name, 0).receiver != 0
 }
 
 // UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, and that it was not
@@ -186,8 +251,7 @@ func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 	}
 	r := m.tasks.at(s)
 	for _, e := range m.journalOf(r).all() {
-		if e.kind() == EntrySignal && e.state() == EntryDone && e.started() == e.ended() && e.ended() > m.tasks.extra(r).started &&
-			len(names) < limit {
+		if e.isUnreceived() && e.ended() > m.tasks.extra(r).started && len(names) < limit && !slices.Contains(names, string(e.name())) {
 			names = append(names, string(e.name()))
 		}
 	}
@@ -196,13 +260,18 @@ func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 
 // ReadJournal is Machine.Journal for a task from DecodeFinished or DecodeTask.
 func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
-	return t.journal.page(after, budget, func(out *JournalEntry, e entry) {
-		if e.has(entryExternal) && t.State.Finished() {
-			out.Omitted = true
-			return
+	p := t.journal.page(after, budget, func(out *JournalEntry, e entry) {
+		switch {
+		case !e.has(entryExternal) || !t.State.Finished():
+			out.fill(e, e.inline())
+		case e.detailLen() > 0 && len(e.extension()) > 1:
+			out.Value, out.ValueLen, out.DetailLen = slices.Clone(e.extension()), uint32(len(e.extension())), 0
+		default:
+			out.Omitted, out.DetailLen = true, 0
 		}
-		out.fill(e, e[e.nameEnd():])
 	})
+	p.addState(decodeStepState(t.steps), after)
+	return p
 }
 
 // HasSignal reports whether a task from DecodeFinished received a signal.

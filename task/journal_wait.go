@@ -1,11 +1,14 @@
 package task
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // A suspended task is Scheduled or Blocked, and its reason says what it waits for.
 //
 // Invariant: exactly the pending entries that the task waits for are flagged entryAwaited, journalRemaining is between 1 and the number of
-// those entries, and the task's timer is the earliest of their deadlines.
+// those entries, and the task's timer is the earliest of their deadlines and those of their races' candidates.
 
 // Suspended reports whether the reason is that of a task that waits for journal entries.
 func (r Reason) Suspended() bool {
@@ -31,7 +34,8 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 			awaited = append(awaited, e)
 		}
 	}
-	if len(awaited) == 0 || o.First && len(awaited) < len(numbers) {
+	ready := len(awaited) == 0 || o.First && len(awaited) < len(numbers)
+	if ready || m.interruptWait(s, r, numbers) {
 		m.placeLast(r)
 		m.transit(s, r, Pending)
 		return
@@ -49,13 +53,23 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	}
 }
 
+// interruptWait delivers a requested cancellation to the entries that a task is about to wait for, and reports whether there was one.
+func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
+	if !m.stepStateOf(r).cancel.requested() {
+		return false
+	}
+	var numbers []uint32
+	for e := range m.journalOf(r).withCandidates(func(e entry) bool { return len(sorted) == 0 || contains(sorted, e.number()) }) {
+		numbers = append(numbers, e.number())
+	}
+	m.interrupt(s, r, numbers)
+	return true
+}
+
 // waitsFor returns the reason and the timer of a suspended task.
 func (j journal) waitsFor() (why Reason, at Time) {
 	why = ReasonSleeping
-	for _, e := range j.all() {
-		if !e.has(entryAwaited) {
-			continue
-		}
+	for e := range j.watched() {
 		if d := e.deadline(); d != 0 && (at == 0 || d < at) {
 			at = d
 		}
@@ -81,43 +95,84 @@ func (m *Machine) endSuspension(r *record) {
 // finishEntry ends the pending entry at an offset. The caller calls resumeIfReady afterwards.
 func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state EntryState, value []byte) journal {
 	m.touch(s, r)
-	if j.at(offset).has(entryAwaited) && j.get(journalRemaining) > 0 {
-		j.add(journalRemaining, -1)
-	}
+	e := j.at(offset)
+	progress, undone := j.countEnd(r, e, state), e[entryFlags]&entryReopened
 	ended := m.now
-	if d := j.at(offset).deadline(); d != 0 { // the deadline may be noticed late, and the end time decides the winner of a race
+	if d := e.deadline(); d != 0 { // the deadline may be noticed late, and the end time decides the winner of a race
 		ended = min(ended, d)
 	}
-	return m.setEntry(r, j, offset, state, ended, value)
+	j = m.setEntry(r, j, offset, state, ended, value)
+	j.at(offset)[entryFlags] |= undone
+	if progress && m.level >= LevelStepRules {
+		m.noteProgress(s, r)
+		return m.journalOf(r)
+	}
+	return j
+}
+
+// countEnd updates the number of remaining entries for an entry that is about to end, and reports whether that end is progress.
+func (j journal) countEnd(r *record, e entry, state EntryState) (progress bool) {
+	if e.has(entryAwaited) && j.get(journalRemaining) > 0 {
+		j.add(journalRemaining, -1)
+	}
+	return (e.has(entryAwaited) || r.state == Running) && e.position() != 0 && e.isProgress(state)
+}
+
+// isProgress reports whether it restarts the count of failures if the entry gets a state.
+func (e entry) isProgress(state EntryState) bool {
+	return state == EntryDone && (e.kind() != EntrySleep || !bytes.HasSuffix(e.name(), []byte(retrySuffix)))
 }
 
 // finishEntries passes each pending entry to outcome, and ends the entry with the returned state and error text, unless that state is
-// EntryPending.
+// EntryPending. It then decides the races that this affects.
 func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntryState, string)) {
-	j := m.journalOf(r)
+	j, changed, racing := m.journalOf(r), false, false
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
 		if e := j.at(offset); e.state() == EntryPending {
+			racing = racing || e.kind() == EntryRace
 			if state, text := outcome(e); state != EntryPending {
-				j = m.finishEntry(s, r, j, offset, state, []byte(text))
+				j, changed = m.finishEntry(s, r, j, offset, state, []byte(text)), true
 			}
 		}
 	}
+	if changed && racing {
+		m.decideRaces(s, r)
+	}
 }
 
-// expireEntries ends the entries whose deadlines have passed. Only awaited entries have a timer, so the others are checked
-// whenever their state matters.
+// expireEntries decides races, and ends the entries whose deadlines have passed. Only watched entries have a timer, so the others are
+// checked whenever their state matters.
 func (m *Machine) expireEntries(s slot, r *record) {
-	m.finishEntries(s, r, func(e entry) (EntryState, string) {
-		switch {
-		case e.deadline() == 0 || e.deadline() > m.now:
-			return EntryPending, ""
-		case e.kind() == EntrySleep:
-			return EntryDone, ""
-		case e.kind() == EntryChild:
-			return EntryFailed, neverImported
+	due, racing := false, false
+	for _, e := range m.journalOf(r).all() {
+		if e.state() == EntryPending {
+			due, racing = due || e.endBy(m.now) != 0, racing || e.kind() == EntryRace
 		}
-		return EntryTimedOut, ""
+	}
+	if racing { // a loser is cancelled, even if its deadline has passed since
+		m.decideRaces(s, r)
+	}
+	if !due {
+		return
+	}
+	m.finishEntries(s, r, func(e entry) (EntryState, string) {
+		if e.endBy(m.now) == 0 {
+			return EntryPending, ""
+		}
+		return e.atDeadline()
 	})
+}
+
+// atDeadline returns the state and error text of a pending entry that reaches its deadline.
+func (e entry) atDeadline() (EntryState, string) {
+	switch e.kind() {
+	case EntrySleep:
+		return EntryDone, ""
+	case EntryChild:
+		return EntryFailed, neverImported
+	default:
+		return EntryTimedOut, ""
+	}
 }
 
 // resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise updates its reason and timer.
@@ -140,8 +195,8 @@ func (m *Machine) resumeIfReady(s slot, r *record) {
 // is set.
 func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	var sleeps []entry
-	for _, e := range m.journalOf(r).all() {
-		if e.has(entryAwaited) && e.kind() == EntrySleep {
+	for e := range m.journalOf(r).watched() {
+		if e.kind() == EntrySleep {
 			sleeps = append(sleeps, e)
 		}
 	}
@@ -160,56 +215,5 @@ func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	}
 	m.expireEntries(s, r)
 	m.resumeIfReady(s, r)
-	return OK
-}
-
-// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds its unique key.
-func (m *Machine) recipient(c *Signal) ID {
-	if q := m.queueNames[c.Queue]; c.ID == 0 && q != nil {
-		key := makeUniqueKey(q.number, c.UniqueKey)
-		if e := m.unique[key]; e.until > m.now || m.hasKey(e.holder, key) {
-			return e.holder
-		}
-	}
-	return c.ID
-}
-
-func (m *Machine) signal(c *Signal) Result {
-	item := Item{ID: m.recipient(c)}
-	s := m.index.get(item.ID)
-	switch {
-	case !validEntry(c.Name, c.Payload):
-		item.Code = Invalid
-	case s == 0 || m.sweep(s, m.tasks.at(s)):
-		item.Code = NotLive
-	default:
-		r := m.tasks.at(s)
-		m.expireEntries(s, r)
-		item.Code = m.deliverSignal(s, r, c)
-		m.resumeIfReady(s, r)
-		item.State = r.state
-	}
-	return Result{Items: []Item{item}}
-}
-
-func (m *Machine) deliverSignal(s slot, r *record, c *Signal) Code {
-	j := m.journalOf(r)
-	offset, e := j.named(EntrySignal, c.Name)
-	usage := j.usage()
-	if e != nil {
-		usage.remove(e)
-	}
-	switch {
-	case e != nil && e.state() == EntryDone:
-		return Existing
-	case e != nil && e.state() != EntryPending:
-		return SignalTooLate
-	case !usage.admits(&m.bounds, c.Name, c.Payload):
-		return JournalFull
-	case e == nil:
-		m.touch(s, r)
-		j, offset = m.appendEntry(r, EntrySignal, c.Name, m.now, 0)
-	}
-	m.finishEntry(s, r, j, offset, EntryDone, c.Payload)
 	return OK
 }

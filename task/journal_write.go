@@ -9,6 +9,9 @@ func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
 	res := Result{Items: make([]Item, len(c.Writes))}
 	if want {
 		res.Written = make([]JournalEntry, len(c.Writes))
+		if m.level >= LevelStepRules {
+			res.Notes = make([]WriteNotes, len(c.Writes))
+		}
 	}
 	for i := range c.Writes {
 		w, item := &c.Writes[i], &res.Items[i]
@@ -24,79 +27,174 @@ func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
 			continue
 		}
 		var e entry
-		if e, item.Code = m.write(s, r, w); want && e != nil {
+		if e, item.Code = m.write(s, r, w); e != nil && (w.Kind == EntrySignal || w.Kind == EntryRace) {
+			m.journalOf(r).noteTold(e)
+		}
+		if want && e != nil {
 			res.Written[i] = m.written(r, e, w)
+		}
+		if res.Notes != nil {
+			res.Notes[i] = m.notes(r, e, w)
 		}
 	}
 	return res
 }
 
+// change is a write together with what it finds in the journal.
+type change struct {
+	*JournalWrite
+	forget   []uint32 // sorted numbers of the entries to remove
+	confirm  []entry  // valid until the journal changes
+	old      entry    // the entry with the same kind and name, unless it is forgotten; likewise
+	position uint32   // that the new entry inherits from the old one, or 0
+}
+
 // write applies one write of the lease holder, and returns its entry.
 func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
-	if !w.valid() {
+	if !w.valid() || m.level < LevelStepRules && w.UsesStepRules() {
 		return nil, Invalid
 	}
-	forget := slices.Sorted(slices.Values(w.Forget))
-	_, old := m.journalOf(r).named(w.Kind, w.Name)
-	var position uint32 // position that the new entry inherits from the old one, or 0
-	if old != nil && w.Kind != EntrySignal && w.Kind != EntryChild {
-		position = old.position()
+	j := m.journalOf(r)
+	c := change{JournalWrite: w, forget: slices.Sorted(slices.Values(w.Forget))}
+	var ok bool
+	if c.confirm, ok = j.toConfirm(w.Confirm); !ok {
+		return nil, JournalChanged
 	}
-	if old != nil && contains(forget, old.number()) {
-		old = nil
+	if w.Kind != NoEntry {
+		c.findOld(j)
 	}
-	creates := w.Kind != NoEntry && (old == nil || w.Kind == EntryCheckpoint && (w.Revision == 0 || w.Revision > old.ref()))
-	if !creates {
-		m.touch(s, r)
-		m.forgetAndCancel(s, r, forget, w.Cancel)
-		if w.Kind == NoEntry {
-			return nil, OK
-		}
-		m.expireEntries(s, r)
-		j := m.journalOf(r)
-		_, e := j.named(w.Kind, w.Name)
-		if e.position() == 0 && j.get(journalLast) < math.MaxUint32 {
-			j.add(journalLast, 1)
-			j.reach(e)
-		}
-		return e, Existing
+	switch {
+	case w.Interrupt && c.old == nil && !m.stepStateOf(r).cancel.requested():
+		m.prepare(s, r, &change{JournalWrite: &JournalWrite{}, confirm: c.confirm})
+		return nil, OK
+	case w.Kind == NoEntry:
+		m.prepare(s, r, &c)
+		return nil, OK
+	case c.old == nil || w.Kind == EntryCheckpoint && (w.Revision == 0 || w.Revision > c.old.ref()):
+		return m.createEntry(s, r, &c)
 	}
+	m.prepare(s, r, &c)
+	return m.reachAgain(s, r, w), Existing
+}
 
-	endsIteration := w.Kind == EntryCheckpoint && len(forget) > 0
-	revision, progress := max(w.Revision, 1), true
-	if old != nil {
-		revision, progress = max(w.Revision, old.ref()+1), !old.holds(w.Value)
-		forget = append(forget, old.number())
-		slices.Sort(forget)
+// findOld looks up the entry with the write's kind and name. An interruption replaces a failed step that was going to run again.
+func (c *change) findOld(j journal) {
+	if _, c.old = j.named(c.Kind, c.Name); c.old == nil {
+		return
 	}
-	if !m.usageWithout(r, forget).admits(&m.bounds, w.Name, w.Value) {
-		return nil, JournalFull
+	if c.Kind != EntrySignal && c.Kind != EntryChild {
+		c.position = c.old.position()
 	}
-	var child Item
-	if w.Kind == EntryChild {
-		if child = m.spawn(r, w.Child); child.Code != OK && child.Code != UniqueTaken {
-			return nil, child.Code
+	if c.Interrupt && c.old.state() == EntryFailed {
+		if _, sleep := j.named(EntrySleep, c.Name+retrySuffix); sleep != nil {
+			c.alsoForget(sleep, c.old)
+		} else if c.old.has(entryReopened) {
+			c.alsoForget(c.old)
 		}
 	}
-	m.touch(s, r)
-	m.forgetAndCancel(s, r, forget, w.Cancel)
-	j, offset := m.addEntry(r, w, revision, child)
-	if position == 0 || w.Kind == EntryCheckpoint {
-		j.reach(j.at(offset))
+	if contains(c.forget, c.old.number()) {
+		c.old = nil
 	}
-	if position != 0 {
-		j.at(offset).setPosition(position)
+}
+
+func (c *change) alsoForget(entries ...entry) {
+	for _, e := range entries {
+		c.forget = append(c.forget, e.number())
 	}
-	if progress {
-		j.setTime(journalWrittenAt, m.now)
+	slices.Sort(c.forget)
+}
+
+// reachAgain returns the current state of an entry that a write found, and gives an early signal its position.
+func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
+	m.expireEntries(s, r)
+	j := m.journalOf(r)
+	offset, e := j.named(w.Kind, w.Name)
+	if e != nil && e.position() == 0 && j.get(journalLast) < math.MaxUint32 {
+		j.add(journalLast, 1)
+		j.reach(e)
+		m.noteProgress(s, r)
+		return m.journalOf(r).at(offset)
+	}
+	return e
+}
+
+// createEntry applies a write that adds or overwrites an entry.
+func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
+	endsIteration := c.Kind == EntryCheckpoint && len(c.forget) > 0
+	revision, changed := max(c.Revision, 1), true
+	if c.old != nil {
+		revision, changed = max(c.Revision, c.old.ref()+1), !c.old.holds(c.Value)
+		c.alsoForget(c.old)
+	}
+	child, code := m.admitEntry(r, c)
+	if code != OK {
+		return nil, code
+	}
+	m.prepare(s, r, c)
+	if !c.ConfirmsFailures && changed {
+		m.settleUndone(r, true)
+	}
+	j, offset := m.addEntry(r, c.JournalWrite, revision, child)
+	e := j.at(offset)
+	if c.position == 0 || c.Kind == EntryCheckpoint {
+		j.reach(e)
+	}
+	if c.position != 0 {
+		e.setPosition(c.position)
+	}
+	if !changed {
+		return e, OK
+	}
+	if j.setTime(journalWrittenAt, m.now); !c.ConfirmsFailures {
 		j.setTime(journalWriterStart, m.tasks.extra(r).started)
 	}
-	if progress && endsIteration { // reset the counters, or occasional failures would add up and end a task that loops indefinitely
+	switch {
+	case endsIteration: // reset the counters, or occasional failures would add up and end a task that loops indefinitely
 		x := m.tasks.extend(r)
 		x.attempt, x.failures = 1, 0
+		m.setBaseline(r, 0)
 		m.updateSummary(s, r, r.state)
+	case e.isProgress(e.state()) || e.child() != 0:
+		m.noteProgress(s, r)
 	}
-	return j.at(offset), OK
+	return m.followUp(s, r, c.JournalWrite, offset), OK
+}
+
+// admitEntry checks that a new entry fits, and spawns its child.
+func (m *Machine) admitEntry(r *record, c *change) (child Item, code Code) {
+	j := m.journalOf(r)
+	size := entryHeader + len(c.Name) + extensionSize(len(c.extension(j)))
+	switch {
+	case c.Kind == EntryRace && !j.admitsRace(c.Candidates):
+		return child, Invalid
+	case !m.usageAfter(j, c).fits(&m.bounds, size, len(c.Value)+len(c.Detail)):
+		return child, JournalFull
+	case c.Kind != EntryChild:
+		return child, OK
+	}
+	if child = m.spawn(r, c.Name, c.Child); child.Code != OK && child.Code != UniqueTaken {
+		return child, child.Code
+	}
+	if len(c.Confirm) > 0 { // replacing an earlier child through its unique key changes the journal
+		c.confirm, _ = m.journalOf(r).toConfirm(c.Confirm)
+	}
+	return child, OK
+}
+
+// followUp applies the consequences of the new entry at an offset, and returns the entry as it is afterwards.
+func (m *Machine) followUp(s slot, r *record, w *JournalWrite, offset int) entry {
+	switch {
+	case w.Interrupt:
+		m.noteDelivery(r)
+	case w.Kind == EntryRace:
+		m.expireEntries(s, r)
+		_, e := m.journalOf(r).named(w.Kind, w.Name)
+		return e
+	case w.Kind == EntrySignal && m.level >= LevelStepRules && m.match(s, r, first(w.Mailbox, w.Name)):
+		_, e := m.journalOf(r).named(w.Kind, w.Name)
+		return e
+	}
+	return m.journalOf(r).at(offset)
 }
 
 // reach records that the handler has reached e. It sets the position of e to the highest entry number assigned so far.
@@ -107,7 +205,36 @@ func (j journal) reach(e entry) {
 
 func (w *JournalWrite) valid() bool {
 	return (w.Kind == NoEntry || validEntry(w.Name, w.Value)) && w.Duration >= 0 && (w.Child != nil) == (w.Kind == EntryChild) &&
-		(w.Child == nil || w.Child.canBeChild())
+		(w.Child == nil || w.Child.canBeChild()) && w.validRules()
+}
+
+func (w *JournalWrite) validRules() bool {
+	failure := w.Kind == EntryStep && w.Failed
+	return w.Kind != EntryMessage && (len(w.Candidates) > 0) == (w.Kind == EntryRace) && len(w.Candidates) <= MaxJournalEntries &&
+		(len(w.Detail) == 0 || failure && len(w.Value) > 0 && len(w.Value)+len(w.Detail) <= MaxEntryValue) &&
+		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
+		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName
+}
+
+// extension returns the extension of the entry that w adds to j.
+func (w *JournalWrite) extension(j journal) []byte {
+	switch {
+	case w.Kind == EntryRace:
+		return encodeCandidates(w.Candidates)
+	case w.Mailbox != "" && w.Mailbox != w.Name:
+		return newEnvelope(0, 0, false, w.Mailbox)
+	case len(w.Detail) > 0:
+		return j.errorStart(w.Value)
+	}
+	return nil
+}
+
+// errorStart returns the extension of a step whose error has a detail: as much of the text as would be inline, and at least one byte.
+func (j journal) errorStart(text []byte) []byte {
+	if len(j) >= maxInlineJournal {
+		return text[:1]
+	}
+	return text[:min(len(text), maxInlineValue)]
 }
 
 func contains(sorted []uint32, number uint32) bool {
@@ -115,71 +242,129 @@ func contains(sorted []uint32, number uint32) bool {
 	return found
 }
 
-// usageWithout returns the usage of a task's journal after some entries are removed.
-func (m *Machine) usageWithout(r *record, sorted []uint32) journalUsage {
-	j := m.journalOf(r)
+// usageAfter returns the usage of a journal after a write has removed entries. A message is not removed, even with the entry that holds it
+// if that is also cancelled.
+func (m *Machine) usageAfter(j journal, c *change) journalUsage {
 	usage := j.usage()
-	if len(sorted) > 0 {
-		for _, e := range j.all() {
-			if contains(sorted, e.number()) {
-				usage.remove(e)
-			}
+	if len(c.forget) == 0 {
+		return usage
+	}
+	cancel := slices.Sorted(slices.Values(c.Cancel))
+	for _, e := range j.all() {
+		if c.removes(e) && !(m.level >= LevelStepRules && e.isReceived() && contains(cancel, e.number())) {
+			usage.remove(e)
 		}
 	}
 	return usage
 }
 
+func (c *change) removes(e entry) bool {
+	return contains(c.forget, e.number()) && e.kind() != EntryMessage
+}
+
 // addEntry appends the entry of an admitted write, and returns the journal and the entry's offset.
 func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child Item) (journal, int) {
-	started, state, value := m.now, EntryDone, w.Value
+	started, state, value, mark := m.now, EntryDone, w.Value, unmarked
 	var ref uint64
 	switch w.Kind {
 	case EntryStep:
 		started = max(m.now-w.Duration, m.tasks.extra(r).started)
 		if w.Failed {
-			state = EntryFailed
+			state, mark, ref, value = EntryFailed, w.failureMark(), uint64(len(w.Detail)), append(slices.Clip(value), w.Detail...)
+		} else if w.Interrupt {
+			state, mark, value = EntryCancelled, markInterrupted, nil
 		}
 	case EntryCheckpoint:
 		ref = revision
 	case EntrySleep, EntrySignal:
-		if value = nil; w.Duration > 0 {
+		if value, ref = nil, uint64(max(w.Until, 0)); w.Duration > 0 && w.Until == 0 {
 			ref = uint64(after(m.now, w.Duration))
 		}
-		if w.Duration > 0 || w.Kind == EntrySignal {
+		if w.Duration > 0 && w.Until == 0 || w.Until > m.now || w.Kind == EntrySignal {
 			state = EntryPending
 		}
 	case EntryChild:
 		if state, ref = EntryPending, uint64(child.ID); child.Code == UniqueTaken {
 			state, ref, value = EntryFailed, 0, []byte("the unique key is taken by task "+child.ID.String())
 		}
+	case EntryRace:
+		state, ref = EntryPending, uint64(b2i(w.Keep))
 	}
-	j, offset := m.appendEntry(r, w.Kind, w.Name, started, ref)
+	j, offset := m.appendEntry(r, w.Kind, w.Name, started, ref, w.extension(m.journalOf(r)))
 	if state != EntryPending {
 		j = m.setEntry(r, j, offset, state, m.now, value)
+		j.at(offset).setMark(mark)
 	}
 	return j, offset
 }
 
-// forgetAndCancel cancels and removes entries of a running task. Unknown numbers are ignored, because the write may be a retry.
-func (m *Machine) forgetAndCancel(s slot, r *record, forget, cancel []uint32) {
-	if len(cancel) > 0 {
-		cancel = slices.Sorted(slices.Values(cancel))
-		m.finishEntries(s, r, func(e entry) (EntryState, string) {
-			if !contains(cancel, e.number()) {
-				return EntryPending, ""
-			}
-			m.abandon(r, e)
-			return EntryCancelled, ""
+// prepare confirms, cancels and removes entries for an admitted write. Unknown numbers are ignored, because the write may be a retry.
+func (m *Machine) prepare(s slot, r *record, c *change) {
+	m.touch(s, r)
+	for _, e := range c.confirm {
+		e.setMark(markConfirmed)
+	}
+	if len(c.Cancel)+len(c.forget) == 0 {
+		return
+	}
+	var overwritten uint32
+	if c.old != nil {
+		overwritten = c.old.number()
+	}
+	returns := m.cancelEntries(s, r, c)
+	forgot := false
+	if len(c.forget) > 0 {
+		m.removeEntries(r, func(e entry) bool {
+			forgot = forgot || c.removes(e) && e.number() != overwritten
+			return c.removes(e)
 		})
 	}
-	if len(forget) > 0 {
-		m.removeEntries(r, func(e entry) bool { return contains(forget, e.number()) })
+	returns.deliver(s)
+	if forgot && c.forgetsPrefix() {
+		m.nextIteration(r, c.ForgetPrefix)
 	}
+}
+
+// cancelEntries cancels the entries that a write lists, and returns the messages that they had received.
+func (m *Machine) cancelEntries(s slot, r *record, c *change) returns {
+	if len(c.Cancel) == 0 {
+		return returns{}
+	}
+	cancel := slices.Sorted(slices.Values(c.Cancel))
+	if m.level >= LevelStepRules { // an entry that has reached its deadline may have won a race
+		m.decideRaces(s, r)
+	}
+	m.finishEntries(s, r, func(e entry) (EntryState, string) {
+		if !contains(cancel, e.number()) {
+			return EntryPending, ""
+		}
+		m.abandon(r, e)
+		return EntryCancelled, ""
+	})
+	j, returns := m.journalOf(r), m.newReturns(r)
+	for offset := journalHeader; offset < len(j) && m.level >= LevelStepRules; offset += len(j.at(offset)) {
+		if e := j.at(offset); e.isReceived() && contains(cancel, e.number()) {
+			j = returns.take(j, offset, c.removes(e))
+		}
+	}
+	return returns
+}
+
+func (m *Machine) notes(r *record, e entry, w *JournalWrite) WriteNotes {
+	st := m.stepStateOf(r)
+	n := WriteNotes{CancelRequested: st.cancel.requested()}
+	if w.forgetsPrefix() {
+		n.Iteration = st.iterations.of(w.ForgetPrefix)
+	}
+	if e != nil {
+		n.Candidates = m.raceResult(r, e)
+	}
+	return n
 }
 
 // written copies an entry for the result of a write. It omits a value that the writer already has.
 func (m *Machine) written(r *record, e entry, w *JournalWrite) JournalEntry {
-	out := e.view()
+	out := m.journalOf(r).view(e)
 	if e.state() != EntryFailed && e.valueLen() > 0 && e.holds(w.Value) {
 		out.Omitted = true
 		return out
@@ -190,8 +375,9 @@ func (m *Machine) written(r *record, e entry, w *JournalWrite) JournalEntry {
 
 // madeProgress reports whether a running task has changed its journal during this attempt.
 func (m *Machine) madeProgress(r *record) bool {
-	j := m.journalOf(r)
-	return j.time(journalWrittenAt) != 0 && j.time(journalWriterStart) == m.tasks.extra(r).started
+	j, started := m.journalOf(r), m.tasks.extra(r).started
+	written := j.time(journalWrittenAt)
+	return written != 0 && (j.time(journalWriterStart) == started || m.level >= LevelStepRules && written > started)
 }
 
 // inProgress reports whether a task is running, is suspended or has recorded work. A newer task with the same unique key neither replaces

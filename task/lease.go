@@ -300,14 +300,19 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		l.PayloadOnDisk = true
 	}
 	l.Parents = m.outcomes(r, results)
+	if m.level >= LevelStepRules {
+		l.FeatureLevel = m.level
+	}
 	if r.cold != 0 {
 		c := m.coldOf(r)
 		l.FairKey, l.TraceContext = strings.Clone(c.fairKey), strings.Clone(c.trace)
 		l.Labels = cloneLabels(c.labels)
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
 		l.Batch, l.CallbackOf, l.Callback = c.batch, c.callbackOf, c.callback
-		if c.journal.get(journalCount) > 0 {
-			l.Journal = new(m.journalPage(r, 0, JournalPageBytes))
+		st := c.stepState()
+		l.KeyPrefix, l.CancelRequested, l.MaxAttempts = strings.Clone(st.keyPrefix), st.cancel.requested(), lastAttempt(s.maxAttempts, st.baseline)
+		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
+			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, JournalPageBytes))
 		}
 	}
 	return l

@@ -69,8 +69,16 @@ func LevelOf(c Command) uint32 {
 		return levelOfTicks(c)
 	case *EnqueueGraph:
 		return max(LevelFeatures, levelOf(c.Tasks))
-	case *WriteJournal, *Signal, *Rewind:
-		return LevelSteps
+	case *WriteJournal:
+		return c.level()
+	case *Signal:
+		return stepLevel(c.isMessage())
+	case *Rewind:
+		return stepLevel(c.Only)
+	case *Cancel:
+		if c.Grace != 0 {
+			return LevelStepRules
+		}
 	case *Finish:
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeSuspend }) {
 			return LevelSteps
@@ -131,6 +139,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case t.usesStepRules():
+		return LevelStepRules
 	case len(t.Steps) > 0 || t.SpawnedBy != 0 || t.AddedBy != (LeaseRef{}):
 		return LevelSteps
 	case t.Ordered:

@@ -246,6 +246,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 			}
 			r.flags |= flagBatch
 		}
+		m.armCancellation(id, c.stepState().cancel)
 		repaired, err := l.linkValues(r)
 		if err != nil {
 			return err

@@ -129,6 +129,9 @@ func readTask(b []byte) (storedTask, error) {
 	if c.journal != nil && !c.journal.valid() || t.reason.Suspended() && (c.journal == nil || t.state != Scheduled && t.state != Blocked) {
 		r.fail()
 	}
+	if !validStepState(c.steps) {
+		r.fail()
+	}
 	if held&holdsSingleton != 0 {
 		t.flags |= flagHolds
 		if !c.ordered || t.state == DeadLetter {
@@ -176,7 +179,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	t.Result = slices.Clone(r.bytes())
 	var c cold
 	c.read(&r)
-	if !t.State.Finished() || c.journal != nil && !c.journal.valid() {
+	if !t.State.Finished() || c.journal != nil && !c.journal.valid() || !validStepState(c.steps) {
 		r.fail()
 	}
 	if err := r.done(); err != nil {
@@ -184,7 +187,7 @@ func DecodeFinished(b []byte) (Task, error) {
 	}
 	c.clone()
 	t.setCold(&c)
-	t.journal = slices.Clone(c.journal)
+	t.keepJournal(&c)
 	return t, nil
 }
 
@@ -198,6 +201,12 @@ func (t *Task) setCold(c *cold) {
 	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
 	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
 	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
+	t.describeSteps(c)
+}
+
+// keepJournal copies the journal of a task that is decoded from a record.
+func (t *Task) keepJournal(c *cold) {
+	t.journal, t.steps, t.Unreceived = slices.Clone(c.journal), slices.Clone(c.steps), c.journal.unreceived()
 }
 
 // appendMeta encodes the meta record: the feature level, counters and pending work.
@@ -456,7 +465,7 @@ func DecodeTask(id ID, b []byte, queueName func(number uint32) string) (Task, er
 	c.read(&reader{b: s.cold})
 	c.clone()
 	t.setCold(&c)
-	t.journal = slices.Clone(c.journal)
+	t.keepJournal(&c)
 	t.setTimes(s.state, s.at)
 	return t, nil
 }

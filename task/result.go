@@ -7,6 +7,8 @@ type Result struct {
 	Leased []Leased
 	// Written has the entry of each write of a WriteJournal.
 	Written []JournalEntry
+	// Notes has the rest of each write's result. It is nil below LevelStepRules.
+	Notes []WriteNotes
 	// Replayed means that this is the recorded response to an earlier command, and that nothing was applied.
 	Replayed bool
 }
@@ -44,7 +46,11 @@ type Leased struct {
 	CallbackOf    ID // the batch that enqueued it
 	Callback      CallbackKind
 	Journal       *JournalPage // first page, or nil if the journal is empty
-	StepPause     Duration     // set by the leader if the task must not start steps, because memory is nearly full
+
+	FeatureLevel    uint32   // 0 below LevelStepRules
+	KeyPrefix       string   // see Task.KeyPrefix
+	CancelRequested bool     // a graceful cancellation waits to be delivered
+	StepPause       Duration // set by the leader if the task must not start steps, because memory is nearly full
 }
 
 // Revoked is a lease that ended without an outcome from its worker.

@@ -57,6 +57,9 @@ func (m *Machine) skipQueued(s *schedule) {
 	}
 }
 
+// levelOverlapSeesProgress is the level from which wouldAccept, like an enqueue, treats a holder with recorded work as running.
+const levelOverlapSeesProgress = level6
+
 // wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. A false result implies that the tick's
 // task is also refused in the current state.
 func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
@@ -92,7 +95,8 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 		case !free:
 			return false
 		case victim == 0:
-		case m.tasks.at(victim).state == Running: // debounce mode: the holder continues without the key
+		case m.tasks.at(victim).state == Running, m.level >= levelOverlapSeesProgress && m.inProgress(m.tasks.at(victim)):
+			// In debounce mode, the holder continues without the key.
 		case t.UniqueMode == UniqueDebounce || slices.Contains(deps.waits, e.holder):
 			return false
 		default:
@@ -132,14 +136,16 @@ func (m *Machine) isStopping(r *record) bool {
 	return followed
 }
 
-// cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop or its batch or workflow is
-// being cancelled, and reports whether it did.
+// cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop, its batch or workflow is
+// being cancelled, or a graceful cancellation finds no recorded work. It reports whether it did.
 func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 	switch {
 	case m.isStopping(r):
 		m.supersede(s, r)
 	case m.sweeping() && m.isBeingCancelled(r):
 		m.toFinished(s, r, Cancelled, ReasonCancelled, nil)
+	case m.nothingToCompensate(r) != NoReason:
+		m.toFinished(s, r, Cancelled, m.nothingToCompensate(r), nil)
 	default:
 		return false
 	}

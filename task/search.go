@@ -471,6 +471,7 @@ func (p *Portion) Task(i int) Task {
 		c.decode(b)
 		c.clone()
 		out.fill(&c)
+		out.Unreceived = c.journal.unreceived()
 	}
 	out.Payload = slices.Clone(t.Payload)
 	return out

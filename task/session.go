@@ -237,6 +237,7 @@ func (m *Machine) requeue(s slot, r *record) {
 	worker := m.sessions.all[r.owner].worker
 	m.leave(s, r)
 	m.recordInterruption(r, worker)
+	m.confirmStepFailures(s, r)
 	m.tasks.extend(r).attempt--
 	m.placeFirst(r)
 	m.transit(s, r, Pending)
@@ -245,6 +246,7 @@ func (m *Machine) requeue(s slot, r *record) {
 // workerDied counts a worker's death against the task that it was running.
 func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.leave(s, r)
+	m.confirmStepFailures(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	if m.madeProgress(r) { // a long task may outlive many workers, so only deaths without progress add up
 		x.deaths = 0

@@ -70,13 +70,15 @@ const (
 	ReasonWaitingForSignal
 	// ReasonWaitingForChildren means that the task is suspended and waits for children, and possibly for timers.
 	ReasonWaitingForChildren
+	// ReasonGraceExpired means that the task did not end before the deadline of its graceful cancellation.
+	ReasonGraceExpired
 
 	reasonCount
 )
 
 var reasonNames = [reasonCount]string{
 	"", "failed", "attempts_exhausted", "expired", "poison", "dependency_failed", "cancelled", "replaced", "superseded", "not_needed",
-	"parent_cancelled", "sleeping", "waiting_for_signal", "waiting_for_children",
+	"parent_cancelled", "sleeping", "waiting_for_signal", "waiting_for_children", "grace_expired",
 }
 
 // String returns the name that users see.

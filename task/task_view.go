@@ -65,7 +65,14 @@ type Task struct {
 	// Journal has no entries unless a reader adds them; see Machine.Journal and ReadJournal.
 	Journal JournalPage
 
+	KeyPrefix       string // the start of its steps' idempotency keys, if that is not its ID
+	AttemptBaseline uint16 // the attempts before its last progress; see LastAttempt
+	Cancellation    Cancellation
+	WaitingFor      []string // the sorted names of the signals and mailboxes that a suspended task waits for
+	Unreceived      uint32   // accepted signals and messages that the handler has not reached
+
 	journal journal // of a task that was decoded from a record
+	steps   []byte  // its encoded stepState, likewise
 }
 
 // AttemptError is the error of one attempt.
@@ -134,6 +141,7 @@ func (m *Machine) view(r *record) Task {
 		c := m.coldOf(r)
 		c.clone()
 		t.fill(&c)
+		t.Unreceived = c.journal.unreceived()
 	}
 	return t
 }

@@ -101,6 +101,9 @@ func (m *Machine) leave(s slot, r *record) {
 		}
 		m.sessions.unlink(&m.tasks, r)
 		m.vacate(r)
+		if r.flags&flagJournal != 0 {
+			m.settleUndone(r, false)
+		}
 	case Blocked:
 		for _, p := range m.coldOf(r).waits {
 			m.stopWaiting(p)
@@ -228,6 +231,14 @@ func (m *Machine) toDeadLetter(s slot, r *record, why Reason) {
 
 // toFinished completes or cancels a task and moves it to the history.
 func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []byte) {
+	if to == Cancelled {
+		m.abandonChildren(r)
+	}
+	m.retire(s, r, to, why, result)
+}
+
+// retire is toFinished without the effect on the task's children.
+func (m *Machine) retire(s slot, r *record, to State, why Reason, result []byte) {
 	worker := ""
 	if r.state == Running {
 		worker = m.sessions.all[r.owner].worker
@@ -239,7 +250,6 @@ func (m *Machine) toFinished(s slot, r *record, to State, why Reason, result []b
 	spawner, id, outcome := m.spawnerOf(r), r.id, EntryDone
 	if to == Cancelled {
 		outcome = EntryCancelled
-		m.abandonChildren(r)
 	}
 	m.transit(s, r, to)
 	if spawner != 0 {

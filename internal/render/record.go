@@ -52,7 +52,8 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 		StartedAt: stampOf(t.StartedAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt),
 		DependsOn: t.DependsOn,
 		RetryOf:   t.RetryOf, OriginQueue: t.OriginQueue, WorkflowId: t.WorkflowID, BatchId: t.BatchID, Schedule: t.Schedule,
-		SpawnedBy: t.SpawnedBy,
+		SpawnedBy: t.SpawnedBy, KeyPrefix: ifSet(t.KeyPrefix), CancelAt: stampOf(t.CancelAt), CancelDelivered: ifSet(t.CancelDelivered),
+		WaitingFor: t.WaitingFor, Unreceived: t.Unreceived,
 	}
 	optionsToProto(p, &t)
 	if t.PayloadBytes > 0 && len(t.Payload) == 0 && len(t.PayloadBase64) == 0 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,9 @@ type Journal struct {
 	Entries []Step `json:"entries,omitempty"`
 	Total   uint32 `json:"total"`
 	More    bool   `json:"more,omitempty"`
+
+	Iterations     map[string]uint32 `json:"iterations,omitempty"`
+	MessageDigests []string          `json:"message_digests,omitempty"`
 }
 
 // Step is an entry of a journal.
@@ -35,6 +39,18 @@ type Step struct {
 	ChildID      string          `json:"child_id,omitempty"`
 	Revision     uint64          `json:"revision,omitempty"`
 	Awaited      bool            `json:"awaited,omitempty"`
+
+	ErrorDetail   []byte   `json:"error_detail_base64,omitempty"`
+	Provisional   bool     `json:"provisional,omitempty"`
+	ByOperator    bool     `json:"by_operator,omitempty"`
+	Reopened      bool     `json:"reopened,omitempty"`
+	Confirmed     bool     `json:"confirmed,omitempty"`
+	Interrupted   bool     `json:"interrupted,omitempty"`
+	Mailbox       string   `json:"mailbox,omitempty"`
+	MessageDigest uint64   `json:"message_digest,omitempty,string"`
+	Starts        bool     `json:"starts,omitempty"`
+	Candidates    []uint32 `json:"candidates,omitempty"`
+	Keep          bool     `json:"keep,omitempty"`
 }
 
 // NewSteps converts the entries of a journal.
@@ -47,6 +63,9 @@ func NewSteps(j *rowlockv1.Journal) []Step {
 			Value: value.asJSON(), ValueBase64: value.asBase64(), ValueBytes: e.GetValueBytes(), ValueOmitted: e.GetValueOmitted(),
 			Error: e.GetError(), StartedAt: stamp(e.GetStartedAt()), FinishedAt: stamp(e.GetFinishedAt()), Deadline: stamp(e.GetDeadline()),
 			ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: e.GetPosition(),
+			ErrorDetail: e.GetErrorDetail(), Provisional: e.GetProvisional(), ByOperator: e.GetByOperator(), Reopened: e.GetReopened(),
+			Confirmed: e.GetConfirmed(), Interrupted: e.GetInterrupted(), Mailbox: e.GetMailbox(), MessageDigest: e.GetMessageDigest(),
+			Starts: e.GetStarts(), Candidates: e.GetCandidates(), Keep: e.GetKeep(),
 		}
 	}
 	return steps
@@ -56,7 +75,11 @@ func newJournal(j *rowlockv1.Journal) *Journal {
 	if j == nil {
 		return nil
 	}
-	return &Journal{Entries: NewSteps(j), Total: j.GetTotal(), More: j.GetMore()}
+	out := &Journal{Entries: NewSteps(j), Total: j.GetTotal(), More: j.GetMore(), Iterations: j.GetIterations()}
+	for _, digest := range j.GetMessageDigests() { // as strings, because JSON tools round large numbers
+		out.MessageDigests = append(out.MessageDigests, strconv.FormatUint(digest, 10))
+	}
+	return out
 }
 
 // proto converts an exported journal back to the API's form. Errors name the invalid field.
@@ -64,7 +87,14 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 	if j == nil {
 		return nil, nil
 	}
-	p := &rowlockv1.Journal{Total: j.Total, More: j.More}
+	p := &rowlockv1.Journal{Total: j.Total, More: j.More, Iterations: j.Iterations}
+	for i, text := range j.MessageDigests {
+		digest, err := strconv.ParseUint(text, 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("journal.message_digests[%d] %q: want a decimal number", i, text)
+		}
+		p.MessageDigests = append(p.MessageDigests, digest)
+	}
 	for i, s := range j.Entries {
 		field := fmt.Sprintf("journal.entries[%d].", i)
 		kind, state := rowlockv1.JournalEntry_Kind_value[s.Kind], rowlockv1.JournalEntry_State_value[s.State]
@@ -73,7 +103,7 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 		case err != nil:
 			return nil, err
 		case kind == 0:
-			return nil, fmt.Errorf("%skind %q: want step, checkpoint, sleep, signal or child", field, s.Kind)
+			return nil, fmt.Errorf("%skind %q: want step, checkpoint, sleep, signal, child, race or message", field, s.Kind)
 		case state == 0:
 			return nil, fmt.Errorf("%sstate %q: want pending, done, failed, timed_out or cancelled", field, s.State)
 		}
@@ -82,9 +112,21 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 			Value: value, ValueBytes: s.ValueBytes, ValueOmitted: s.ValueOmitted, Error: s.Error,
 			StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
 			ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: s.Position,
+			ErrorDetail: s.ErrorDetail, Provisional: s.Provisional, ByOperator: ifSet(s.ByOperator), Reopened: s.Reopened,
+			Confirmed: ifSet(s.Confirmed), Interrupted: s.Interrupted, Mailbox: s.Mailbox, MessageDigest: ifSet(s.MessageDigest),
+			Starts: ifSet(s.Starts), Candidates: s.Candidates, Keep: ifSet(s.Keep),
 		})
 	}
 	return p, nil
+}
+
+// ifSet returns the value of an optional field, which is absent for the zero value.
+func ifSet[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return new(v)
 }
 
 // Steps returns a function that adds a row for each journal entry.

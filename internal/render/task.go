@@ -66,6 +66,11 @@ type Task struct {
 	CallbackOf      string            `json:"callback_of,omitempty"`
 	Callback        string            `json:"callback,omitempty"`
 	SpawnedBy       string            `json:"spawned_by,omitempty"`
+	KeyPrefix       string            `json:"key_prefix,omitempty"`
+	WaitingFor      []string          `json:"waiting_for,omitempty"`
+	Unreceived      uint32            `json:"unreceived,omitempty"`
+	CancelAt        *time.Time        `json:"cancel_at,omitempty"`
+	CancelDelivered bool              `json:"cancel_delivered,omitempty"`
 	Journal         *Journal          `json:"journal,omitempty"`
 
 	UniqueWindowSeconds float64 `json:"unique_window_seconds,omitempty"`
@@ -115,7 +120,8 @@ func NewTask(t *rowlockv1.Task) Task {
 		OriginQueue:  t.GetOriginQueue(),
 		Dependencies: dependencies(t), OnParentFailure: parentFailure(t), WorkflowID: t.GetWorkflowId(), Ref: t.GetRef(),
 		BatchID: t.GetBatchId(), CallbackOf: t.GetCallbackOf(), Callback: t.GetCallback(),
-		SpawnedBy: t.GetSpawnedBy(), Journal: newJournal(t.GetJournal()),
+		SpawnedBy: t.GetSpawnedBy(), Journal: newJournal(t.GetJournal()), KeyPrefix: t.GetKeyPrefix(),
+		WaitingFor: t.GetWaitingFor(), Unreceived: t.GetUnreceived(), CancelAt: stamp(t.GetCancelAt()), CancelDelivered: t.GetCancelDelivered(),
 	}
 	optionsFromProto(&out, t)
 	return out

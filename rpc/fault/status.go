@@ -83,6 +83,8 @@ var codeStatus = map[task.Code]codeReason{
 	task.DocumentsFull:     {codes.ResourceExhausted, "documents_full"},
 	task.JournalFull:       {codes.ResourceExhausted, "journal_full"},
 	task.SignalTooLate:     {codes.FailedPrecondition, "signal_too_late"},
+	task.JournalChanged:    {codes.FailedPrecondition, "journal_changed"},
+	task.MailboxFull:       {codes.ResourceExhausted, "mailbox_full"},
 	task.NoSuchStep:        {codes.NotFound, "no_such_step"},
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},

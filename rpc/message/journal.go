@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -14,13 +16,12 @@ const (
 	MaxJournalWrites = 1000
 	// JournalPage is the size of a page of ReadJournal and ListSteps. The largest entry fits.
 	JournalPage = task.MaxEntryValue + 4<<10
-	// maxImportedTask limits the size of an imported task with its journal, so that it fits in a log entry.
-	maxImportedTask = 1280 << 10
 )
 
 var entryKinds = [...]pb.JournalEntry_Kind{
 	task.EntryStep: pb.JournalEntry_step, task.EntryCheckpoint: pb.JournalEntry_checkpoint, task.EntrySleep: pb.JournalEntry_sleep,
-	task.EntrySignal: pb.JournalEntry_signal, task.EntryChild: pb.JournalEntry_child,
+	task.EntrySignal: pb.JournalEntry_signal, task.EntryChild: pb.JournalEntry_child, task.EntryRace: pb.JournalEntry_race,
+	task.EntryMessage: pb.JournalEntry_message,
 }
 
 var entryStates = [...]pb.JournalEntry_State{
@@ -30,12 +31,18 @@ var entryStates = [...]pb.JournalEntry_State{
 
 // ViewJournal converts a page whose values are not on disk. It returns nil for an empty journal.
 func ViewJournal(p *task.JournalPage) *pb.Journal {
-	if p == nil || p.Total == 0 {
+	if p == nil || p.Total == 0 && len(p.Iterations) == 0 {
 		return nil
 	}
-	out := &pb.Journal{Total: p.Total, More: p.More, Entries: make([]*pb.JournalEntry, len(p.Entries))}
+	out := &pb.Journal{Total: p.Total, More: p.More, Entries: make([]*pb.JournalEntry, len(p.Entries)), MessageDigests: p.Digests}
 	for i := range p.Entries {
 		out.Entries[i] = ViewEntry(&p.Entries[i])
+	}
+	if len(p.Iterations) > 0 {
+		out.Iterations = make(map[string]uint32, len(p.Iterations))
+	}
+	for _, i := range p.Iterations {
+		out.Iterations[i.Prefix] = i.Number
 	}
 	return out
 }
@@ -53,6 +60,8 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 	out := &pb.JournalEntry{
 		Number: e.Number, Kind: entryKinds[e.Kind], Name: e.Name, State: entryStates[e.State], Revision: e.Revision, Awaited: e.Awaited,
 		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
+		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
+		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep), MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts),
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -60,12 +69,22 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 	case e.Omitted:
 		out.Error = "the error text was not kept"
 	default:
-		out.Error = strings.ToValidUTF8(string(e.Value), "\uFFFD")
+		text := max(len(e.Value)-int(e.DetailLen), 0)
+		out.Error, out.ErrorDetail = strings.ToValidUTF8(string(e.Value[:text]), "\uFFFD"), e.Value[text:]
 	}
 	if e.Child != 0 {
 		out.ChildId = e.Child.String()
 	}
 	return out
+}
+
+// ifSet returns the value of an optional field, which is absent for the zero value.
+func ifSet[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return new(v)
 }
 
 // CheckEntryName checks the name of a step, checkpoint, sleep, signal or child.
@@ -83,7 +102,7 @@ func parseEntryKind(kind pb.JournalEntry_Kind) (task.EntryKind, error) {
 	if i := slices.Index(entryKinds[:], kind); i > 0 {
 		return task.EntryKind(i), nil
 	}
-	return 0, fault.Invalid("kind must be step, checkpoint, sleep, signal or child")
+	return 0, fault.Invalid("kind must be step, checkpoint, sleep, signal, child or race")
 }
 
 // JournalWrite checks and converts a write. It shares the request's strings and values.
@@ -95,7 +114,7 @@ func (l Limits) JournalWrite(in *pb.JournalWrite) (w task.JournalWrite, err erro
 	if w.Token == 0 {
 		return w, fault.Invalid("token is required: the lease's token")
 	}
-	if in.GetKind() != pb.JournalEntry_kind_unspecified || w.Name != "" || len(w.Forget)+len(w.Cancel) == 0 {
+	if in.GetKind() != pb.JournalEntry_kind_unspecified || w.Name != "" || len(w.Forget)+len(w.Cancel)+len(in.GetConfirm()) == 0 {
 		if w.Kind, err = parseEntryKind(in.GetKind()); err != nil {
 			return w, err
 		}
@@ -119,9 +138,73 @@ func (l Limits) JournalWrite(in *pb.JournalWrite) (w task.JournalWrite, err erro
 	case in.GetError() != "":
 		w.Failed, w.Value = true, []byte(CutText(in.GetError(), MaxErrorText))
 	case w.Kind == task.EntryChild:
-		w.Child, err = l.child(in.GetChild())
+		if w.Child, err = l.child(in.GetChild()); err != nil {
+			return w, err
+		}
 	}
-	return w, err
+	return w, stepRules(&w, in)
+}
+
+var reopens = [...]pb.JournalWrite_Reopen{
+	task.ReopenNever: pb.JournalWrite_never, task.ReopenByRetry: pb.JournalWrite_by_retry, task.ReopenByOperator: pb.JournalWrite_by_operator,
+}
+
+// stepRules checks and converts the fields of a write that require task.LevelStepRules.
+func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
+	w.Detail, w.Confirm, w.ConfirmsFailures, w.ForgetPrefix = in.GetErrorDetail(), in.GetConfirm(), in.GetConfirmsFailures(), in.GetForgetPrefix()
+	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
+	reopen := slices.Index(reopens[:], in.GetReopen())
+	switch w.Reopen = task.Reopen(max(reopen, 0)); {
+	case w.Kind == task.EntryMessage:
+		return fault.Invalid("a worker cannot write a message: send it with SignalTask")
+	case reopen < 0:
+		return fault.Invalid("reopen must be never, by_retry or by_operator")
+	case !w.Failed && (len(w.Detail) > 0 || reopen != 0):
+		return fault.Invalid("error_detail and reopen apply only to a step with an error")
+	case len(w.Detail) > task.MaxErrorDetail:
+		return fault.OverLimit("error_detail", len(w.Detail), "bytes", task.MaxErrorDetail, "shorten it or leave it out")
+	case (len(w.Candidates) > 0) != (w.Kind == task.EntryRace), w.Keep && w.Kind != task.EntryRace:
+		return fault.Invalid("candidates is required for the kind race; candidates and keep are not allowed for other kinds")
+	case w.Interrupt && (w.Kind != task.EntryStep || w.Failed || len(w.Value) > 0):
+		return fault.Invalid("interrupt applies only to a step without a value or error")
+	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
+		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
+	case in.GetUntil() == nil:
+	case w.Kind != task.EntrySleep || w.Duration != 0:
+		return fault.Invalid("until applies only to a sleep without seconds")
+	case in.GetUntil().GetSeconds() <= 0: // any time in the past ends the sleep at once
+		w.Until = 1
+	default:
+		if w.Until, err = Moment("", "until", in.GetUntil()); err != nil {
+			return err
+		}
+	}
+	return CheckLength("", "forget_prefix", w.ForgetPrefix, task.MaxEntryName)
+}
+
+// LimitWrite refuses a write that needs a higher feature level than the cluster's. Confirmations are not needed below that level.
+func LimitWrite(w *task.JournalWrite, level uint32) error {
+	if level >= task.LevelStepRules {
+		return nil
+	}
+	if w.ConfirmsFailures = false; w.UsesStepRules() {
+		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", task.LevelStepRules)
+	}
+	return nil
+}
+
+// Start checks and converts the task that a message starts.
+func (l Limits) Start(req *pb.SignalTaskRequest) (*task.NewTask, error) {
+	in := proto.CloneOf(req.GetStart())
+	in.Queue, in.UniqueKey, in.UniqueMode = req.GetQueue(), req.GetUniqueKey(), pb.UniqueMode_reject
+	t := new(task.NewTask)
+	switch err := l.NewTask(t, in); {
+	case err != nil:
+		return nil, fault.Invalid("start.%v", err)
+	case len(t.DependsOn)+len(t.Edges) > 0 || t.OnParentFailure != 0:
+		return nil, fault.Invalid("start cannot have dependencies: enqueue the task before you send to it")
+	}
+	return t, nil
 }
 
 func (l Limits) child(in *pb.NewTask) (*task.NewTask, error) {
@@ -140,6 +223,7 @@ func (l Limits) child(in *pb.NewTask) (*task.NewTask, error) {
 // WriteSize approximates the size of a write in a log entry.
 func WriteSize(w *task.JournalWrite) int {
 	n := 48 + len(w.Name) + len(w.Value) + 5*(len(w.Forget)+len(w.Cancel))
+	n += len(w.Detail) + len(w.Mailbox) + len(w.ForgetPrefix) + 5*(len(w.Confirm)+len(w.Candidates))
 	if w.Child != nil {
 		n += SizeOf(w.Child)
 	}
@@ -168,72 +252,4 @@ func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) (er
 		}
 	}
 	return nil
-}
-
-// importedJournal converts the journal and parent of an exported task. A suspended task is imported as pending, and suspends again when it
-// runs. A finished task starts from the beginning, as in a retry.
-func importedJournal(out *ImportItem, t *pb.Task) (err error) {
-	if out.State.Finished() {
-		return nil
-	}
-	if t.GetSpawnedBy() != "" {
-		if out.SpawnedBy, err = TaskID("spawned_by", t.GetSpawnedBy()); err != nil {
-			return err
-		}
-	}
-	for _, why := range []task.Reason{task.ReasonSleeping, task.ReasonWaitingForSignal, task.ReasonWaitingForChildren} {
-		if t.GetReason() == why.String() && (out.State == task.Scheduled || out.State == task.Blocked) {
-			out.State, out.RunAt = task.Pending, 0
-		}
-	}
-	j := t.GetJournal()
-	if j.GetMore() || len(j.GetEntries()) < int(j.GetTotal()) {
-		out.Refusal = fault.Invalid("task %s: its journal has only %d of its %d entries, because an export includes the first 256 KiB: "+
-			"import it from a backup, or remove the field journal to run it from the beginning", out.ID, len(j.GetEntries()), j.GetTotal())
-		return nil
-	}
-	for i, in := range j.GetEntries() {
-		e, err := importedEntry(in)
-		if err != nil {
-			return fault.Invalid("journal.entries[%d].%v", i, err)
-		}
-		out.Steps = append(out.Steps, e)
-	}
-	if size := ImportSize(&out.ImportedTask); size > maxImportedTask {
-		out.Refusal = fault.OverLimit("task "+out.ID.String()+" with its journal", size, "bytes", maxImportedTask, "restore the backup instead")
-	}
-	return nil
-}
-
-func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
-	e = task.JournalEntry{Name: in.GetName(), Value: in.GetValue(), Omitted: in.GetValueOmitted(), Revision: in.GetRevision()}
-	e.Number, e.Position = in.GetNumber(), in.GetPosition()
-	if e.Kind, err = parseEntryKind(in.GetKind()); err != nil {
-		return e, err
-	}
-	if err = CheckEntryName(e.Name); err != nil {
-		return e, err
-	}
-	state := slices.Index(entryStates[:], in.GetState())
-	switch e.State = task.EntryState(max(state, 0)); {
-	case state <= 0:
-		return e, fault.Invalid("state must be pending, done, failed, timed_out or cancelled")
-	case e.Omitted && e.Kind != task.EntryChild:
-		return e, fault.Invalid("value is missing: the task was read without its values")
-	case e.State == task.EntryFailed:
-		e.Value = []byte(CutText(in.GetError(), MaxErrorText))
-	}
-	if in.GetChildId() != "" {
-		if e.Child, err = TaskID("child_id", in.GetChildId()); err != nil {
-			return e, err
-		}
-	}
-	if e.StartedAt, err = Moment("", "started_at", in.GetStartedAt()); err != nil {
-		return e, err
-	}
-	if e.FinishedAt, err = Moment("", "finished_at", in.GetFinishedAt()); err != nil {
-		return e, err
-	}
-	e.Deadline, err = Moment("", "deadline", in.GetDeadline())
-	return e, err
 }

@@ -80,7 +80,7 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 			StartedAt: Timestamp(i.StartedAt), EndedAt: Timestamp(i.EndedAt), Attempt: uint32(i.Attempt), WorkerId: i.Worker,
 		})
 	}
-	out.Journal = ViewJournal(&t.Journal)
+	setSteps(t, out)
 	setBatch(t, out)
 	if t.State == task.Running {
 		out.HeartbeatAt = Timestamp(max(t.StartedAt, t.Progress.At))
@@ -160,10 +160,22 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 	for _, i := range t.Interruptions {
 		n += 40 + len(i.Worker)
 	}
+	for _, name := range t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)] {
+		n += len(name) + 4
+	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)
 	}
 	return n
+}
+
+// maxWaitingFor limits Task.waiting_for.
+const maxWaitingFor = 100
+
+func setSteps(t *task.Task, out *pb.Task) {
+	out.Journal, out.Unreceived, out.KeyPrefix = ViewJournal(&t.Journal), t.Unreceived, ifSet(t.KeyPrefix)
+	out.WaitingFor = t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)]
+	out.CancelAt, out.CancelDelivered = Timestamp(t.Cancellation.At), ifSet(t.Cancellation.Delivered != 0)
 }
 
 // setBatch sets the batch that a task belongs to, or is a callback of.

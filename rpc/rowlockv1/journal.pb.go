@@ -167,9 +167,12 @@ type Journal struct {
 	Unchanged []*NumberRange `protobuf:"bytes,5,rep,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// The current iteration of each prefix that a checkpoint has forgotten. The iteration of a step is the highest of the prefixes of its
 	// name, or 0. Its idempotency key is PREFIX/NAME in iteration 0 and PREFIX.ITERATION/NAME otherwise; see LeasedTask.key_prefix.
-	Iterations    map[string]uint32 `protobuf:"bytes,6,rep,name=iterations,proto3" json:"iterations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Iterations map[string]uint32 `protobuf:"bytes,6,rep,name=iterations,proto3" json:"iterations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Digests of the IDs of the task's recent messages, so that an import keeps rejecting duplicates. Only the first page has them, and
+	// workers do not get them.
+	MessageDigests []uint64 `protobuf:"fixed64,7,rep,packed,name=message_digests,json=messageDigests,proto3" json:"message_digests,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Journal) Reset() {
@@ -240,6 +243,13 @@ func (x *Journal) GetUnchanged() []*NumberRange {
 func (x *Journal) GetIterations() map[string]uint32 {
 	if x != nil {
 		return x.Iterations
+	}
+	return nil
+}
+
+func (x *Journal) GetMessageDigests() []uint64 {
+	if x != nil {
+		return x.MessageDigests
 	}
 	return nil
 }
@@ -339,7 +349,17 @@ type JournalEntry struct {
 	// The mailbox from which a signal entry receives, if that is not its name.
 	Mailbox string `protobuf:"bytes,20,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// The numbers of the entries that take part in a race.
-	Candidates    []uint32 `protobuf:"varint,21,rep,packed,name=candidates,proto3" json:"candidates,omitempty"`
+	Candidates []uint32 `protobuf:"varint,21,rep,packed,name=candidates,proto3" json:"candidates,omitempty"`
+	// The failure stands. A step that a worker recorded without confirms_failures is neither confirmed nor provisional.
+	Confirmed *bool `protobuf:"varint,22,opt,name=confirmed,proto3,oneof" json:"confirmed,omitempty"`
+	// Only an operator's retry undoes this provisional failure of a step.
+	ByOperator *bool `protobuf:"varint,23,opt,name=by_operator,json=byOperator,proto3,oneof" json:"by_operator,omitempty"`
+	// The race does not cancel its losers.
+	Keep *bool `protobuf:"varint,24,opt,name=keep,proto3,oneof" json:"keep,omitempty"`
+	// The digest of the message's ID.
+	MessageDigest *uint64 `protobuf:"fixed64,25,opt,name=message_digest,json=messageDigest,proto3,oneof" json:"message_digest,omitempty"`
+	// The message was sent with SignalTaskRequest.start.
+	Starts        *bool `protobuf:"varint,26,opt,name=starts,proto3,oneof" json:"starts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +541,41 @@ func (x *JournalEntry) GetCandidates() []uint32 {
 	return nil
 }
 
+func (x *JournalEntry) GetConfirmed() bool {
+	if x != nil && x.Confirmed != nil {
+		return *x.Confirmed
+	}
+	return false
+}
+
+func (x *JournalEntry) GetByOperator() bool {
+	if x != nil && x.ByOperator != nil {
+		return *x.ByOperator
+	}
+	return false
+}
+
+func (x *JournalEntry) GetKeep() bool {
+	if x != nil && x.Keep != nil {
+		return *x.Keep
+	}
+	return false
+}
+
+func (x *JournalEntry) GetMessageDigest() uint64 {
+	if x != nil && x.MessageDigest != nil {
+		return *x.MessageDigest
+	}
+	return 0
+}
+
+func (x *JournalEntry) GetStarts() bool {
+	if x != nil && x.Starts != nil {
+		return *x.Starts
+	}
+	return false
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -582,7 +637,7 @@ var File_rpc_rowlockv1_journal_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\n" +
 	"\x1brpc/rowlockv1/journal.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbc\x02\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe5\x02\n" +
 	"\aJournal\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.rowlock.v1.JournalEntryR\aentries\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x12\n" +
@@ -591,13 +646,14 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\tunchanged\x18\x05 \x03(\v2\x17.rowlock.v1.NumberRangeR\tunchanged\x12C\n" +
 	"\n" +
 	"iterations\x18\x06 \x03(\v2#.rowlock.v1.Journal.IterationsEntryR\n" +
-	"iterations\x1a=\n" +
+	"iterations\x12'\n" +
+	"\x0fmessage_digests\x18\a \x03(\x06R\x0emessageDigests\x1a=\n" +
 	"\x0fIterationsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
 	"\vNumberRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xc1\a\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xb1\t\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -625,7 +681,13 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\amailbox\x18\x14 \x01(\tR\amailbox\x12\x1e\n" +
 	"\n" +
 	"candidates\x18\x15 \x03(\rR\n" +
-	"candidates\"o\n" +
+	"candidates\x12!\n" +
+	"\tconfirmed\x18\x16 \x01(\bH\x00R\tconfirmed\x88\x01\x01\x12$\n" +
+	"\vby_operator\x18\x17 \x01(\bH\x01R\n" +
+	"byOperator\x88\x01\x01\x12\x17\n" +
+	"\x04keep\x18\x18 \x01(\bH\x02R\x04keep\x88\x01\x01\x12*\n" +
+	"\x0emessage_digest\x18\x19 \x01(\x06H\x03R\rmessageDigest\x88\x01\x01\x12\x1b\n" +
+	"\x06starts\x18\x1a \x01(\bH\x04R\x06starts\x88\x01\x01\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -644,7 +706,13 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\n" +
 	"\x06failed\x10\x03\x12\r\n" +
 	"\ttimed_out\x10\x04\x12\r\n" +
-	"\tcancelled\x10\x05\"<\n" +
+	"\tcancelled\x10\x05B\f\n" +
+	"\n" +
+	"_confirmedB\x0e\n" +
+	"\f_by_operatorB\a\n" +
+	"\x05_keepB\x11\n" +
+	"\x0f_message_digestB\t\n" +
+	"\a_starts\"<\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +
@@ -695,6 +763,7 @@ func file_rpc_rowlockv1_journal_proto_init() {
 	if File_rpc_rowlockv1_journal_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_journal_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -414,6 +414,10 @@ type Task struct {
 	CancelAt *timestamppb.Timestamp `protobuf:"bytes,62,opt,name=cancel_at,json=cancelAt,proto3" json:"cancel_at,omitempty"`
 	// The number of accepted signals and messages that the handler has not received.
 	Unreceived uint32 `protobuf:"varint,63,opt,name=unreceived,proto3" json:"unreceived,omitempty"`
+	// The start of the idempotency keys of its steps, if that is not its ID.
+	KeyPrefix *string `protobuf:"bytes,64,opt,name=key_prefix,json=keyPrefix,proto3,oneof" json:"key_prefix,omitempty"`
+	// The handler has been told of a graceful cancellation.
+	CancelDelivered *bool `protobuf:"varint,65,opt,name=cancel_delivered,json=cancelDelivered,proto3,oneof" json:"cancel_delivered,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -827,6 +831,20 @@ func (x *Task) GetUnreceived() uint32 {
 		return x.Unreceived
 	}
 	return 0
+}
+
+func (x *Task) GetKeyPrefix() string {
+	if x != nil && x.KeyPrefix != nil {
+		return *x.KeyPrefix
+	}
+	return ""
+}
+
+func (x *Task) GetCancelDelivered() bool {
+	if x != nil && x.CancelDelivered != nil {
+		return *x.CancelDelivered
+	}
+	return false
 }
 
 func (x *Task) GetRedacted() bool {
@@ -4075,7 +4093,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xe6\x12\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xde\x13\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4146,8 +4164,11 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\tcancel_at\x18> \x01(\v2\x1a.google.protobuf.TimestampR\bcancelAt\x12\x1e\n" +
 	"\n" +
 	"unreceived\x18? \x01(\rR\n" +
-	"unreceived\x12\x1f\n" +
-	"\bredacted\x18< \x01(\bH\x00R\bredacted\x88\x01\x01\x1a9\n" +
+	"unreceived\x12\"\n" +
+	"\n" +
+	"key_prefix\x18@ \x01(\tH\x00R\tkeyPrefix\x88\x01\x01\x12.\n" +
+	"\x10cancel_delivered\x18A \x01(\bH\x01R\x0fcancelDelivered\x88\x01\x01\x12\x1f\n" +
+	"\bredacted\x18< \x01(\bH\x02R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -4162,7 +4183,9 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\arunning\x10\x04\x12\r\n" +
 	"\tcompleted\x10\x05\x12\r\n" +
 	"\tcancelled\x10\x06\x12\x0f\n" +
-	"\vdead_letter\x10\aB\v\n" +
+	"\vdead_letter\x10\aB\r\n" +
+	"\v_key_prefixB\x13\n" +
+	"\x11_cancel_deliveredB\v\n" +
 	"\t_redacted\"\xc9\x01\n" +
 	"\tTaskError\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +

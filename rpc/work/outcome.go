@@ -130,7 +130,7 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 	}
 	switch o.Kind {
 	case task.OutcomeComplete:
-		return t.State == task.Completed
+		return t.State == task.Completed || t.State == task.Cancelled && t.Cancellation.Delivered != 0 && t.Reason == t.Cancellation.Reason
 	case task.OutcomeFail, task.OutcomeFailPermanent:
 		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 {
 			return false

@@ -123,6 +123,7 @@ func setLeased(out *pb.LeasedTask, at *timestamppb.Timestamp, t *task.Leased) {
 	out.Labels, out.TraceContext, out.FairKey = message.LabelMap(t.Labels), t.TraceContext, t.FairKey
 	out.WorkerDeaths, out.Redelivered = uint32(t.WorkerDeaths), t.Redelivered
 	out.Related, out.Journal = related(t), message.ViewJournal(t.Journal)
+	out.FeatureLevel, out.KeyPrefix, out.CancelRequested = t.FeatureLevel, t.KeyPrefix, t.CancelRequested
 }
 
 // related returns the task's schedule, parents and batch. It returns nil if there are none, which is the common case.

@@ -105,6 +105,7 @@ var fields = map[string]field{
 	changedField:     eventTime(changedAt),
 	"failed_at":      eventTime(failedAt),
 	"failure_times":  {kind: cel.ListType(cel.TimestampType), part: Whole, get: (*subject).failureTimes},
+	"waiting_for":    {kind: cel.ListType(cel.StringType), part: Whole, get: func(s *subject) any { return s.task.WaitingFor }},
 	payloadField:     {kind: cel.DynType, part: Payload, get: (*subject).payload},
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
 }

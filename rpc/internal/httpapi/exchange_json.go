@@ -80,6 +80,11 @@ func (e *jsonWriter) task(t *pb.LeasedTask) {
 	if t.GetJournal() != nil {
 		e.message(`,"journal":`, t.GetJournal())
 	}
+	e.uint(`,"feature_level":`, t.GetFeatureLevel())
+	e.string(`,"key_prefix":`, t.GetKeyPrefix())
+	e.bool(`,"cancel_requested":`, t.GetCancelRequested())
+	e.raw(`,"pause_seconds":`)
+	e.b = strconv.AppendFloat(e.b, t.GetPauseSeconds(), 'f', -1, 64)
 	e.raw("}")
 }
 

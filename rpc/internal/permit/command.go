@@ -125,6 +125,9 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 			}
 		}
 	case *task.Signal:
+		if c.Start != nil {
+			return p.newTask(refs, c.Start)
+		}
 		if c.ID == 0 {
 			return p.queue(p.Method, c.Queue)
 		}

@@ -67,7 +67,7 @@ func (p *Permit) journalWrite(v *raftfsm.View, w *task.JournalWrite) error {
 // RedactJournal removes the values and error texts from a journal, which may be nil.
 func RedactJournal(j *pb.Journal) {
 	for _, e := range j.GetEntries() {
-		e.Value, e.ValueOmitted = nil, e.GetValueBytes() > 0
+		e.Value, e.ErrorDetail, e.ValueOmitted = nil, nil, e.GetValueBytes() > 0
 		hide(&e.Error)
 	}
 }

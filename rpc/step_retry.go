@@ -1,0 +1,143 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// RetryFromStep rewinds a live task, or enqueues a finished one again with the beginning of its journal.
+func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRequest) (*pb.RetryFromStepResponse, error) {
+	id, err := message.TaskID("task_id", req.GetTaskId())
+	if err != nil {
+		return nil, err
+	}
+	if err := message.CheckEntryName(req.GetName()); err != nil {
+		return nil, err
+	}
+	c := &task.Rewind{ID: id, Name: req.GetName(), Only: req.GetOnly()}
+	item, removed, err := s.rewind(ctx, req.GetRequestId(), c)
+	switch {
+	case err != nil:
+	case item.ID != id:
+		err = fault.ErrMixedUp
+	case item.Code == task.NotLive:
+		item, removed, err = s.repeatFrom(ctx, req.GetRequestId(), c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if item.Code != task.OK {
+		return nil, &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
+	}
+	const limit = 100
+	out := &pb.RetryFromStepResponse{TaskId: item.ID.String(), RemovedTotal: uint32(len(removed))}
+	for i := range removed[:min(len(removed), limit)] {
+		e := message.ViewEntry(&removed[i])
+		out.Removed = append(out.Removed, &pb.JournalEntry{Kind: e.GetKind(), Name: e.GetName(), State: e.GetState()})
+	}
+	return out, nil
+}
+
+// maxRewindRounds limits how often a Rewind is prepared again because its child has finished meanwhile.
+const maxRewindRounds = 3
+
+// rewind proposes c for a live task, and returns the entries that it repeats.
+func (s *stepService) rewind(ctx context.Context, requestID string, c *task.Rewind) (item task.Item, removed []task.JournalEntry, err error) {
+	for range maxRewindRounds {
+		err = s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
+			removed = v.RemovedBy(c)
+			c.Child, err = endedChild(v, c.ID, v.FailedChild(c))
+			return err
+		})
+		if err != nil {
+			return item, nil, err
+		}
+		if item, err = s.proposeOne(ctx, requestID, c); err != nil || item.Code != task.ResolveAgain {
+			break
+		}
+	}
+	return item, removed, err
+}
+
+// endedChild returns the outcome of a child that is not live, and the zero value for one that is.
+func endedChild(v *raftfsm.View, parent, id task.ID) (task.ParentOutcome, error) {
+	if id == 0 {
+		return task.ParentOutcome{}, nil
+	}
+	child, ok, err := v.Task(id)
+	switch {
+	case err != nil || !ok || !child.IsChildOf(parent):
+		return task.ParentOutcome{ID: id}, err
+	case child.State.Finished():
+		return task.ParentOutcome{ID: id, State: child.State, Result: child.Result}, nil
+	}
+	return task.ParentOutcome{}, nil
+}
+
+// repeatFrom enqueues a finished task again, and returns the journal entries that the new task does not inherit.
+func (s *stepService) repeatFrom(ctx context.Context, requestID string, c *task.Rewind) (task.Item, []task.JournalEntry, error) {
+	t, err := s.finishedTask(ctx, c.ID)
+	if err != nil {
+		return task.Item{}, nil, err
+	}
+	again, removed, err := message.Rerun(&t, c, s.now().UnixMicro(), featureLevel(s.node))
+	if err != nil {
+		return task.Item{}, nil, err
+	}
+	if err := s.node.Read(ctx, false, func(v *raftfsm.View) error { return keepCompletedChild(v, &t, c, &again) }); err != nil {
+		return task.Item{}, nil, err
+	}
+	// This comes first, so that the old children have ended and released their unique keys before the new ones are spawned.
+	if err := s.cancelChildren(ctx, c.ID, removed); err != nil {
+		return task.Item{}, nil, err
+	}
+	item, err := s.proposeOne(ctx, message.RequestPart(requestID, 1), &task.Enqueue{Tasks: []task.NewTask{again}})
+	return item, removed, err
+}
+
+// keepCompletedChild adds to a rerun the result of the failed child that c repeats alone, if that child has completed since.
+func keepCompletedChild(v *raftfsm.View, t *task.Task, c *task.Rewind, again *task.NewTask) error {
+	e, failed := t.FailedChild(c)
+	if !failed {
+		return nil
+	}
+	child, _, err := v.Task(e.Child)
+	if err != nil || child.State != task.Completed || !child.IsChildOf(t.ID) {
+		return err
+	}
+	e.Provisional, e.Confirmed = false, false
+	e.Follow(&child, 0) // workers read an omitted result from the history
+	at, _ := slices.BinarySearchFunc(again.Steps, e.Number, func(e task.JournalEntry, n uint32) int { return cmp.Compare(e.Number, n) })
+	again.Steps = slices.Insert(again.Steps, at, e)
+	return nil
+}
+
+// cancelChildren cancels the live children among the entries of a finished task.
+func (s *stepService) cancelChildren(ctx context.Context, parent task.ID, entries []task.JournalEntry) error {
+	var live []task.ID
+	err := s.node.Read(ctx, true, func(v *raftfsm.View) error {
+		for i := range entries {
+			if child, ok := v.Machine.Task(entries[i].Child); ok && child.IsChildOf(parent) {
+				live = append(live, child.ID)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for ids := range slices.Chunk(live, message.MaxIDs) {
+		if _, err := node.Propose(ctx, s.node, &task.Cancel{IDs: ids}, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,198 @@
+package task
+
+import (
+	"bytes"
+	"math"
+	"slices"
+)
+
+// A graceful cancellation is delivered once, as interrupted entries in the journal. The handler then has until the deadline to compensate.
+
+// Cancellation is the state of a graceful cancellation.
+type Cancellation struct {
+	Reason Reason // with which the task ends; NoReason if there is no cancellation
+	At     Time   // the deadline; 0 if it passed while the task was a dead letter
+	// Delivered is 0 until the cancellation is delivered, and then the lowest number of the entries that follow the delivery.
+	Delivered uint32
+}
+
+// requested reports whether the cancellation waits to be delivered.
+func (c Cancellation) requested() bool { return c.Reason != NoReason && c.Delivered == 0 }
+
+func (c Cancellation) valid() bool {
+	return c == Cancellation{} || c.At >= 0 && (c.Reason == ReasonCancelled || c.Reason == ReasonParentCancelled)
+}
+
+func (c Cancellation) append(b []byte) []byte {
+	return appendUint(appendInt(append(b, byte(c.Reason)), c.At), uint64(c.Delivered))
+}
+
+func (r *reader) cancellation() Cancellation {
+	return Cancellation{Reason: Reason(r.byteMax(byte(reasonCount - 1))), At: r.int(), Delivered: r.number()}
+}
+
+func (j journal) deliveryPoint() uint32 { return min(j.get(journalLast), math.MaxUint32-1) + 1 }
+
+func (m *Machine) cancelTasks(c *Cancel) Result {
+	if c.Grace <= 0 || m.level < LevelStepRules {
+		return m.each(c.IDs, Cancelled, m.cancel)
+	}
+	return m.each(c.IDs, Cancelled, func(s slot, r *record) Code {
+		m.requestCancellation(s, r, ReasonCancelled, after(m.now, c.Grace))
+		m.offerCancellation(s, r)
+		return OK
+	})
+}
+
+// requestCancellation records a graceful cancellation. A second request can only bring the deadline forward.
+func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
+	st := m.stepStateOf(r)
+	if r.state == DeadLetter || !m.inProgress(r) || st.cancel.At != 0 && st.cancel.At <= at {
+		return
+	}
+	m.touch(s, r)
+	st.cancel.Reason, st.cancel.At = first(st.cancel.Reason, why), at
+	m.setStepState(r, &st)
+	m.armCancellation(r.id, st.cancel)
+}
+
+func (m *Machine) armCancellation(id ID, c Cancellation) {
+	if c.At != 0 {
+		m.alarms.push(alarm{at: c.At, kind: alarmCancel, id: uint64(id)})
+	}
+}
+
+// offerCancellation lets a task act on its graceful cancellation as soon as possible. It cancels a task that has none, or that cannot
+// compensate.
+func (m *Machine) offerCancellation(s slot, r *record) {
+	if !m.windDown(s, r) {
+		_ = m.cancel(s, r) // cannot fail for a live task
+	}
+}
+
+// windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns false if the task is not being cancelled
+// gracefully.
+func (m *Machine) windDown(s slot, r *record) bool {
+	c := m.stepStateOf(r).cancel
+	switch {
+	case c.At == 0 || r.state == DeadLetter:
+		return false
+	case !c.requested():
+	case m.isSuspended(r):
+		var numbers []uint32
+		for e := range m.journalOf(r).watched() {
+			numbers = append(numbers, e.number())
+		}
+		m.toPending(s, r)
+		m.interrupt(s, r, numbers)
+	case r.state == Scheduled:
+		m.toPending(s, r)
+	}
+	return true
+}
+
+// interrupt delivers a requested cancellation to pending entries that are not awaited. A step that waits for its own retry is interrupted
+// instead of its sleep.
+func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
+	slices.Sort(numbers)
+	j, deadline := m.journalOf(r), m.stepStateOf(r).cancel.At
+	steps, sleeps := j.retriedSteps(numbers)
+	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
+		if e := j.at(offset); contains(steps, e.number()) || contains(numbers, e.number()) && !contains(sleeps, e.number()) {
+			m.abandonGracefully(r, e, deadline)
+			j = m.setEntry(r, j, offset, EntryCancelled, m.now, nil)
+			j.at(offset).setMark(markInterrupted)
+		}
+	}
+	m.removeEntries(r, func(e entry) bool { return contains(sleeps, e.number()) })
+	m.decideRaces(s, r)
+	m.noteDelivery(r)
+}
+
+// retriedSteps returns the sorted numbers of the failed steps whose retry sleeps are among the given entries, and of those sleeps.
+func (j journal) retriedSteps(sorted []uint32) (steps, sleeps []uint32) {
+	waits := map[string]uint32{}
+	for _, e := range j.all() {
+		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep && contains(sorted, e.number()) {
+			waits[string(name)] = e.number()
+		}
+	}
+	for _, e := range j.all() {
+		if sleep := waits[string(e.name())]; sleep != 0 && e.kind() == EntryStep && e.state() == EntryFailed {
+			steps, sleeps = append(steps, e.number()), append(sleeps, sleep)
+		}
+	}
+	slices.Sort(sleeps)
+	return steps, sleeps
+}
+
+func (m *Machine) noteDelivery(r *record) {
+	st := m.stepStateOf(r)
+	st.cancel.Delivered = m.journalOf(r).deliveryPoint()
+	m.setStepState(r, &st)
+}
+
+// abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0 gives it no time.
+func (m *Machine) abandonGracefully(parent *record, e entry, deadline Time) {
+	if child := m.liveChild(parent, e); child != nil && deadline != 0 && e.state() == EntryPending {
+		m.requestCancellation(m.index.get(child.id), child, ReasonParentCancelled, deadline)
+	}
+	m.abandon(parent, e)
+}
+
+// endCompensated ends a task whose handler has completed after its cancellation was delivered. Children that are part of the
+// compensation continue.
+func (m *Machine) endCompensated(s slot, r *record, c Cancellation) {
+	for _, e := range m.journalOf(r).all() {
+		if e.number() < c.Delivered {
+			m.abandonGracefully(r, e, c.At)
+		}
+	}
+	m.retire(s, r, Cancelled, c.Reason, nil)
+}
+
+// nothingToCompensate returns the reason of a requested cancellation if the task has recorded no work, and otherwise NoReason.
+func (m *Machine) nothingToCompensate(r *record) Reason {
+	if c := m.stepStateOf(r).cancel; c.requested() && m.journalOf(r).time(journalWrittenAt) == 0 {
+		return c.Reason
+	}
+	return NoReason
+}
+
+// delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a requested cancellation.
+func (m *Machine) delayWithinGrace(r *record, d Duration) Duration {
+	if c := m.stepStateOf(r).cancel; c.requested() && c.At != 0 {
+		return min(d, max((c.At-m.now)/4, 1))
+	}
+	return d
+}
+
+// dropPassedDeadline lets a retried dead letter finish its compensation.
+func (m *Machine) dropPassedDeadline(r *record) {
+	if st := m.stepStateOf(r); st.cancel.At != 0 && st.cancel.At <= m.now {
+		st.cancel.At = 0
+		m.setStepState(r, &st)
+	}
+}
+
+// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead letter stays, because its compensation failed.
+func (m *Machine) cancelAlarm(id ID, firedAt Time) bool {
+	s := m.index.get(id)
+	if s == 0 {
+		return false
+	}
+	r := m.tasks.at(s)
+	switch c := m.stepStateOf(r).cancel; {
+	case c.At == 0:
+		return false
+	case m.firedEarly(firedAt, c.At):
+		m.armCancellation(id, c)
+		return false
+	case r.state == DeadLetter:
+		return false
+	case r.state == Running:
+		m.revoke(r, RevokedCancelled)
+	}
+	m.toFinished(s, r, Cancelled, ReasonGraceExpired, nil)
+	return true
+}

@@ -1,0 +1,165 @@
+package task
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"iter"
+	"math"
+	"slices"
+	"strings"
+)
+
+// A step's idempotency key is PREFIX/NAME, or PREFIX.ITERATION/NAME. Workers build it, and this file keeps its parts.
+
+// Limits that Apply depends on.
+const (
+	// MaxKeyPrefix is the length of a key prefix in bytes.
+	MaxKeyPrefix = 64
+	// MaxIterations is the number of name prefixes whose iterations a task remembers.
+	MaxIterations = 256
+	// maxReplacedChildren is the number of removed children whose key prefixes a task remembers.
+	maxReplacedChildren = 1000
+)
+
+// Iteration is the current iteration of the entries whose names start with Prefix.
+type Iteration struct {
+	Prefix string
+	Number uint32
+}
+
+// iterationTable is an encoded list of iterations, least recently used first.
+type iterationTable []byte
+
+func newIterationTable(list []Iteration) (t iterationTable) {
+	for _, i := range list {
+		t = appendUint(appendBytes(t, i.Prefix), uint64(i.Number))
+	}
+	return t
+}
+
+// all yields prefixes that alias the table.
+func (t iterationTable) all() iter.Seq2[string, uint32] {
+	return func(yield func(string, uint32) bool) {
+		for r := (reader{b: t}); len(r.b) > 0 && yield(r.string(), r.number()); {
+		}
+	}
+}
+
+func (t iterationTable) valid() bool {
+	r := reader{b: t}
+	for len(r.b) > 0 {
+		_, _ = r.string(), r.number()
+	}
+	return !r.bad
+}
+
+func (t iterationTable) list() (list []Iteration) {
+	for prefix, n := range t.all() {
+		list = append(list, Iteration{strings.Clone(prefix), n})
+	}
+	return list
+}
+
+// of returns the iteration of a name: the highest of its prefixes.
+func (t iterationTable) of(name string) (iteration uint32) {
+	for prefix, n := range t.all() {
+		if strings.HasPrefix(name, prefix) {
+			iteration = max(iteration, n)
+		}
+	}
+	return iteration
+}
+
+// advanced returns a copy in which prefix has the highest iteration, so that it also overrides longer and shorter prefixes.
+func (t iterationTable) advanced(prefix string) iterationTable {
+	var list []Iteration
+	var highest uint32
+	for p, n := range t.all() {
+		if highest = max(highest, n); p != prefix {
+			list = append(list, Iteration{p, n})
+		}
+	}
+	list = append(list, Iteration{prefix, min(highest, math.MaxUint32-1) + 1})
+	return newIterationTable(list[max(0, len(list)-MaxIterations):])
+}
+
+// forgetsPrefix reports whether the entries that w forgets belong to an iteration of w.ForgetPrefix. The empty prefix is indistinguishable
+// from none, so it counts only in a checkpoint of a worker that follows the rules of LevelStepRules.
+func (w *JournalWrite) forgetsPrefix() bool {
+	return w.ForgetPrefix != "" || w.ConfirmsFailures && w.Kind == EntryCheckpoint && len(w.Forget) > 0
+}
+
+func (m *Machine) nextIteration(r *record, prefix string) {
+	st := m.stepStateOf(r)
+	st.iterations = st.iterations.advanced(prefix)
+	m.setStepState(r, &st)
+}
+
+// ReplacedChild is a child whose entry a repair has removed. The child that the handler spawns in its place gets its key prefix.
+type ReplacedChild struct {
+	Digest    uint64 // of the entry's name and iteration
+	KeyPrefix string
+}
+
+// replacedChildren is an encoded list of ReplacedChild, oldest first.
+type replacedChildren []byte
+
+func newReplacedChildren(list []ReplacedChild) (t replacedChildren) {
+	for _, c := range list {
+		t = appendBytes(binary.BigEndian.AppendUint64(t, c.Digest), c.KeyPrefix)
+	}
+	return t
+}
+
+func (t replacedChildren) valid() bool {
+	r := reader{b: t}
+	for len(r.b) > 0 {
+		_, _ = r.fixed64(), r.string()
+	}
+	return !r.bad
+}
+
+func (t replacedChildren) list() (list []ReplacedChild) {
+	for r := (reader{b: t}); len(r.b) > 0; {
+		list = append(list, ReplacedChild{r.fixed64(), strings.Clone(r.string())})
+	}
+	return list
+}
+
+// digestOf returns 64 bits of a hash that makes deliberate collisions impractical. It is never 0.
+func digestOf(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return max(binary.BigEndian.Uint64(sum[:]), 1)
+}
+
+func (st *stepState) childDigest(name string) uint64 {
+	return digestOf(append(appendUint(nil, uint64(st.iterations.of(name))), name...))
+}
+
+// replace remembers the children among removed entries. A child that replaced another keeps the first one's prefix.
+func (st *stepState) replace(removed []JournalEntry) {
+	list, known := st.replaced.list(), map[uint64]bool{}
+	for _, c := range list {
+		known[c.Digest] = true
+	}
+	for i := range removed {
+		if e := &removed[i]; e.Child != 0 && !known[st.childDigest(e.Name)] {
+			list = append(list, ReplacedChild{st.childDigest(e.Name), e.Child.String()})
+		}
+	}
+	st.replaced = newReplacedChildren(slices.Delete(list, 0, max(0, len(list)-maxReplacedChildren)))
+}
+
+// inheritanceOfChild returns the keys of the child that an entry with this name replaces, or nil.
+func (st *stepState) inheritanceOfChild(name string) *Inheritance {
+	if len(st.replaced) == 0 {
+		return nil
+	}
+	digest := st.childDigest(name)
+	for r := (reader{b: st.replaced}); len(r.b) > 0; {
+		if d, prefix := r.fixed64(), r.string(); d == digest {
+			return &Inheritance{KeyPrefix: strings.Clone(prefix)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package task
+
+import (
+	"math"
+	"slices"
+)
+
+// Rerun is what a new task takes over from the finished task that it repeats.
+type Rerun struct {
+	// Steps is the initial journal. The history keeps only small values, so entries with larger values have Omitted set.
+	Steps []JournalEntry
+	// Removed has the entries that the operator asked to repeat, by position and without values.
+	Removed  []JournalEntry
+	Inherits *Inheritance
+}
+
+// Rerun plans the repetition of a task from DecodeFinished. With a name in c, the journal is as that Rewind would leave it, and Rerun
+// returns false if there is no such entry. Without one, a completed task starts from the beginning, and a cancelled task continues where it
+// was cancelled.
+func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
+	j, st := t.journal, decodeStepState(t.steps)
+	removed, from := []uint32(nil), uint32(math.MaxUint32)
+	switch {
+	case c.Name != "":
+		if removed, from = j.repeated(c); len(removed) == 0 {
+			return plan, false
+		}
+		plan.Removed = j.views(removed)
+	case t.State == Completed:
+		removed = j.numbers(func(entry) bool { return true })
+	}
+	if t.State == Cancelled {
+		removed = union(removed, j.undoneWithCancellation())
+	}
+	st.replace(j.views(removed))
+	plan.Inherits = &Inheritance{KeyPrefix: first(t.KeyPrefix, t.ID.String()), Iterations: st.iterations.list(), Replaced: st.replaced.list()}
+	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
+		if e.Position >= from {
+			e.Position = 0
+		}
+		if !contains(removed, e.Number) && (e.Kind != EntryMessage || !e.Omitted) {
+			if plan.Steps = append(plan.Steps, e); e.Digest != 0 {
+				plan.Inherits.Digests = append(plan.Inherits.Digests, e.Digest)
+			}
+		}
+	}
+	plan.Inherits.Digests = plan.Inherits.Digests[max(0, len(plan.Inherits.Digests)-MaxMessages):]
+	return plan, true
+}
+
+// undoneWithCancellation returns the sorted numbers of the entries that the cancellation of a task ended, or whose children it cancelled.
+func (j journal) undoneWithCancellation() []uint32 {
+	ended := j.numbers(func(e entry) bool {
+		return e.mark() == markInterrupted || e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
+	})
+	return union(ended, j.numbers(func(e entry) bool {
+		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(ended, n) })
+	}))
+}
+
+// Compensation returns the name of the first step or child that a task from DecodeFinished recorded after its graceful cancellation was
+// delivered, or "".
+func (t *Task) Compensation() string {
+	for _, e := range t.journal.all() {
+		if from := t.Cancellation.Delivered; from != 0 && e.position() >= from && (e.kind() == EntryStep || e.kind() == EntryChild) {
+			return string(e.name())
+		}
+	}
+	return ""
+}
+
+// FailedChild returns the entry of the failed child that c repeats alone, if a task from DecodeFinished has one.
+func (t *Task) FailedChild(c *Rewind) (JournalEntry, bool) {
+	if e := t.journal.failedChild(c); e != nil {
+		return t.journal.view(e), true
+	}
+	return JournalEntry{}, false
+}

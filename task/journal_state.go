@@ -1,0 +1,227 @@
+package task
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"strings"
+)
+
+// LevelStepRules is the feature level that introduces provisional failures, races, mailboxes, iterations and graceful cancellation. See
+// docs/adr/0024-rules-for-failures-in-durable-steps.md.
+const LevelStepRules = level6
+
+// stepState is what a task remembers about its steps besides the journal. It is a cold field that is decoded only when it is needed.
+// Its strings and slices alias the encoding.
+type stepState struct {
+	keyPrefix  string // the start of its idempotency keys, if that is not its ID
+	iterations iterationTable
+	replaced   replacedChildren
+	digests    digestList
+	cancel     Cancellation
+	baseline   uint16 // the attempts before the last progress, which do not count towards the limit
+	undone     bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
+	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
+	held, heldUpTo uint32
+}
+
+// emptyStepState is the encoding of the zero value, which is never stored.
+var emptyStepState = new(stepState).append(nil)
+
+func (st *stepState) append(b []byte) []byte {
+	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
+	b = appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone)
+	return appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo))
+}
+
+func (r *reader) stepState() stepState {
+	return stepState{
+		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
+		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), held: r.number(), heldUpTo: r.number(),
+	}
+}
+
+// stepState decodes the field, which validStepState has accepted or the machine has encoded.
+func (c *cold) stepState() stepState { return decodeStepState(c.steps) }
+
+func decodeStepState(b []byte) stepState {
+	if len(b) == 0 {
+		return stepState{}
+	}
+	r := reader{b: b}
+	return r.stepState()
+}
+
+// validStepState reports whether bytes from the disk are a stepState or empty.
+func validStepState(b []byte) bool {
+	if len(b) == 0 {
+		return true
+	}
+	r := reader{b: b}
+	st := r.stepState()
+	return r.done() == nil && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0
+}
+
+func (m *Machine) stepStateOf(r *record) stepState {
+	if r.cold == 0 || m.level < LevelStepRules {
+		return stepState{}
+	}
+	c := m.coldOf(r)
+	return c.stepState()
+}
+
+// setStepState stores st. The caller must have called touch. The journal moves in the arena, but its offsets stay valid.
+func (m *Machine) setStepState(r *record, st *stepState) {
+	c, encoded := m.coldOf(r), st.append(nil)
+	if bytes.Equal(encoded, emptyStepState) {
+		encoded = nil
+	}
+	if len(encoded) == len(c.steps) { // spares a copy of the journal
+		copy(c.steps, encoded)
+		return
+	}
+	c.steps = encoded
+	m.setCold(r, c)
+}
+
+// noteProgress restarts the count of failures that max_attempts and the backoff use. The visible attempt number keeps increasing.
+func (m *Machine) noteProgress(s slot, r *record) {
+	x := m.tasks.extra(r)
+	before := x.attempt
+	if r.state == Running {
+		before -= min(before, 1)
+	}
+	if m.level < LevelStepRules || x.failures == 0 && before == 0 {
+		return
+	}
+	m.setBaseline(r, before)
+	m.tasks.extend(r).failures = 0
+	m.updateSummary(s, r, r.state)
+}
+
+func (m *Machine) setBaseline(r *record, attempts uint16) {
+	if st := m.stepStateOf(r); st.baseline != attempts {
+		st.baseline = attempts
+		m.setStepState(r, &st)
+	}
+}
+
+// lastAttempt returns the number of the attempt whose failure would exhaust the limit, unless there is further progress.
+func lastAttempt(maxAttempts, baseline uint16) uint16 {
+	return uint16(min(uint32(maxAttempts)+uint32(baseline), math.MaxUint16))
+}
+
+// LastAttempt returns MaxAttempts plus the attempts that preceded the task's last progress.
+func (t *Task) LastAttempt() uint16 { return lastAttempt(t.MaxAttempts, t.AttemptBaseline) }
+
+// Inheritance is what a rerun or an imported task takes over from the original besides its journal. It requires LevelStepRules.
+type Inheritance struct {
+	KeyPrefix  string
+	Iterations []Iteration // least recently used first
+	Digests    []uint64    // of the IDs of recent messages, oldest first
+	Replaced   []ReplacedChild
+	Cancel     Cancellation
+}
+
+func (in *Inheritance) append(b []byte) []byte {
+	b = appendBytes(appendBytes(b, in.KeyPrefix), newIterationTable(in.Iterations))
+	b = appendBytes(appendBytes(b, newDigestList(in.Digests)), newReplacedChildren(in.Replaced))
+	return in.Cancel.append(b)
+}
+
+func (in *Inheritance) read(r *reader) {
+	in.KeyPrefix = r.string()
+	iterations, digests, replaced := iterationTable(r.bytes()), digestList(r.bytes()), replacedChildren(r.bytes())
+	if in.Cancel = r.cancellation(); !iterations.valid() || len(digests)%digestSize != 0 || !replaced.valid() {
+		r.fail()
+		return
+	}
+	in.Iterations, in.Digests, in.Replaced = iterations.list(), digests.list(), replaced.list()
+}
+
+func (in *Inheritance) valid() bool {
+	for _, i := range in.Iterations {
+		if len(i.Prefix) > MaxEntryName {
+			return false
+		}
+	}
+	for _, c := range in.Replaced {
+		if len(c.KeyPrefix) > MaxKeyPrefix {
+			return false
+		}
+	}
+	return len(in.KeyPrefix) <= MaxKeyPrefix && len(in.Iterations) <= MaxIterations && len(in.Digests) <= MaxMessages &&
+		len(in.Replaced) <= maxReplacedChildren && in.Cancel.valid()
+}
+
+// Size approximates the encoded size. It is 0 for nil.
+func (in *Inheritance) Size() int {
+	if in == nil {
+		return 0
+	}
+	return len(in.append(nil))
+}
+
+// inherit gives a task that is being created the state of its original, after it has got its journal.
+func (m *Machine) inherit(r *record, in *Inheritance) {
+	if in == nil || m.level < LevelStepRules {
+		return
+	}
+	st := stepState{
+		keyPrefix: in.KeyPrefix, iterations: newIterationTable(in.Iterations), digests: newDigestList(in.Digests),
+		replaced: newReplacedChildren(in.Replaced), cancel: in.Cancel,
+	}
+	if st.cancel.Delivered != 0 {
+		st.cancel.Delivered = m.openJournal(r).deliveryPoint()
+	}
+	m.setStepState(r, &st)
+	m.armCancellation(r.id, st.cancel)
+}
+
+// describeSteps copies the fields that a view of a task shows. t.Reason must be set.
+func (t *Task) describeSteps(c *cold) {
+	st := c.stepState()
+	t.KeyPrefix, t.AttemptBaseline, t.Cancellation, t.WaitingFor = strings.Clone(st.keyPrefix), st.baseline, st.cancel, nil
+	if t.Journal.Total == 0 { // no reader will add a page
+		t.Journal.Iterations = st.iterations.list()
+	}
+	if t.Reason == ReasonWaitingForSignal {
+		t.WaitingFor = c.journal.awaitedMailboxes()
+	}
+}
+
+func (r *reader) number() uint32 { return uint32(r.uintMax(math.MaxUint32)) }
+
+// digestList holds the digests of the IDs of a task's most recent messages, oldest first.
+type digestList []byte
+
+const digestSize = 8
+
+func newDigestList(digests []uint64) (l digestList) {
+	for _, d := range digests {
+		l = binary.BigEndian.AppendUint64(l, d)
+	}
+	return l
+}
+
+func (l digestList) list() (digests []uint64) {
+	for ; len(l) > 0; l = l[digestSize:] {
+		digests = append(digests, binary.BigEndian.Uint64(l))
+	}
+	return digests
+}
+
+func (l digestList) has(digest uint64) bool {
+	for ; len(l) > 0; l = l[digestSize:] {
+		if binary.BigEndian.Uint64(l) == digest {
+			return true
+		}
+	}
+	return false
+}
+
+// with returns a copy that ends with digest, and has at most limit digests.
+func (l digestList) with(digest uint64, limit int) digestList {
+	kept := l[max(0, len(l)-(limit-1)*digestSize):]
+	return binary.BigEndian.AppendUint64(bytes.Clone(kept), digest)
+}
