@@ -32,6 +32,10 @@ func (c Config) memoryBudget() uint64 {
 	return max((limit-min(limit, fixed))/3, limit/8)
 }
 
+// transactionBytes returns the memory that one transaction on the state file may use for large values. It is enough for an ordinary
+// checkpoint, which holds each change twice.
+func (c Config) transactionBytes() int { return max(3*c.Checkpoints.HardBytes, 4<<20) }
+
 // setBufferDefaults derives the default buffer sizes from the memory limit.
 func (c *Config) setBufferDefaults() {
 	if c.Memory.Limit != 0 {

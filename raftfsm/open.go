@@ -47,7 +47,7 @@ func (n *Node) open() error {
 	}
 	options := store.Options{
 		Dir: c.DataDir, Logger: c.Logger, Registerer: c.Registerer, Now: c.Now, SupportedLevel: c.SupportedLevel,
-		LogKind: c.LogKind,
+		LogKind: c.LogKind, TransactionBytes: c.transactionBytes(),
 		Watchdog: disk.NewWatchdog(c.Raft.HungDisk, func(op string, d time.Duration) {
 			if alone() { // no other member could take over
 				c.Logger.Error("the disk is stalled, and requests are waiting for it", "op", op, "for", d)

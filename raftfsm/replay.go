@@ -31,7 +31,7 @@ type ReplayConfig struct {
 	Dir string
 	// SupportedLevel is the highest feature level that the replay accepts. Default task.SupportedLevel.
 	SupportedLevel uint32
-	// Bytes is the size of the changes that triggers a write to the state file. Default 32 MiB, or 8 MiB with Pace.
+	// Bytes is the size of the changes that triggers a write to the state file. Default 8 MiB.
 	Bytes int
 	// Pace throttles a replay that runs inside a serving member; see replayPace. It may be nil.
 	Pace *disk.Pacer
@@ -84,10 +84,7 @@ var (
 // task.ErrNewerLevel and write errors. After an error, the contents of the directory are unusable.
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	set(&c.SupportedLevel, task.SupportedLevel)
-	if c.Pace != nil {
-		set(&c.Bytes, 8<<20) // the replay's checkpoints compete with the member's log for the disk
-	}
-	set(&c.Bytes, 32<<20)
+	set(&c.Bytes, 8<<20)
 	if err := emptyDir(c.Dir); err != nil {
 		return r, err
 	}

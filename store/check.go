@@ -244,7 +244,11 @@ func (c *check) records(file string, tx *bbolt.Tx) error {
 		}
 		var previous chunk
 		err := guard(func() error {
+			isGarbage, _ := garbageIn(tx, name) // a damaged list is a finding of the meta bucket and of the state
 			return bucket.ForEach(func(k, v []byte) error {
+				if isGarbage(k) {
+					return nil
+				}
 				if c.Records++; c.Records%4096 == 0 && c.ctx.Err() != nil {
 					return c.ctx.Err()
 				}

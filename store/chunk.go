@@ -136,17 +136,6 @@ type chunkTask struct {
 
 func (t chunkTask) size() int { return chunkEntry + len(t.record) + len(t.payload) }
 
-// cutChunk returns the number of leading tasks that fit in one chunk.
-func cutChunk(tasks []chunkTask) int {
-	size := 0
-	for i, t := range tasks {
-		if size += t.size(); i > 0 && (i == chunkTasks || size > chunkBytes) {
-			return i
-		}
-	}
-	return len(tasks)
-}
-
 // encodeChunk returns the value of a chunk that contains tasks.
 func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
 	records, payloads := 0, 0

@@ -15,9 +15,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Commit writes a checkpoint and its log position to the state file in one fsynced transaction.
+// Commit writes a checkpoint and its log position to the state file atomically and durably. Its memory is bounded by
+// Options.TransactionBytes, however many large values the checkpoint moves or deletes; see garbage.
 //
-// If Commit returns ErrNoSpace, nothing was changed and the call can be retried. After any other write error, the state of the disk is
+// If Commit returns ErrNoSpace, the state was not changed and the call can be retried. After any other write error, the state of the disk is
 // unknown: every later commit returns the same error, and the process must exit.
 func (s *Store) Commit(cp *task.Checkpoint, p Position) error {
 	s.commit.Lock()
@@ -64,29 +65,40 @@ func (s *Store) write(db *bbolt.DB, cp *task.Checkpoint, p Position) (left trims
 	return left, err
 }
 
-// transact runs the checkpoint's transaction. It calls progress periodically to show the watchdog that the disk has not hung.
+// transact runs the checkpoint's transactions. It calls progress periodically to show the watchdog that the disk has not hung.
 func (s *Store) transact(db *bbolt.DB, cp *task.Checkpoint, p Position, progress func()) (left trims, err error) {
-	tx, err := db.Begin(true)
-	if err != nil {
-		return left, err
+	w := s.newWriter(progress)
+	err = w.run(db, func() (err error) {
+		if err := w.sweep(); err != nil {
+			return err
+		}
+		if err := w.checkpoint(cp); err != nil {
+			return err
+		}
+		if left, err = w.trim(s.trims.with(cp.Trims), cp.Trims); err != nil {
+			return err
+		}
+		if err := w.finish(p); err != nil {
+			return err
+		}
+		return disk.NoSpace(w.tx.Commit())
+	})
+	if err == nil && len(w.discarded) > 0 || errors.Is(err, ErrNoSpace) && w.split {
+		if failed := s.sweep(db, progress); failed != nil {
+			return left, failed
+		}
 	}
-	// Release bbolt's write lock after an error or panic. Rollback does nothing after Commit, even if Commit failed.
-	defer func() { _ = tx.Rollback() }()
-	w, err := newWriter(tx, &s.scratch, s.options.Logger, s.changed)
-	if err != nil {
-		return left, err
+	return left, err
+}
+
+// sweep deletes the file's garbage. If the disk is too full for that, it leaves the garbage to the next commit.
+func (s *Store) sweep(db *bbolt.DB, progress func()) error {
+	s.scratch.reset()
+	w := s.newWriter(progress)
+	if err := w.run(db, w.sweep); !errors.Is(err, ErrNoSpace) {
+		return err
 	}
-	w.progress = progress
-	if err := w.checkpoint(cp); err != nil {
-		return left, err
-	}
-	if left, err = w.trim(s.trims.with(cp.Trims), cp.Trims); err != nil {
-		return left, err
-	}
-	if err := w.finish(p); err != nil {
-		return left, err
-	}
-	return left, disk.NoSpace(tx.Commit())
+	return nil
 }
 
 // scratch holds buffers that are reused between commits.
@@ -112,7 +124,7 @@ func (s *scratch) reset() {
 	s.tasks, s.locations = s.tasks[:0], s.locations[:0]
 }
 
-// writer is one transaction that writes a checkpoint.
+// writer writes a checkpoint, usually in one transaction.
 type writer struct {
 	*scratch
 	logger  *slog.Logger
@@ -122,23 +134,53 @@ type writer struct {
 	progress func()
 
 	tx                         *bbolt.Tx
+	cost                       txCost
 	tables                     []*table
 	task, payload              *table
 	history, historyID         *table
 	historyMark, historyDelete *table
 
-	lastTask    task.ID // largest ID in the task bucket before this transaction
+	lastTask    task.ID // largest ID in the task bucket before this checkpoint
 	hasPayloads bool    // whether the payload bucket had any keys before this transaction
 
-	historyAdded int // chunks and tombstones that this transaction has written
+	historyAdded int // chunks and tombstones that this checkpoint has written
+
+	staged    garbage // new keys, which are garbage until the position is written
+	split     bool    // some of them are in an earlier transaction
+	discarded garbage // keys to delete after the position is written
 }
 
 // appendFill is the fill factor at which bbolt splits pages in buckets whose keys mostly ascend. It is high because few keys are later
 // inserted into those pages.
 const appendFill = 0.95
 
-func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *changedKeys) (*writer, error) {
-	w := &writer{scratch: memory, logger: logger, tx: tx, changed: changes}
+func (s *Store) newWriter(progress func()) *writer {
+	return &writer{
+		scratch: &s.scratch, logger: s.options.Logger, changed: s.changed, progress: progress, cost: txCost{limit: s.options.transactionBytes()},
+	}
+}
+
+// run calls write in an open transaction, which write must commit for its changes to take effect.
+func (w *writer) run(db *bbolt.DB, write func() error) error {
+	// Release bbolt's write lock after an error or panic. Rollback does nothing after Commit, even if Commit failed.
+	defer func() {
+		if w.tx != nil {
+			_ = w.tx.Rollback()
+		}
+	}()
+	if err := w.begin(db); err != nil {
+		return err
+	}
+	return write()
+}
+
+// begin starts a transaction and opens its tables.
+func (w *writer) begin(db *bbolt.DB) (err error) {
+	if w.tx, err = db.Begin(true); err != nil {
+		return err
+	}
+	w.tables = nil
+	w.cost.reset()
 	for _, open := range []struct {
 		table **table
 		name  string
@@ -153,7 +195,7 @@ func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *chan
 	} {
 		t, err := w.table(open.name)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		t.FillPercent = open.fill
 		*open.table = t
@@ -163,26 +205,46 @@ func newWriter(tx *bbolt.Tx, memory *scratch, logger *slog.Logger, changes *chan
 	}
 	k, _ := w.payload.Cursor().First()
 	w.hasPayloads = k != nil
-	return w, nil
+	w.live.read(w.task.Cursor(), w.live.changes, w.lastTask)
+	return nil
 }
 
 // table opens a bucket for writing. It creates the bucket of a kind after lastBaseKind on first use.
 func (w *writer) table(name string) (*table, error) {
+	if i := slices.IndexFunc(w.tables, func(t *table) bool { return t.name == name }); i >= 0 {
+		return w.tables[i], nil
+	}
 	if w.tx.Bucket([]byte(name)) == nil && slices.Contains(dataBuckets(), name) {
 		if err := createBucket(w.tx, &w.arena, name); err != nil {
 			return nil, err
 		}
 	}
 	t, err := newTable(w.tx, name)
-	if err == nil {
-		t.changed = w.changed
-		w.tables = append(w.tables, t)
+	if err != nil {
+		return nil, err
 	}
-	return t, err
+	if t.changed = w.changed; hasLargeValues(name) {
+		t.cost = &w.cost
+	}
+	w.tables = append(w.tables, t)
+	return t, nil
 }
 
-// finish writes the position and the digests of the changed buckets.
+// finish writes the position, which makes the staged keys part of the state and the discarded keys garbage.
 func (w *writer) finish(p Position) error {
+	if w.split || len(w.discarded) > 0 {
+		if err := putGarbage(w.tx, &w.arena, w.discarded); err != nil {
+			return err
+		}
+	}
+	if err := w.putDigests(); err != nil {
+		return err
+	}
+	return putPosition(w.tx.Bucket([]byte(bucketMeta)), &w.arena, p)
+}
+
+// putDigests writes the digests of the changed buckets.
+func (w *writer) putDigests() error {
 	meta := w.tx.Bucket([]byte(bucketMeta))
 	for _, t := range w.tables {
 		if t.digest == t.before {
@@ -193,23 +255,72 @@ func (w *writer) finish(p Position) error {
 			return err
 		}
 	}
-	return putPosition(meta, &w.arena, p)
+	return nil
 }
 
-// checkpoint writes everything in cp except its trims. The history must be written before the tasks, because it copies payloads from live
-// tasks that writeTasks then deletes.
+// checkpoint writes everything in cp except its trims. It first stages the large values under new keys. These include the history, which
+// copies payloads from live tasks that writeTasks then deletes.
 func (w *writer) checkpoint(cp *task.Checkpoint) error {
-	if err := w.writeRecords(cp.Records); err != nil {
+	w.live.read(w.task.Cursor(), cp.Tasks, w.lastTask)
+	if err := w.stageHistory(cp.History); err != nil {
 		return err
 	}
-	w.live.read(w.task.Cursor(), cp.Tasks, w.lastTask)
-	if err := w.writeHistory(cp.History); err != nil {
+	if err := w.stagePayloads(cp.Tasks); err != nil {
+		return err
+	}
+	records, err := w.stageRecords(cp.Records)
+	if err != nil {
+		return err
+	}
+	if err := w.writeRecords(records); err != nil {
+		return err
+	}
+	if err := w.writeIndex(w.locations); err != nil {
 		return err
 	}
 	if err := w.writeDeleted(cp.Deleted); err != nil {
 		return err
 	}
 	return w.writeTasks(cp.Tasks)
+}
+
+// stagePayloads stages the payloads that go in the payload bucket, for the tasks that are not on disk yet.
+func (w *writer) stagePayloads(changes []task.TaskChange) error {
+	for i := range changes {
+		if c := &changes[i]; len(c.Payload) > inlinePayload && w.live.at(i) == nil {
+			key := taskKey(c.ID)
+			if err := w.stage(w.payload, key[:], frame(&w.arena, key[:], c.Payload)); err != nil {
+				return fmt.Errorf("task %s: %w", c.ID, err)
+			}
+		}
+	}
+	return nil
+}
+
+// stageRecords stages the new journal values and parent outcomes, and returns the other records.
+func (w *writer) stageRecords(records []task.Record) (rest []task.Record, err error) {
+	large := func(r task.Record) bool {
+		return r.Value != nil && (r.Kind == task.KindJournalValue || r.Kind == task.KindParent)
+	}
+	if !slices.ContainsFunc(records, large) {
+		return records, nil
+	}
+	for i, r := range records {
+		if w.step(i); !large(r) {
+			rest = append(rest, r)
+			continue
+		}
+		t, err := w.table(bucketOf(r.Kind))
+		if err != nil {
+			return nil, err
+		}
+		if key := recordKey(r.Kind, r.Key); t.get(key) != nil {
+			rest = append(rest, r)
+		} else if err := w.stage(t, key, frame(&w.arena, key, r.Value)); err != nil {
+			return nil, fmt.Errorf("record of kind %d, key %x: %w", r.Kind, r.Key, err)
+		}
+	}
+	return rest, nil
 }
 
 func (w *writer) writeRecords(records []task.Record) error {
@@ -227,7 +338,7 @@ func (w *writer) writeRecords(records []task.Record) error {
 		key := recordKey(r.Kind, r.Key)
 		old := t.get(key)
 		if r.Value == nil {
-			err = t.remove(key, old)
+			err = w.discard(t, key, old)
 		} else {
 			err = t.put(key, old, frame(&w.arena, key, r.Value))
 		}
@@ -277,7 +388,7 @@ func (w *writer) writeTasks(changes []task.TaskChange) error {
 	return nil
 }
 
-// putTask writes a task with its payload.
+// putTask writes a task with its payload, unless stagePayloads has written that.
 func (w *writer) putTask(c *task.TaskChange, key, old []byte) error {
 	if len(c.Payload) > maxPayload {
 		return fmt.Errorf("payload of %d bytes", len(c.Payload))
@@ -288,13 +399,18 @@ func (w *writer) putTask(c *task.TaskChange, key, old []byte) error {
 		payloadCRC: checksum(key, c.Payload),
 		outside:    len(c.Payload) > inlinePayload,
 	}
+	var err error
+	switch {
+	case !v.outside:
+		err = w.discard(w.payload, key, w.oldPayload(c.ID, key))
+	case old != nil:
+		err = w.payload.put(key, w.oldPayload(c.ID, key), frame(&w.arena, key, c.Payload))
+	}
+	if err != nil {
+		return err
+	}
 	if v.outside {
 		v.payload = nil
-		if err := w.payload.put(key, w.oldPayload(c.ID, key), frame(&w.arena, key, c.Payload)); err != nil {
-			return err
-		}
-	} else if err := w.payload.remove(key, w.oldPayload(c.ID, key)); err != nil {
-		return err
 	}
 	return w.task.put(key, old, encodeTaskValue(&w.arena, key, c.Record, v))
 }
@@ -309,7 +425,7 @@ func (w *writer) updateTask(key, old, record []byte) error {
 }
 
 func (w *writer) deleteTask(id task.ID, key, old []byte) error {
-	if err := w.payload.remove(key, w.oldPayload(id, key)); err != nil {
+	if err := w.discard(w.payload, key, w.oldPayload(id, key)); err != nil {
 		return err
 	}
 	return w.task.remove(key, old)

@@ -11,25 +11,25 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// writeHistory adds finished tasks to the history, and their locations to the index.
-func (w *writer) writeHistory(runs []task.HistoryChunk) error {
+// stageHistory stages the chunks of finished tasks, and collects their locations for the index.
+func (w *writer) stageHistory(runs []task.HistoryChunk) error {
 	for i := range runs {
-		if len(runs[i].Tasks) == 0 {
-			continue
-		}
-		if err := w.writeRun(&runs[i]); err != nil {
-			return fmt.Errorf("history of queue %d: %w", runs[i].Queue, err)
+		run := &runs[i]
+		w.locations = slices.Grow(w.locations, len(run.Tasks))
+		for from := 0; from < len(run.Tasks); from += len(w.tasks) {
+			if err := w.stageChunk(run, from); err != nil {
+				return fmt.Errorf("history of queue %d: %w", run.Queue, err)
+			}
 		}
 	}
-	return w.writeIndex(w.locations)
+	return nil
 }
 
-// writeRun writes one queue's finished tasks as chunks.
-func (w *writer) writeRun(run *task.HistoryChunk) error {
-	first := run.Tasks[0].Sequence
-	w.tasks = slices.Grow(w.tasks[:0], len(run.Tasks))
-	w.locations = slices.Grow(w.locations, len(run.Tasks))
-	for i := range run.Tasks {
+// stageChunk stages the chunk that starts at run.Tasks[from], and leaves its tasks in w.tasks.
+func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
+	first, size := run.Tasks[0].Sequence, 0
+	w.tasks = w.tasks[:0]
+	for i := from; i < len(run.Tasks) && i-from < chunkTasks; i++ {
 		w.step(i)
 		f := &run.Tasks[i]
 		if f.Sequence != first+uint64(i) {
@@ -39,20 +39,15 @@ func (w *writer) writeRun(run *task.HistoryChunk) error {
 		if err != nil {
 			return fmt.Errorf("task %s: %w", f.ID, err)
 		}
+		if size += t.size(); i > from && size > chunkBytes {
+			break
+		}
 		w.tasks = append(w.tasks, t)
 		w.locations = append(w.locations, location{id: f.ID, queue: run.Queue, run: first, distance: uint32(i)})
 	}
-	tasks := w.tasks
-	for sequence := first; len(tasks) > 0; {
-		n := cutChunk(tasks)
-		key := historyKey(run.Queue, sequence)
-		if err := w.history.put(key[:], w.history.get(key[:]), encodeChunk(&w.arena, key[:], first, tasks[:n])); err != nil {
-			return err
-		}
-		w.historyAdded++
-		tasks, sequence = tasks[n:], sequence+uint64(n)
-	}
-	return nil
+	w.historyAdded++
+	key := historyKey(run.Queue, first+uint64(from))
+	return w.stage(w.history, key[:], encodeChunk(&w.arena, key[:], first, w.tasks))
 }
 
 func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
@@ -177,7 +172,7 @@ func (w *writer) trimQueue(queue uint32, before uint64, budget int) (int, error)
 		return 0, err
 	}
 	for _, key := range keys {
-		if err := w.history.remove(key, w.history.get(key)); err != nil {
+		if err := w.discard(w.history, key, w.history.get(key)); err != nil {
 			return 0, err
 		}
 	}

@@ -101,6 +101,7 @@ type table struct {
 	reader *bbolt.Cursor // reused by get, because Bucket.Get allocates a cursor for each call
 
 	changed *changedKeys // collects changed keys for a running vacuum; may be nil
+	cost    *txCost      // nil unless the bucket has large values
 }
 
 func newTable(tx *bbolt.Tx, name string) (*table, error) {
@@ -123,6 +124,7 @@ func (t *table) get(key []byte) []byte {
 
 // put stores value under key. To keep the digest correct, old must be the current value as returned by get.
 func (t *table) put(key, old, value []byte) error {
+	t.cost.change(t.reader, t.name, key, value)
 	if old != nil {
 		t.digest.remove(key, old)
 	}
@@ -136,6 +138,7 @@ func (t *table) remove(key, old []byte) error {
 	if old == nil {
 		return nil
 	}
+	t.cost.change(t.reader, t.name, key, nil)
 	t.digest.remove(key, old)
 	t.changed.add(t.name, key)
 	return t.Delete(key)

@@ -4,10 +4,10 @@
 // # The state file
 //
 // state.db is a bbolt file that holds the state as of one log entry (Position). The Raft log is the write-ahead log. Store.Commit advances
-// the file from one checkpoint to the next in one fsynced transaction, so a crash leaves either the old or the new checkpoint. The buckets
-// and their keys, with big-endian integers, are:
+// the file from one checkpoint to the next atomically, so a crash leaves either the old or the new checkpoint. A checkpoint with many large
+// values takes several transactions (garbage.go). The buckets and their keys, with big-endian integers, are:
 //
-//	meta             format, position
+//	meta             format, position, garbage
 //	record_N         the records of task.Kind N, by the machine's key
 //	task             ID: header, record, payload of up to 4 KiB
 //	payload          ID: larger payloads; a change of the task doesn't rewrite them

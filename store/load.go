@@ -124,20 +124,27 @@ func (v *View) decodeTasks(to chan<- []task.LoadedTask, spare <-chan []task.Load
 	return err
 }
 
-// each iterates over a bucket in key order. For each record it calls decode under guard, and then take outside guard, so that a panic in
-// the caller's code is not reported as corruption.
+// each iterates over a bucket in key order, without its garbage. For each record it calls decode under guard, and then take outside guard,
+// so that a panic in the caller's code is not reported as corruption.
 func (v *View) each(bucket string, decode func(k, value []byte) error, take func() error) error {
 	var c *bbolt.Cursor
 	var k, value []byte
-	step := func() error {
+	var isGarbage func(key []byte) bool
+	step := func() (err error) {
 		if c == nil {
 			b := v.tx.Bucket([]byte(bucket))
 			if b == nil { // no record of this kind has been written
 				return nil
 			}
+			if isGarbage, err = garbageIn(v.tx, bucket); err != nil {
+				return err
+			}
 			c = b.Cursor()
 			k, value = c.First()
 		} else {
+			k, value = c.Next()
+		}
+		for k != nil && isGarbage(k) {
 			k, value = c.Next()
 		}
 		if k == nil {

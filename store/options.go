@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +18,9 @@ import (
 // for all readers and blocks all writers. A large mapping uses only address space, not memory or disk.
 const DefaultReserve = 16 << 30
 
+// DefaultTransactionBytes is the default of Options.TransactionBytes.
+const DefaultTransactionBytes = 12 << 20
+
 // Options configure a Store or a LogStore.
 type Options struct {
 	// Dir is the data directory; it is created if it doesn't exist.
@@ -30,6 +34,9 @@ type Options struct {
 	// Reserve is the initial size in bytes of the file's memory mapping. Zero means DefaultReserve. It is reduced if the process has an
 	// address space limit. The file can grow beyond it.
 	Reserve int
+	// TransactionBytes is the memory for payloads, results and journal values at which a write to the state file continues in another
+	// transaction. Zero means DefaultTransactionBytes.
+	TransactionBytes int
 	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
 	// LogKind selects where the log stores its entries. OpenLog converts a log of another kind. If LogKind is empty, an existing log keeps
@@ -54,6 +61,8 @@ func (o Options) validate() error {
 	}
 	return nil
 }
+
+func (o Options) transactionBytes() int { return cmp.Or(o.TransactionBytes, DefaultTransactionBytes) }
 
 // reserve returns the size of the memory mapping: the configured size, limited to an eighth of the process's address space limit.
 func (o Options) reserve() int {

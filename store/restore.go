@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/bbolt"
-
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
 )
@@ -122,12 +120,18 @@ func moveImage(path string, p Position, write func(*writer) error) error {
 		return err
 	}
 	err = guard(func() error {
-		return db.Update(func(tx *bbolt.Tx) error {
-			w := &writer{scratch: &scratch{}, tx: tx}
+		w := &writer{scratch: &scratch{}, cost: txCost{limit: DefaultTransactionBytes}}
+		return w.run(db, func() error {
+			if err := w.sweep(); err != nil {
+				return err
+			}
 			if err := write(w); err != nil {
 				return err
 			}
-			return w.finish(p)
+			if err := w.finish(p); err != nil {
+				return err
+			}
+			return w.tx.Commit()
 		})
 	})
 	if err = errors.Join(disk.NoSpace(err), db.Close()); err != nil {

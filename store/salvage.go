@@ -42,7 +42,7 @@ func (r *repair) salvage() (err error) {
 	if r.position, err = decodePosition(meta.Get(keyPosition)); err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
-	if err := meta.Put(keyFormat, frame(&arena{}, keyFormat, []byte{formatVersion})); err != nil {
+	if err := r.dropGarbage(s.tx); err != nil {
 		return err
 	}
 	return s.tx.Commit()

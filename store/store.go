@@ -68,6 +68,10 @@ func (s *Store) open() error {
 	if err != nil {
 		return err
 	}
+	if err := guard(func() error { return s.sweep(h.db, nil) }); err != nil {
+		h.retire()
+		return fmt.Errorf("%s: delete the remains of an interrupted checkpoint: %w", s.dir.State(), err)
+	}
 	s.handle, s.position, s.trims = h, pos, trims
 	return nil
 }

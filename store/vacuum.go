@@ -226,7 +226,7 @@ func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 		if err != nil {
 			return err
 		}
-		err = guard(func() error { return applyChanges(view.tx, copied, keys) })
+		err = guard(func() error { return v.applyChanges(view.tx, copied, keys) })
 		view.Close()
 		if err != nil || keys.n <= vacuumTail {
 			return err
@@ -264,7 +264,7 @@ func (v *vacuum) swap(ctx context.Context) (err error) {
 	}
 	defer s.options.Watchdog.Start("vacuum state file")()
 	err = guard(func() error {
-		return v.from.db.View(func(tx *bbolt.Tx) error { return applyChanges(tx, h.db, s.changed) })
+		return v.from.db.View(func(tx *bbolt.Tx) error { return v.applyChanges(tx, h.db, s.changed) })
 	})
 	if err != nil {
 		return err

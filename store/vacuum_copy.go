@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/rowlock/rowlock/store/disk"
 	"go.etcd.io/bbolt"
@@ -151,35 +150,18 @@ func (v *vacuum) takeChanges() (*changedKeys, *View, error) {
 	return keys, view, err
 }
 
-// redoStep is the number of keys that redo copies per transaction.
+// redoStep is the most keys that redo copies per transaction.
 const redoStep = 2048
 
 // redo copies the given keys of a bucket again, in steps. It deletes keys that no longer exist.
 func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [][]byte) error {
-	for step := range slices.Chunk(keys, redoStep) {
+	for len(keys) > 0 {
 		start := v.pace.now()
 		var n int64
 		err := guard(func() error {
-			return v.update(func(tx *bbolt.Tx) error {
-				old, err := bothBuckets(from, tx, bucket)
-				if err != nil || old == nil {
-					return err
-				}
-				b := tx.Bucket([]byte(bucket))
-				b.FillPercent = copyFill(bucket)
-				for _, k := range step {
-					value := old.Get(k)
-					n += int64(len(k) + len(value))
-					if value == nil {
-						err = b.Delete(k)
-					} else {
-						err = b.Put(k, value)
-					}
-					if err != nil {
-						return err
-					}
-				}
-				return nil
+			return v.update(func(tx *bbolt.Tx) (err error) {
+				keys, n, err = v.redoSome(from, tx, bucket, keys)
+				return err
 			})
 		})
 		if err != nil {
@@ -192,6 +174,32 @@ func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [
 	return nil
 }
 
+// redoSome copies the leading keys that fit in one transaction. It returns the other keys and the number of bytes copied.
+func (v *vacuum) redoSome(from, to *bbolt.Tx, bucket string, keys [][]byte) (rest [][]byte, n int64, err error) {
+	old, err := bothBuckets(from, to, bucket)
+	if err != nil || old == nil {
+		return nil, 0, err
+	}
+	b, cost := to.Bucket([]byte(bucket)), txCost{limit: v.store.options.transactionBytes()}
+	b.FillPercent = copyFill(bucket)
+	for i, k := range keys {
+		if i == redoStep || cost.full() {
+			return keys[i:], n, nil
+		}
+		value := old.Get(k)
+		n += int64(len(k) + len(value))
+		if cost.change(b.Cursor(), bucket, k, value); value == nil {
+			err = b.Delete(k)
+		} else {
+			err = b.Put(k, value)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+	}
+	return nil, n, nil
+}
+
 // bothBuckets returns the named bucket of from, and creates it in to if necessary. It returns nil if from has no such bucket.
 func bothBuckets(from, to *bbolt.Tx, bucket string) (*bbolt.Bucket, error) {
 	old := from.Bucket([]byte(bucket))
@@ -202,65 +210,70 @@ func bothBuckets(from, to *bbolt.Tx, bucket string) (*bbolt.Bucket, error) {
 	return old, err
 }
 
-// copyMeta copies the position and the digests.
+// copyMeta copies the position, the digests and the garbage list.
 func copyMeta(from, to *bbolt.Tx) error {
 	b, err := to.CreateBucketIfNotExists([]byte(bucketMeta))
 	if err != nil {
 		return err
 	}
+	if err := b.Delete(keyGarbage); err != nil {
+		return err
+	}
 	return from.Bucket([]byte(bucketMeta)).ForEach(b.Put)
 }
 
-// applyChanges updates a verified copy to the state of from in one durable transaction, given the keys that differ. It compares the digests
-// to confirm that the two then have the same contents.
-func applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKeys) error {
-	tx, err := copied.Begin(true)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }()
-	for _, bucket := range dataBuckets() {
-		if err := applyBucketChanges(from, tx, bucket, keys.sorted(bucket, nil)); err != nil {
+// applyChanges durably updates a verified copy to the state of from, given the keys that differ. It compares the digests to confirm that
+// the two then have the same contents. The copy is not in use, so the update need not be atomic.
+func (v *vacuum) applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKeys) error {
+	w := &writer{scratch: &scratch{}, cost: txCost{limit: v.store.options.transactionBytes()}}
+	return w.run(copied, func() error {
+		for _, bucket := range dataBuckets() {
+			if err := w.copyKeys(from, bucket, keys.sorted(bucket, nil)); err != nil {
+				return err
+			}
+		}
+		if err := copyMeta(from, w.tx); err != nil {
 			return err
 		}
-	}
-	if err := copyMeta(from, tx); err != nil {
-		return err
-	}
-	return disk.NoSpace(tx.Commit())
+		return disk.NoSpace(w.tx.Commit())
+	})
 }
 
-func applyBucketChanges(from, to *bbolt.Tx, bucket string, keys [][]byte) error {
+// copyKeys makes the given keys of a bucket equal to those in from.
+func (w *writer) copyKeys(from *bbolt.Tx, bucket string, keys [][]byte) error {
 	old := from.Bucket([]byte(bucket))
 	if old == nil {
 		return nil
 	}
-	if to.Bucket([]byte(bucket)) == nil {
-		if err := createBucket(to, &arena{}, bucket); err != nil {
+	for _, k := range keys {
+		if err := w.copyKey(bucket, k, old.Get(k)); err != nil {
 			return err
 		}
 	}
-	t, err := newTable(to, bucket)
+	t, err := w.table(bucket)
 	if err != nil {
 		return err
-	}
-	t.FillPercent = copyFill(bucket)
-	for _, k := range keys {
-		if value := old.Get(k); value != nil {
-			err = t.put(k, t.get(k), value)
-		} else {
-			err = t.remove(k, t.get(k))
-		}
-		if err != nil {
-			return err
-		}
 	}
 	want, err := readDigest(from, bucket)
+	if err == nil && t.digest != want {
+		err = fmt.Errorf("%w: bucket %s of the copy holds %d records, and the file %d", ErrCorrupt, bucket, t.digest.count, want.count)
+	}
+	return err
+}
+
+// copyKey puts a value, or deletes the key if value is nil. It commits the transaction if that is then full.
+func (w *writer) copyKey(bucket string, key, value []byte) error {
+	t, err := w.table(bucket)
 	if err != nil {
 		return err
 	}
-	if t.digest != want {
-		return fmt.Errorf("%w: bucket %s of the copy holds %d records, and the file %d", ErrCorrupt, bucket, t.digest.count, want.count)
+	if t.FillPercent = copyFill(bucket); value != nil {
+		err = t.put(key, t.get(key), value)
+	} else {
+		err = t.remove(key, t.get(key))
 	}
-	return nil
+	if err != nil || !w.cost.full() {
+		return err
+	}
+	return w.next()
 }
