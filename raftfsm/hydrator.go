@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"log/slog"
+	"slices"
 
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
@@ -11,6 +12,10 @@ import (
 // unreadableDelay is how long a task with an unreadable payload waits before it is leased again. Without a delay, a single-member cluster,
 // which cannot change its leader, would lease the task in a tight loop.
 const unreadableDelay = task.Duration(60_000_000)
+
+// hydrateBytes bounds the tasks that are read for one Lease command. It is reached only at feature levels at which Apply does not enforce
+// task.LeaseBytes, and only if the tasks are much larger than the dispatcher expected.
+const hydrateBytes = 12 << 20
 
 // hydrator reads the payloads, journal values and parent results of leased tasks from the state file if they have been evicted from memory.
 type hydrator struct {
@@ -28,16 +33,34 @@ func (h *hydrator) hydrate(results []task.Result) {
 	defer disk.close()
 	for i := range results {
 		leased := results[i].Leased
-		kept := leased[:0]
-		for _, l := range leased {
+		kept, size := leased[:0], 0
+		for k, l := range leased {
+			if size >= hydrateBytes {
+				h.releaseExcess(leased[k:])
+				break
+			}
 			if err := disk.complete(&l); err != nil {
 				h.releaseLease(l, err)
 				continue
 			}
-			kept = append(kept, l)
+			kept, size = append(kept, l), size+l.Size()
 		}
+		clear(leased[len(kept):])
 		results[i].Leased = kept
 	}
+}
+
+// releaseExcess returns tasks to their queues undelivered, in their original order. The revocations correct the dispatcher's lease count.
+func (h *hydrator) releaseExcess(leased []task.Leased) {
+	back := &task.Finish{}
+	for _, l := range slices.Backward(leased) {
+		back.Outcomes = append(back.Outcomes, task.Outcome{ID: l.ID, Token: l.Token, Kind: task.OutcomeRelease, Revoke: task.RevokedUnlisted})
+	}
+	h.submit([]task.Command{back}, true, func(_ []task.Result, err error) {
+		if err != nil { // they are released after the worker's next lease list, or when the session ends
+			h.logger.Warn("cannot release undelivered leases yet", "leases", len(back.Outcomes), "error", err)
+		}
+	})
 }
 
 func (h *hydrator) releaseLease(l task.Leased, err error) {

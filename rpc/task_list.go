@@ -23,6 +23,8 @@ import (
 const (
 	maxScan     = 10_000
 	maxLiveScan = 131_072
+	// maxScanBytes limits the size of the finished tasks that a page reads while it holds the state's lock.
+	maxScanBytes = 64 << 20
 	// pageTime is how long a filtered page may scan regardless of maxScan. Most filters evaluate a hundred times maxScan tasks in that
 	// time. A page with a slow filter ends after slowPage, even if it has not reached maxScan.
 	pageTime = 50 * time.Millisecond
@@ -187,6 +189,8 @@ type page struct {
 	next      string
 	bytes     int
 	seen      int
+	scanned   int                               // bytes of the finished tasks that readHistory has read
+	held      int                               // bytes of the finished tasks that readNewest has read ahead
 	skipped   int                               // finished tasks that were skipped without being decoded
 	from      uint64                            // the log index at which a filtered page began; its tasks may be newer
 	prefilter func(record, payload []byte) bool // rejects finished tasks before they are decoded; may be nil
@@ -208,7 +212,7 @@ func (p *page) full() bool {
 
 func (p *page) scannedEnough() bool {
 	if p.yield.IsZero() {
-		return p.seen >= maxScan
+		return p.seen >= maxScan || p.scanned >= maxScanBytes
 	}
 	return time.Now().After(p.yield)
 }
@@ -216,11 +220,14 @@ func (p *page) scannedEnough() bool {
 func (p *page) add(t *task.Task) {
 	if p.preview > 0 {
 		short := *t
-		short.Payload, short.Result = t.Payload[:min(len(t.Payload), p.preview)], nil
+		short.Payload, short.Result = slices.Clone(t.Payload[:min(len(t.Payload), p.preview)]), nil
 		t = &short
 	}
 	p.tasks = append(p.tasks, message.ViewTask(t, p.omit))
 	p.bytes += message.ReplySize(t, p.omit)
+	if !p.omit && p.preview == 0 { // an export reads the rest of each journal before it writes the page
+		p.bytes += max(t.Journal.Bytes-task.JournalPageBytes, 0)
+	}
 }
 
 func (p *page) setNext(a, b uint64) {
@@ -235,7 +242,7 @@ var liveStates = []task.State{task.Scheduled, task.Blocked, task.Pending, task.R
 func (p *page) readLive(v *raftfsm.View) error {
 	filter := task.ListFilter{
 		Queue: p.queue, Kind: p.kind, States: p.states, Worker: p.worker, After: task.ID(p.at.a), Limit: p.limit, Scan: maxLiveScan,
-		OmitPayload: p.omit, Batch: p.batch, Within: p.within,
+		OmitPayload: p.omit, Batch: p.batch, Within: p.within, Bytes: 2 * message.MaxReply,
 	}
 	if p.newest {
 		filter.After, filter.Below, filter.Backwards = 0, task.ID(p.before()), true
@@ -321,6 +328,7 @@ func (p *page) readHistory(v *raftfsm.View, q *task.Queue, from uint64) error {
 				break
 			}
 			p.seen++
+			p.scanned += t.Size()
 			from = t.HistorySequence + 1
 			if p.matches(t) {
 				p.add(t)

@@ -46,6 +46,38 @@ type historyCursor struct {
 	tasks       []task.Task
 	countedFrom uint64 // tasks that the prefilter rejected have been counted from this sequence upward
 	batch       int    // size of the last read
+	bytes       int    // size of the tasks of the last read
+	parked      bool   // tasks has only the position of the next task, which must be read again
+}
+
+// maxReadAhead bounds the bytes of the tasks that the cursors of all queues hold together.
+const maxReadAhead = 8 << 20
+
+// park frees the tasks of a cursor that has to wait for its turn, if the cursors hold too much.
+func (p *page) park(h *historyCursor) {
+	if p.held <= maxReadAhead || len(h.tasks) == 0 || h.parked {
+		return
+	}
+	next := &h.tasks[0]
+	h.before = next.HistorySequence + 1
+	h.tasks = []task.Task{{FinishedAt: next.FinishedAt, QueueNumber: next.QueueNumber, HistorySequence: next.HistorySequence}}
+	p.held, h.bytes, h.parked = p.held-h.bytes, 0, true
+}
+
+// advance moves the top cursor past its first task, or reads that task again if the cursor is parked. It then restores the heap's order.
+func (p *page) advance(ctx context.Context, n node.Reader, open *historyHeap) error {
+	h := (*open)[0]
+	if h.tasks, h.parked = h.tasks[1:], false; len(h.tasks) == 0 {
+		if err := p.readMore(ctx, n, h, h.nextBatch()); err != nil {
+			return err
+		}
+	}
+	if len(h.tasks) == 0 {
+		heap.Pop(open)
+	} else if heap.Fix(open, 0); (*open)[0] != h {
+		p.park(h)
+	}
+	return nil
 }
 
 // nextBatch doubles the size of each read, because every read decodes a whole chunk of the history.
@@ -105,7 +137,7 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		if err := p.readMore(ctx, n, h, max(1, min(p.limit/len(all), 256))); err != nil {
 			return err
 		}
-		if len(h.tasks) > 0 {
+		if p.park(h); len(h.tasks) > 0 {
 			open = append(open, h)
 		}
 	}
@@ -119,6 +151,12 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 	judge := p.filter.At(p.now, within.Err)
 	for last := after; len(open) > 0; {
 		h := open[0]
+		if h.parked {
+			if err := p.advance(ctx, n, &open); err != nil {
+				return err
+			}
+			continue
+		}
 		t := h.tasks[0]
 		if t.FinishedAt < p.finishedSince {
 			return nil
@@ -142,15 +180,8 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		}
 		at := historyPositionOf(&t)
 		last = &at
-		if h.tasks = h.tasks[1:]; len(h.tasks) == 0 {
-			if err := p.readMore(ctx, n, h, h.nextBatch()); err != nil {
-				return err
-			}
-		}
-		if len(h.tasks) == 0 {
-			heap.Pop(&open)
-		} else {
-			heap.Fix(&open, 0)
+		if err := p.advance(ctx, n, &open); err != nil {
+			return err
 		}
 		if p.full() && len(open) > 0 {
 			p.endAfter(last)
@@ -206,6 +237,11 @@ func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, co
 			h.before = h.tasks[len(h.tasks)-1].HistorySequence
 		}
 	}
+	if len(h.tasks) == 0 {
+		h.tasks = nil // an empty slice would keep the last read in memory
+	}
+	size := task.SizeOfAll(h.tasks)
+	p.held, h.bytes = p.held+size-h.bytes, size
 	return nil
 }
 

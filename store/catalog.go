@@ -121,7 +121,7 @@ func (c *Catalog) Hydrate(t *task.Task) (err error) {
 	return err
 }
 
-// catalogStep is the number of finished tasks that Finished reads at a time.
+// catalogStep is the most finished tasks that Finished reads at a time.
 const catalogStep = 256
 
 // Finished calls fn for each task in the history, including its payload, and stops at the first error. It visits one queue at a time, and

@@ -54,9 +54,9 @@ func TestDamagedPayloadKeepsItsChecksum(t *testing.T) {
 			v := viewTest(t, s)
 			_, err = v.storedByID(1)
 			refused("finished task", err)
-			_, err = v.storedFrom(1, 0, 10)
+			_, err = v.storedFrom(1, 0, upTo(10))
 			refused("history", err)
-			_, err = v.storedBefore(1, 10, 0, 10)
+			_, err = v.storedBefore(1, 10, 0, upTo(10), nil)
 			refused("history backwards", err)
 			refused("verify", verify(v.tx))
 		})
@@ -91,7 +91,7 @@ func TestTrimDropsDamagedChunk(t *testing.T) {
 			t.Errorf("below %d: %d chunks are left, want %d", c.before, n, c.left)
 		}
 		v := viewTest(t, s)
-		found, err := v.storedFrom(1, 0, 10)
+		found, err := v.storedFrom(1, 0, upTo(10))
 		if c.before < 5 {
 			if !errors.Is(err, ErrCorrupt) {
 				t.Errorf("below %d: got %v, want ErrCorrupt", c.before, err)
@@ -120,8 +120,8 @@ func TestHistoryGapIsReported(t *testing.T) {
 	must(t, tx.Commit())
 	v := viewTest(t, s)
 	for name, read := range map[string]func() ([]stored, error){
-		"from":   func() ([]stored, error) { return v.storedFrom(1, 0, 10) },
-		"before": func() ([]stored, error) { return v.storedBefore(1, 10, 0, 10) },
+		"from":   func() ([]stored, error) { return v.storedFrom(1, 0, upTo(10)) },
+		"before": func() ([]stored, error) { return v.storedBefore(1, 10, 0, upTo(10), nil) },
 		"by ID":  func() ([]stored, error) { return v.storedByID(2) },
 	} {
 		if _, err := read(); !errors.Is(err, ErrCorrupt) {

@@ -29,15 +29,32 @@ func (v *View) Finished(id task.ID) (task.Task, bool, error) {
 	return t, err == nil, err
 }
 
-// FinishedFrom returns up to limit tasks of a queue's history, including their payloads, oldest first and starting at sequence.
+// FinishedFrom returns up to limit tasks of a queue's history, including their payloads, oldest first and starting at sequence. It
+// returns fewer once they take task.ReadBytes.
 func (v *View) FinishedFrom(queue uint32, sequence uint64, limit int) ([]task.Task, error) {
-	return decodeStored(v.storedFrom(queue, sequence, limit))
+	return decodeStored(v.storedFrom(queue, sequence, &quota{limit, task.ReadBytes}))
 }
 
 // FinishedBefore returns up to limit tasks of a queue's history with sequence numbers in [from, before), including their payloads, newest
-// first.
+// first. It returns fewer once they take task.ReadBytes.
 func (v *View) FinishedBefore(queue uint32, before, from uint64, limit int) ([]task.Task, error) {
-	return decodeStored(v.storedBefore(queue, before, from, limit))
+	return decodeStored(v.storedBefore(queue, before, from, &quota{limit, task.ReadBytes}, nil))
+}
+
+// quota is what a read of the history may still return. The last task may exceed the bytes.
+type quota struct{ tasks, bytes int }
+
+func (q *quota) left() bool { return q.tasks > 0 && q.bytes > 0 }
+
+// take is appendStored for a read with a quota.
+func (q *quota) take(v *View, found []stored, c chunk, sequence uint64) ([]stored, error) {
+	n := len(found)
+	found, err := v.appendStored(found, c, sequence)
+	for _, s := range found[n:] {
+		q.tasks--
+		q.bytes -= len(s.record) + len(s.payload)
+	}
+	return found, err
 }
 
 // storedByID returns the finished task with the given ID as a slice of at most one element.
@@ -97,7 +114,7 @@ func (v *View) deleted(queue uint32, sequence uint64) (bool, error) {
 	return err == nil, err
 }
 
-func (v *View) storedFrom(queue uint32, sequence uint64, limit int) (found []stored, err error) {
+func (v *View) storedFrom(queue uint32, sequence uint64, q *quota) (found []stored, err error) {
 	err = guard(func() error {
 		mark, err := v.mark(queue)
 		if err != nil {
@@ -106,7 +123,7 @@ func (v *View) storedFrom(queue uint32, sequence uint64, limit int) (found []sto
 		from := max(sequence, mark)
 		h := v.historyOf(queue)
 		var previous chunk
-		for c, ok, err := h.at(from); len(found) < limit; c, ok, err = h.next() {
+		for c, ok, err := h.at(from); q.left(); c, ok, err = h.next() {
 			if err != nil || !ok {
 				return err
 			}
@@ -114,8 +131,8 @@ func (v *View) storedFrom(queue uint32, sequence uint64, limit int) (found []sto
 				return gap(previous, c)
 			}
 			previous = c
-			for s := max(c.first, from); s <= c.last() && len(found) < limit; s++ {
-				if found, err = v.appendStored(found, c, s); err != nil {
+			for s := max(c.first, from); s <= c.last() && q.left(); s++ {
+				if found, err = q.take(v, found, c, s); err != nil {
 					return err
 				}
 			}
@@ -125,7 +142,8 @@ func (v *View) storedFrom(queue uint32, sequence uint64, limit int) (found []sto
 	return found, err
 }
 
-func (v *View) storedBefore(queue uint32, before, from uint64, limit int) (found []stored, err error) {
+// storedBefore skips the tasks that do not pass the sieve, except the task at from. passes may be nil.
+func (v *View) storedBefore(queue uint32, before, from uint64, q *quota, passes Sieve) (found []stored, err error) {
 	if before == 0 {
 		return nil, nil
 	}
@@ -137,7 +155,7 @@ func (v *View) storedBefore(queue uint32, before, from uint64, limit int) (found
 		from := max(from, mark)
 		h := v.historyOf(queue)
 		var next chunk
-		for c, ok, err := h.atOrBefore(before - 1); len(found) < limit; c, ok, err = h.previous() {
+		for c, ok, err := h.atOrBefore(before - 1); q.left(); c, ok, err = h.previous() {
 			if err != nil || !ok || c.last() < from {
 				return err
 			}
@@ -145,8 +163,11 @@ func (v *View) storedBefore(queue uint32, before, from uint64, limit int) (found
 				return gap(c, next)
 			}
 			next = c
-			for end := min(c.last()+1, before); end > max(c.first, from) && len(found) < limit; end-- {
-				if found, err = v.appendStored(found, c, end-1); err != nil {
+			for end := min(c.last()+1, before); end > max(c.first, from) && q.left(); end-- {
+				if end-1 != from && passes.rejects(c, end-1) {
+					continue
+				}
+				if found, err = q.take(v, found, c, end-1); err != nil {
 					return err
 				}
 			}

@@ -2,6 +2,8 @@ package store
 
 import (
 	"bytes"
+	"math"
+	"slices"
 
 	"github.com/rowlock/rowlock/task"
 )
@@ -78,38 +80,28 @@ func (v *View) someDeleted(queue uint32, from, before uint64) bool {
 // Sieve reports whether a finished task is worth decoding. Its arguments are valid during the call only.
 type Sieve func(record, payload []byte) bool
 
+// rejects reports whether the sieve rejects a task of c. A nil sieve rejects nothing. Nor does any sieve reject a task with a damaged
+// payload, so that reading the task reports the damage.
+func (passes Sieve) rejects(c chunk, sequence uint64) bool {
+	if passes == nil {
+		return false
+	}
+	payload, err := c.payload(c.position(sequence))
+	return err == nil && !passes(c.record(c.position(sequence)), payload)
+}
+
+// siftBytes is how many bytes a sieve rejects before the next task is returned regardless, which ends the read soon.
+const siftBytes = 16 * task.ReadBytes
+
 // SiftFinished returns the tasks of a queue's history that pass a sieve, oldest first, whose sequences are at least from and below before.
-// It also returns the first task of that range, so that the caller learns how far back in time the range reaches.
+// It also returns the first task of that range, so that the caller learns how far back in time the range reaches. If the tasks are large,
+// it covers only the newest part of the range.
 func (v *View) SiftFinished(queue uint32, from, before uint64, passes Sieve) ([]task.Task, error) {
-	var found []stored
-	err := guard(func() error {
-		mark, err := v.mark(queue)
-		if err != nil {
-			return err
-		}
-		from, h := max(from, mark), v.historyOf(queue)
-		var previous chunk
-		for c, ok, err := h.at(from); ; c, ok, err = h.next() {
-			if err != nil || !ok {
-				return err
-			}
-			if previous.entries != nil && c.first != previous.last()+1 {
-				return gap(previous, c)
-			}
-			previous = c
-			for s := max(c.first, from); s < min(c.last()+1, before); s++ {
-				// appendStored reports a damaged payload, unless its task was deleted.
-				if payload, err := c.payload(c.position(s)); err == nil && s != from && !passes(c.record(c.position(s)), payload) {
-					continue
-				}
-				if found, err = v.appendStored(found, c, s); err != nil {
-					return err
-				}
-			}
-			if c.last()+1 >= before {
-				return nil
-			}
-		}
+	sifted := 0
+	found, err := v.storedBefore(queue, before, from, &quota{math.MaxInt, task.ReadBytes}, func(record, payload []byte) bool {
+		sifted += len(record) + len(payload)
+		return sifted > siftBytes || passes(record, payload)
 	})
+	slices.Reverse(found)
 	return decodeStored(found, err)
 }

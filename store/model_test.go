@@ -249,14 +249,14 @@ func (m *model) compareHistory(v *View, q uint32) error {
 			return fmt.Errorf("task %v of the history differs", f.id)
 		}
 	}
-	got, err := v.storedFrom(q, 0, 1<<30)
+	got, err := v.storedFrom(q, 0, upTo(1<<30))
 	if err != nil {
 		return err
 	}
 	if !slices.EqualFunc(got, want, sameStored) {
 		return fmt.Errorf("history has %d tasks, want %d", len(got), len(want))
 	}
-	got, err = v.storedBefore(q, 1<<40, 0, 1<<30)
+	got, err = v.storedBefore(q, 1<<40, 0, upTo(1<<30), nil)
 	if err != nil {
 		return err
 	}
@@ -271,14 +271,14 @@ func (m *model) compareHistory(v *View, q uint32) error {
 func (m *model) comparePages(v *View, q uint32, want []stored) error {
 	for i := 0; i < len(want); i += 3 {
 		page := want[i:min(i+3, len(want))]
-		got, err := v.storedFrom(q, page[0].sequence, 3)
+		got, err := v.storedFrom(q, page[0].sequence, upTo(3))
 		if err != nil {
 			return err
 		}
 		if !slices.EqualFunc(got, page, sameStored) {
 			return fmt.Errorf("page of history from %d differs", page[0].sequence)
 		}
-		got, err = v.storedBefore(q, page[len(page)-1].sequence+1, page[0].sequence, 3)
+		got, err = v.storedBefore(q, page[len(page)-1].sequence+1, page[0].sequence, upTo(3), nil)
 		if err != nil {
 			return err
 		}

@@ -222,7 +222,7 @@ func TestTrimIsBounded(t *testing.T) {
 		must(t, s.Commit(cp, Position{Index: 10 + commit}))
 		cp = &task.Checkpoint{}
 		v := viewTest(t, s)
-		found, err := v.storedFrom(1, 0, 1<<30)
+		found, err := v.storedFrom(1, 0, upTo(1<<30))
 		must(t, err)
 		if len(found) != 10 || found[0].sequence != tasks-10 {
 			t.Errorf("commit %d: %d tasks are seen", commit, len(found))

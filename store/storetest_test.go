@@ -2,6 +2,7 @@ package store
 
 import (
 	"log/slog"
+	"math"
 	"testing"
 	"time"
 
@@ -49,3 +50,6 @@ func must(t testing.TB, err error) {
 
 // nothing is a take function for View.each that does nothing.
 func nothing() error { return nil }
+
+// upTo returns a quota that limits only the number of tasks.
+func upTo(tasks int) *quota { return &quota{tasks, math.MaxInt} }

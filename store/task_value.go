@@ -9,7 +9,7 @@ import (
 
 // inlinePayload is the size in bytes of the largest payload that is stored with its task's record. Larger payloads go in the payload
 // bucket, so that a change of the task's state does not rewrite them.
-const inlinePayload = 4 << 10
+const inlinePayload = task.InlinePayload
 
 // A value in the task bucket has this layout:
 //

@@ -53,7 +53,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 }
 
 func (m *Machine) execute(c Command, want bool) Result {
-	m.budget = m.bounds.transitions
+	m.budget, m.workBytes = m.bounds.transitions, 0
 	switch c := c.(type) {
 	case *Enqueue:
 		return m.enqueue(c)

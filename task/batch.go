@@ -307,7 +307,7 @@ func (m *Machine) cancelBatch(c *CancelBatch) Result {
 // stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is complete.
 func (m *Machine) stepBatchCancel() bool {
 	b := m.batches.byID[m.batches.cancelling[0]]
-	scan := m.bounds.scan
+	scan, planned := m.bounds.scan, 0
 	var targets []slot
 	finished := true
 	m.index.after(b.cursor, func(s slot) bool {
@@ -315,7 +315,7 @@ func (m *Machine) stepBatchCancel() bool {
 		if r.id >= b.mark || uint64(len(targets)) == b.counts.Unfinished() {
 			return false
 		}
-		if scan == 0 || m.budget == len(targets) {
+		if scan == 0 || m.budget == len(targets) || !m.mayWork(planned) {
 			finished = false
 			return false
 		}
@@ -323,6 +323,7 @@ func (m *Machine) stepBatchCancel() bool {
 		b.cursor = r.id
 		if r.state != DeadLetter && m.batchOf(r) == b.id {
 			targets = append(targets, s)
+			planned += m.transitionBytes(r, Cancelled)
 		}
 		return true
 	})

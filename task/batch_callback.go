@@ -68,7 +68,7 @@ func (m *Machine) stepCallbacks(limit int) {
 	if m.suspended() {
 		return
 	}
-	for n := min(limit, m.budget); n > 0; n-- {
+	for n := min(limit, m.budget); n > 0 && m.mayWork(0); n-- {
 		b, k, ok := m.nextWaiter()
 		if !ok {
 			if b, k, ok = m.nextDue(); !ok {

@@ -85,7 +85,7 @@ type HistoryTrim struct {
 	Before uint64
 }
 
-// Checkpoint holds all changes since the previous checkpoint. Writing it to the state file in one transaction makes the file equal to the
+// Checkpoint holds all changes since the previous checkpoint. Writing it to the state file atomically makes the file equal to the
 // machine at the time of Freeze.
 //
 // Invariant: the slices stay valid and unchanged until Machine.Committed.
@@ -199,7 +199,7 @@ func (m *Machine) touch(s slot, r *record) {
 	if r.cold != 0 {
 		d.bytes += m.arena.size(r.cold)
 	}
-	if r.flags&flagPayloadOnDisk == 0 {
+	if r.flags&flagPayloadOnDisk == 0 || r.payloadLen <= InlinePayload {
 		d.bytes += int(r.payloadLen)
 	}
 }

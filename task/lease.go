@@ -30,7 +30,7 @@ func (m *Machine) lease(c *Lease, want bool) Result {
 		res.Leased = make([]Leased, 0, ready)
 		res.Items = make([]Item, 0, ready)
 	}
-	for ; n > 0; n-- {
+	for size := 0; n > 0; n-- {
 		i, ok := m.next(s)
 		if !ok {
 			break
@@ -41,6 +41,10 @@ func (m *Machine) lease(c *Lease, want bool) Result {
 		res.Items = append(res.Items, Item{ID: r.id, Other: m.lastToken, State: Running})
 		if want {
 			res.Leased = append(res.Leased, m.leased(r, results, again))
+		}
+		if size += m.leaseBytes(r); size >= LeaseBytes && m.level >= levelByteBudgets {
+			res.Partial = true
+			break
 		}
 	}
 	return res

@@ -150,6 +150,8 @@ type step struct {
 	detail  ErrorDetail
 	spare   spareTasks
 	scratch []byte
+	// workBytes is the data that the current command has written or deleted; see chargeBytes.
+	workBytes int
 	// leaseCandidates are the queues with pending tasks that the current Lease has not yet ruled out.
 	leaseCandidates numberSet
 	// position and lastChanged locate a panic; see Applying.

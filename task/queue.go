@@ -144,7 +144,7 @@ const maxPurgeScan = 65_536
 // stepPurge continues the oldest purge, and reports whether it is complete.
 func (m *Machine) stepPurge() bool {
 	q := m.queues[m.purges[0]]
-	scan := m.bounds.scan
+	scan, planned := m.bounds.scan, 0
 	var targets []slot
 	finished := true
 	m.index.after(q.purgeCursor, func(s slot) bool {
@@ -152,7 +152,7 @@ func (m *Machine) stepPurge() bool {
 		if r.id >= q.purgeMark {
 			return false
 		}
-		if scan == 0 || m.budget == len(targets) {
+		if scan == 0 || m.budget == len(targets) || !m.mayWork(planned) {
 			finished = false
 			return false
 		}
@@ -160,6 +160,7 @@ func (m *Machine) stepPurge() bool {
 		q.purgeCursor = r.id
 		if m.queueOf(r) == q && waits(r.state) && (m.level < levelAtomicSweeps || m.isPurged(q, r)) {
 			targets = append(targets, s)
+			planned += m.transitionBytes(r, None)
 		}
 		return true
 	})

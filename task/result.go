@@ -5,6 +5,8 @@ type Result struct {
 	Code   Code
 	Items  []Item
 	Leased []Leased
+	// Partial means that a Lease stopped at LeaseBytes, so more tasks may be eligible.
+	Partial bool
 	// Written has the entry of each write of a WriteJournal.
 	Written []JournalEntry
 	// Notes has the rest of each write's result. It is nil below LevelStepRules.

@@ -429,7 +429,7 @@ func (p *Portion) Reset() { p.sights, p.bytes, p.size = p.sights[:0], p.bytes[:0
 // Len returns the number of tasks.
 func (p *Portion) Len() int { return len(p.sights) }
 
-// Size returns the total bytes of the copied cold fields and payloads.
+// Size returns the total bytes of the copied cold fields and payloads, including the payloads that are still to be read from disk.
 func (p *Portion) Size() int { return p.size }
 
 // Add copies the search's current task into the portion. It includes the payload only if payload is true.
@@ -442,6 +442,8 @@ func (p *Portion) Add(t *Sight, payload bool) {
 	c.cold = p.keep(t.coldBytes())
 	if payload && t.r.payload != 0 {
 		c.payload = p.keep(t.m.arena.get(t.r.payload, int(t.r.payloadLen)))
+	} else if payload {
+		p.size += int(t.r.payloadLen)
 	}
 }
 

@@ -102,6 +102,7 @@ type ListFilter struct {
 	Label    Label // required label; ignored if its key is empty
 	After    ID    // only higher IDs; the cursor of a forward listing
 	Limit    int
+	Bytes    int // List also stops once it has copied this much; 0 is unlimited
 	Scan     int // maximum tasks to examine; a task skipped by queue, kind or state counts as a fraction
 
 	Within []string // only queues that match one of these patterns; nil matches all
@@ -120,11 +121,7 @@ func (m *Machine) Task(id ID) (Task, bool) {
 	if !ok {
 		return Task{}, false
 	}
-	tasks := m.RecentFinished(ref.queue, ref.seq, 1)
-	if len(tasks) == 0 || tasks[0].ID != id {
-		return Task{}, false
-	}
-	return tasks[0], true
+	return m.RecentFinishedAt(ref.queue, ref.seq)
 }
 
 // view copies a live task.
@@ -196,7 +193,13 @@ func (m *Machine) LeaseOf(id ID) (session, token uint64, ok bool) {
 // no tasks remain.
 func (m *Machine) List(f ListFilter) ([]Task, ID) {
 	var out []Task
-	cursor := m.walk(&f, func(r *record) { out = append(out, m.listed(r, &f)) })
+	copied := 0
+	cursor := m.walk(&f, func(r *record) {
+		out = append(out, m.listed(r, &f))
+		if copied += len(out[len(out)-1].Payload) + len(m.coldBytes(r)); f.Bytes > 0 && copied >= f.Bytes {
+			f.Limit = len(out)
+		}
+	})
 	return out, cursor
 }
 
@@ -271,41 +274,60 @@ func (m *Machine) matches(r *record, f *ListFilter) bool {
 	return r.state == Running && m.lastProgress(r) < f.QuietFor
 }
 
-// RecentFinished returns up to limit tasks of a queue's history that are not yet committed to disk, starting at the sequence from.
-func (m *Machine) RecentFinished(number uint32, from uint64, limit int) []Task {
-	if number == 0 || int(number) >= len(m.queues) {
-		return nil
+// RecentFinished returns up to limit tasks of a queue's history that are not yet committed to disk, starting at the sequence from. It
+// returns fewer once they take ReadBytes.
+func (m *Machine) RecentFinished(number uint32, from uint64, limit int) (out []Task) {
+	size := 0
+	for _, list := range m.recentLists(number, from) {
+		for i := 0; i < len(list) && len(out) < limit && size < ReadBytes; i++ {
+			if t, ok := m.decodeRecent(number, &list[i]); ok {
+				out, size = append(out, t), size+t.Size()
+			}
+		}
 	}
-	q := m.queues[number]
-	var out []Task
-	take := func(list []Finished) {
-		if len(list) == 0 {
-			return
+	return out
+}
+
+// RecentFinishedAt returns the task at a sequence of a queue's history, if it is not yet committed to disk.
+func (m *Machine) RecentFinishedAt(number uint32, sequence uint64) (Task, bool) {
+	for _, list := range m.recentLists(number, sequence) {
+		if len(list) > 0 && list[0].Sequence == sequence {
+			return m.decodeRecent(number, &list[0])
 		}
-		i := uint64(0)
-		if from > list[0].Sequence {
-			i = from - list[0].Sequence
-		}
-		for ; i < uint64(len(list)) && len(out) < limit; i++ {
-			f := &list[i]
-			if ref, ok := m.recent.get(f.ID); !ok || ref != (recentRef{number, f.Sequence}) || f.Sequence < q.history.first {
-				continue
-			}
-			t, err := DecodeFinished(f.Record)
-			if err != nil {
-				panic("task: a finished task in memory doesn't decode")
-			}
-			t.Payload, t.PayloadOnDisk = slices.Clone(f.Payload), f.PayloadOnDisk
-			out = append(out, t)
-		}
+	}
+	return Task{}, false
+}
+
+// recentLists returns a queue's finished tasks from the sequence from on: those in the frozen checkpoint, and the later ones.
+func (m *Machine) recentLists(number uint32, from uint64) (lists [2][]Finished) {
+	if number == 0 || int(number) >= len(m.queues) {
+		return lists
 	}
 	if cp := m.dirty.cp; cp != nil {
 		if i, ok := slices.BinarySearchFunc(cp.History, number, func(c HistoryChunk, n uint32) int { return int(c.Queue) - int(n) }); ok {
-			take(cp.History[i].Tasks)
+			lists[0] = cp.History[i].Tasks
 		}
 	}
-	take(q.recent)
-	return out
+	lists[1] = m.queues[number].recent
+	for i, list := range lists {
+		if len(list) > 0 && from > list[0].Sequence {
+			lists[i] = list[min(from-list[0].Sequence, uint64(len(list))):]
+		}
+	}
+	return lists
+}
+
+// decodeRecent copies a finished task of a queue. It returns false if the task was deleted or trimmed.
+func (m *Machine) decodeRecent(number uint32, f *Finished) (Task, bool) {
+	if ref, ok := m.recent.get(f.ID); !ok || ref != (recentRef{number, f.Sequence}) || f.Sequence < m.queues[number].history.first {
+		return Task{}, false
+	}
+	t, err := DecodeFinished(f.Record)
+	if err != nil {
+		panic("task: a finished task in memory doesn't decode")
+	}
+	t.Payload, t.PayloadOnDisk = slices.Clone(f.Payload), f.PayloadOnDisk
+	return t, true
 }
 
 // LiveState returns the state of a live task, or None if there is none with the ID.

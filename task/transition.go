@@ -30,6 +30,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		panic(fmt.Sprintf("task: %v: no transition from %v to %v", r.id, from, to))
 	}
 	m.touch(s, r)
+	m.chargeBytes(r, to)
 	if m.needsNewRank(r, from, to) {
 		m.rerank(r, from == DeadLetter && to == Blocked)
 	}

@@ -271,7 +271,7 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	}
 	switch {
 	case err != nil: // the sweep retries, if the requester is still served
-	case len(res.Items) < requested && !t.replaying:
+	case len(res.Items) < requested && !t.replaying && !res.Partial:
 		t.starved = true
 	default:
 		d.push(t)

@@ -161,16 +161,16 @@ func (s *Service) abandon(session uint64, call *leaseCall) {
 	}
 }
 
-// leased converts tasks for a response, and releases those that would make it too large.
+// leased converts tasks for a response, and releases those beyond task.LeaseBytes. Only lower feature levels grant that many.
 func (s *Service) leased(session uint64, tasks []task.Leased) []*pb.LeasedTask {
 	out := make([]*pb.LeasedTask, 0, len(tasks))
 	size := 0
 	for i := range tasks {
-		if size += leasedBytes(&tasks[i]); i > 0 && size > message.MaxReply {
+		if size >= task.LeaseBytes {
 			s.dispatch.releaseUndelivered(session, tasks[i:], task.NotRevoked)
 			break
 		}
-		out = append(out, leasedTask(&tasks[i]))
+		out, size = append(out, leasedTask(&tasks[i])), size+tasks[i].Size()
 	}
 	return out
 }

@@ -63,12 +63,12 @@ func newLeaseRequester(s *task.Session, deliver func([]task.Leased, error) bool)
 }
 
 // available returns the number of leases that the next command may request. Outcomes in flight count as free capacity, because a command
-// that is proposed now follows them in the log.
+// that is proposed now follows them in the log. All commands in flight together request about outboxBytes at most.
 func (t *leaseRequester) available() int {
 	if t.retired || t.inFlight >= t.maxInFlight() || (t.full != nil && t.full.Load()) {
 		return 0
 	}
-	return min(t.capacity-t.held+t.freeing-t.requested, grantMax, max(outboxBytes/t.payloadSize, 1))
+	return min(t.capacity-t.held+t.freeing-t.requested, grantMax, max(outboxBytes/t.payloadSize, 1)-t.requested)
 }
 
 // updatePayloadSize estimates the size of future tasks from a grant. The estimate starts high and falls by at most half per grant, so that

@@ -108,19 +108,7 @@ func (o *outbox) putTasks(tasks []task.Leased) bool {
 
 func payloadBytes(tasks []task.Leased) (n int) {
 	for i := range tasks {
-		n += leasedBytes(&tasks[i])
-	}
-	return n
-}
-
-// leasedBytes returns the size of a task's payload, journal and parent results.
-func leasedBytes(t *task.Leased) int {
-	n := len(t.Payload)
-	if t.Journal != nil {
-		n += t.Journal.Size()
-	}
-	for i := range t.Parents {
-		n += len(t.Parents[i].Result) + len(t.Parents[i].Ref) + 32
+		n += tasks[i].Size()
 	}
 	return n
 }

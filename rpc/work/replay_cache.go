@@ -104,11 +104,7 @@ func (c *replayCache) release(own *claim, tasks []task.Leased, ended func([]*res
 
 // retainedBytes estimates the memory that a cached task keeps alive.
 func retainedBytes(t *task.Leased) int {
-	n := int(unsafe.Sizeof(*t)) + leasedBytes(t) + len(t.FairKey) + len(t.TraceContext)
-	for _, l := range t.Labels {
-		n += len(l.Key) + len(l.Value)
-	}
-	return n
+	return int(unsafe.Sizeof(*t)) + t.Size() + len(t.FairKey) + len(t.TraceContext)
 }
 
 func (c *replayCache) wouldExceed(session uint64, bytes int) bool {

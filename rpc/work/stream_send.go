@@ -100,7 +100,7 @@ func (m *streamSender) send() error {
 func (m *streamSender) fill(tasks []task.Leased) int {
 	size := 0
 	for i := range tasks {
-		if size += leasedBytes(&tasks[i]) + 256; i > 0 && size > message.MaxReply {
+		if size += tasks[i].Size() + 256; i > 0 && size > message.MaxReply {
 			return i
 		}
 		if i == len(m.tasks) {

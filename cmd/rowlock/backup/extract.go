@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
@@ -82,21 +83,21 @@ func (l *taskList) Write(tasks []*rowlockv1.Task) error { return l.Page(render.N
 
 func (l *taskList) End(error) error { return l.Close("No tasks.") }
 
-// extractPage is the number of tasks written at a time.
-const extractPage = 256
+// extractPage and extractBytes limit the tasks that are written at a time.
+const extractPage, extractBytes = 256, 2 << 20
 
 // extract writes the selected tasks.
 func (b *backupTasks) extract(ctx context.Context, sink taskSink) error {
 	var page []*rowlockv1.Task
-	count := 0
+	count, size := 0, 0
 	flush := func() error {
 		count += len(page)
 		err := sink.Write(page)
-		page = page[:0]
+		page, size = nil, 0
 		return err
 	}
 	missing, err := b.each(ctx, func(t *rowlockv1.Task) error {
-		if page = append(page, t); len(page) < extractPage {
+		if page, size = append(page, t), size+proto.Size(t); len(page) < extractPage && size < extractBytes {
 			return nil
 		}
 		return flush()

@@ -181,11 +181,11 @@ func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	return f, ""
 }
 
-// gather scans for the tasks of the next step, until it has enough, gatherTime has elapsed, or the scan ends.
+// gather scans for the tasks of the next step, until it has enough tasks or bytes, gatherTime has elapsed, or the scan ends.
 func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filter) (*task.StepOperation, error) {
 	step := &task.StepOperation{ID: op.ID, From: op.Cursor, To: op.Cursor}
 	scan := Scan{Queue: op.Queue, Kind: op.Kind, States: op.States, Below: op.ID, Filter: f, At: op.Cursor}
-	limit := stepSize(op)
+	limit, bytes := stepSize(op), 0
 	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < gatherTime && len(step.Tasks) < limit && len(scan.Failed) < task.MaxOperationStep; {
 		scan.Now = o.clock.Now()
 		tasks, err := scan.Next(ctx, o.view, limit-len(step.Tasks))
@@ -194,13 +194,14 @@ func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filte
 		}
 		for i := range tasks {
 			t := &tasks[i]
+			bytes += weight(t)
 			step.Tasks = append(step.Tasks, task.OperationTask{ID: t.ID, State: t.State, Queue: t.QueueNumber, Sequence: t.HistorySequence})
 		}
 		step.To, step.End, step.Visited, step.Failed = scan.At, scan.End, scan.Visited, scan.Failed
 		if len(step.Tasks) == limit { // a full canary stage must be awaited even if no more tasks follow
 			step.To, step.End = scan.After(&tasks[len(tasks)-1]), false
 		}
-		if scan.End {
+		if scan.End || bytes >= task.WorkBytes {
 			return step, nil
 		}
 	}

@@ -69,8 +69,8 @@ func (s *Scan) After(t *task.Task) task.OperationCursor {
 // Reader runs fn on a view of the state, as Node.Read does. A scan calls it several times.
 type Reader func(fn func(*View) error) error
 
-// Next returns up to limit matching tasks. It may return none before the scan is complete, so callers must check End. A task whose payload
-// cannot be read is returned with PayloadOnDisk set.
+// Next returns up to limit matching tasks, and fewer once their weight reaches task.WorkBytes. It may return none before the scan is
+// complete, so callers must check End. A task whose payload cannot be read is returned with PayloadOnDisk set.
 func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.Task, err error) {
 	if limit = min(limit, scanTasks); s.Payload {
 		limit = min(limit, scanPayloads)
@@ -80,12 +80,17 @@ func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.T
 		return nil, err
 	}
 	defer p.close()
+	bytes := 0
 	err = s.sift(ctx, p, func(i int) bool {
 		found = append(found, p.copy(i, s.Payload))
-		return len(found) < limit
+		bytes += weight(&found[len(found)-1])
+		return len(found) < limit && bytes < task.WorkBytes
 	})
 	return found, err
 }
+
+// weight approximates the bytes of a task, with its whole journal.
+func weight(t *task.Task) int { return t.Size() + t.Journal.Bytes }
 
 // Each advances the scan like Next, but passes the tasks to visit instead of copying them. A task is valid only during that call, and may
 // lack its rarely used fields, except for the last error. visit should take less than a microsecond, because without a filter it runs under

@@ -87,7 +87,11 @@ func (p *portion) payload(i int) error {
 // copy returns a copy of task i that the caller may keep.
 func (p *portion) copy(i int, payload bool) task.Task {
 	if len(p.finished) > 0 {
-		return p.finished[i]
+		t := p.finished[i]
+		if !payload {
+			t.Payload, t.Result = nil, nil
+		}
+		return t
 	}
 	if payload {
 		_ = p.payload(i) // PayloadOnDisk stays set on failure

@@ -3,7 +3,6 @@ package query
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
@@ -124,110 +123,6 @@ func hydrate(disk *store.View, t *task.Task) error {
 	}
 	t.Payload, t.PayloadOnDisk = payload, false
 	return nil
-}
-
-// withoutErased removes the tasks that have been deleted but are still on disk.
-func (v *View) withoutErased(tasks []task.Task) []task.Task {
-	return slices.DeleteFunc(tasks, func(t task.Task) bool { return v.Erased(t.ID) })
-}
-
-// FinishedFrom returns up to limit tasks of a queue's history, oldest first, starting at sequence number from. For the next page, pass the
-// last task's sequence number plus one.
-func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, error) {
-	from = max(from, v.watermark(queue))
-	disk, err := v.open()
-	if err != nil {
-		return nil, err
-	}
-	tasks, err := disk.FinishedFrom(queue, from, limit)
-	if err != nil || len(tasks) >= limit {
-		return v.withoutErased(tasks), err
-	}
-	if n := len(tasks); n > 0 {
-		from = tasks[n-1].HistorySequence + 1
-	}
-	tasks = v.withoutErased(tasks)
-	recent := v.RecentFinished(queue, from, limit-len(tasks))
-	for i := range recent {
-		if err := v.hydrate(&recent[i]); err != nil {
-			return nil, err
-		}
-	}
-	return append(tasks, recent...), nil
-}
-
-// FinishedBefore returns up to limit tasks of a queue's history, newest first, with sequence numbers below before. If before is 0, it
-// starts at the newest task. For the next page, pass the last task's sequence number.
-func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Task, error) {
-	q, ok := v.QueueByNumber(queue)
-	if !ok || limit <= 0 {
-		return nil, nil
-	}
-	if before == 0 || before > q.History.Next {
-		before = q.History.Next
-	}
-	first := q.History.First
-	var tasks []task.Task
-	lowest := before // lowest sequence number in memory
-	if recent := v.RecentFinished(queue, first, 1); len(recent) > 0 {
-		lowest = recent[0].HistorySequence
-	}
-	for before > lowest && len(tasks) < limit {
-		from := max(before-min(before, uint64(limit-len(tasks))), lowest)
-		window := v.RecentFinished(queue, from, int(before-from))
-		for i := len(window) - 1; i >= 0; i-- {
-			if window[i].HistorySequence >= before {
-				continue
-			}
-			if err := v.hydrate(&window[i]); err != nil {
-				return nil, err
-			}
-			tasks = append(tasks, window[i])
-		}
-		before = from
-	}
-	if before <= first || len(tasks) >= limit {
-		return tasks, nil
-	}
-	disk, err := v.open()
-	if err != nil {
-		return nil, err
-	}
-	older, err := disk.FinishedBefore(queue, before, first, limit-len(tasks))
-	return append(tasks, v.withoutErased(older)...), err
-}
-
-// SiftFinished is like FinishedBefore, but for searches. It examines the next limit tasks on disk, and decodes only the oldest of them and
-// those that the function passes accepts.
-func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
-	first := v.watermark(queue)
-	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
-		return v.FinishedBefore(queue, before, limit)
-	}
-	disk, err := v.open()
-	if err != nil {
-		return nil, err
-	}
-	tasks, err := disk.SiftFinished(queue, before-min(before-first, uint64(limit)), before, passes)
-	slices.Reverse(tasks)
-	return v.withoutErased(tasks), err
-}
-
-// PassFinished calls visit with the headline of each task on disk in a queue's history whose sequence number is in [from, before), until
-// visit returns false. The order is ascending unless backwards is set.
-func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, visit func(sequence uint64, h task.Headline) (more bool)) error {
-	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return visit(sequence, t.Headline) })
-}
-
-// PassEncoded is PassFinished with each task's stored bytes.
-func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, visit func(uint64, task.EncodedTask) bool) error {
-	disk, err := v.open()
-	if err != nil {
-		return err
-	}
-	return disk.PassEncoded(queue, max(from, v.watermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
-		return v.Erased(h.ID) || visit(sequence, h)
-	})
 }
 
 // StateOf returns the state of a live or finished task without reading a live task's payload. It returns task.None if the task does not
