@@ -34,28 +34,35 @@ func serveCapped(t *testing.T, dir string, before *process.Node) *process.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
+	watchMemory(t, n.Process)
+	return n
+}
+
+// watchMemory kills a process and fails the test if the process's anonymous memory exceeds containerMemory. It also kills the process when
+// the test ends.
+func watchMemory(t *testing.T, p *process.Process) {
+	t.Helper()
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		peak := 0
 		for peak <= containerMemory {
 			select {
-			case <-n.Exited():
+			case <-p.Exited():
 				t.Logf("peak memory: %d MiB", peak>>20)
 				return
 			case <-time.After(5 * time.Millisecond):
-				peak = max(peak, anonymousMemory(n.PID()))
+				peak = max(peak, anonymousMemory(p.PID()))
 			}
 		}
-		t.Errorf("the server uses %d MiB, and is killed", peak>>20)
-		kill(t, n.Process)
+		t.Errorf("the process uses %d MiB, and is killed", peak>>20)
+		kill(t, p)
 	})
 	t.Cleanup(func() {
-		kill(t, n.Process)
+		kill(t, p)
 		if watching.Wait(); t.Failed() {
-			t.Logf("server log:\n%s", n.Stderr)
+			t.Logf("log:\n%s", p.Stderr)
 		}
 	})
-	return n
 }
 
 // anonymousMemory returns 0 for a process that has exited.

@@ -1,0 +1,424 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
+)
+
+// largeCount values of the largest size do not fit in containerMemory, so an operation that holds them all at once is killed.
+const largeCount = containerMemory>>20 + 8
+
+var largestValue = bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
+
+// largeValues is a server in a container, and the tasks that the operations of TestLargestValues pass on to each other.
+type largeValues struct {
+	owner   *testing.T // owns the server
+	servers *cluster.Cluster
+	client  *client.Client
+	backups string
+	ids     []string // of the tasks that were enqueued last
+	batch   string
+}
+
+// TestLargestValues runs every operation that touches many tasks on values of the largest size, under a hard memory cap. The operations
+// share one server, and each continues with the tasks of the one before it.
+func TestLargestValues(t *testing.T) {
+	t.Parallel()
+	l := &largeValues{owner: t, servers: cluster.ForTest(t, binary, 1), backups: t.TempDir()}
+	l.servers.Customize = func(_ int, cmd *cluster.Command) { contain(t, cmd) }
+	l.start(t)
+	l.client = dial(t, l.servers.Addrs()...)
+	for _, op := range []struct {
+		name string
+		run  func(t *testing.T)
+		long bool // needs a set of tasks of its own, or repeats the work of another operation
+	}{
+		{name: "enqueue", run: func(t *testing.T) { l.enqueue(t, "first") }},
+		{name: "read live tasks", run: func(t *testing.T) { l.read(t, "first", client.Pending) }},
+		{name: "HTTP lease", run: func(t *testing.T) { l.leaseOverHTTP(t, "lease") }},
+		{name: "HTTP exchange", run: func(t *testing.T) { l.leaseOverHTTP(t, "exchange") }},
+		{name: "full backup", run: func(t *testing.T) { l.run(t, "backup", "save", "--to", l.backups) }},
+		{name: "cancel in one entry, and replay it", run: l.cancelAndCrash},
+		{name: "point-in-time restore", run: l.restore},
+		{name: "read finished tasks", run: func(t *testing.T) { l.read(t, "first", client.Cancelled) }},
+		{name: "delete finished tasks", run: func(t *testing.T) { l.bulk(t, "delete", "first", "--state", "cancelled") }},
+		{name: "schedule ticks and expiry", run: l.expire},
+		{name: "bulk retry", run: func(t *testing.T) { l.bulk(t, "retry", "expiring") }},
+		{name: "bulk cancel", run: func(t *testing.T) { l.bulk(t, "cancel", "expiring") }},
+		{name: "batch cancel", run: l.cancelBatch},
+		{name: "stream, steps and results", run: l.work, long: true},
+		{name: "batch results", run: l.batchResults, long: true},
+		{name: "backup extract", run: l.extract, long: true},
+		{name: "purge of every other task", run: l.purge, long: true},
+		{name: "child cancel", run: l.cancelChildren, long: true},
+		{name: "dependent cancel", run: l.cancelDependents, long: true},
+		{name: "newest of many queues", run: l.listManyQueues, long: true},
+		{name: "backfill", run: l.backfill, long: true},
+		{name: "check", run: func(t *testing.T) { l.run(t, "check") }},
+	} {
+		if op.long && testing.Short() {
+			continue
+		}
+		if !t.Run(op.name, op.run) || t.Failed() {
+			return
+		}
+	}
+	stop(t, l.node().Process)
+}
+
+func (l *largeValues) node() *process.Node { return l.servers.Node(0) }
+
+func (l *largeValues) start(t *testing.T) {
+	t.Helper()
+	noError(t, l.servers.Start(t.Context()))
+	watchMemory(l.owner, l.node().Process)
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantAll(t *testing.T, what string, got int) {
+	t.Helper()
+	if got != largeCount {
+		t.Fatalf("%s: got %d, want %d", what, got, largeCount)
+	}
+}
+
+func (l *largeValues) run(t *testing.T, args ...string) string {
+	t.Helper()
+	return mustContained(t, l.node().API, args...)
+}
+
+func (l *largeValues) enqueue(t *testing.T, queue string, options ...client.Option) {
+	t.Helper()
+	l.ids = nil
+	for range largeCount {
+		l.ids = append(l.ids, enqueue(t, l.client, queue, string(largestValue), options...))
+	}
+}
+
+// await waits until a count of the queue has reached largeCount.
+func (l *largeValues) await(t *testing.T, queue string, count func(*client.QueueInfo) uint64) {
+	t.Helper()
+	cluster.Eventually(t, "all tasks of "+queue+" have changed", func(ctx context.Context) (bool, error) {
+		q, err := l.client.Queues().Get(ctx, queue)
+		if err != nil {
+			return false, err
+		}
+		return count(q) == largeCount, fmt.Errorf("got %d, want %d", count(q), largeCount)
+	})
+}
+
+func cancelledTotal(q *client.QueueInfo) uint64 { return q.CancelledTotal }
+
+// list checks that a query returns all tasks, with their payloads unless it omits them.
+func (l *largeValues) list(t *testing.T, q client.Query) {
+	t.Helper()
+	n := 0
+	q.PageSize = 1000
+	for task, err := range l.client.List(limited(t), q) {
+		noError(t, err)
+		if n++; !q.OmitPayload && !bytes.Equal(task.Payload, largestValue) {
+			t.Fatalf("task %s has a wrong payload of %d bytes", task.ID, len(task.Payload))
+		}
+	}
+	wantAll(t, fmt.Sprintf("tasks of %+v", q), n)
+}
+
+// read lists, searches and exports the tasks of a queue.
+func (l *largeValues) read(t *testing.T, queue string, state client.State) {
+	states := []client.State{state}
+	l.list(t, client.Query{Queue: queue, States: states, OmitPayload: true})
+	l.list(t, client.Query{Queue: queue, States: states, NewestFirst: true})
+	l.list(t, client.Query{Queue: queue, States: states, Where: "payload_bytes > 0"})
+	wantAll(t, "search results", strings.Count(l.run(t, "task", "search", "abcdef", "--queue", queue, "--all"), " "+string(state)+" "))
+	file := filepath.Join(t.TempDir(), "tasks.jsonl")
+	l.run(t, "task", "export", "--queue", queue, "--state", string(state), "--to", file)
+	wantAll(t, "exported tasks", countLines(t, file))
+}
+
+func countLines(t *testing.T, path string) int {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	noError(t, err)
+	return bytes.Count(text, []byte("\n"))
+}
+
+func (l *largeValues) post(t *testing.T, path, body string, response any) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(limited(t), http.MethodPost, "http://"+l.node().HTTP+"/v1/"+path, strings.NewReader(body))
+	noError(t, err)
+	res, err := http.DefaultClient.Do(req)
+	noError(t, err)
+	defer res.Body.Close()
+	if err := json.NewDecoder(res.Body).Decode(response); err != nil || res.StatusCode != http.StatusOK {
+		t.Fatalf("POST %s: got status %d and error %v, want 200", path, res.StatusCode, err)
+	}
+}
+
+// leaseOverHTTP asks for all tasks at once, and returns those that it gets by closing the session.
+func (l *largeValues) leaseOverHTTP(t *testing.T, verb string) {
+	var session struct {
+		ID string `json:"session_id"`
+	}
+	l.post(t, "sessions", `{"worker": {"worker_id": "http", "queues": [{"queue": "first"}]}}`, &session)
+	var leased struct{ Tasks []struct{ Payload []byte } }
+	l.post(t, "sessions/"+session.ID+":"+verb, `{"max_tasks": 1000}`, &leased)
+	if len(leased.Tasks) == 0 || !bytes.Equal(leased.Tasks[0].Payload, largestValue) {
+		t.Errorf("got %d tasks, want some with their payloads", len(leased.Tasks))
+	}
+	l.post(t, "sessions/"+session.ID+":close", "{}", new(any))
+}
+
+// cancelAndCrash cancels all tasks with one command, which no feature level splits, and kills the server before its checkpoint is done.
+func (l *largeValues) cancelAndCrash(t *testing.T) {
+	_, err := l.client.Cancel(limited(t), l.ids...)
+	noError(t, err)
+	kill(t, l.node().Process)
+	l.start(t)
+	l.await(t, "first", cancelledTotal)
+}
+
+func (l *largeValues) restore(t *testing.T) {
+	index := appliedIndex(t, l.node())
+	l.run(t, "backup", "log", "--to", l.backups)
+	checkRestoredCancellation(t, l.backups, index)
+}
+
+// checkRestoredCancellation restores a point in time under the cap, and checks that all tasks of the queue "first" are cancelled.
+func checkRestoredCancellation(t *testing.T, backups, index string) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "restored")
+	mustContained(t, "", "backup", "restore", "--from", backups, "--to-index", index, "--data-dir", dir, "--yes")
+	restored := largeValues{client: connect(t, serve(t, dir, nil))}
+	restored.list(t, client.Query{Queue: "first", States: []client.State{client.Cancelled}})
+}
+
+func (l *largeValues) bulk(t *testing.T, action, queue string, flags ...string) {
+	var op struct{ Changed int }
+	noError(t, json.Unmarshal([]byte(l.run(t, append([]string{"task", action, "--queue", queue, "--yes", "-o", "json"}, flags...)...)), &op))
+	wantAll(t, "changed tasks", op.Changed)
+}
+
+func (l *largeValues) putSchedule(t *testing.T, queue string, options ...client.Option) {
+	t.Helper()
+	_, err := l.client.Schedules().Put(limited(t), queue, "@hourly", client.Raw("", largestValue), client.StartPaused(),
+		client.OnOverlap(client.OverlapAllow), client.TaskOptions(append(options, client.Queue(queue))...))
+	noError(t, err)
+}
+
+// expire stops the server until all tasks are overdue, so that their timers fire together.
+func (l *largeValues) expire(t *testing.T) {
+	const ttl = 2 * time.Second
+	l.putSchedule(t, "expiring", client.TTL(ttl))
+	for range largeCount {
+		_, err := l.client.Schedules().Trigger(limited(t), "expiring")
+		noError(t, err)
+	}
+	signal(t, l.node().Process, syscall.SIGSTOP)
+	time.Sleep(ttl) // fixed wait: simulates an outage
+	signal(t, l.node().Process, syscall.SIGCONT)
+	l.await(t, "expiring", func(q *client.QueueInfo) uint64 { return q.DeadLetter })
+}
+
+func (l *largeValues) enqueueBatch(t *testing.T, queue string) {
+	t.Helper()
+	b, err := l.client.Batches().Create(limited(t), client.NewBatch{})
+	noError(t, err)
+	l.batch = b.ID
+	l.enqueue(t, queue, client.InBatch(b.ID))
+}
+
+// cancelBatch also follows the cancellation with a watch.
+func (l *largeValues) cancelBatch(t *testing.T) {
+	l.enqueueBatch(t, "batch")
+	_, position, err := l.client.GetAt(limited(t), l.ids[0])
+	noError(t, err)
+	_, err = l.client.Batches().Cancel(limited(t), l.batch)
+	noError(t, err)
+	seen := 0
+	for _, err := range l.client.Watch(limited(t), client.WatchQuery{Queue: "batch", States: []client.State{client.Cancelled}, After: position}) {
+		if noError(t, err); seen == largeCount-1 {
+			return
+		}
+		seen++
+	}
+}
+
+// runWorker runs a worker with capacity for all tasks until the test ends.
+func (l *largeValues) runWorker(t *testing.T, queue string, handler worker.HandlerFunc) {
+	t.Helper()
+	w, err := worker.New(l.client, worker.Config{Queues: map[string]int{queue: 1}, Concurrency: largeCount})
+	noError(t, err)
+	w.HandleFunc("", handler)
+	var running sync.WaitGroup
+	running.Go(func() { w.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+}
+
+// work gives each task a step value and a result of the largest size. The sleep makes the task read its journal in a second lease.
+func (l *largeValues) work(t *testing.T) {
+	l.enqueueBatch(t, "work")
+	l.runWorker(t, "work", func(ctx context.Context, task *worker.RawTask) error {
+		value, err := steps.Step(ctx, "copy", func(context.Context) (string, error) { return string(task.Payload[2:]), nil })
+		if err != nil {
+			return err
+		}
+		if err := steps.Sleep(ctx, "sleep", 2*time.Second); err != nil {
+			return err
+		}
+		return task.SetResult([]byte("01" + value))
+	})
+	l.await(t, "work", func(q *client.QueueInfo) uint64 { return q.CompletedTotal })
+}
+
+func (l *largeValues) batchResults(t *testing.T) {
+	n := 0
+	for task, err := range l.client.List(limited(t), client.Query{BatchID: l.batch, States: []client.State{client.Completed}, PageSize: 1000}) {
+		if noError(t, err); bytes.Equal(task.Result, largestValue) {
+			n++
+		}
+	}
+	wantAll(t, "results", n)
+}
+
+func (l *largeValues) extract(t *testing.T) {
+	backups, file := t.TempDir(), filepath.Join(t.TempDir(), "tasks.jsonl")
+	l.run(t, "backup", "save", "--to", backups)
+	l.run(t, "backup", "extract", "--from", backups, "--queue", "work", "--state", "completed", "--to", file)
+	wantAll(t, "extracted tasks", countLines(t, file))
+}
+
+// purge deletes payloads whose neighbors in the state file remain, and have to be rewritten.
+func (l *largeValues) purge(t *testing.T) {
+	for range largeCount {
+		enqueue(t, l.client, "purged", string(largestValue))
+		enqueue(t, l.client, "kept", string(largestValue))
+	}
+	_, err := l.client.Queues().Purge(limited(t), "purged")
+	noError(t, err)
+	l.await(t, "purged", func(q *client.QueueInfo) uint64 { return largeCount - q.Pending })
+	l.list(t, client.Query{Queue: "kept"})
+}
+
+func (l *largeValues) cancelChildren(t *testing.T) {
+	parent := enqueue(t, l.client, "parents", "")
+	l.runWorker(t, "parents", func(ctx context.Context, _ *worker.RawTask) error {
+		for i := range largeCount {
+			if _, err := steps.Spawn[any](ctx, fmt.Sprint("child", i), client.Raw("", largestValue), client.Queue("children")); err != nil {
+				return err
+			}
+		}
+		return steps.Sleep(ctx, "sleep", time.Hour)
+	})
+	l.await(t, "children", func(q *client.QueueInfo) uint64 { return q.Pending })
+	_, err := l.client.Cancel(limited(t), parent)
+	noError(t, err)
+	l.await(t, "children", cancelledTotal)
+}
+
+func (l *largeValues) cancelDependents(t *testing.T) {
+	parent := enqueue(t, l.client, "roots", "")
+	l.enqueue(t, "dependents", client.DependsOn(parent), client.CancelOnParentFailure())
+	_, err := l.client.Cancel(limited(t), parent)
+	noError(t, err)
+	l.await(t, "dependents", cancelledTotal)
+}
+
+// listManyQueues merges histories whose newest tasks do not fit in memory together.
+func (l *largeValues) listManyQueues(t *testing.T) {
+	var ids []string
+	for i := range largeCount {
+		ids = append(ids, enqueue(t, l.client, fmt.Sprint("many", i), string(largestValue)))
+	}
+	_, err := l.client.Cancel(limited(t), ids...)
+	noError(t, err)
+	tasks, _, err := l.client.Page(limited(t), client.Query{States: []client.State{client.Cancelled}, NewestFirst: true, OmitPayload: true})
+	if noError(t, err); len(tasks) == 0 || !slices.Contains(ids, tasks[0].ID) {
+		t.Errorf("got %d tasks, want a page that starts with one of %v", len(tasks), ids)
+	}
+}
+
+// backfill is refused for a range that does not fit in memory, and succeeds in shorter ranges.
+func (l *largeValues) backfill(t *testing.T) {
+	const hours = 4
+	l.putSchedule(t, "backfilled")
+	from := time.Now().Truncate(time.Hour).Add(-2*largeCount*time.Hour + time.Minute)
+	all := client.Backfill{From: from, To: from.Add(largeCount * time.Hour), MaxTicks: largeCount}
+	if _, err := l.client.Schedules().Backfill(limited(t), "backfilled", all); err == nil || !strings.Contains(err.Error(), "shorter range") {
+		t.Fatalf("got error %v, want the advice to use a shorter range", err)
+	}
+	for ; from.Before(all.To); from = from.Add(hours * time.Hour) {
+		_, err := l.client.Schedules().Backfill(limited(t), "backfilled", client.Backfill{From: from, To: from.Add(hours * time.Hour)})
+		noError(t, err)
+	}
+	l.await(t, "backfilled", func(q *client.QueueInfo) uint64 { return q.Pending })
+}
+
+// TestLargeEntryOfOldVersion has version 0.3.0 commit a step of a bulk operation that is larger than the container of one follower, which
+// kills that follower. This version must apply the entry within the container: from its own log, as a follower, and in a restore.
+func TestLargeEntryOfOldVersion(t *testing.T) {
+	if testing.Short() {
+		return
+	}
+	const restarted, lagging = 1, 2
+	releases, err := process.Releases(t.Context())
+	noError(t, err)
+	release := releases[slices.IndexFunc(releases, func(r process.Release) bool { return r.Version == "0.3.0" })]
+	old, err := process.BuildReleased(t.Context(), t.TempDir(), release.Commit)
+	noError(t, err)
+	c := cluster.ForTest(t, old, 5)
+	c.BootstrapExpect = 3
+	c.Customize = func(i int, cmd *cluster.Command) {
+		if i == restarted || i == lagging {
+			contain(t, cmd)
+		}
+	}
+	noError(t, c.Start(t.Context(), 0, 3, 4))
+	noError(t, c.Start(t.Context(), restarted, lagging))
+	_, err = c.AwaitVoters(t.Context(), c.AddrList(), 5)
+	noError(t, err)
+	l := &largeValues{servers: c, client: dial(t, c.Addrs()...), backups: t.TempDir()}
+	l.enqueue(t, "first")
+	l.run(t, "backup", "save", "--to", l.backups)
+	stop(t, c.Node(lagging).Process)
+	l.bulk(t, "cancel", "first")
+	index := appliedIndex(t, c.Node(0))
+	l.run(t, "backup", "log", "--to", l.backups)
+	kill(t, c.Node(restarted).Process) // without a cgroup, it is still running
+
+	c.Binary = binary
+	for _, i := range []int{restarted, lagging} {
+		noError(t, c.Start(t.Context(), i))
+		watchMemory(t, c.Node(i).Process)
+		member := largeValues{client: connect(t, c.Node(i))}
+		cluster.Eventually(t, "the member has applied the entry", func(ctx context.Context) (bool, error) {
+			task, err := member.client.Get(ctx, l.ids[0], client.Stale())
+			return err == nil && task.State == client.Cancelled, err
+		})
+		member.list(t, client.Query{Queue: "first", States: []client.State{client.Cancelled}, Stale: true})
+		stop(t, c.Node(i).Process) // writes the checkpoint
+	}
+	checkRestoredCancellation(t, l.backups, index)
+}
