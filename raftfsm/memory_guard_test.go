@@ -331,7 +331,11 @@ func TestParentResultsLeaveMemory(t *testing.T) {
 	g.restart(0)
 	expectEvicted()
 	g.mustApply(&task.Tick{})
-	leased := g.mustApply(&task.Lease{Session: g.openSessionFor("children"), Max: pairs}).Leased
+	var leased []task.Leased
+	for lease, more := (&task.Lease{Session: g.openSessionFor("children"), Max: pairs}), true; more; {
+		res := g.mustApply(lease)
+		leased, more = append(leased, res.Leased...), res.Partial
+	}
 	if len(leased) != pairs {
 		t.Fatalf("%d children were leased", len(leased))
 	}
