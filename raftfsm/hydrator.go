@@ -13,7 +13,7 @@ import (
 // which cannot change its leader, would lease the task in a tight loop.
 const unreadableDelay = task.Duration(60_000_000)
 
-// hydrateBytes bounds the tasks that are read for one Lease command. It is reached only at feature levels at which Apply does not enforce
+// hydrateBytes bounds the data that is read for one Lease command. It is reached only at feature levels at which Apply does not enforce
 // task.LeaseBytes, and only if the tasks are much larger than the dispatcher expected.
 const hydrateBytes = 12 << 20
 
@@ -43,11 +43,39 @@ func (h *hydrator) hydrate(results []task.Result) {
 				h.releaseLease(l, err)
 				continue
 			}
-			kept, size = append(kept, l), size+l.Size()
+			kept, size = append(kept, l), size+l.Size()-l.Unread
 		}
 		clear(leased[len(kept):])
 		results[i].Leased = kept
 	}
+}
+
+// ReadPayloads returns a copy of leased tasks with the payloads that are still on disk; see task.Leased.Unread. The sender reads them just
+// before it needs them, so that waiting tasks take no memory. A task is left out if its lease has ended, or as described for hydrate.
+func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
+	h, read := n.payloads, make([]task.Leased, 0, len(leased))
+	for _, l := range leased {
+		if l.PayloadOnDisk {
+			var err error
+			if l.Payload, err = h.store.Payload(l.ID); err != nil {
+				h.releaseLease(l, err)
+				continue
+			}
+			if l.PayloadOnDisk, l.Unread = false, 0; !h.isHeld(&l) { // the payload may have been edited since
+				continue
+			}
+		}
+		read = append(read, l)
+	}
+	return read
+}
+
+func (h *hydrator) isHeld(l *task.Leased) (held bool) {
+	h.replica.read(func(m *task.Machine) {
+		_, token, ok := m.LeaseOf(l.ID)
+		held = ok && token == l.Token
+	})
+	return held
 }
 
 // releaseExcess returns tasks to their queues undelivered, in their original order. The revocations correct the dispatcher's lease count.
@@ -64,13 +92,8 @@ func (h *hydrator) releaseExcess(leased []task.Leased) {
 }
 
 func (h *hydrator) releaseLease(l task.Leased, err error) {
-	held := false
-	h.replica.read(func(m *task.Machine) {
-		_, token, ok := m.LeaseOf(l.ID)
-		held = ok && token == l.Token
-	})
-	if !held {
-		return // the lease ended in the same entry
+	if !h.isHeld(&l) {
+		return // the lease has already ended
 	}
 	h.logger.Error("cannot read a task's payload; releasing its lease", "task", l.ID, "error", err)
 	back := &task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeSnooze, Delay: unreadableDelay}}}

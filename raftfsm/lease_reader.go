@@ -27,16 +27,17 @@ func (r *leaseReader) close() {
 	}
 }
 
-// complete fills in the payload of a task, the values of its journal and the results of its parents.
+// complete fills in the values of a task's journal, the results of its parents and a small payload. It leaves a large payload to
+// Node.ReadPayloads.
 func (r *leaseReader) complete(l *task.Leased) (err error) {
 	if l.PayloadOnDisk {
 		if err = r.open(); err != nil {
 			return err
 		}
-		if l.Payload, err = r.view.Payload(l.ID); err != nil {
+		if l.Payload, l.Unread, err = r.view.PayloadUpTo(l.ID, task.InlinePayload); err != nil {
 			return err
 		}
-		l.PayloadOnDisk = false
+		l.PayloadOnDisk = l.Unread > 0
 	}
 	if l.Journal != nil && slices.ContainsFunc(l.Journal.Entries, func(e task.JournalEntry) bool { return e.OnDisk }) {
 		if err = r.open(); err != nil {

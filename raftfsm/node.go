@@ -36,6 +36,7 @@ type Node struct {
 	replica      *replica
 	proposer     *proposer
 	checkpoints  *checkpointer
+	payloads     *hydrator
 	leadership   *leadership
 	failover     *failover
 	peerMonitor  *peerMonitor

@@ -159,13 +159,14 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands))
 	n.assembleLeaderDuties(clk, compactor)
 	n.proposer.dispatcher = n.leadership.activeDispatcher
+	n.payloads = &hydrator{
+		store: n.store, replica: n.replica, submit: n.proposer.submit, logger: c.Logger,
+		damaged: func(error) { go n.stepDown() },
+	}
 	machine := &fsm{
 		replica: n.replica, proposer: n.proposer, checkpoints: n.checkpoints, snapshots: snaps, leadership: n.leadership,
 		store: n.store, log: n.log, fatal: n.fatal, logger: c.Logger, metrics: n.metrics,
-		payloads: &hydrator{
-			store: n.store, replica: n.replica, submit: n.proposer.submit, logger: c.Logger,
-			damaged: func(error) { go n.stepDown() },
-		},
+		payloads: n.payloads,
 	}
 	n.transport = newTransport(n.network, &receiver{
 		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log, snapshots: snaps,

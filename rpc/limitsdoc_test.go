@@ -35,6 +35,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| tasks per enqueue | %s, or %d MiB |", thousands(l.BatchTasks), l.BatchBytes>>20),
 		fmt.Sprintf("| task IDs per change | %s |", thousands(message.MaxIDs)),
 		fmt.Sprintf("| tasks per page | %s, ", thousands(message.MaxPage)),
+		fmt.Sprintf("| one step of a bulk operation | %d tasks, or about %d MiB |", task.MaxOperationStep, task.WorkBytes>>20),
+		fmt.Sprintf("| one lease, exchange or stream message | about %d MiB;", task.LeaseBytes>>20),
 		fmt.Sprintf("| `request_id` | %d bytes |", message.MaxRequestID),
 		fmt.Sprintf("| workflow size | %s tasks, %d MiB of payloads, ", thousands(task.MaxGraphTasks), message.MaxGraphPayload>>20),
 		fmt.Sprintf("| [schedules](guides/schedules.md) | %s, with %d MiB of task templates in total; each fires at most once a second and has up to %s live tasks |",

@@ -75,7 +75,7 @@ func New(cfg Config) (*Server, error) {
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
-	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.Now, cfg.Logger)
+	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
 	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.Now}

@@ -60,34 +60,46 @@ func (v *View) Position() Position { return v.position }
 // record or payload is damaged.
 func (v *View) Payload(id task.ID) (payload []byte, err error) {
 	err = guard(func() error {
-		payload, err = v.payload(id)
+		payload, _, err = v.payload(id, maxPayload)
 		return err
 	})
 	return payload, err
 }
 
-func (v *View) payload(id task.ID) ([]byte, error) {
+// PayloadUpTo is like Payload, but returns only the size of a payload that is larger than limit.
+func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, err error) {
+	err = guard(func() error {
+		payload, unread, err = v.payload(id, limit)
+		return err
+	})
+	return payload, unread, err
+}
+
+func (v *View) payload(id task.ID, limit int) (_ []byte, unread int, _ error) {
 	key := taskKey(id)
 	b := v.record(key[:])
 	if b == nil {
-		return nil, fmt.Errorf("payload of task %s: %w", id, ErrNotFound)
+		return nil, 0, fmt.Errorf("payload of task %s: %w", id, ErrNotFound)
 	}
 	t, err := decodeTaskValue(key[:], b)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
+	}
+	if t.payloadLen > limit {
+		return nil, t.payloadLen, nil
 	}
 	payload := t.payload
 	if t.outside {
 		framed := v.tx.Bucket([]byte(bucketPayload)).Get(key[:])
 		if len(framed) != crcSize+t.payloadLen {
-			return nil, corrupt(bucketPayload, key[:], "payload is missing or has the wrong size")
+			return nil, 0, corrupt(bucketPayload, key[:], "payload is missing or has the wrong size")
 		}
 		payload = framed[crcSize:]
 	}
 	if err := checkPayload(bucketTask, key[:], payload, t.payloadCRC); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return append(make([]byte, 0, len(payload)), payload...), nil
+	return append(make([]byte, 0, len(payload)), payload...), 0, nil
 }
 
 // record returns the stored value of a live task, or nil if there is none. It tries the next key before seeking, because consecutive

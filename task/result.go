@@ -31,6 +31,7 @@ type Leased struct {
 	Kind          string
 	Payload       []byte
 	PayloadOnDisk bool // Payload is nil: read it from the state file
+	Unread        int  // size of a payload that the machine's owner has left on disk until the task is sent
 	Attempt       uint16
 	MaxAttempts   uint16
 	Priority      uint8

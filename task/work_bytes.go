@@ -80,9 +80,9 @@ func SizeOfAll(tasks []Task) (n int) {
 	return n
 }
 
-// Size approximates the bytes of the payload, journal, labels and parent results that l holds.
+// Size approximates the bytes of the payload, journal, labels and parent results that a worker receives.
 func (l *Leased) Size() int {
-	n := len(l.Payload)
+	n := len(l.Payload) + l.Unread
 	if l.Journal != nil {
 		n += l.Journal.Size()
 	}

@@ -79,6 +79,8 @@ type State interface {
 type Lessor interface {
 	State
 	Sessions() *session.Keeper
+	// ReadPayloads adds the payloads that leased tasks have left on disk, and omits the tasks that cannot be delivered.
+	ReadPayloads(leased []task.Leased) []task.Leased
 }
 
 // StepKeeper adds the admission of durable steps to State; see raftfsm.Node.

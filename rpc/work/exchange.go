@@ -64,7 +64,10 @@ func (s *Service) exchangeOnce(ctx context.Context, req *pb.ExchangeRequest) (*p
 			return nil, err
 		}
 	}
-	out.Tasks, out.Replayed = s.leased(session.ID, replayed), new(true)
+	out.Replayed = new(true)
+	if out.Tasks, err = s.leased(ctx, session.ID, replayed, true); err != nil {
+		return nil, err
+	}
 	return out, nil
 }
 
@@ -93,8 +96,11 @@ func (s *Service) exchange(
 	if err != nil {
 		return nil, nil, err
 	}
-	out.Tasks = s.leased(session.ID, tasks)
-	return out, tasks[:len(out.Tasks)], nil
+	tasks = s.fitting(session.ID, tasks)
+	if out.Tasks, err = s.leased(ctx, session.ID, tasks, false); err != nil {
+		return nil, nil, err
+	}
+	return out, tasks, nil
 }
 
 func checkExchange(req *pb.ExchangeRequest) error {

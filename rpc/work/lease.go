@@ -81,7 +81,11 @@ func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseRes
 	if err != nil {
 		return nil, err
 	}
-	return &pb.LeaseResponse{Tasks: s.leased(session.ID, tasks), Replayed: t.replayedField()}, nil
+	out := &pb.LeaseResponse{Replayed: t.replayedField()}
+	if out.Tasks, err = s.leased(ctx, session.ID, s.fitting(session.ID, tasks), out.GetReplayed()); err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 // unaryRequester returns the requester for one Lease request.
@@ -161,16 +165,31 @@ func (s *Service) abandon(session uint64, call *leaseCall) {
 	}
 }
 
-// leased converts tasks for a response, and releases those beyond task.LeaseBytes. Only lower feature levels grant that many.
-func (s *Service) leased(session uint64, tasks []task.Leased) []*pb.LeasedTask {
-	out := make([]*pb.LeasedTask, 0, len(tasks))
+// fitting returns the tasks for one response, and releases those beyond task.LeaseBytes. Only lower feature levels grant that many.
+func (s *Service) fitting(session uint64, tasks []task.Leased) []task.Leased {
 	size := 0
 	for i := range tasks {
 		if size >= task.LeaseBytes {
 			s.dispatch.releaseUndelivered(session, tasks[i:], task.NotRevoked)
-			break
+			return tasks[:i]
 		}
-		out, size = append(out, leasedTask(&tasks[i])), size+tasks[i].Size()
+		size += tasks[i].Size()
 	}
-	return out
+	return tasks
+}
+
+// leased converts tasks for a response. After an error it releases them, unless they are replayed, so that the worker may have them.
+func (s *Service) leased(ctx context.Context, session uint64, tasks []task.Leased, replayed bool) ([]*pb.LeasedTask, error) {
+	read, err := s.withPayloads(ctx, tasks)
+	if err != nil {
+		if !replayed {
+			s.dispatch.releaseUndelivered(session, tasks, task.NotRevoked)
+		}
+		return nil, err
+	}
+	out := make([]*pb.LeasedTask, len(read))
+	for i := range read {
+		out[i] = leasedTask(&read[i])
+	}
+	return out, nil
 }

@@ -22,6 +22,7 @@ type Service struct {
 	now      func() time.Time
 	dispatch *dispatcher
 	metrics  *sessionMetrics
+	turns    turns
 
 	receivers sync.WaitGroup // the streams' receiving goroutines
 
@@ -35,11 +36,12 @@ type Service struct {
 	unlisted map[uint64]*unlisted // by session, for sessions that use unary requests
 }
 
-// New returns a member's worker service. At most waiting unary requests can wait for tasks at a time.
-func New(n node.Lessor, limits message.Limits, waiting int, now func() time.Time, log *slog.Logger) *Service {
+// New returns a member's worker service. At most waiting unary requests can wait for tasks at a time. memory is the budget in bytes
+// for payloads that are being sent.
+func New(n node.Lessor, limits message.Limits, waiting int, memory int64, now func() time.Time, log *slog.Logger) *Service {
 	s := &Service{
 		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, maxWaiting: int32(waiting),
-		metrics: newSessionMetrics(), unlisted: map[uint64]*unlisted{},
+		metrics: newSessionMetrics(), turns: newTurns(memory), unlisted: map[uint64]*unlisted{},
 	}
 	s.dispatch = newDispatcher(n, log, newDispatchMetrics(), s.forget)
 	return s

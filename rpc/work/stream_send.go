@@ -1,6 +1,7 @@
 package work
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,8 +17,17 @@ func (w *workStream) send(stream pb.WorkerService_WorkServer) error {
 	progress := time.NewTicker(progressInterval)
 	defer progress.Stop()
 	m := streamSender{stream: stream, resolve: w.resolveOutcomes, sent: w.sent, delivery: w.svc.metrics.delivery}
+	defer func() { w.svc.dispatch.releaseUndelivered(w.session, m.waiting, task.NotRevoked) }()
 	for {
+		var turn turns // nil unless tasks are waiting for one
+		if len(m.waiting) > 0 {
+			turn = w.svc.turns
+		}
 		select {
+		case turn <- struct{}{}:
+			if err := m.sendWaiting(w.svc.node.ReadPayloads, turn.hold()); err != nil {
+				return err
+			}
 		case <-w.out.filled:
 			w.out.take(&m.batch)
 			if err := m.send(); err != nil {
@@ -62,6 +72,10 @@ type streamSender struct {
 	tasks   []*pb.LeasedTask
 	times   []*timestamppb.Timestamp
 
+	// waiting holds the tasks from the first one whose payload is on disk. Responses to the worker do not wait with them.
+	waiting      []task.Leased
+	waitingSince time.Time
+
 	delivery prometheus.Observer
 }
 
@@ -71,24 +85,18 @@ func (m *streamSender) send() error {
 	if len(b.unresolved) > 0 {
 		m.resolve(b)
 	}
-	if b.empty() {
+	if m.holdBack(); b.empty() {
+		b.reset()
 		return nil
 	}
 	m.msg.Welcome, m.msg.Beat, m.msg.Drain = b.welcome, b.beat, b.drain
 	m.msg.Acked, m.msg.Refused, m.msg.Revoked, m.msg.Stopping = b.acked, b.refused, b.revoked, b.stopping
 	for rest := b.tasks; ; {
-		n := m.fill(rest)
-		m.msg.Tasks = m.tasks[:n]
-		if err := m.stream.Send(&m.msg); err != nil {
+		n := fitInMessage(rest)
+		if err := m.sendMessage(rest[:n], payloadBytes(rest[:n]), b.granted); err != nil {
 			return err
 		}
-		if n > 0 {
-			m.delivery.Observe(time.Since(b.granted).Seconds())
-			m.sent(payloadBytes(rest[:n]))
-		}
-		rest = rest[n:]
-		m.msg = pb.WorkResponse{}
-		if len(rest) == 0 {
+		if rest = rest[n:]; len(rest) == 0 {
 			break
 		}
 	}
@@ -96,18 +104,61 @@ func (m *streamSender) send() error {
 	return nil
 }
 
-// fill converts as many tasks as fit in one message, and returns their number.
-func (m *streamSender) fill(tasks []task.Leased) int {
-	size := 0
-	for i := range tasks {
-		if size += tasks[i].Size() + 256; i > 0 && size > message.MaxReply {
-			return i
+// holdBack moves the batch's tasks that need a turn, and those after them, to the waiting tasks.
+func (m *streamSender) holdBack() {
+	b, from := &m.batch, 0
+	if len(m.waiting) == 0 {
+		if from = slices.IndexFunc(b.tasks, isUnread); from < 0 {
+			return
 		}
+		m.waitingSince = b.granted
+	}
+	m.waiting = append(m.waiting, b.tasks[from:]...)
+	b.tasks = slices.Delete(b.tasks, from, len(b.tasks))
+}
+
+// sendWaiting sends one message of waiting tasks, and then ends the turn.
+func (m *streamSender) sendWaiting(read func([]task.Leased) []task.Leased, endTurn func()) error {
+	defer endTurn()
+	n := fitInMessage(m.waiting)
+	tasks, bytes := read(m.waiting[:n]), payloadBytes(m.waiting[:n])
+	m.waiting = slices.Delete(m.waiting, 0, n)
+	return m.sendMessage(tasks, bytes, m.waitingSince)
+}
+
+// sendMessage sends m.msg with tasks, which took the given bytes in the outbox.
+func (m *streamSender) sendMessage(tasks []task.Leased, bytes int, granted time.Time) error {
+	for i := range tasks {
 		if i == len(m.tasks) {
 			m.tasks = append(m.tasks, &pb.LeasedTask{})
 			m.times = append(m.times, &timestamppb.Timestamp{})
 		}
 		setLeased(m.tasks[i], m.times[i], &tasks[i])
+	}
+	m.msg.Tasks = m.tasks[:len(tasks)]
+	if err := m.stream.Send(&m.msg); err != nil {
+		return err
+	}
+	for _, t := range m.msg.GetTasks() { // an idle stream must not keep its last tasks in memory
+		t.Payload, t.Related, t.Journal = nil, nil, nil
+	}
+	m.msg = pb.WorkResponse{}
+	if len(tasks) > 0 {
+		m.delivery.Observe(time.Since(granted).Seconds())
+	}
+	if bytes > 0 {
+		m.sent(bytes)
+	}
+	return nil
+}
+
+// fitInMessage returns how many of the tasks fit in one message.
+func fitInMessage(tasks []task.Leased) int {
+	size := 0
+	for i := range tasks {
+		if size += tasks[i].Size() + 256; i > 0 && size > message.MaxReply {
+			return i
+		}
 	}
 	return len(tasks)
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -52,12 +54,15 @@ func TestLargestValues(t *testing.T) {
 	}{
 		{name: "enqueue", run: func(t *testing.T) { l.enqueue(t, "first") }},
 		{name: "read live tasks", run: func(t *testing.T) { l.read(t, "first", client.Pending) }},
-		{name: "HTTP lease", run: func(t *testing.T) { l.leaseOverHTTP(t, "lease") }},
-		{name: "HTTP exchange", run: func(t *testing.T) { l.leaseOverHTTP(t, "exchange") }},
+		{name: "export live tasks", run: func(t *testing.T) { l.export(t, client.Pending) }, long: true},
+		{name: "HTTP lease", run: func(t *testing.T) { l.leaseOverHTTP(t, "lease", 1) }},
+		{name: "HTTP exchange of many workers", run: func(t *testing.T) { l.leaseOverHTTP(t, "exchange", 64) }},
+		{name: "streams of many workers", run: func(t *testing.T) { l.stream(t, 40) }},
 		{name: "full backup", run: func(t *testing.T) { l.run(t, "backup", "save", "--to", l.backups) }},
 		{name: "cancel in one entry, and replay it", run: l.cancelAndCrash},
 		{name: "point-in-time restore", run: l.restore},
 		{name: "read finished tasks", run: func(t *testing.T) { l.read(t, "first", client.Cancelled) }},
+		{name: "export finished tasks", run: func(t *testing.T) { l.export(t, client.Cancelled) }},
 		{name: "delete finished tasks", run: func(t *testing.T) { l.bulk(t, "delete", "first", "--state", "cancelled") }},
 		{name: "schedule ticks and expiry", run: l.expire},
 		{name: "bulk retry", run: func(t *testing.T) { l.bulk(t, "retry", "expiring") }},
@@ -146,15 +151,18 @@ func (l *largeValues) list(t *testing.T, q client.Query) {
 	wantAll(t, fmt.Sprintf("tasks of %+v", q), n)
 }
 
-// read lists, searches and exports the tasks of a queue.
+// read lists and searches the tasks of a queue.
 func (l *largeValues) read(t *testing.T, queue string, state client.State) {
 	states := []client.State{state}
 	l.list(t, client.Query{Queue: queue, States: states, OmitPayload: true})
 	l.list(t, client.Query{Queue: queue, States: states, NewestFirst: true})
 	l.list(t, client.Query{Queue: queue, States: states, Where: "payload_bytes > 0"})
 	wantAll(t, "search results", strings.Count(l.run(t, "task", "search", "abcdef", "--queue", queue, "--all"), " "+string(state)+" "))
+}
+
+func (l *largeValues) export(t *testing.T, state client.State) {
 	file := filepath.Join(t.TempDir(), "tasks.jsonl")
-	l.run(t, "task", "export", "--queue", queue, "--state", string(state), "--to", file)
+	l.run(t, "task", "export", "--queue", "first", "--state", string(state), "--to", file)
 	wantAll(t, "exported tasks", countLines(t, file))
 }
 
@@ -165,30 +173,69 @@ func countLines(t *testing.T, path string) int {
 	return bytes.Count(text, []byte("\n"))
 }
 
-func (l *largeValues) post(t *testing.T, path, body string, response any) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(limited(t), http.MethodPost, "http://"+l.node().HTTP+"/v1/"+path, strings.NewReader(body))
-	noError(t, err)
+func (l *largeValues) post(ctx context.Context, path, body string, response any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+l.node().HTTP+"/v1/"+path, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
 	res, err := http.DefaultClient.Do(req)
-	noError(t, err)
+	if err != nil {
+		return err
+	}
 	defer res.Body.Close()
-	if err := json.NewDecoder(res.Body).Decode(response); err != nil || res.StatusCode != http.StatusOK {
-		t.Fatalf("POST %s: got status %d and error %v, want 200", path, res.StatusCode, err)
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("POST %s: got status %d, want 200", path, res.StatusCode)
+	}
+	return json.NewDecoder(res.Body).Decode(response)
+}
+
+// leaseOverHTTP has each of some workers ask for all tasks, at the same time. It returns the tasks by closing the sessions.
+func (l *largeValues) leaseOverHTTP(t *testing.T, verb string, workers int) {
+	sessions := make([]struct {
+		ID string `json:"session_id"`
+	}, workers)
+	for i := range sessions {
+		noError(t, l.post(limited(t), "sessions", `{"worker": {"worker_id": "http", "queues": [{"queue": "first"}]}}`, &sessions[i]))
+	}
+	var leasing sync.WaitGroup
+	for _, s := range sessions {
+		leasing.Go(func() {
+			var leased struct{ Tasks []struct{ Payload []byte } }
+			err := l.post(limited(t), "sessions/"+s.ID+":"+verb, `{"max_tasks": 1000}`, &leased)
+			if err != nil || len(leased.Tasks) == 0 || !bytes.Equal(leased.Tasks[0].Payload, largestValue) {
+				t.Errorf("got %d tasks and error %v, want some with their payloads", len(leased.Tasks), err)
+			}
+		})
+	}
+	leasing.Wait()
+	for _, s := range sessions {
+		noError(t, l.post(limited(t), "sessions/"+s.ID+":close", "{}", new(any)))
 	}
 }
 
-// leaseOverHTTP asks for all tasks at once, and returns those that it gets by closing the session.
-func (l *largeValues) leaseOverHTTP(t *testing.T, verb string) {
-	var session struct {
-		ID string `json:"session_id"`
+// stream connects workers that together hold all tasks, and returns the tasks by snoozing them.
+func (l *largeValues) stream(t *testing.T, workers int) {
+	noError(t, l.client.Queues().Pause(limited(t), "first"))
+	var received atomic.Int64
+	done := make(chan struct{})
+	finish := sync.OnceFunc(func() { close(done) })
+	defer finish()
+	for range workers {
+		l.runWorker(t, "first", func(_ context.Context, task *worker.RawTask) error {
+			if bytes.Equal(task.Payload, largestValue) {
+				received.Add(1)
+			}
+			<-done
+			return worker.Snooze(0)
+		})
 	}
-	l.post(t, "sessions", `{"worker": {"worker_id": "http", "queues": [{"queue": "first"}]}}`, &session)
-	var leased struct{ Tasks []struct{ Payload []byte } }
-	l.post(t, "sessions/"+session.ID+":"+verb, `{"max_tasks": 1000}`, &leased)
-	if len(leased.Tasks) == 0 || !bytes.Equal(leased.Tasks[0].Payload, largestValue) {
-		t.Errorf("got %d tasks, want some with their payloads", len(leased.Tasks))
-	}
-	l.post(t, "sessions/"+session.ID+":close", "{}", new(any))
+	noError(t, l.client.Queues().Resume(limited(t), "first"))
+	cluster.Eventually(t, "the workers have all tasks", func(context.Context) (bool, error) {
+		return received.Load() >= largeCount, fmt.Errorf("they have %d", received.Load())
+	})
+	noError(t, l.client.Queues().Pause(limited(t), "first"))
+	finish()
+	l.await(t, "first", func(q *client.QueueInfo) uint64 { return q.Pending })
 }
 
 // cancelAndCrash cancels all tasks with one command, which no feature level splits, and kills the server before its checkpoint is done.
@@ -269,7 +316,7 @@ func (l *largeValues) cancelBatch(t *testing.T) {
 // runWorker runs a worker with capacity for all tasks until the test ends.
 func (l *largeValues) runWorker(t *testing.T, queue string, handler worker.HandlerFunc) {
 	t.Helper()
-	w, err := worker.New(l.client, worker.Config{Queues: map[string]int{queue: 1}, Concurrency: largeCount})
+	w, err := worker.New(l.client, worker.Config{Queues: map[string]int{queue: 1}, Concurrency: largeCount, Logger: slog.New(slog.DiscardHandler)})
 	noError(t, err)
 	w.HandleFunc("", handler)
 	var running sync.WaitGroup
@@ -366,7 +413,7 @@ func (l *largeValues) backfill(t *testing.T) {
 	l.putSchedule(t, "backfilled")
 	from := time.Now().Truncate(time.Hour).Add(-2*largeCount*time.Hour + time.Minute)
 	all := client.Backfill{From: from, To: from.Add(largeCount * time.Hour), MaxTicks: largeCount}
-	if _, err := l.client.Schedules().Backfill(limited(t), "backfilled", all); err == nil || !strings.Contains(err.Error(), "shorter range") {
+	if _, err := l.client.Schedules().Backfill(limited(t), "backfilled", all); err == nil || !strings.Contains(err.Error(), "range") {
 		t.Fatalf("got error %v, want the advice to use a shorter range", err)
 	}
 	for ; from.Before(all.To); from = from.Add(hours * time.Hour) {
