@@ -162,7 +162,7 @@ func TestCorruptPayloadIsNotDelivered(t *testing.T) {
 		t.Fatal(err)
 	}
 	m = startReady(t, c)
-	leased := propose(t, m.Node, &task.Lease{Session: session, Max: 2}).Leased
+	leased := m.ReadPayloads(propose(t, m.Node, &task.Lease{Session: session, Max: 2}).Leased)
 	if len(leased) != 1 || string(leased[0].Payload) != "fine" {
 		t.Fatalf("delivered: %+v", leased)
 	}
