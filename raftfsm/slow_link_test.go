@@ -132,7 +132,7 @@ func TestLogIsKeptWhileFollowerCatchesUp(t *testing.T) {
 func TestFollowerVotesDuringSnapshot(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t, t.TempDir())
-	c.NodeID, c.ClusterID, c.Bootstrap, c.Raft.silence = "b", "test", false, 2*time.Second
+	c.NodeID, c.ClusterID, c.Bootstrap, c.Raft.silence = "b", "test", false, time.Hour
 	f := start(t, c)
 	id, addr := identity.ServerID(f.identity), raft.ServerAddress(f.network.Addr().String())
 	partial := func() bool {
@@ -153,6 +153,7 @@ func TestFollowerVotesDuringSnapshot(t *testing.T) {
 	if granted, err := vote(sender(t, "test"), "n9~sender", f, id, 6); err != nil || !granted {
 		t.Errorf("a vote during the snapshot: got %t, %v; want it granted", granted, err)
 	}
+	_ = rest.Close() // the sender disconnects
 	eventually(t, "the partial snapshot is deleted", func() bool { return !partial() })
 }
 
