@@ -28,9 +28,9 @@ func removeCommand(p *cli.Program) *cobra.Command {
 		Short: "Remove a member from the cluster",
 		Long: `Remove a member from the cluster.
 
-Run this before you decommission a server. It fails unless a majority of the remaining voters are reachable. A
-leader transfers leadership first. The removed server keeps running outside the cluster and rejoins if it is
-restarted.`,
+Run this before you decommission a server. It fails unless a majority of the remaining voters are reachable, or if
+writes would then wait for a voter that lags. A leader transfers leadership first. The removed server keeps running
+outside the cluster and rejoins if it is restarted.`,
 		Example: "  rowlock cluster remove rowlock-4 && kubectl scale statefulset rowlock --replicas 4",
 		Args:    cli.Args(1, 1),
 	}
@@ -81,8 +81,8 @@ func demoteCommand(p *cli.Program) *cobra.Command {
 		Short: "Demote a voter to standby",
 		Long: `Demote a voter to standby. It is not promoted again automatically.
 
-The command fails unless a majority of the remaining voters are reachable. A leader transfers leadership
-first.`,
+The command fails unless a majority of the remaining voters are reachable, or if writes would then wait for a voter
+that lags. A leader transfers leadership first.`,
 		Example: "  rowlock cluster demote rowlock-0",
 	}, "demoted", func(ctx context.Context, c *cli.Connection, id string) error {
 		_, err := c.ClusterAPI.DemoteMember(ctx, &rowlockv1.DemoteMemberRequest{Id: id})
