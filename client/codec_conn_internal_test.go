@@ -35,11 +35,13 @@ type silentConn struct{ grpc.ClientConnInterface }
 func (silentConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
 // secretFields are the API's bytes fields that hold user data.
-var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true, "value": true}
+var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true, "value": true, "error_detail": true}
 
 // otherBytes are the remaining bytes fields, such as files and hashes. A new bytes field must be added to one of the two lists, and
 // codecConn must handle it if it is secret.
-var otherBytes = map[protoreflect.Name]bool{"data": true, "sha256": true, "hash": true, "hash_before_first": true, "steps": true}
+var otherBytes = map[protoreflect.Name]bool{
+	"data": true, "sha256": true, "hash": true, "hash_before_first": true, "steps": true, "version": true, "since": true,
+}
 
 // plant sets all secret fields of a message and its nested messages to text, and returns their number.
 func plant(t *testing.T, m protoreflect.Message, text string, depth int) (n int) {
